@@ -5,22 +5,40 @@ use crate::watch::parts::PART_BYTES_MAX;
 use labkeeper_machine::{AuditEntry, Machine};
 use labkeeper_proto::v1;
 use prost::Message as _;
+use std::collections::BTreeSet;
 
 /// Entries that a client gets if it does not say: three screens.
 const LIST_DEFAULT: usize = 100;
 /// Most entries in one answer: at 4 KB each, the longest there are, 4 MB, which is what a client of gRPC takes by default.
 const LIST_MAX: usize = 1_000;
 
-/// A page of the audit.
+/// A page of the audit. Numbers have no gaps, so each entry's place is known: only who asks for some actions, targets or a time has them searched.
 #[must_use]
 pub fn list(machine: &Machine, request: &v1::ListAuditRequest) -> v1::ListAuditResponse {
     let limit = if request.limit == 0 { LIST_DEFAULT } else { (request.limit as usize).min(LIST_MAX) };
-    let last_number = last(machine);
-    let from = if request.from == 0 { last_number.saturating_sub(limit as u64 - 1) } else { request.from };
-    let earlier = machine.audit().take_while(|entry| entry.number < from).last();
-    let hash_before = earlier.map_or(Some(machine.audit_anchor()), |entry| entry.hash);
-    let entries = machine.audit().skip_while(|entry| entry.number < from).take(limit).map(|entry| to_wire(entry)).collect();
-    v1::ListAuditResponse { hash_before: hash_before.map_or_else(Vec::new, |hash| hash.to_vec()), entries, last_number }
+    let is_in_time = |entry: &AuditEntry| request.until_unix_ms.is_none_or(|until| entry.time.as_millis() <= until);
+    let last_number = machine.audit().rfind(|entry| is_in_time(entry)).map_or(0, |entry| entry.number);
+    let oldest = machine.audit().next();
+    let first_number = oldest.map_or(1, |entry| entry.number);
+    let numbered = |number: u64| machine.audit().nth(usize::try_from(number.checked_sub(first_number)?).ok()?);
+
+    let (is_action, is_target) = (any_of(&request.actions), any_of(&request.targets));
+    let wanted = (request.from.max(first_number)..=last_number).filter_map(numbered);
+    let wanted = wanted.filter(|entry| request.since_unix_ms.is_none_or(|since| entry.time.as_millis() >= since));
+    let wanted = wanted.filter(|entry| is_action(&entry.action) && is_target(&entry.target)).map(|entry| to_wire(entry));
+    let mut entries: Vec<_> = if request.from == 0 { wanted.rev().take(limit).collect() } else { wanted.take(limit).collect() };
+    entries.sort_by_key(|entry| entry.number);
+
+    let earlier = numbered(entries.first().map_or(last_number, |entry| entry.number.saturating_sub(1)));
+    let hash_before = earlier.map_or(Some(machine.audit_anchor()), |entry| entry.hash).map_or_else(Vec::new, |hash| hash.to_vec());
+    let kept_from_unix_ms = oldest.filter(|entry| entry.number > 1).map(|entry| entry.time.as_millis());
+    v1::ListAuditResponse { hash_before, entries, last_number, kept_from_unix_ms }
+}
+
+/// Whether a word is one of these; without any, each is.
+fn any_of(words: &[String]) -> impl Fn(&str) -> bool {
+    let words: BTreeSet<_> = words.iter().map(String::as_str).collect();
+    move |word| words.is_empty() || words.contains(word)
 }
 
 /// What follows for somebody who has been told of all before `from`: as much as a thin link carries between two heartbeats; `None` if that is
@@ -34,7 +52,7 @@ pub(crate) fn since(machine: &Machine, from: u64) -> Option<v1::ListAuditRespons
     if from > last_number {
         return None;
     }
-    let mut answer = list(machine, &v1::ListAuditRequest { from, limit: 0 });
+    let mut answer = list(machine, &v1::ListAuditRequest { from, ..Default::default() });
     let mut bytes = 0;
     let fits = answer.entries.iter().take_while(|entry| {
         bytes += entry.encoded_len();
@@ -70,7 +88,7 @@ fn to_wire(entry: &AuditEntry) -> v1::AuditEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_machine::{Command, Level, NodeInfo, Stamp};
+    use labkeeper_machine::{AUDIT_MAX, Command, Level, NodeInfo, Stamp};
     use labkeeper_model::{Name, NodeId, Timestamp};
 
     /// A machine with five entries: a founding, and four nodes that could not be drained.
@@ -94,20 +112,47 @@ mod tests {
     }
 
     fn numbers(from: u64, limit: u32) -> (Vec<u64>, Vec<u8>) {
-        let answer = list(&machine(), &v1::ListAuditRequest { from, limit });
+        let answer = list(&machine(), &v1::ListAuditRequest { from, limit, ..Default::default() });
         assert_eq!(answer.last_number, 5);
         (answer.entries.iter().map(|entry| entry.number).collect(), answer.hash_before)
     }
 
     #[test]
     fn a_page_begins_where_it_is_asked_to_and_brings_the_hash_before_it() {
-        let all = list(&machine(), &v1::ListAuditRequest { from: 1, limit: 0 }).entries;
+        let all = list(&machine(), &v1::ListAuditRequest { from: 1, ..Default::default() }).entries;
         assert_eq!(numbers(1, 2), (vec![1, 2], vec![0; 32]));
         assert_eq!(numbers(3, 2), (vec![3, 4], all[1].hash.clone()));
         assert_eq!(numbers(0, 2), (vec![4, 5], all[2].hash.clone()), "the newest ones");
         assert_eq!(numbers(6, 2), (vec![], all[4].hash.clone()));
         assert_eq!((all[1].refused.as_str(), all[1].target.as_str(), all[1].actor.as_str()), ("LAB4005", "node 92", "ann"));
     }
+
+    #[test]
+    fn entries_are_found_by_target_action_and_time_also_when_the_oldest_have_left() {
+        let mut machine = machine();
+        assert_eq!(list(&machine, &v1::ListAuditRequest::default()).kept_from_unix_ms, None, "nothing has left");
+        // Entry n is of millisecond n; the first nine leave.
+        for index in 6..AUDIT_MAX as u64 + 10 {
+            let drain = Command::SetDraining { node: 90 + index % 10, draining: true, actor: "ann".into(), reason: String::new() };
+            let time = Timestamp(i64::try_from(index).expect("a small number") * 1_000_000);
+            machine.apply(Stamp { index, time, term: 1 }, drain).reply.expect_err("a refusal");
+        }
+        let ask = |from, action: &str, until| {
+            let (actions, targets) = (vec![action.to_owned()], vec!["node 90".to_owned(), "node 93".to_owned()]);
+            list(&machine, &v1::ListAuditRequest { from, limit: 3, actions, targets, since_unix_ms: None, until_unix_ms: Some(until) })
+        };
+        let found = |answer: v1::ListAuditResponse| (answer.entries.iter().map(|entry| entry.number).collect(), answer.last_number);
+        assert_eq!(found(ask(0, "drain", 50)), (vec![40, 43, 50], 50));
+        assert_eq!(found(ask(1, "drain", 50)), (vec![10, 13, 20], 50));
+        assert_eq!(found(ask(u64::MAX, "drain", 50)), (vec![], 50));
+        assert_eq!(found(ask(0, "setpoint", 50)), (vec![], 50));
+        assert_eq!(found(ask(0, "drain", 9)), (vec![], 0));
+        let lately = v1::ListAuditRequest { since_unix_ms: Some(10_008), ..Default::default() };
+        assert_eq!(found(list(&machine, &lately)), (vec![10_008, 10_009], 10_009));
+        let oldest = ask(1, "drain", 50);
+        assert_eq!((oldest.kept_from_unix_ms, oldest.hash_before), (Some(10), machine.audit_anchor().to_vec()));
+    }
+
     #[test]
     fn who_listens_is_told_of_each_entry_once() {
         let machine = machine();

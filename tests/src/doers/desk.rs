@@ -189,7 +189,7 @@ async fn audit(client: &Client, from: u64) -> anyhow::Result<Vec<v1::AuditEntry>
     let mut entries: Vec<v1::AuditEntry> = Vec::new();
     loop {
         let from = entries.last().map_or(from, |last| last.number + 1);
-        let request = v1::ListAuditRequest { from, limit: PAGE };
+        let request = v1::ListAuditRequest { from, limit: PAGE, ..Default::default() };
         let page = AuditServiceClient::new(client.channel()).list_audit(request).await?.into_inner();
         if page.entries.is_empty() {
             return Ok(entries);

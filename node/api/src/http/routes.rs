@@ -99,11 +99,20 @@ pub(super) struct AuditQuery {
     from: u64,
     #[serde(default)]
     limit: u32,
+    /// With commas between them, as the targets.
+    #[serde(default)]
+    actions: String,
+    #[serde(default)]
+    targets: String,
+    since: Option<i64>,
+    until: Option<i64>,
 }
 
 pub(super) async fn audit(State(state): State<HttpState>, query: Parameters<AuditQuery>) -> Answer<v1::ListAuditResponse> {
-    let AuditQuery { from, limit } = parameters(query)?;
-    Ok(Json(state.services.cluster.read(|machine| crate::audit::list(machine, &v1::ListAuditRequest { from, limit }))))
+    let AuditQuery { from, limit, actions, targets, since: since_unix_ms, until: until_unix_ms } = parameters(query)?;
+    let each = |list: &str| list.split_terminator(',').map(str::to_owned).collect();
+    let request = v1::ListAuditRequest { from, limit, actions: each(&actions), targets: each(&targets), since_unix_ms, until_unix_ms };
+    Ok(Json(state.services.cluster.read(|machine| crate::audit::list(machine, &request))))
 }
 
 #[derive(Deserialize)]

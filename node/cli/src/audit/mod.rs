@@ -114,7 +114,7 @@ async fn page(client: &Client, from: u64, limit: u32) -> Result<(Vec<AuditRow>, 
     let answer = client
         .call(Repeat::Harmless, async |channel, _| {
             let mut service = AuditServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-            service.list_audit(v1::ListAuditRequest { from, limit }).await.map(Response::into_inner)
+            service.list_audit(v1::ListAuditRequest { from, limit, ..Default::default() }).await.map(Response::into_inner)
         })
         .await?;
     let mut before = answer.hash_before;
