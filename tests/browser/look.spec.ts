@@ -37,6 +37,11 @@ for (const colorScheme of ['light', 'dark'] as const) {
       expect(await violations(lab), at).toEqual([]);
     }
     await lab.goTo('Tags');
+    await lab.rows.first().click();
+    await lab.page.keyboard.type('p g');
+    expect(await violations(lab), 'the letters of segments').toEqual([]);
+    await lab.page.keyboard.press('Escape');
+    await lab.page.getByRole('button', { name: 'Columns' }).click();
     await lab.filter(WRITABLE_TAG);
     await lab.row(WRITABLE_TAG).dblclick();
     await lab.panel.getByLabel('New value').fill('-99999');

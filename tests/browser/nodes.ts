@@ -19,7 +19,16 @@ export interface Cluster {
   nodes: { name: string; http: string; role: string; draining?: boolean }[];
   segments: { name: string; owner: string; home: string; epoch: string; held?: { tag: string }[] }[];
   /** The latest first; times in ms since the former owner was lost. */
-  takeovers: { segment: string; from: string; assignedMs: string; connectedMs: string; readMs: string; enabledMs: string }[];
+  takeovers: {
+    segment: string;
+    from: string;
+    to: string;
+    beganUnixMs: string;
+    assignedMs: string;
+    connectedMs: string;
+    readMs: string;
+    enabledMs: string;
+  }[];
 }
 
 export interface Tag {

@@ -14,13 +14,16 @@ const SIZES = [
   { width: 800, height: 1000 },
   { width: 1280, height: 720 },
 ];
+const PAST = `${new Date(Date.now() - 300_000).toISOString().slice(0, 19)}Z`;
 /** What can be seen only after something was chosen. */
 const CHOSEN = {
   device: 'devices?of=furnace/furnace-1',
   tag: 'tags?of=cryo/chiller-1/temperature_setpoint',
   alarm: 'alarms?of=cryo/cryostat-1/cold_head/too_warm',
+  'past-cluster': `cluster?past=${PAST}`,
+  'past-commands': `commands?past=${PAST}`,
   wall: '?kiosk=1',
-  past: `?past=${new Date(Date.now() - 300_000).toISOString().slice(0, 19)}Z`,
+  past: `?past=${PAST}`,
 };
 
 for (const colorScheme of ['light', 'dark'] as const) {

@@ -1,13 +1,15 @@
 // Who did what in the mock's lab, in the order in which it happened. It begins with a past, so that there is something to page through.
 
+import { createHash } from 'node:crypto';
 import { create } from '@bufbuild/protobuf';
-import { ListAuditResponseSchema } from '../src/gen/labkeeper/v1/audit_pb.js';
+import { AuditEntrySchema, ListAuditResponseSchema } from '../src/gen/labkeeper/v1/audit_pb.js';
 
 const LIMIT_DEFAULT = 100;
 const LIMIT_MAX = 1_000;
 /** Entries from before the mock began, and the pause between them. */
 const PAST = 1_500;
 const PAST_EVERY_MS = 7 * 60_000;
+const ORIGIN = new Uint8Array(32);
 const ns = (ms) => BigInt(Math.round(ms)) * 1_000_000n;
 
 const SETPOINT = 'cryo/chiller-1/temperature_setpoint';
@@ -16,7 +18,7 @@ const ROUNDS = [
   { actor: 'ann', action: 'setpoint', target: SETPOINT, detail: '20 -> 18 degC', before: '20', after: '18', reason: 'warm water' },
   { actor: 'ben', action: 'alarm', target: 'gas/gas-1/argon_bottle/low', detail: 'acknowledged', reason: 'bottle ordered' },
   { actor: 'run 42', action: 'setpoint', target: SETPOINT, detail: '99 is outside 5 to 40 degC', refused: 'LAB3005' },
-  { actor: 'labkeeper', action: 'ownership', target: 'vacuum', detail: 'lab-n2 -> lab-n1 (epoch 10): home is back' },
+  { actor: 'labkeeper', action: 'session', target: 'lab-n2', detail: 'session 4 begins' },
   { actor: 'ann', action: 'setpoint', target: SETPOINT, detail: '18 -> 20 degC', before: '18', after: '20' },
 ];
 
@@ -29,24 +31,36 @@ export class Audit {
 
   note(deed, at = Date.now()) {
     const number = BigInt(this.entries.length + 1);
-    this.entries.push({
-      ...deed,
-      number,
-      logIndex: 20_000n + number,
-      timeUnixNs: ns(at),
-      hash: new Uint8Array(32).fill(Number(number % 251n)),
-    });
+    const entry = create(AuditEntrySchema, { ...deed, number, logIndex: 20_000n + number, timeUnixNs: ns(at) });
+    this.entries.push({ ...entry, hash: hashOf(this.entries.at(-1)?.hash ?? ORIGIN, entry) });
   }
 
   /** As a node pages through it. */
   list(asked) {
     const limit = Math.min(Number(asked.get('limit') ?? 0) || LIMIT_DEFAULT, LIMIT_MAX);
-    const from = Number(asked.get('from') ?? 0) || Math.max(1, this.entries.length - limit + 1);
-    const hashBefore = this.entries[from - 2]?.hash ?? new Uint8Array(32);
-    return create(ListAuditResponseSchema, {
-      hashBefore,
-      entries: this.entries.slice(from - 1, from - 1 + limit),
-      lastNumber: BigInt(this.entries.length),
-    });
+    const from = Number(asked.get('from'));
+    const msOf = ({ timeUnixNs }) => Number(timeUnixNs / 1_000_000n);
+    const isAmong = (name, word) => !asked.get(name) || asked.get(name).split(',').includes(word);
+    const then = this.entries.filter((entry) => msOf(entry) <= Number(asked.get('until') ?? Infinity));
+    const wanted = then.filter(
+      (entry) =>
+        entry.number >= from &&
+        msOf(entry) >= Number(asked.get('since')) &&
+        isAmong('actions', entry.action) &&
+        isAmong('targets', entry.target),
+    );
+    const entries = from === 0 ? wanted.slice(-limit) : wanted.slice(0, limit);
+    const hashBefore = then[Number(entries[0]?.number ?? then.length + 1) - 2]?.hash ?? ORIGIN;
+    return create(ListAuditResponseSchema, { hashBefore, entries, lastNumber: BigInt(then.length) });
   }
+}
+
+/** As a node chains them. */
+function hashOf(hashBefore, { number, logIndex, timeUnixNs, actor, action, target, detail, reason, before, after, commandId, refused }) {
+  const hash = createHash('sha256').update(hashBefore);
+  const put = (figure, bytes) => hash.update(figure.toString(16).padStart(2 * bytes, '0'), 'hex');
+  for (const figure of [number, logIndex, timeUnixNs]) put(figure, 8);
+  for (const text of [actor, action, target, detail, reason, before, after]) put(Buffer.byteLength(text), 4).update(text);
+  put(commandId ? 1 : 0, 1).update(commandId.replaceAll('-', ''), 'hex');
+  return put(Number(refused.slice(3)), 2).digest();
 }

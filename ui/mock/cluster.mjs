@@ -165,7 +165,7 @@ export class Cluster {
       actor: 'labkeeper',
       action: 'ownership',
       target: segment.name,
-      detail: `${from} -> ${owner} (epoch ${segment.epoch})`,
+      detail: `${from} -> ${owner} (epoch ${segment.epoch}): it was moved`,
     });
     const assignedMs = BigInt(Date.now() - began);
     const takeover = { segment: segment.name, from, to: owner, epoch: segment.epoch, cause, beganUnixMs: BigInt(began), assignedMs };
@@ -179,6 +179,9 @@ export class Cluster {
     const devices = this.devicesOf(takeover.segment);
     const steps = { endedMs: after(0), connectedMs: after(CONNECT_MS), readMs: after(READ_MS), enabledMs: after(READ_MS) };
     Object.assign(takeover, steps, { devices, devicesReached: devices });
+    const { segment, from, to, epoch, enabledMs, assignedMs } = takeover;
+    const detail = `${from} -> ${to} (epoch ${epoch}): it was moved; in control again after ${enabledMs} ms: assigned +${assignedMs}`;
+    this.audit.note({ actor: 'labkeeper', action: 'takeover', target: segment, detail });
     this.onChange();
   }
 

@@ -80,6 +80,14 @@ const ALARM_DEEDS = {
 export type AlarmDeed = keyof typeof ALARM_DEEDS;
 export type AlarmRequest<Deed extends AlarmDeed> = MessageInitShape<(typeof ALARM_DEEDS)[Deed]>;
 
+/** Which entries of the audit; times are UTC, in whole ms. */
+interface AuditChoice {
+  actions?: readonly string[];
+  targets?: readonly string[];
+  since?: number;
+  until?: number;
+}
+
 export class Client {
   readonly hands = new Hands(this);
 
@@ -114,7 +122,10 @@ export class Client {
     this.post(ControlChildRequestSchema, ControlChildResponseSchema, 'api/v1/tree/control', request, { waitMs: TASK_MS_MAX, isOnce: true });
 
   /** Entries of the audit from this number on; from 0 the newest. */
-  listAudit = (from: bigint, limit: number) => this.get(ListAuditResponseSchema, `api/v1/audit?from=${from}&limit=${limit}`);
+  listAudit = (from: bigint, limit: number, only: AuditChoice = {}) => {
+    const asked = new URLSearchParams(Object.entries({ from, limit, ...only }).map(([name, value]) => [name, String(value)]));
+    return this.get(ListAuditResponseSchema, `api/v1/audit?${asked}`);
+  };
 
   getTags = async (selectors: readonly string[]) => {
     const asked = new URLSearchParams(selectors.map((selector) => ['selector', selector]));
@@ -171,11 +182,11 @@ export class Client {
   }
 
   /** Where a command stands, after waiting for its end for a while; undefined if no node has heard of it. */
-  async followCommand(id: string, isVerified = true): Promise<Command | undefined> {
+  async followCommand(id: string, isVerified = true, waitMs = FOLLOW_MS_MAX): Promise<Command | undefined> {
     const wait = isVerified ? 'verified' : 'written';
-    const path = `api/v1/commands/${encodeURIComponent(id)}?wait=${wait}&wait_ms_max=${FOLLOW_MS_MAX}`;
+    const path = `api/v1/commands/${encodeURIComponent(id)}?wait=${wait}&wait_ms_max=${waitMs}`;
     try {
-      return (await this.call(GetCommandResponseSchema, { method: 'GET', path, waitMs: FOLLOW_MS_MAX })).command;
+      return (await this.call(GetCommandResponseSchema, { method: 'GET', path, waitMs })).command;
     } catch (error) {
       if (error instanceof Refusal && error.status === 404) return undefined;
       throw error;

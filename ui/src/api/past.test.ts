@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { AlarmJournalEntrySchema, ListAlarmsResponseSchema } from '../gen/labkeeper/v1/alarm_pb.js';
 import { AuditEntrySchema, ListAuditResponseSchema } from '../gen/labkeeper/v1/audit_pb.js';
 import { GetClusterStatusResponseSchema } from '../gen/labkeeper/v1/cluster_pb.js';
+import { CommandSchema, CommandState } from '../gen/labkeeper/v1/command_pb.js';
 import { Access, TagSchema } from '../gen/labkeeper/v1/site_pb.js';
 import type { Client } from './client';
 import { PastClient } from './past';
@@ -21,17 +22,19 @@ const JOURNAL = Array.from({ length: 2_500 }, (_, i) => {
   });
 });
 
-function past() {
+function past(more: object = {}) {
   const asked: string[][] = [];
   const now = {
     getCluster: async () => create(GetClusterStatusResponseSchema),
     getMoment: async (globs: string[]) => (asked.push(globs), []),
     listAlarms: async () => create(ListAlarmsResponseSchema),
     listAlarmJournal: async (limit: number, before: bigint) => JOURNAL.filter(({ number }) => !before || number < before).slice(0, limit),
-    listAudit: async (from: bigint, limit: number) => {
-      const first = Number(from) || AUDIT.length - limit + 1;
-      return create(ListAuditResponseSchema, { entries: AUDIT.slice(first - 1, first - 1 + limit), lastNumber: BigInt(AUDIT.length) });
+    listAudit: async (from: bigint, limit: number, { until = Infinity }) => {
+      const then = AUDIT.slice(0, until / 1_000);
+      const first = Number(from) || then.length - limit + 1;
+      return create(ListAuditResponseSchema, { entries: then.slice(first - 1, first - 1 + limit), lastNumber: BigInt(then.length) });
     },
+    ...more,
   } as unknown as Client;
   const tags = new Map([
     ['a/b/read', create(TagSchema, { access: Access.READ })],
@@ -44,7 +47,7 @@ function past() {
 it('answers with nothing of now, and does nothing', async () => {
   const { client } = past();
   await expect(client.hands.listControl()).rejects.toThrow('409');
-  await expect(client.listCommands()).rejects.toThrow('409');
+  await expect(client.getTree('lab-a')).rejects.toThrow('409');
   await expect(client.hands.takeControl({ id: '1', scope: 'device/a' })).rejects.toThrow('409');
 });
 
@@ -67,4 +70,23 @@ it('ends the audit with the last entry before the moment', async () => {
 it('finds an alarm that lasted then, however long before it was raised', async () => {
   const { alarms } = await past().client.listAlarms();
   expect(alarms).toMatchObject([{ alarm: 'a/b/c/hi', state: 'unacknowledged', active: true }]);
+});
+
+it('tells commands as far as they had got, and of those that the site has forgotten what the audit has', async () => {
+  const steps = [CommandState.COMMITTED, CommandState.FAILED].map((state, i) => ({ state, timeUnixNs: ns(AT + i) }));
+  const kept = create(CommandSchema, { id: 'kept', state: CommandState.FAILED, error: { message: 'no answer' }, steps });
+  const entries = [
+    { commandId: 'refused', refused: 'LAB3005', detail: 'too warm' },
+    { commandId: 'old', after: '-4.5' },
+    { commandId: 'kept' },
+  ];
+  const { client } = past({
+    listAudit: async () => create(ListAuditResponseSchema, { entries }),
+    followCommand: async (id: string) => (id === 'kept' ? kept : undefined),
+  });
+  expect(await client.listCommands()).toMatchObject([
+    { id: 'kept', state: CommandState.COMMITTED, error: undefined },
+    { id: 'old', value: { kind: { value: -4.5 } }, error: { message: 'What became of it is no longer kept.' } },
+    { id: 'refused', state: CommandState.REJECTED, error: { code: 'LAB3005', message: 'too warm' } },
+  ]);
 });

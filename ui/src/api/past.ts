@@ -6,8 +6,9 @@
 
 import { create } from '@bufbuild/protobuf';
 import { hasSetpoint } from '../command/entry';
+import { commandOf, COMMANDS, ENTRIES_MAX, MOVES } from '../data/audited';
 import { Journal, timeOf } from '../data/journal';
-import { alarmsAt, changedSince, clusterAt, readingsAt, SETPOINT } from '../data/past';
+import { alarmsAt, changedSince, clusterAt, commandAt, readingsAt, SETPOINT } from '../data/past';
 import { ListAlarmsResponseSchema } from '../gen/labkeeper/v1/alarm_pb.js';
 import type { Alarm, Site, Tag } from '../gen/labkeeper/v1/site_pb.js';
 import { Client } from './client';
@@ -18,6 +19,9 @@ export interface Declarations {
   tagOf: (path: string) => Tag | undefined;
   alarmOf: (path: string) => Alarm | undefined;
 }
+
+/** Commands before the moment that are shown: a screen of them, at a question each. */
+const COMMANDS_MAX = 20;
 
 /** An answer of the kind that a node gives when it decides against something. */
 const refuse = async () =>
@@ -41,7 +45,21 @@ export class PastClient extends Client {
   override getHistory: Client['getHistory'] = (tag, { from, to }, points) =>
     this.once(`${tag} ${from} ${to} ${points}`, () => this.now.getHistory(tag, { from, to }, points));
 
-  override getCluster = () => this.once('cluster', async () => clusterAt(this.ms, await this.now.getCluster()));
+  override getCluster = () =>
+    this.once('cluster', async () => {
+      const [cluster, moves] = await Promise.all([this.now.getCluster(), this.now.listAudit(0n, ENTRIES_MAX, { actions: MOVES })]);
+      return clusterAt(this.ms, cluster, moves);
+    });
+
+  /** The audit says which they were; their stages are kept for a day. */
+  override listCommands = async () => {
+    const { entries } = await this.listAudit(0n, COMMANDS_MAX, { actions: COMMANDS });
+    const commands = entries.map(async (entry) => {
+      const kept = entry.commandId && (await this.once(entry.commandId, () => this.now.followCommand(entry.commandId, true, 0)));
+      return kept ? commandAt(this.ms, kept) : commandOf(entry);
+    });
+    return (await Promise.all(commands)).reverse();
+  };
 
   override getTags = async (selectors: readonly string[]) => {
     const isGlob = (selector: string) => /[*?]/.test(selector);
@@ -76,12 +94,10 @@ export class PastClient extends Client {
       return (await this.journal.read(this.ms)).filter(this.isBefore).slice(0, limit);
     });
 
-  override listAudit: Client['listAudit'] = async (from, limit) => {
-    const lastNumber = await this.once('last entry', () => this.findLastEntry());
-    const first = from > 0n ? from : lastNumber - BigInt(limit) + 1n;
-    const answer = await this.once(`audit ${from} ${limit}`, () => this.now.listAudit(first > 1n ? first : 1n, limit));
-    return { ...answer, entries: answer.entries.filter(({ number }) => number <= lastNumber), lastNumber };
-  };
+  override listAudit: Client['listAudit'] = (from, limit, only) =>
+    this.once(`audit ${from} ${limit} ${JSON.stringify(only)}`, () =>
+      this.now.listAudit(from, limit, { ...only, until: Math.floor(this.ms) }),
+    );
 
   private isBefore = (entry: { timeUnixNs: bigint }): boolean => timeOf(entry) <= this.ms;
 
@@ -91,18 +107,5 @@ export class PastClient extends Client {
     this.known.set(question, answer);
     if (!known) answer.catch(() => this.known.delete(question));
     return answer;
-  }
-
-  /** Entries are numbered in the order of time: halving finds one of a million with twenty small questions. */
-  private async findLastEntry(): Promise<bigint> {
-    let [before, after] = [0n, (await this.now.listAudit(0n, 1)).lastNumber + 1n];
-    while (after - before > 1n) {
-      const [entry] = (await this.now.listAudit((before + after) / 2n, 1)).entries;
-      // What was asked for may have left the log; then the oldest that is kept is told.
-      if (!entry || entry.number >= after) break;
-      if (this.isBefore(entry)) before = entry.number;
-      else after = entry.number;
-    }
-    return before;
   }
 }

@@ -51,6 +51,11 @@ export function isOver({ state, kind }: Command, isVerified = kind !== CommandKi
   return isFinal(state) || (!isVerified && state === CommandState.WRITTEN);
 }
 
+/** Whether it is known to be on its way: of an old one, only that it was taken may be kept, which its error says. */
+export function isPending(command: Command): boolean {
+  return !isOver(command) && command.error === undefined;
+}
+
 /** Whether it ended otherwise than asked. */
 export function isFailure(state: CommandState): boolean {
   return state > CommandState.VERIFIED;

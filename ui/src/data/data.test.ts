@@ -75,3 +75,9 @@ describe('the window of rows', () => {
     expect(scrollToRow(2, 280, 280, 28)).toBe(56);
   });
 });
+
+it('a group of the site file cuts across segments', () => {
+  const beside = { trust: () => 'good' as const, alarm: () => undefined, device: () => '', isIn: (group: string) => group === 'cooling' };
+  const fits = (text: string) => parseFilter(text).test({ tag: 'a/b/c', description: '', owner: '' }, beside);
+  expect([fits('group:Cooling'), fits('group:pumps')]).toEqual([true, false]);
+});

@@ -3,6 +3,7 @@
 //   temp              its name, its description or that of its device has "temp" (any case)
 //   cryo/*/outlet_?   its name fits the glob: * any run of characters, ? one
 //   segment:cryo      its segment is cryo
+//   group:cooling     its device is in that group of the site file
 //   name:*temp*       its own name, without its device, fits
 //   owner:n1          its segment's owner is n1
 //   quality:bad       bad, uncertain, good, or stale
@@ -21,6 +22,8 @@ export interface Beside {
   alarm: () => Pick<AlarmStatus, 'acknowledged'> | undefined;
   /** The description of its device. */
   device: () => string;
+  /** Whether its device is in a group. */
+  isIn?: (group: string) => boolean;
 }
 
 /** What a filter asks of a tag. */
@@ -46,8 +49,9 @@ export function parseFilter(text: string): Filter {
 }
 
 function parseWord(word: string): Test {
-  const [, key, wanted = ''] = /^(segment|name|owner|quality|alarm):(.*)$/.exec(word) ?? [];
+  const [, key, wanted = ''] = /^(segment|group|name|owner|quality|alarm):(.*)$/.exec(word) ?? [];
   if (key === 'segment') return ({ tag }) => tag.toLowerCase().startsWith(wanted);
+  if (key === 'group') return (_, { isIn }) => isIn?.(wanted) === true;
   if (key === 'owner') return ({ owner }) => owner.toLowerCase().startsWith(wanted);
   if (key === 'quality') return (_, { trust }) => trust().startsWith(wanted);
   if (key === 'alarm') return (_, { alarm }) => (wanted.startsWith('unack') ? alarm()?.acknowledged === false : alarm() !== undefined);

@@ -1,6 +1,7 @@
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { AlarmJournalEntrySchema, AlarmStatusSchema } from '../gen/labkeeper/v1/alarm_pb.js';
+import { ListAuditResponseSchema } from '../gen/labkeeper/v1/audit_pb.js';
 import { GetClusterStatusResponseSchema } from '../gen/labkeeper/v1/cluster_pb.js';
 import { HistoryGapReason, TagHistorySchema } from '../gen/labkeeper/v1/history_pb.js';
 import { AlarmSchema } from '../gen/labkeeper/v1/site_pb.js';
@@ -71,15 +72,30 @@ describe('alarms at a past moment', () => {
   });
 });
 
-it('says who drove a segment, as far back as takeovers are told', () => {
-  const moved = { segment: 'cryo', from: 'lab-a', to: 'lab-b', beganUnixMs: BigInt(AT), assignedMs: 300n, enabledMs: 800n };
-  const ownerAt = (ms: number, takeovers = [moved]) =>
-    clusterAt(ms, create(GetClusterStatusResponseSchema, { segments: [{ name: 'cryo', owner: 'lab-b', sinceUnixMs: BigInt(AT + 300) }], takeovers })).segments[0]?.owner; // prettier-ignore
-  expect([AT - 1, AT + 100, AT + 1_000].map((ms) => ownerAt(ms))).toEqual(['lab-a', '', 'lab-b']);
-  expect(
-    ownerAt(
-      AT - 1,
-      Array.from({ length: 20 }, () => moved),
-    ),
-  ).toBe('an unknown node');
+describe('who drove a segment', () => {
+  const segments = [{ name: 'cryo', owner: 'lab-b', sinceUnixMs: BigInt(AT + 300) }];
+  const takeovers = [
+    { segment: 'cryo', from: 'lab-a', to: 'lab-b', epoch: 9n, beganUnixMs: BigInt(AT), assignedMs: 300n, enabledMs: 800n },
+  ];
+  const cluster = create(GetClusterStatusResponseSchema, { segments, takeovers });
+  const owners = (times: number[], moves: MessageInitShape<typeof ListAuditResponseSchema> = {}) =>
+    times.map((ms) => clusterAt(AT + ms, cluster, create(ListAuditResponseSchema, moves)).segments[0]?.owner);
+
+  it('is nobody from the loss of one owner until the next has control', () => {
+    expect(owners([-1, 100, 500, 1_000])).toEqual(['lab-a', '', '', 'lab-b']);
+  });
+
+  it('is read from the audit where the latest takeovers do not tell, as far back as that is kept', () => {
+    const entry = (ms: number, detail: string) => ({ target: 'cryo', timeUnixNs: ns(AT + ms), detail });
+    const entries = [
+      entry(-8_000, "lab-c -> nobody (epoch 7): the owner's session ran out"),
+      entry(-6_000, "nobody -> lab-a (epoch 8): the owner's session ran out"),
+      entry(
+        -5_700,
+        "lab-c -> lab-a (epoch 8): the owner's session ran out; in control again after 3200 ms: assigned +3000, connected +3100",
+      ),
+    ];
+    const moves = { entries, keptFromUnixMs: BigInt(AT - 20_000) };
+    expect(owners([-20_001, -9_001, -9_000, -5_801, -5_800], moves)).toEqual(['an unknown node', 'lab-c', '', '', 'lab-a']);
+  });
 });

@@ -4,6 +4,7 @@
 
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { type AlarmJournalEntry, type AlarmStatus, AlarmStatusSchema } from '../gen/labkeeper/v1/alarm_pb.js';
+import type { ListAuditResponse } from '../gen/labkeeper/v1/audit_pb.js';
 import {
   type GetClusterStatusResponse,
   GetClusterStatusResponseSchema,
@@ -13,18 +14,19 @@ import {
   SegmentStatusSchema,
   type TakeoverStatus,
 } from '../gen/labkeeper/v1/cluster_pb.js';
+import type { Command } from '../gen/labkeeper/v1/command_pb.js';
 import { HistoryGapReason, type TagHistory } from '../gen/labkeeper/v1/history_pb.js';
 import type { Alarm, Site } from '../gen/labkeeper/v1/site_pb.js';
 import { type TagReading, TagReadingSchema } from '../gen/labkeeper/v1/tag_pb.js';
 import { Quality, SampleSchema, type Value, ValueSchema } from '../gen/labkeeper/v1/value_pb.js';
 import { worstFirst } from './alarms';
+import { takeoversIn, wholeSince } from './audited';
+import { timeOf } from './journal';
 import { samplesOf } from './series';
 
 /** Behind a tag's name, what it was set to. */
 export const SETPOINT = '@setpoint';
-/** Most takeovers that a node tells. */
-const TAKEOVERS_MAX = 20;
-/** Who drove a segment, where they do not reach back so far. */
+/** Who drove a segment, where no record reaches back so far. */
 const SOMEBODY = 'an unknown node';
 /** An interval is no reading: it tells what was usual in its hour. */
 const NO_READING = Quality.UNCERTAIN_STALE;
@@ -83,27 +85,36 @@ function valueOf(value: number, text: string | undefined, type: string): Value |
   return create(ValueSchema, { kind: type === 'bool' ? { case: 'boolean', value: value !== 0 } : { case: 'number', value } });
 }
 
-/** Who drove what at `ms`, as far as the list of takeovers tells. */
-export function clusterAt(ms: number, cluster: GetClusterStatusResponse): GetClusterStatusResponse {
+/** Who drove what at `ms`, and the takeovers that had begun by then. `moves` is what the audit says of owners. */
+export function clusterAt(ms: number, cluster: GetClusterStatusResponse, moves: ListAuditResponse): GetClusterStatusResponse {
+  const all = takeoversIn(moves.entries, cluster.takeovers);
+  const takeovers = all.filter(({ beganUnixMs }) => beganUnixMs <= ms);
   const segments = cluster.segments.map((segment) => {
-    const owner = ownerAt(ms, segment, cluster.takeovers);
+    const owner = ownerAt(ms, segment, all, wholeSince(moves) <= ms);
     const { name, devices } = segment;
     return create(SegmentStatusSchema, { name, devices, owner, sinceUnixMs: BigInt(Math.floor(ms)), leaseRemainingMs: 1n });
   });
   const owners = [...new Set(segments.map(({ owner }) => owner))].filter((name) => name !== '');
   const { siteName, siteVersion, initialised } = cluster;
   const nodes = owners.map((name) => create(NodeStatusSchema, { name, role: NodeRole.FOLLOWER }));
-  return create(GetClusterStatusResponseSchema, { siteName, siteVersion, initialised, segments, nodes });
+  return create(GetClusterStatusResponseSchema, { siteName, siteVersion, initialised, segments, nodes, takeovers });
 }
 
-/** Empty while nobody did. */
-function ownerAt(ms: number, { name, owner, sinceUnixMs }: SegmentStatus, takeovers: readonly TakeoverStatus[]): string {
-  if (Number(sinceUnixMs) <= ms) return owner;
+/** Empty while nobody did. `isWhole`: whether no takeover since then is missing. */
+function ownerAt(ms: number, { name, owner, sinceUnixMs }: SegmentStatus, takeovers: readonly TakeoverStatus[], isWhole: boolean): string {
   // The newest come first.
   const own = takeovers.filter(({ segment }) => segment === name);
   const last = own.find(({ beganUnixMs }) => Number(beganUnixMs) <= ms);
-  if (!last) return takeovers.length < TAKEOVERS_MAX ? (own.at(-1)?.from ?? '') : SOMEBODY;
-  return ms < Number(last.beganUnixMs + (last.enabledMs ?? last.assignedMs)) ? '' : last.to;
+  if (last && ms < Number(last.beganUnixMs + (last.enabledMs ?? last.assignedMs))) return '';
+  if (Number(sinceUnixMs) <= ms) return owner;
+  return last?.to ?? (isWhole ? own.at(-1)?.from : undefined) ?? SOMEBODY;
+}
+
+/** A command as far as it had got at `ms`. */
+export function commandAt(ms: number, command: Command): Command {
+  const steps = command.steps.filter((step) => timeOf(step) <= ms);
+  const last = steps.at(-1);
+  return last && steps.length < command.steps.length ? { ...command, steps, state: last.state, error: undefined } : command;
 }
 
 /** What is declared about the alarm of a path. */

@@ -11,9 +11,10 @@ import type { AlarmJournalEntry } from '../gen/labkeeper/v1/alarm_pb.js';
 import type { AuditEntry } from '../gen/labkeeper/v1/audit_pb.js';
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
 import { Asked, type Timer } from './asked.svelte';
+import type { Log } from './log.svelte';
 import type { Part } from './part';
 
-/** How often the mark moves, in ms: it costs a small question, and what is told again is at most so old. */
+/** How often the mark moves, in ms: what is told again is at most so old. */
 const KEEP_MS = 10_000;
 /** Whoever is back sooner has not left, in ms. */
 const AWAY_MS = 60_000;
@@ -48,23 +49,22 @@ export class Absence implements Part {
     private readonly client: Client,
     private readonly timer: Timer,
     private readonly browser: Pick<Browser, 'recall' | 'keep' | 'nextFrame'>,
+    private readonly log: Pick<Log, 'last'>,
   ) {}
 
   /** The leader tells of the cluster each second: a good moment to look whether the mark should move. */
   hear({ kind }: LiveResponse): void {
-    if (kind.case !== 'cluster' || this.timer.siteMs() - this.triedMs < KEEP_MS) return;
+    // Until it is told how far the log is, the mark stays, and so does what lies behind it.
+    if (kind.case !== 'cluster' || this.log.last === 0n || this.timer.siteMs() - this.triedMs < KEEP_MS) return;
     this.triedMs = this.timer.siteMs();
-    this.browser.nextFrame(() => void this.move());
+    this.browser.nextFrame(() => this.move());
   }
 
-  private async move(): Promise<void> {
+  private move(): void {
     const ms = this.timer.siteMs();
     const before = markOf(this.browser.recall('shown'));
-    const newest = await this.client.listAudit(0n, 1).catch(() => undefined);
-    // Nobody told how far the log is: the mark stays, and so does what lies behind it.
-    if (!newest) return;
     if (before && ms - before.ms > AWAY_MS) this.lookBack(before);
-    this.browser.keep('shown', JSON.stringify({ entry: String(newest.lastNumber), ms } satisfies Mark));
+    this.browser.keep('shown', JSON.stringify({ entry: String(this.log.last), ms } satisfies Mark));
   }
 
   private lookBack({ entry, ms }: Mark): void {

@@ -18,7 +18,7 @@ function world(kept?: string) {
     keep: (_: string, value: string) => void (state.kept = value),
     nextFrame: (run: () => void) => void (state.isLookedAt && run()),
   };
-  const absence = new Absence(client, { after: () => () => {}, siteMs: () => state.ms }, browser);
+  const absence = new Absence(client, { after: () => () => {}, siteMs: () => state.ms }, browser, { last: 70n });
   const hear = async (afterMs: number) => {
     state.ms += afterMs;
     absence.hear(create(LiveResponseSchema, CLUSTER));
@@ -38,7 +38,7 @@ it('remembers how far the log was shown, and asks for what came after', async ()
   state.isLookedAt = true;
   await hear(10_000);
   expect(absence.sinceMs).toBe(1_000_000);
-  expect(state.asked.at(-1)).toBe(71n);
+  expect(state.asked).toEqual([71n]);
   expect(absence.missed?.answer?.alarms).toHaveLength(1);
 });
 

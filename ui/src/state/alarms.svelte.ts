@@ -1,12 +1,12 @@
 // What needs somebody's attention, as the site has it.
 
-import { type AlarmDeed, type AlarmRequest, type Client, errorOf } from '../api/client';
-import { uuidV7 } from '../command/uuid';
+import type { AlarmDeed, AlarmRequest, Client } from '../api/client';
 import { isMoreThan, summaryOf, worstByTag } from '../data/alarms';
 import { ToldAlarms } from '../data/told-alarms';
 import type { AlarmStatus, ListAlarmsResponse } from '../gen/labkeeper/v1/alarm_pb.js';
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
 import { Asked, type Timer } from './asked.svelte';
+import { Deeds } from './deeds.svelte';
 import type { Part } from './part';
 
 /** How often it is looked whether the list is still the latest, in ms; a node that does not tell of alarms is asked for them as often. */
@@ -33,16 +33,18 @@ export class Alarms implements Part {
   /** By alarm. */
   deeds = $state.raw<ReadonlyMap<string, Deed>>(new Map());
 
+  private readonly carried: Deeds;
   private readonly told = new ToldAlarms();
   /** The list as the leader's socket told it last; undefined if it has not, or something was done since. */
   private latest: ListAlarmsResponse | undefined;
 
   constructor(
     private readonly client: Client,
-    private readonly timer: Timer,
+    timer: Timer,
     private readonly isLive: () => boolean,
   ) {
     this.listed = new Asked(this.source, timer, EVERY_MS);
+    this.carried = new Deeds(timer);
   }
 
   start(): () => void {
@@ -75,24 +77,19 @@ export class Alarms implements Part {
     return this.act('acknowledge', alarm, { occurrence, actor, comment });
   }
 
-  /** Does something about an alarm, one thing at a time. Answers whether the site did it. */
+  /** Does something about an alarm, one thing at a time; if the leader is lost meanwhile, at the next one. Answers whether the site did it. */
   async act<Name extends AlarmDeed>(deed: Name, alarm: string, request: AlarmRequest<Name>): Promise<boolean> {
     if (this.deeds.get(alarm)?.trouble === '') return false;
     this.setDeed(alarm, { trouble: '', hasChanged: false });
-    let refusal: Deed | undefined;
-    try {
-      await this.client.doAboutAlarm(deed, { ...request, alarm, id: uuidV7(this.timer.siteMs()) });
-    } catch (error) {
-      const { code, message } = errorOf(error);
-      refusal = { trouble: message, hasChanged: code === STALE };
-    }
-    this.setDeed(alarm, refusal);
+    const isDone = await this.carried.carry(alarm, (id) => this.client.doAboutAlarm(deed, { ...request, alarm, id }));
+    const refusal = this.carried.all.get(alarm)?.trouble;
+    this.setDeed(alarm, refusal && { trouble: refusal.message, hasChanged: refusal.code === STALE });
     // Of many at once, the last asks what has become of all: the socket may tell a little later.
     if (![...this.deeds.values()].some(({ trouble }) => trouble === '')) {
       this.latest = undefined;
       this.listed.start();
     }
-    return refusal === undefined;
+    return isDone;
   }
 
   /** The one place that says where alarms come from. */

@@ -20,6 +20,7 @@ import {
 } from '../command/deed';
 import { isOver } from '../command/progress';
 import { heardOf, listed } from '../command/recent';
+import { labelOf } from '../command/set';
 import { uuidV7 } from '../command/uuid';
 import { type Command, CommandState } from '../gen/labkeeper/v1/command_pb.js';
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
@@ -109,26 +110,27 @@ export class Commands implements Part {
 
   /**
    * Sends what was reviewed of several tags, each when the one before was answered: so they stand in the log in this order. What comes after a
-   * refused one stays reviewed. With a reason, that is the reason of all.
+   * refused one, or one without an answer in its time, stays reviewed. With a reason, that is the reason of all.
    */
   async sendAll(tags: readonly string[], actor: string, reason: string): Promise<void> {
     for (const tag of tags) {
       const flow = this.flows.get(tag);
       if (flow && reason) this.setFlow(tag, edit(flow, { reason }));
     }
-    for (const tag of tags) if (!(await this.send(tag, actor))) return;
+    const id = uuidV7(this.timer.siteMs());
+    for (const [at, tag] of tags.entries()) if (!(await this.send(tag, actor, labelOf(id, at, tags.length)))) return;
   }
 
   /**
-   * Sends what was reviewed. Returns with the first news of it: whether it may be done, as far as is known. A leader that dies under the finger is
-   * no reason to do nothing: whoever comes next is asked, until the time is up.
+   * Sends what was reviewed. Returns whether the site has said in time that it took it. A leader that dies under the finger is no reason to do
+   * nothing: whoever comes next is asked, until the time is up. `label` stands behind its reason.
    */
-  async send(tag: string, actor: string): Promise<boolean> {
+  async send(tag: string, actor: string, label = ''): Promise<boolean> {
     const reviewed = this.flows.get(tag);
-    if (!reviewed) return false;
+    if (reviewed?.stage !== 'review') return false;
     const siteMs = this.timer.siteMs();
-    const sent = confirm(reviewed, { id: uuidV7(siteMs), actor, siteMs });
-    if (sent === reviewed || sent.stage !== 'sent') return false;
+    const sent = confirm({ ...reviewed, reason: `${reviewed.reason} ${label}`.trim() }, { id: uuidV7(siteMs), actor, siteMs });
+    if (sent.stage !== 'sent') return false;
     this.setFlow(tag, sent);
     const { request, isVerified } = sent;
     const errand = {
@@ -140,15 +142,16 @@ export class Commands implements Part {
       follow: () => this.client.followCommand(request.id, isVerified),
       isOver: (command: Command) => isOver(command, isVerified),
     };
+    const isInTime = () => this.timer.siteMs() < errand.deadlineMs;
     return new Promise((news) => {
       const answer = (command: Command) => {
         this.onCommand(command);
-        news(command.state !== CommandState.REJECTED);
+        news(command.state !== CommandState.REJECTED && isInTime());
       };
       const trouble = (what: Parameters<typeof fail>[2], over: boolean) => {
         const flow = this.flows.get(tag);
         if (flow) this.setFlow(tag, fail(flow, request.id, what, over));
-        news(!over);
+        if (over || !isInTime()) news(false);
       };
       carryThrough(errand, carrierOf(this.timer), { answer, trouble }).catch((error: unknown) => trouble(errorOf(error), true));
     });

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { Client } from '../api/client';
 import { Access, TagSchema } from '../gen/labkeeper/v1/site_pb.js';
 import { TagReadingSchema } from '../gen/labkeeper/v1/tag_pb.js';
+import { Alarms } from './alarms.svelte';
 import { Commands } from './commands.svelte';
 import { Deeds } from './deeds.svelte';
 
@@ -106,4 +107,41 @@ it('a selection that is not used is given up', async () => {
   commands.setFlow(TAG, undefined);
   await settled();
   expect(posted.map(({ path }) => path)).toEqual(['/api/v1/commands/select', '/api/v1/commands/deselect']);
+});
+
+it('of a set, nothing overtakes a command whose answer was lost, and what follows a refused one stays as it was reviewed', async () => {
+  const { client, timer, posted } = site(undefined, { command: { state: 'COMMAND_STATE_REJECTED' } });
+  const commands = new Commands(
+    client,
+    timer,
+    () => true,
+    () => create(TagSchema, { access: Access.READ_WRITE, action: {} }),
+  );
+  for (const tag of ['a/b/first', 'a/b/second']) commands.propose({ ...reading, tag }, undefined);
+  await commands.sendAll(['a/b/first', 'a/b/second'], 'ann', 'warm up');
+  expect(new Set(posted.map(({ id }) => id)).size).toBe(1);
+  expect(commands.flows.get('a/b/second')).toMatchObject({ stage: 'review', reason: 'warm up' });
+});
+
+it('what is done about an alarm while no node answers is handed over again, under the same id', async () => {
+  const { client, timer, posted } = site(undefined, undefined, {});
+  const alarms = new Alarms(client, timer, () => false);
+  // This clock would have the list asked for without end.
+  alarms.listed.start = () => () => {};
+  expect(await alarms.act('acknowledge', 'a/b/c/hi', { occurrence: 1n })).toBe(true);
+  expect([posted.length, new Set(posted.map(({ id }) => id)).size, alarms.deeds.size]).toEqual([3, 1, 0]);
+});
+
+it('the rest of a set is not sent when the site is back long after it was confirmed', async () => {
+  const { client, timer, posted, settled } = site(...Array<undefined>(8), { command: { state: 'COMMAND_STATE_WRITTEN' } });
+  const commands = new Commands(
+    client,
+    timer,
+    () => true,
+    () => create(TagSchema, { access: Access.READ_WRITE, action: {} }),
+  );
+  for (const tag of ['a/b/first', 'a/b/second']) commands.propose({ ...reading, tag }, undefined);
+  await commands.sendAll(['a/b/first', 'a/b/second'], 'ann', '');
+  await settled();
+  expect([new Set(posted.map(({ id }) => id)).size, commands.flows.get('a/b/second')?.stage]).toEqual([1, 'review']);
 });

@@ -14,6 +14,7 @@ import type { Timer } from './asked.svelte';
 import { Commands } from './commands.svelte';
 import { Declared } from './declared.svelte';
 import { Deeds } from './deeds.svelte';
+import { Holders } from './holders.svelte';
 import { Log } from './log.svelte';
 import { Operator } from './operator.svelte';
 import type { Part } from './part';
@@ -42,6 +43,7 @@ export class Page {
   readonly sound: Sound;
   readonly declared: Declared;
   readonly log: Log;
+  readonly holders: Holders;
   readonly absence: Absence;
   readonly trends: Trends;
   /** The moment that it shows, UTC in ms; undefined if that is now. */
@@ -67,12 +69,13 @@ export class Page {
     this.sound = new Sound(browser, this.timer, () => (this.operator.hasSound ? this.alarms.all : []));
     this.declared = new Declared(this.client, this.timer);
     this.log = new Log(this.sockets);
-    this.absence = new Absence(this.client, this.timer, browser);
+    this.holders = new Holders(this.client.hands.listControl, this.timer, this.log);
+    this.absence = new Absence(this.client, this.timer, browser, this.log);
     this.commands = new Commands(this.client, this.timer, this.site.isLive, (tag) => this.declared.tagOf(tag));
     this.deeds = new Deeds(this.timer);
     this.trends = new Trends(this.client, this.timer, this.tags, browser);
-    // The trends take from the tags what these have heard.
-    this.parts = [this.site, this.tags, this.commands, this.alarms, this.declared, this.log, this.absence, this.trends];
+    // The trends take from the tags what these have heard, and the holders from the log.
+    this.parts = [this.site, this.tags, this.commands, this.alarms, this.declared, this.log, this.holders, this.absence, this.trends];
   }
 
   start(): void {

@@ -54,7 +54,7 @@ export class Past {
       site: new PastSite(browser, sockets, ms),
       tags: new Tags((selectors) => this.ask(selectors)),
       alarms: new Alarms(client, timer, () => true),
-      absence: new Absence(client, timer, browser),
+      absence: new Absence(client, timer, browser, now.log),
       commands: new Commands(
         client,
         timer,
@@ -67,7 +67,7 @@ export class Past {
   /** Asks for what every view shows, until the returned function is called. */
   start(): () => void {
     const cluster = new Asked(async () => this.page.site.load(await this.client.getCluster()), this.timer);
-    const stops = [cluster.start(), this.page.alarms.start()];
+    const stops = [cluster.start(), this.page.alarms.start(), this.page.commands.listed.start()];
     return () => {
       for (const stop of stops) stop();
       this.stopAsking();

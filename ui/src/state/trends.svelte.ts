@@ -119,10 +119,10 @@ export class Trends implements Part {
     if (Math.abs(now - this.now) >= this.stepMs) this.now = now;
   }
 
-  /** Where the page is that has one more tag than it had when it was left. */
-  with(tag: string): Partial<Route> {
-    const others = (this.left?.subject ?? '').split(',').filter((each) => each !== '' && each !== tag);
-    return { ...this.left, page: 'trends', subject: [...others, tag].join() };
+  /** Where the page is that has these tags beside those that it had when it was left. */
+  with(...tags: string[]): Partial<Route> {
+    const others = (this.left?.subject ?? '').split(',').filter((each) => each !== '' && !tags.includes(each));
+    return { ...this.left, page: 'trends', subject: [...others, ...tags].join() };
   }
 
   /** Keeps tags under a name in this browser; without any it is forgotten. */

@@ -1,6 +1,7 @@
 <!-- The alarm that comes first among those that nobody has acknowledged, below every page that does not list the alarms of now itself. -->
 <script lang="ts">
   import { isCalling } from '../data/alarms';
+  import { placeOf } from '../data/place';
   import { formatValue } from '../command/entry';
   import { describeAlarm, priorityOf } from '../format/alarm';
   import { formatUnit } from '../format/number';
@@ -9,7 +10,6 @@
   import Acknowledge from './parts/Acknowledge.svelte';
   import Link from './parts/Link.svelte';
   import Mark from './parts/Mark.svelte';
-  import { placeOf } from './overview/place';
   import { isOperated } from './parts/phone';
 
   /** `isPast`: what stands above is not now. */

@@ -3,6 +3,7 @@
   import type { Page } from '../state/page.svelte';
   import AlarmLine from './AlarmLine.svelte';
   import CriticalAlert from './CriticalAlert.svelte';
+  import GoTo from './GoTo.svelte';
   import Help from './Help.svelte';
   import { deedOf, EVERYWHERE, isTyping } from './keys';
   import { nextOf, TURN_MS } from './kiosk';
@@ -19,6 +20,7 @@
   let { page }: { page: Page } = $props();
   let main = $state<HTMLElement>();
   let help = $state<Help>();
+  let goTo = $state<GoTo>();
   let you = $state<You>();
   let moment = $state<MomentDialog>();
 
@@ -31,6 +33,7 @@
     if (!deed) return;
     event.preventDefault();
     if (deed === 'help') help?.open();
+    else if (deed === 'segment') goTo?.open();
     else if (deed === 'silence') page.sound.silence();
     else if (deed === 'filter') focusFilter();
     else if (deed === 'past') moment?.open();
@@ -79,16 +82,17 @@
     {:else}
       {#key pastMs}
         <Known asked={page.declared.asked} what="What the site consists of">
-          {#snippet children()}<Then {page} ms={pastMs} View={current.default} />{/snippet}
+          {#snippet children()}<Then {page} ms={pastMs} View={current.Past} />{/snippet}
         </Known>
       {/key}
     {/if}
   </main>
-  {#if !current.listsAlarms || pastMs !== undefined}<AlarmLine {page} isPast={pastMs !== undefined} />{/if}
+  {#if (page.operator.hasAlarmLine && !current.listsAlarms) || pastMs !== undefined}<AlarmLine {page} isPast={pastMs !== undefined} />{/if}
   <div class="spoken" role="status" aria-live="polite">{page.commands.announced}</div>
   <CriticalAlert {page} />
 </div>
 <Help own={current.keys ?? []} bind:this={help} />
+<GoTo {page} bind:this={goTo} />
 <You {page} bind:this={you} onhelp={() => help?.open()} />
 <MomentDialog {page} bind:this={moment} />
 

@@ -67,6 +67,7 @@
   <button class="who" title="{formatDate(page.site.ms)}. See all pages at a past moment" onclick={onmoment}
     ><time>{formatClock(page.site.ms)}</time> UTC</button
   >
+  {#if page.operator.hasLocalTime}<span class="quiet">{new Date(page.site.ms).toTimeString().slice(0, 5)} local</span>{/if}
   <button class="who" title="Your name, the theme and the keys" onclick={onoperator}>{page.operator.name || 'Your name?'}</button>
 </header>
 

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Page } from '../state/page.svelte';
   import { THEMES } from '../state/operator.svelte';
+  import Check from './parts/Check.svelte';
   import Tabs from './parts/Tabs.svelte';
 
   let { page, onhelp }: { page: Page; onhelp: () => void } = $props();
@@ -34,17 +35,15 @@
       chosen={page.operator.theme}
       onchoose={(theme) => page.operator.setTheme(theme)}
     />
+    <span>Clock</span>
+    <Check text="local time beside UTC" checked={page.operator.hasLocalTime} onchange={(is) => page.operator.setLocalTime(is)} />
+    <span>Alarm line</span>
+    <Check text="below every page" checked={page.operator.hasAlarmLine} onchange={(is) => page.operator.setAlarmLine(is)} />
     <span>Sound</span>
-    <label
-      ><input type="checkbox" checked={page.operator.hasSound} onchange={(event) => page.operator.setSound(event.currentTarget.checked)} /> alarms
-      are heard</label
-    >
+    <Check text="alarms are heard" checked={page.operator.hasSound} onchange={(is) => page.operator.setSound(is)} />
     <span>Keys</span>
     <span>
-      <label
-        ><input type="checkbox" checked={page.operator.hasKeys} onchange={(event) => page.operator.setKeys(event.currentTarget.checked)} /> single
-        keys work</label
-      >
+      <Check text="single keys work" checked={page.operator.hasKeys} onchange={(is) => page.operator.setKeys(is)} />
       <button type="button" onclick={help}>Which?</button>
     </span>
     <p class="quiet small">Kept in this browser. The name stands beside everything that you do.</p>
@@ -70,11 +69,6 @@
     display: flex;
     justify-content: space-between;
     align-items: center;
-  }
-  input[type='checkbox'] {
-    min-height: 0;
-    margin: 0 4px 0 0;
-    vertical-align: -2px;
   }
   p {
     grid-column: 1 / -1;

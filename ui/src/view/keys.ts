@@ -19,6 +19,7 @@ const keysOf = <Deed extends string>(where: string, keys: readonly Key<Deed>[]):
 export const EVERYWHERE = keysOf('Everywhere', [
   { deed: 'page', keys: ['1', '2', '3', '4', '5', '6', '7', '8', '9'], words: 'the page with that number' },
   { deed: 'filter', keys: ['/'], words: 'filter' },
+  { deed: 'segment', keys: ['g'], words: 'then a letter: the devices of that segment' },
   { deed: 'silence', keys: ['m'], words: 'silence the alarms for a minute' },
   { deed: 'past', keys: ['r'], words: 'see all pages at a past moment' },
   { deed: 'now', keys: ['n'], words: 'back to now' },
@@ -60,7 +61,24 @@ export const TRENDS = keysOf('At the trends', [
   { deed: 'leave', keys: ['Escape'], words: 'in the picture: no cursor' },
 ]);
 
-export const TAGS = keysOf('At the tags', [{ deed: 'trend', keys: ['t'], words: 'draw the chosen tag beside the trends' }]);
+export const TAGS = keysOf('At the tags', [
+  { deed: 'tick', keys: [' '], words: 'tick the chosen tag, as a click with Ctrl does' },
+  { deed: 'trend', keys: ['t'], words: 'draw the ticked tags, or the chosen one, beside the trends' },
+  { deed: 'pin', keys: ['p'], words: 'keep them above all others, or no longer' },
+]);
+
+/** A letter for each name, while there are any: its first, else another of its own, else any. */
+export function lettersOf(names: readonly string[]): ReadonlyMap<string, string> {
+  const free = new Set('abcdefghijklmnopqrstuvwxyz');
+  const letters = new Map<string, string>();
+  for (const wishesOf of [(name: string) => name.slice(0, 1), (name: string) => name, () => free]) {
+    for (const name of names.filter((name) => !letters.has(name))) {
+      const letter = [...wishesOf(name.toLowerCase())].find((each) => free.delete(each));
+      if (letter) letters.set(name, letter);
+    }
+  }
+  return letters;
+}
 
 /** What a key event asks for. */
 export function deedOf<Deed extends string>(event: KeyboardEvent, { keys }: Keys<Deed>): Deed | undefined {

@@ -677,7 +677,7 @@ it('a wall shows one page after the other, and nothing to do', async () => {
   page.address.go({ page: 'tags', subject: SETPOINT });
   await browser.pass(0);
   const deeds = [...document.querySelectorAll('main button')].map((button) => button.textContent?.trim());
-  expect(deeds.filter((text) => /^(Set|Review|Take control)/.test(text ?? ''))).toEqual([]);
+  expect(deeds.filter((text) => /^(Set|Review|Take control)\b/.test(text ?? ''))).toEqual([]);
 });
 
 describe('the page of commands', () => {
@@ -691,9 +691,15 @@ describe('the page of commands', () => {
     await browser.pass(0);
     (button('Confirm all 2') as HTMLButtonElement).click();
     await browser.pass(0);
-    // No node answers, so each is handed to both; under the id of its tag.
-    const commands = browser.posted.map(({ body }) => body as { id: string; tag: string });
-    expect([...new Map(commands.map(({ id, tag }) => [id, tag])).values()]).toEqual([SETPOINT, 'laser/laser-1/power']);
+    // No node answers, so the first is handed to both, under one id, and the second waits for it.
+    const sent = () => [
+      ...new Map(browser.posted.map(({ body }) => body as { id: string; tag: string }).map(({ id, tag }) => [id, tag])).values(),
+    ];
+    expect(sent()).toEqual([SETPOINT]);
+    browser.answer = (url) => (url.endsWith('/commands') ? [200, { command: { state: 'COMMAND_STATE_VERIFIED' } }] : undefined);
+    await browser.pass(600);
+    await browser.pass(0);
+    expect(sent()).toEqual([SETPOINT, 'laser/laser-1/power']);
     expect(button('Confirm')).toBeUndefined();
   });
 
@@ -718,7 +724,9 @@ describe('the page of commands', () => {
     (button('Confirm all 3') as HTMLButtonElement).click();
     await browser.pass(0);
     await browser.pass(0);
-    expect(browser.posted.map(({ body }) => body)).toMatchObject(tags.slice(0, 2).map((tag) => ({ tag, reason: 'new sample' })));
+    expect(browser.posted.map(({ body }) => body)).toMatchObject(
+      tags.slice(0, 2).map((tag, at) => ({ tag, reason: expect.stringMatching(`^new sample \\[set \\w{8}, ${at + 1} of 3]$`) })),
+    );
     const set = document.querySelector('[aria-label="Reviewed, not sent"]')?.textContent?.replace(/\s+/g, ' ');
     expect(set).toMatch(/temperature_setpoint.*verified.*power.*LAB3005 too much.*valve/);
     expect(button('Confirm it')).toBeDefined();

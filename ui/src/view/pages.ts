@@ -23,12 +23,15 @@ interface Module {
 export interface Entry extends Module {
   /** The folder's name, which stands in the page's address. */
   name: string;
+  /** What shows a past moment: the view itself, or a `Past.svelte` beside it where less is recorded than it shows of now. */
+  Past: Module['default'];
 }
 
 const found = import.meta.glob<Module>('./*/View.svelte', { eager: true });
+const pasts = import.meta.glob<Module['default']>('./*/Past.svelte', { eager: true, import: 'default' });
 
 export const PAGES: readonly Entry[] = Object.entries(found)
-  .map(([path, module]) => ({ ...module, name: path.split('/')[1] ?? '' }))
+  .map(([path, module]) => ({ ...module, name: path.split('/')[1] ?? '', Past: pasts[path.replace('View.', 'Past.')] ?? module.default }))
   .sort((a, b) => a.digit - b.digit);
 
 /** The page of an address: the first if it names none, or one that this version does not have. */

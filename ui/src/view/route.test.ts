@@ -4,7 +4,7 @@ import { addressOf, baseOf, changed, momentOf, type Route, routeOf, START } from
 const BASES = ['http://10.1.0.5:7680', 'https://lab.example/labkeeper', 'https://lab.example/halls/2/labkeeper'];
 const TAG: Route = {
   ...{ page: 'tags', tab: 'held', subject: 'cryo/chiller-1.b/flow,cryo/a/b', filter: 'cryo quality:bad & 50 %' },
-  ...{ window: '1 h', at: '2026-12-17T16:24:07Z', past: '', kiosk: '' },
+  ...{ window: '1 h', at: '2026-12-17T16:24:07Z', sort: '', past: '', kiosk: '' },
 };
 
 describe('an address', () => {

@@ -14,6 +14,8 @@ export interface Route {
   /** What is looked at there: a tag, a device, an alarm. */
   subject: string;
   filter: string;
+  /** By which column its table is ordered, with a minus before it for downwards; empty for the usual order. */
+  sort: string;
   /** Which stretch of time. */
   window: string;
   /** Until which moment, such as "2026-12-17T16:24:07Z"; empty: now. */
@@ -24,10 +26,19 @@ export interface Route {
   kiosk: string;
 }
 
-export const START: Route = { page: '', tab: '', subject: '', filter: '', window: '', at: '', past: '', kiosk: '' };
+export const START: Route = { page: '', tab: '', subject: '', filter: '', sort: '', window: '', at: '', past: '', kiosk: '' };
 
 /** What each part is called in an address. */
-const NAMES = { tab: 'tab', subject: 'of', filter: 'filter', window: 'window', at: 'at', past: 'past', kiosk: 'kiosk' } as const;
+const NAMES = {
+  tab: 'tab',
+  subject: 'of',
+  filter: 'filter',
+  sort: 'sort',
+  window: 'window',
+  at: 'at',
+  past: 'past',
+  kiosk: 'kiosk',
+} as const;
 
 /** What the page's own files and the API are below, without a slash at the end. */
 export function baseOf(address: string): string {
@@ -39,7 +50,7 @@ export function routeOf(address: string): Route {
   const part = (name: keyof typeof NAMES) => searchParams.get(NAMES[name]) ?? '';
   const page = pathname.slice(pathname.lastIndexOf('/') + 1);
   return {
-    ...{ page, tab: part('tab'), subject: part('subject'), filter: part('filter') },
+    ...{ page, tab: part('tab'), subject: part('subject'), filter: part('filter'), sort: part('sort') },
     ...{ window: part('window'), at: part('at'), past: part('past'), kiosk: part('kiosk') },
   };
 }

@@ -1,5 +1,6 @@
 <!-- An alarm that is open: what to do about it, until when, and what happens otherwise; then what can be said and done about it here. -->
 <script lang="ts">
+  import { placeOf } from '../../data/place';
   import { numberOf } from '../../data/store';
   import { passedOf } from '../../format/limit';
   import { formatClock } from '../../format/time';
@@ -7,7 +8,6 @@
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Alarm } from '../../gen/labkeeper/v1/site_pb.js';
   import type { Page } from '../../state/page.svelte';
-  import { placeOf } from '../overview/place';
   import Link from '../parts/Link.svelte';
   import Moment from '../parts/Moment.svelte';
   import LastMinutes from './LastMinutes.svelte';
@@ -88,10 +88,12 @@
         unit={alarm.unit}
         limit={(declared && passedOf(declared, numberOf(alarm.value), alarm.active)?.at) ?? NaN}
       />
-      {#if place && place !== 'cluster'}
-        <Link {page} to={{ page: 'devices', subject: place.path }}>Go to {place.name}</Link>
-      {/if}
-      <Link {page} to={{ page: 'tags', subject: tag }}>Go to {tag}</Link>
+      <p class="links">
+        {#if place && place !== 'cluster'}
+          <Link {page} to={{ page: 'devices', subject: place.path }}>Go to {place.name}</Link>
+        {/if}
+        <Link {page} to={{ page: 'tags', subject: tag }}>Go to its tag</Link>
+      </p>
     </div>
   {/if}
 </div>
@@ -125,6 +127,12 @@
     display: grid;
     grid-template-columns: minmax(0, 1fr) 300px;
     gap: 14px;
+  }
+  .links {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 0 16px;
+    line-height: 24px;
   }
   dl {
     display: grid;

@@ -25,7 +25,10 @@
     const ask = async () => {
       const to = page.site.now();
       const span = { from: to - TEN_MINUTES, to };
-      return curve(await page.client.getHistory(of, span, POINTS), span, [], also);
+      const told = await page.client.getHistory(of, span, POINTS);
+      // The picture has room for the limit, but that is no value that the tag had.
+      const { least, most } = curve(told, span);
+      return { least, most, curve: curve(told, span, [], also) };
     };
     return new Asked(ask, page.timer, EVERY_MS);
   });
@@ -33,11 +36,11 @@
 
   const range = $derived(
     asked.answer && !Number.isNaN(asked.answer.least)
-      ? `${formatNumber(asked.answer.least)} to ${formatNumber(asked.answer.most)} ${formatUnit(unit)}`
+      ? `lowest ${formatNumber(asked.answer.least)}, highest ${formatNumber(asked.answer.most)} ${formatUnit(unit)}`
       : 'nothing recorded',
   );
 </script>
 
 <p class="quiet small">Last 10 min{asked.answer ? `, ${range}` : ''}</p>
-{#if asked.answer}<Curve curve={asked.answer} label="The last 10 min: {range}" {limit} />{/if}
+{#if asked.answer}<Curve curve={asked.answer.curve} label="The last 10 min: {range}" {limit} />{/if}
 {#if asked.trouble}<p class="quiet small">No node tells the past; asking again.</p>{/if}

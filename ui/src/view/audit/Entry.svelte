@@ -1,8 +1,11 @@
 <!-- One entry of the audit, whole. -->
 <script lang="ts">
+  import { bytesToHex } from '@noble/hashes/utils.js';
+  import { memberOf } from '../../command/set';
   import { formatDate } from '../../format/time';
   import type { AuditEntry } from '../../gen/labkeeper/v1/audit_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import Link from '../parts/Link.svelte';
   import Moment from '../parts/Moment.svelte';
   import Panel from '../parts/Panel.svelte';
   import Path from '../parts/Path.svelte';
@@ -10,6 +13,7 @@
   let { page, entry, onclose }: { page: Page; entry: AuditEntry; onclose: () => void } = $props();
 
   const ms = $derived(Number(entry.timeUnixNs / 1_000_000n));
+  const member = $derived(memberOf(entry.reason));
 
   const facts = $derived(
     Object.entries({
@@ -21,6 +25,7 @@
       Reason: entry.reason,
       Command: entry.commandId,
       Entry: `${entry.number}, log ${entry.logIndex}`,
+      Hash: bytesToHex(entry.hash),
     }).filter(([, text]) => text !== ''),
   );
 </script>
@@ -36,6 +41,7 @@
       <dd class:refused={name === 'Refused'}>{text}</dd>
     {/each}
   </dl>
+  {#if member}<Link {page} to={{ filter: member.set, window: '' }}>All that was confirmed with it</Link>{/if}
 </Panel>
 
 <style>

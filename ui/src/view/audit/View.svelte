@@ -6,6 +6,7 @@
 </script>
 
 <script lang="ts">
+  import { memberOf } from '../../command/set';
   import { formatDay } from '../../format/time';
   import type { AuditEntry } from '../../gen/labkeeper/v1/audit_pb.js';
   import type { Page } from '../../state/page.svelte';
@@ -13,6 +14,7 @@
   import { save } from '../parts/save';
   import Table from '../parts/Table.svelte';
   import Tabs from '../parts/Tabs.svelte';
+  import { breachOf } from './chain';
   import { COLUMNS } from './columns';
   import Entry from './Entry.svelte';
   import { type Row, toCsv, toJsonl } from './export';
@@ -32,15 +34,16 @@
   const STEP_MS = 10_000;
 
   // svelte-ignore state_referenced_locally (the page is the same for as long as this is there)
-  const log = new AuditLog(page.client, page.timer);
+  const log = new AuditLog(page.client, page.timer, () => (page.site.isLive() ? page.log.told : undefined));
   $effect(() => {
-    void page.log.last;
+    void page.log.told;
     return log.newer.start();
   });
 
   const { filter, subject, window: span } = $derived(page.address.route);
   const words = $derived(parse(filter));
   const entries = $derived(log.ledger.entries);
+  const breach = $derived(breachOf(log.ledger));
   const nowMs = $derived(Math.ceil(page.site.ms / STEP_MS) * STEP_MS);
   const sinceMs = $derived(Math.max(0, nowMs - (WINDOWS.find(({ name }) => name === span)?.ms ?? Infinity)));
   const shown = $derived(entries.filter(filterOf(words, sinceMs)).reverse());
@@ -86,6 +89,15 @@
             msOf(entries[0]),
           )}{/if}
       </span>
+      {#if breach}
+        <span class="trouble" role="alert" data-testid="chain">
+          <b>The chain breaks at entry {breach.number}:</b> it, or what stood before it, was changed. Save these entries, and compare them with
+          an earlier export.
+        </span>
+        <button onclick={() => choose(idOf(breach))}>Show it</button>
+      {:else if entries.at(-1)?.hash.length}
+        <span data-testid="chain" title="This browser has hashed each loaded entry with the one before it">✓ Chain checked</span>
+      {/if}
       {#if !log.ledger.isWhole && entries.length > 0}<button onclick={() => log.older.start()}>Load older</button>{/if}
       {#if log.older.trouble}<span class="trouble">Older ones are not known. Asking again.</span>{/if}
       <span class="gap"></span>
@@ -94,12 +106,14 @@
     </div>
     <Table label="Who did what" columns={COLUMNS} rows={shown} {idOf} chosen={subject} onchoose={choose} onopen={() => {}}>
       {#snippet cells(entry)}
+        {@const member = memberOf(entry.reason)}
         <span role="rowheader" class="text" title="{entry.action} {entry.target}"><b>{entry.action}</b> {entry.target}</span>
         <span role="gridcell" class="quiet">{formatDay(msOf(entry))}</span>
         <span role="gridcell" class="who">{entry.actor}</span>
         <span role="gridcell" class="text" title={entry.detail}
           >{#if entry.refused}<b class="refused">Refused, {entry.refused}:</b>{/if}
-          {entry.detail}</span
+          {#if member}<span class="chip">{member.place}</span>{/if}
+          {entry.detail}{#if entry.reason && !entry.detail.includes(entry.reason)}<span class="quiet">: {entry.reason}</span>{/if}</span
         >
       {/snippet}
       {#snippet none()}
@@ -107,6 +121,7 @@
             >Show all</button
           >
         {:else if log.newer.trouble}The audit is not known. Asking again.
+        {:else if log.newer.answer && page.past !== undefined}The audit keeps nothing from before then.
         {:else}{log.newer.answer ? 'Nobody has done anything yet.' : 'Asking …'}{/if}
       {/snippet}
     </Table>
@@ -142,14 +157,6 @@
   .choices {
     display: flex;
     gap: 12px;
-  }
-  select {
-    min-height: 28px;
-    font: inherit;
-    color: inherit;
-    background: var(--panel);
-    border: 1px solid var(--ink2);
-    border-radius: 2px;
   }
   .gap {
     flex: 1;

@@ -6,7 +6,7 @@ export type AuditColumn = 'what' | 'when' | 'who' | 'how';
 
 export const COLUMNS: readonly Column<AuditColumn>[] = [
   { name: 'what', title: 'What', digits: 24, whole: 44 },
-  { name: 'when', title: 'When, UTC', digits: 14 },
-  { name: 'who', title: 'Who', digits: 10 },
+  { name: 'when', title: 'When, UTC', digits: 10, whole: 10 },
+  { name: 'who', title: 'Who', digits: 10, whole: 12 },
   { name: 'how', title: 'In words', digits: 24 },
 ];

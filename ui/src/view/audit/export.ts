@@ -1,5 +1,6 @@
 // Entries as `labkeeper audit export` writes them, with the same keys in the same order, so that `labkeeper audit verify` reads either. Pure.
 
+import { bytesToHex } from '@noble/hashes/utils.js';
 import type { AuditEntry } from '../../gen/labkeeper/v1/audit_pb.js';
 
 /** SHA-256 in bytes: what stands where a version knew no hashes. */
@@ -40,8 +41,8 @@ function fieldsOf({ entry, hashBefore }: Row) {
     reason: entry.reason,
     command_id: entry.commandId || null,
     refused: entry.refused || null,
-    hash_before: hex(hashBefore.length > 0 ? hashBefore : new Uint8Array(HASH_BYTES)),
-    hash: hex(entry.hash),
+    hash_before: bytesToHex(hashBefore.length > 0 ? hashBefore : new Uint8Array(HASH_BYTES)),
+    hash: bytesToHex(entry.hash),
   };
 }
 
@@ -50,8 +51,4 @@ function timeOf(unixNs: bigint): string {
   const second = new Date(Number(unixNs / 1_000_000_000n) * 1_000).toISOString().slice(0, 19);
   const rest = String(unixNs % 1_000_000_000n).padStart(9, '0').replace(/0+$/, ''); // prettier-ignore
   return `${second}${rest && '.'}${rest}Z`;
-}
-
-function hex(bytes: Uint8Array): string {
-  return [...bytes].map((byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -1,6 +1,7 @@
 // The audit as a view shows it: it follows what is new, and goes back when it is told to.
 
 import type { Client } from '../../api/client';
+import type { ListAuditResponse } from '../../gen/labkeeper/v1/audit_pb.js';
 import { Asked, type Timer } from '../../state/asked.svelte';
 import { earlierOf, EMPTY, type Ledger, nextOf, withNewer, withOlder } from './ledger';
 
@@ -16,11 +17,14 @@ export class AuditLog {
   readonly newer: Asked<Ledger>;
   readonly older: Asked<Ledger>;
 
-  constructor(client: Pick<Client, 'listAudit'>, timer: Timer) {
+  /** `told` is what the leader said last of the audit: a node is asked only where that does not go on from what is here. */
+  constructor(client: Pick<Client, 'listAudit'>, timer: Timer, told: () => ListAuditResponse | undefined) {
     this.newer = new Asked(
       async () => {
         const next = nextOf(this.ledger);
-        const answer = await client.listAudit(next, next === 0n ? FIRST : PAGE);
+        const heard = told();
+        const goesOn = heard && (heard.entries[0]?.number ?? heard.lastNumber + 1n) <= next;
+        const answer = goesOn ? heard : await client.listAudit(next, next === 0n ? FIRST : PAGE);
         return (this.ledger = withNewer(this.ledger, answer));
       },
       timer,

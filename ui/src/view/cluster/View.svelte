@@ -5,7 +5,6 @@
 
   export const title = 'Cluster';
   export const digit = 7;
-  export const past = 'none';
   export const isRare = true;
   export const keys = [REVIEW];
 </script>

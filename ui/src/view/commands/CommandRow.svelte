@@ -1,12 +1,13 @@
 <!-- One command: when, what and by whom, how long each stage took, and why it went wrong if it did. -->
 <script lang="ts">
   import { formatValue } from '../../command/entry';
-  import { isCancellable, isFailure, isOver, nameOf, stagesOf } from '../../command/progress';
+  import { isCancellable, isFailure, isPending, nameOf, stagesOf } from '../../command/progress';
   import { startOf } from '../../command/recent';
   import { formatUnit } from '../../format/number';
-  import { formatClock, formatSpan } from '../../format/time';
+  import { formatSpan } from '../../format/time';
   import { type Command, CommandKind } from '../../gen/labkeeper/v1/command_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import { formatWhen } from '../alarms/words';
   import Deed from '../parts/Deed.svelte';
   import Link from '../parts/Link.svelte';
   import Path from '../parts/Path.svelte';
@@ -24,11 +25,11 @@
 </script>
 
 <li>
-  <time class="quiet">{formatClock(startOf(command))}</time>
+  <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
   <span><Link {page} to={{ page: 'devices', subject: command.tag }}><Path path={command.tag} /></Link></span>
   <span>
-    {command.kind === CommandKind.ACTION ? 'run' : `${formatValue(command.value)} ${unit}`}
-    <b class="state" class:failed={isFailure(command.state)} class:moving={!isOver(command)}>{nameOf(command.state)}</b>
+    {command.kind === CommandKind.ACTION ? 'run' : command.value && `${formatValue(command.value)} ${unit}`}
+    <b class="state" class:failed={isFailure(command.state)} class:moving={isPending(command)}>{nameOf(command.state)}</b>
   </span>
   <span class="quiet">{command.actor}{command.reason ? `: ${command.reason}` : ''}</span>
   <span class="more">
@@ -58,7 +59,7 @@
     text-decoration: underline;
   }
   time {
-    white-space: nowrap;
+    overflow-wrap: normal;
   }
   .more {
     grid-column: 2 / -1;

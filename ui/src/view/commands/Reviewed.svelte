@@ -82,7 +82,7 @@
       <div class="all">
         <WhyAndWho {page} {reason} onreason={(text) => (reason = text)} bind:this={who} />
         <p class="quiet">
-          {ready.length > 1 ? 'They go out in this order. If one is refused, those after it stay here.' : ''}
+          {ready.length > 1 ? 'They go out in this order. If one is refused or gets no answer, those after it stay here.' : ''}
         </p>
         <button class="primary" disabled={isUnderWay || page.site.link.phase !== 'live'} onclick={confirm}>
           Confirm {ready.length === 1 ? 'it' : `all ${ready.length}`}

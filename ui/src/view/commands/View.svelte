@@ -2,12 +2,11 @@
 <script lang="ts" module>
   export const title = 'Commands';
   export const digit = 6;
-  export const past = 'none';
   export const isRare = true;
 </script>
 
 <script lang="ts">
-  import { isOver } from '../../command/progress';
+  import { isPending } from '../../command/progress';
   import { isUnderWay } from '../../command/ramp';
   import type { Page } from '../../state/page.svelte';
   import Known from '../parts/Known.svelte';
@@ -21,44 +20,55 @@
   let { page }: { page: Page } = $props();
 
   // A ramp may have begun long before the latest commands; only its tag tells.
-  $effect(() => page.tags.want());
+  $effect(() => (page.past === undefined ? page.tags.want() : undefined));
 
   const ramps = $derived((page.tags.snapshots >= 0 ? page.tags.store.readings : []).filter(({ ramp }) => isUnderWay(ramp)));
-  const pending = $derived(page.commands.latest.filter((command) => !isOver(command)));
-  const ended = $derived(page.commands.latest.filter((command) => isOver(command)));
+  const pending = $derived(page.commands.latest.filter(isPending));
+  const ended = $derived(page.commands.latest.filter((command) => !isPending(command)));
 </script>
 
-<Reviewed {page} />
-{#if ramps.length > 0}
-  <Panel title="Ramps under way">
-    <div class="ramps">
-      {#each ramps as reading (reading.tag)}
-        <div>
-          <Link {page} to={{ page: 'devices', subject: reading.tag }}><Path path={reading.tag} /></Link>
-          <RampProgress {page} {reading} />
-        </div>
-      {/each}
-    </div>
-  </Panel>
-{/if}
-{#if pending.length > 0}
-  <Panel title="On their way">
-    <ol>
-      {#each pending as command (command.id)}<CommandRow {page} {command} />{/each}
-    </ol>
-  </Panel>
-{/if}
-<Panel title="Recent commands">
-  {#if page.commands.latest.length === 0}
-    <Known asked={page.commands.listed} what="The list of commands">{#snippet children()}<p class="quiet">None yet.</p>{/snippet}</Known>
-  {:else}
-    <ol>
-      {#each ended as command (command.id)}<CommandRow {page} {command} />{:else}<li class="quiet">None has ended yet.</li>{/each}
-    </ol>
+<div class="panels">
+  <Reviewed {page} />
+  {#if ramps.length > 0}
+    <Panel title="Ramps under way">
+      <div class="ramps">
+        {#each ramps as reading (reading.tag)}
+          <div>
+            <Link {page} to={{ page: 'devices', subject: reading.tag }}><Path path={reading.tag} /></Link>
+            <RampProgress {page} {reading} />
+          </div>
+        {/each}
+      </div>
+    </Panel>
   {/if}
-</Panel>
+  {#if pending.length > 0}
+    <Panel title="On their way">
+      <ol>
+        {#each pending as command (command.id)}<CommandRow {page} {command} />{/each}
+      </ol>
+    </Panel>
+  {/if}
+  <Panel title="Recent commands">
+    {#if page.commands.latest.length === 0}
+      <Known asked={page.commands.listed} what="The list of commands"
+        >{#snippet children()}<p class="quiet">
+            {page.past === undefined ? 'None yet.' : 'The audit keeps none from before then.'}
+          </p>{/snippet}</Known
+      >
+    {:else}
+      <ol>
+        {#each ended as command (command.id)}<CommandRow {page} {command} />{:else}<li class="quiet">None has ended yet.</li>{/each}
+      </ol>
+    {/if}
+  </Panel>
+</div>
 
 <style>
+  .panels {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    gap: 10px;
+  }
   .ramps {
     display: grid;
     grid-template-columns: repeat(auto-fill, minmax(min(320px, 100%), 1fr));

@@ -17,7 +17,7 @@
   {#if priority}<Mark {priority} unseen={!alarm.acknowledged} />{/if}
   <span class="words">
     <b>{describeAlarm(alarm.alarm, page.declared.site).what}</b>
-    <span class="quiet">{alarm.active ? `for ${age}` : `over for ${age}`}</span>
+    <span class="quiet">{alarm.active ? `for ${age}` : `normal for ${age}`}</span><br />
     {alarm.action}
   </span>
   <Acknowledge {page} {alarm} />

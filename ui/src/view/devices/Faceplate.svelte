@@ -71,7 +71,11 @@
         ? 'Driven by nobody.'
         : ''}
   </span>
-  <Link {page} to={{ subject: '' }} class="all">All devices</Link>
+  <span class="links">
+    <Link {page} to={{ page: 'audit', filter: `/${name}` }}>What was done</Link>
+    <Link {page} to={{ page: 'supervision', filter: `/${path.split('/')[0]}/` }}>Its supervisor</Link>
+    <Link {page} to={{ subject: '' }}>All devices</Link>
+  </span>
 </div>
 {#if readings.length === 0}
   <p class="quiet">{page.tags.loaded ? 'The site has no such device.' : 'Not received yet.'}</p>
@@ -98,7 +102,10 @@
       {#if operated.length < writable.length}
         <p class="quiet">{writable.length} tags can be written. Choose one on the left.</p>
       {/if}
-      <Interlocks {page} device={path} />
+      {#if page.past === undefined}<Interlocks {page} device={path} />
+      {:else}<p class="card quiet">
+          How interlocks, ramps and control stood then is not recorded; what was done about them is in the audit.
+        </p>{/if}
       <Connection {page} device={path} {readings} {declared} />
     </div>
   </div>
@@ -115,7 +122,10 @@
     font-size: 19px;
     line-height: 26px;
   }
-  .title > :global(.all) {
+  .links {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 4px 14px;
     margin-left: auto;
   }
   .face {
@@ -139,6 +149,12 @@
     }
     .past {
       order: 1;
+    }
+  }
+  @media (max-width: 699px) {
+    .links {
+      margin-left: 0;
+      line-height: 44px;
     }
   }
 </style>

@@ -35,9 +35,10 @@
   }
 
   const longest = (of: (reading: TagReading) => number) => readings.reduce((most, reading) => Math.max(most, of(reading)), 0);
+  const nameOf = (tag: string) => describeTag(tag, page.declared.site).what;
   const normalOf = (tag: string) => normalInWords(page.declared.scaleOf(tag));
   const columns = $derived<Column<Name>[]>([
-    { name: 'name', title: 'Reading', digits: 12, whole: MARK_DIGITS + longest(({ tag }) => (tag.split('/')[2] ?? '').length) * LETTER },
+    { name: 'name', title: 'Reading', digits: 12, whole: MARK_DIGITS + longest(({ tag }) => nameOf(tag).length) * LETTER },
     { name: 'scale', title: 'Scale', digits: 22, goes: 1 },
     { name: 'value', title: 'Value', digits: columnsOf(readings).find(({ name }) => name === 'value')?.digits ?? 0, isFigure: true },
     {
@@ -68,13 +69,7 @@
 <div class="rows" style:--rows={Math.min(ROWS_MAX, readings.length)}>
   <Table label="Readings" {columns} rows={readings} {idOf} {chosen} onchoose={choose} {onopen} bind:this={table}>
     {#snippet cells({ tag }, shows)}
-      <ReadingCells
-        {page}
-        {tag}
-        name={describeTag(tag, page.declared.site).what}
-        normal={shows.has('normal') ? normalOf(tag) : undefined}
-        scaled={shows.has('scale')}
-      />
+      <ReadingCells {page} {tag} name={nameOf(tag)} normal={shows.has('normal') ? normalOf(tag) : undefined} scaled={shows.has('scale')} />
     {/snippet}
     {#snippet none()}None.{/snippet}
   </Table>

@@ -1,6 +1,5 @@
 <!-- The sentence about the site, with what can be done about it at its right. -->
 <script lang="ts">
-  import { Asked } from '../../state/asked.svelte';
   import type { Page } from '../../state/page.svelte';
   import Acknowledge from '../parts/Acknowledge.svelte';
   import Link from '../parts/Link.svelte';
@@ -10,14 +9,8 @@
 
   let { page }: { page: Page } = $props();
 
-  /** That somebody takes control is told at once; this is for leaders that tell nothing, in ms. */
-  const CONTROL_EVERY_MS = 10_000;
-
-  const control = $derived(new Asked(page.client.hands.listControl, page.timer, CONTROL_EVERY_MS));
-  $effect(() => {
-    void page.log.permission;
-    return page.past === undefined ? control.start() : undefined;
-  });
+  const control = $derived(page.holders.asked);
+  $effect(() => (page.past === undefined ? page.holders.want() : undefined));
 
   const said = $derived.by(() => {
     const { listed } = page.alarms;
@@ -28,7 +21,7 @@
       alarms: listed.answer,
       alarmsAsOfMs: listed.trouble ? listed.answeredMs : undefined,
       site: page.declared.site,
-      control: control.trouble ? undefined : control.answer?.held,
+      control: control.trouble || page.past !== undefined ? undefined : control.answer?.held,
       goodValueOf: (tag) => page.tags.store.goodValueOf(tag),
       isPast: page.past !== undefined,
       nowMs: page.site.ms,

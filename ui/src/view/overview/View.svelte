@@ -10,6 +10,7 @@
 
 <script lang="ts">
   import { worstFirst } from '../../data/alarms';
+  import { tagToOperate } from '../../data/place';
   import { tagOfAlarm } from '../../format/alarm';
   import type { Page } from '../../state/page.svelte';
   import { deedOf, ROWS } from '../keys';
@@ -21,7 +22,6 @@
   import ActiveAlarms from './ActiveAlarms.svelte';
   import { keyTagsOf, tagsPerCard } from './key-tags';
   import Missed from './Missed.svelte';
-  import { tagToOperate } from './place';
   import Saying from './Saying.svelte';
   import Segment from './Segment.svelte';
 
@@ -94,7 +94,7 @@
       <aside aria-label={shown ? 'Chosen tag' : 'Lately'}>
         {#if shown}
           <SetpointPanel {page} tag={shown} bind:this={panel} onleave={() => rowOfChoice()?.focus()} onclose={close} />
-        {:else if page.past === undefined}
+        {:else}
           <RecentCommands {page} />
         {/if}
       </aside>

@@ -19,7 +19,7 @@ import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 import type { Value } from '../../gen/labkeeper/v1/value_pb.js';
 import { ELECTION_MS_MAX, type LinkView } from '../../live/link-view';
 import { deadOf } from './driver';
-import { type Place, placeOf, whoDrives } from './place';
+import { type Place, placeOf, whoDrives } from '../../data/place';
 
 /** What is known; undefined is what is not. */
 export interface Facts {

@@ -21,8 +21,31 @@
     cells: Snippet<[Row, ReadonlySet<Name>]>;
     /** What stands there instead of no rows. */
     none: Snippet;
+    /** How many of the first rows stay in view while the others scroll. */
+    pinned?: number;
+    /** The column by which the rows are ordered, with a minus before it for downwards; a click on a heading asks for another. */
+    sort?: string;
+    onsort?: (sort: string) => void;
+    /** Names of rows that are meant together; a click with Ctrl adds one or takes it away. */
+    ticked?: readonly string[];
+    ontick?: (id: string) => void;
   }
-  let { label, columns, rows, idOf, chosen, onchoose, onopen, cells, none }: Props = $props();
+  let {
+    label,
+    columns,
+    rows,
+    idOf,
+    chosen,
+    onchoose,
+    onopen,
+    cells,
+    none,
+    pinned = 0,
+    sort,
+    onsort,
+    ticked = [],
+    ontick,
+  }: Props = $props();
 
   /** In pixels: a line of text with room for a finger's tip at 200 % zoom; a stacked row is touched as it is. */
   const ROW_HEIGHT = 28;
@@ -41,10 +64,13 @@
   const layout = $derived(layOut(columns, width, tenDigits / 10 || DIGIT));
   const names = $derived(new Set(layout.shown.map(({ name }) => name)));
   const rowHeight = $derived(layout.isStacked ? STACKED_HEIGHT : ROW_HEIGHT);
-  const headerHeight = $derived(layout.isStacked ? 0 : HEADER_HEIGHT);
-  const view = $derived(rowsInView(scrollTop, height - headerHeight, rowHeight, rows.length));
-  const visible = $derived(rows.slice(view.from, view.to));
-  const active = $derived(visible.findIndex((row) => idOf(row) === chosen));
+  /** Pinned rows take half of the height at most; more of them scroll. */
+  const held = $derived(Math.min(pinned, Math.floor(height / 2 / rowHeight)));
+  const headerHeight = $derived((layout.isStacked ? 0 : HEADER_HEIGHT) + held * rowHeight);
+  const view = $derived(rowsInView(scrollTop, height - headerHeight, rowHeight, rows.length - held));
+  const above = $derived(rows.slice(0, held));
+  const visible = $derived(rows.slice(held + view.from, held + view.to));
+  const isChosenThere = $derived([...above, ...visible].some((row) => idOf(row) === chosen));
 
   export function focus(): void {
     grid?.focus();
@@ -53,7 +79,7 @@
   /** Scrolls as little as possible to show the chosen row. */
   function reveal(): void {
     const at = rows.findIndex((row) => idOf(row) === chosen);
-    if (grid && at >= 0) grid.scrollTop = scrollToRow(at, grid.scrollTop, height - headerHeight, rowHeight);
+    if (grid && at >= held) grid.scrollTop = scrollToRow(at - held, grid.scrollTop, height - headerHeight, rowHeight);
   }
 
   function moveTo(at: number): void {
@@ -62,9 +88,13 @@
   }
 
   const hasRows = $derived(rows.length > 0);
+  // Another order is read from its top, unless a row is chosen.
+  $effect(() => {
+    if (sort && grid) grid.scrollTop = 0;
+  });
   // Whoever chose it, and also when the table has become lower; not whenever rows come or go, as somebody may have scrolled away.
   $effect(() => {
-    void [chosen, hasRows, height, rowHeight];
+    void [chosen, hasRows, height, rowHeight, sort, held];
     untrack(reveal);
   });
 
@@ -81,6 +111,29 @@
   }
 </script>
 
+<!-- Some rows from the one at `first` on, in a group that begins with the one at `top`. -->
+{#snippet lines(some: readonly Row[], first: number, top: number)}
+  {#each some as row, i (idOf(row))}
+    {@const id = idOf(row)}
+    <!-- svelte-ignore a11y_click_events_have_key_events, a11y_interactive_supports_focus (the grid has the focus and takes the keys) -->
+    <div
+      class="row"
+      class:chosen={id === chosen}
+      class:ticked={ticked.includes(id)}
+      id="{own}-{id}"
+      role="row"
+      aria-rowindex={first + i + 2}
+      aria-selected={ticked.length > 0 ? ticked.includes(id) : id === chosen}
+      data-row={id}
+      style:top="{(first + i - top) * rowHeight}px"
+      onclick={(event) => (ontick && (event.ctrlKey || event.metaKey) ? ontick(id) : onchoose(id))}
+      ondblclick={onopen}
+    >
+      {@render cells(row, names)}
+    </div>
+  {/each}
+{/snippet}
+
 <div
   class="grid"
   class:stacked={layout.isStacked}
@@ -89,7 +142,8 @@
   aria-label={label}
   aria-rowcount={rows.length + 1}
   aria-colcount={layout.shown.length}
-  aria-activedescendant={active < 0 ? undefined : `${own}-${view.from + active}`}
+  aria-activedescendant={isChosenThere ? `${own}-${chosen}` : undefined}
+  aria-multiselectable={ontick && true}
   bind:this={grid}
   bind:clientHeight={height}
   bind:clientWidth={width}
@@ -101,30 +155,29 @@
   <span class="digits" aria-hidden="true" bind:clientWidth={tenDigits}>0000000000</span>
   <div role="rowgroup" class="head" class:spoken={layout.isStacked}>
     <div role="row" aria-rowindex="1">
-      {#each layout.shown as { name, title, isFigure } (name)}<span role="columnheader" class:figure={isFigure}>{title}</span>{/each}
+      {#each layout.shown as { name, title, isFigure } (name)}
+        <span
+          role="columnheader"
+          class:figure={isFigure}
+          aria-sort={sort === name ? 'ascending' : sort === `-${name}` ? 'descending' : undefined}
+        >
+          {#if onsort && !layout.isStacked}<button tabindex="-1" onclick={() => (onsort(sort === name ? `-${name}` : name), focus())}
+              >{title}</button
+            >{:else}{title}{/if}
+        </span>
+      {/each}
     </div>
   </div>
   {#if rows.length === 0}
     <div class="none">{@render none()}</div>
   {:else}
-    <div role="rowgroup" class="body" style:height="{rows.length * rowHeight}px">
-      {#each visible as row, i (idOf(row))}
-        <!-- svelte-ignore a11y_click_events_have_key_events, a11y_interactive_supports_focus (the grid has the focus and takes the keys) -->
-        <div
-          class="row"
-          class:chosen={idOf(row) === chosen}
-          id="{own}-{view.from + i}"
-          role="row"
-          aria-rowindex={view.from + i + 2}
-          aria-selected={idOf(row) === chosen}
-          data-row={idOf(row)}
-          style:top="{(view.from + i) * rowHeight}px"
-          onclick={() => onchoose(idOf(row))}
-          ondblclick={onopen}
-        >
-          {@render cells(row, names)}
-        </div>
-      {/each}
+    {#if held > 0}
+      <div role="rowgroup" class="held" style:top="{headerHeight - held * rowHeight}px" style:height="{held * rowHeight}px">
+        {@render lines(above, 0, 0)}
+      </div>
+    {/if}
+    <div role="rowgroup" class="body" style:height="{(rows.length - held) * rowHeight}px">
+      {@render lines(visible, held + view.from, held)}
     </div>
   {/if}
 </div>
@@ -178,6 +231,33 @@
   .head .figure {
     text-align: right;
   }
+  .head button {
+    position: relative;
+    min-width: 24px;
+    min-height: 26px;
+    padding: 0;
+    color: inherit;
+    border: 0;
+    background: none;
+  }
+  /* The arrow stands between the columns, and needs no room of its own. */
+  [aria-sort] button::after {
+    content: '↑' / '';
+    position: absolute;
+    left: 100%;
+  }
+  .figure[aria-sort] button::after {
+    left: -1em;
+  }
+  [aria-sort='descending'] button::after {
+    content: '↓' / '';
+  }
+  .held {
+    position: sticky;
+    z-index: 1;
+    background: var(--panel);
+    box-shadow: 0 1px 0 var(--ink2);
+  }
   .body {
     position: relative;
   }
@@ -197,6 +277,11 @@
   .chosen:hover {
     background: var(--bg);
     box-shadow: inset 4px 0 0 var(--ink);
+  }
+  .ticked {
+    background: var(--bg);
+    outline: 1px dashed var(--ink);
+    outline-offset: -2px;
   }
   .row :global(> *) {
     padding: 0 6px;

@@ -2,7 +2,6 @@
 <script lang="ts">
   import { controlOf } from '../../command/control';
   import { formatClock } from '../../format/time';
-  import { Asked } from '../../state/asked.svelte';
   import type { Page } from '../../state/page.svelte';
   import Deed from '../parts/Deed.svelte';
 
@@ -14,17 +13,11 @@
   }
   let { page, tag, onchange = () => {} }: Props = $props();
 
-  /** Whoever holds it renews it meanwhile, in ms; whatever else becomes of it is told at once. */
-  const EVERY_MS = 10_000;
   /** As long as it can be taken at a time, in ms: a page that is closed keeps nobody away for longer. */
   const HOLD_MS = 600_000;
 
-  // svelte-ignore state_referenced_locally (a page has one client for as long as it is there)
-  const asked = new Asked(page.client.hands.listControl, page.timer, EVERY_MS);
-  $effect(() => {
-    void page.log.permission;
-    return asked.start();
-  });
+  const { asked } = $derived(page.holders);
+  $effect(() => page.holders.want());
 
   const device = $derived(tag.split('/')[1] ?? '');
   const { actor } = $derived(page.operator);

@@ -1,10 +1,10 @@
 <!-- The latest commands of the whole site, whoever gave them. -->
 <script lang="ts">
   import { formatValue } from '../../command/entry';
-  import { isFailure, isFinal, nameOf } from '../../command/progress';
+  import { isFailure, isPending, nameOf } from '../../command/progress';
   import { startOf } from '../../command/recent';
-  import { formatClock } from '../../format/time';
   import type { Page } from '../../state/page.svelte';
+  import { formatWhen } from '../alarms/words';
   import Known from '../parts/Known.svelte';
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
@@ -15,17 +15,20 @@
 
 <Panel title="Recent commands">
   {#if page.commands.latest.length === 0}
-    <Known asked={page.commands.listed} what="The list of commands">{#snippet children()}<p class="quiet">None yet.</p>{/snippet}</Known>
+    <Known asked={page.commands.listed} what="The list of commands"
+      >{#snippet children()}<p class="quiet">
+          {page.past === undefined ? 'None yet.' : 'The audit keeps none from before then.'}
+        </p>{/snippet}</Known
+    >
   {:else}
     <ol>
       {#each page.commands.latest as command (command.id)}
         <li title={[command.error?.code, command.error?.message, command.reason].filter(Boolean).join(' · ') || undefined}>
-          <time class="quiet">{formatClock(startOf(command))}</time>
+          <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
           <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link>
           <span class="outcome">
-            {formatValue(command.value)}
-            <span class:failed={isFailure(command.state)} class:moving={!isFinal(command.state)} class="state">{nameOf(command.state)}</span
-            >
+            {command.value && formatValue(command.value)}
+            <span class:failed={isFailure(command.state)} class:moving={isPending(command)} class="state">{nameOf(command.state)}</span>
           </span>
           <span class="quiet">{command.actor}</span>
         </li>

@@ -53,7 +53,7 @@
       oninput={(event) => set(edit(flow, { text: event.currentTarget.value }))}
     />
     <span class="quiet">{unit}</span>
-    <span class="step">{step}</span>
+    <span class="step">{step && `step ${step}`}</span>
   </span>
   <WhyAndWho {page} reason={flow.reason} onreason={(reason) => set(edit(flow, { reason }))} bind:this={who} />
   <div id="{own}-notes" class="notes">
@@ -75,8 +75,9 @@
   }
   .entry {
     display: flex;
+    flex-wrap: wrap;
     align-items: center;
-    gap: 6px;
+    gap: 0 6px;
   }
   .entry input {
     width: 9em;

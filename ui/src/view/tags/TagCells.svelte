@@ -40,6 +40,9 @@
     >{#if priority}<Mark {priority} unseen={!alarm?.acknowledged} />{/if}</span
   >
   <span class="device quiet">{name.device}</span><span class="own">{name.own}</span>
+  {#if page.operator.pinned.includes(reading?.tag ?? '')}
+    <svg viewBox="0 0 12 12" role="img" aria-label="pinned"><path d="M3 0h6L8 2v3l2 3H7l-1 4-1-4H2l2-3V2z" /></svg>
+  {/if}
   {#if !shows.has('quality') && shown.trust !== 'good'}
     <span class="why {shown.trust}">{shown.trust === 'stale' ? `${shown.age} old` : shown.quality}</span>
   {/if}
@@ -53,10 +56,12 @@
   </span>
 {/if}
 {#if shows.has('age')}<span role="gridcell" class="age quiet">{shown.age}</span>{/if}
-<span role="gridcell" class="setpoint {setpoint?.kind}" title={(reading && noticesOfTag(reading).join(' ')) || undefined}>
-  <span class="wish">{setpoint?.value}</span>
-  <span class="state">{setpoint?.state}</span>
-</span>
+{#if shows.has('setpoint')}
+  <span role="gridcell" class="setpoint {setpoint?.kind}" title={(reading && noticesOfTag(reading).join(' ')) || undefined}>
+    <span class="wish">{setpoint?.value}</span>
+    <span class="state">{setpoint?.state}</span>
+  </span>
+{/if}
 {#if shows.has('owner')}<span role="gridcell" class="owner quiet">{reading?.owner || 'none'}</span>{/if}
 {#if shows.has('fence')}
   <span role="gridcell" class="fence quiet" title={describeRung(reading?.rung ?? '') || undefined}>{reading?.rung}</span>
@@ -86,6 +91,12 @@
   .own {
     overflow: hidden;
     text-overflow: ellipsis;
+  }
+  svg {
+    flex: none;
+    width: 12px;
+    margin-left: 6px;
+    fill: currentColor;
   }
   .why {
     flex: none;

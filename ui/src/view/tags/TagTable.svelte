@@ -1,23 +1,42 @@
-<!-- The live table: every tag of every node, filtered. -->
+<!-- The live table: every tag of every node, filtered and ordered, below those that are pinned. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import { parseFilter } from '../../data/filter';
+  import { toggled } from '../../data/toggled';
   import type { Page } from '../../state/page.svelte';
+  import { deedOf, isTyping, TAGS } from '../keys';
   import Filter from '../parts/Filter.svelte';
   import Table from '../parts/Table.svelte';
-  import { columnsOf, type TagColumn } from './columns';
+  import Arrange from './Arrange.svelte';
+  import { columnsOf, isOptional, type TagColumn } from './columns';
+  import { orderOf } from './order';
   import { trustNow } from './reading';
   import TagCells from './TagCells.svelte';
 
   let { page, onopen }: { page: Page; onopen: () => void } = $props();
 
   let table = $state<Table<number, TagColumn>>();
+  let ticked = $state.raw<readonly string[]>([]);
+  let isArranged = $state(false);
+  /** How often somebody has asked for the order anew. */
+  let sortings = $state(0);
 
   const text = $derived(page.address.route.filter);
   const chosen = $derived(page.address.route.subject);
   const filter = $derived(parseFilter(text));
   const readings = $derived(page.tags.snapshots >= 0 ? page.tags.store.readings : []);
-  const columns = $derived(columnsOf(readings));
-  const sorted = $derived(readings.map((_, id) => id).sort((a, b) => ((readings[a]?.tag ?? '') < (readings[b]?.tag ?? '') ? -1 : 1)));
+  const all = $derived(columnsOf(readings));
+  const columns = $derived(all.filter((column) => !(isOptional(column) && page.operator.hidden.includes(column.name))));
+  const sort = $derived(page.address.route.sort || 'tag');
+  const names = $derived(readings.map(({ tag }) => tag).join());
+  // The order is that of the moment when it was asked for: a row that followed its value would move from under the pointer.
+  const sorted = $derived.by(() => {
+    void [names, sort, sortings];
+    return untrack(() => orderOf(page.tags.store, sort, page.site.ms));
+  });
+  const groups = $derived(
+    new Map(Object.entries(page.declared.site?.groups ?? {}).map(([name, { devices }]) => [name.toLowerCase(), new Set(devices)])),
+  );
   const ids = $derived.by(() => {
     const now = filter.followsValues ? page.site.ms : 0;
     return sorted.filter((id) => {
@@ -28,14 +47,41 @@
           trust: () => trustNow(page.tags.store, id, now).trust,
           alarm: () => page.alarms.byTag.get(reading.tag),
           device: () => page.declared.site?.devices[reading.tag.split('/')[1] ?? '']?.description ?? '',
+          isIn: (group) => groups.get(group)?.has(reading.tag.split('/')[1] ?? '') === true,
         })
       );
     });
   });
+  const pinned = $derived(names ? page.operator.pinned.flatMap((tag) => page.tags.store.idOf(tag) ?? []) : []);
+  const rows = $derived(pinned.length > 0 ? [...new Set([...pinned, ...ids])] : ids);
+  /** What is pinned or drawn. */
+  const meant = $derived(ticked.length > 0 || !chosen ? ticked : [chosen]);
+  const isPinned = $derived(meant.length > 0 && meant.every((tag) => page.operator.pinned.includes(tag)));
 
   const tagOf = (id: number) => readings[id]?.tag ?? '';
   const setFilter = (filter: string) => page.address.go({ filter });
-  const choose = (subject: string) => page.address.go({ subject });
+  const tick = (tag: string) => (ticked = toggled(ticked, [tag]));
+  const draw = () => page.address.go(page.trends.with(...meant));
+
+  function choose(subject: string): void {
+    if (!subject) ticked = [];
+    page.address.go({ subject });
+  }
+
+  function pin(): void {
+    page.operator.toggle('pinned', meant);
+    ticked = [];
+  }
+
+  function onKey(event: KeyboardEvent): void {
+    const deed = meant.length === 0 || isTyping(event) ? undefined : deedOf(event, TAGS);
+    // Anywhere else, Space presses what has the focus.
+    if (deed === 'tick' && chosen && (event.target as Element).role === 'grid') tick(chosen);
+    else if (deed === 'trend' && page.operator.hasKeys) draw();
+    else if (deed === 'pin' && page.operator.hasKeys) pin();
+    else return;
+    event.preventDefault();
+  }
 
   export function focus(): void {
     table?.focus();
@@ -53,15 +99,42 @@
   }
 </script>
 
+<svelte:window onkeydown={onKey} />
+
 <section class="card" aria-label="Tags">
-  <Filter {page} id="filter" placeholder="cryo temp   */gauge_*   owner:n1   quality:bad   alarm:unack" onkeydown={onBoxKey}>
+  <Filter {page} id="filter" placeholder="cryo temp   */gauge_*   quality:bad   alarm:unack" onkeydown={onBoxKey} wraps>
     <span class="quiet" data-testid="count"
       >{ids.length === sorted.length ? `${ids.length} tags` : `${ids.length} of ${sorted.length} tags`}{page.tags.loaded
         ? ''
         : ' so far'}</span
     >
+    <span class="buttons">
+      {#if !sort.endsWith('tag')}<button title="Rows keep their places while values change" onclick={() => (sortings += 1)}
+          >Sort again</button
+        >{/if}
+      <button class="meant" disabled={meant.length === 0} onclick={pin}>{isPinned ? 'Unpin' : 'Pin'} {ticked.length || ''}</button>
+      <button class="meant" disabled={meant.length === 0} title="Ctrl and a click, or Space, ticks several" onclick={draw}
+        >Draw {ticked.length || ''}</button
+      >
+      <button aria-expanded={isArranged} onclick={() => (isArranged = !isArranged)}>Columns</button>
+    </span>
   </Filter>
-  <Table label="Live values" {columns} rows={ids} idOf={tagOf} {chosen} onchoose={choose} {onopen} bind:this={table}>
+  {#if isArranged}<Arrange {page} columns={all} />{/if}
+  <Table
+    label="Live values"
+    {columns}
+    {rows}
+    pinned={pinned.length}
+    {sort}
+    onsort={(sort) => page.address.go({ sort })}
+    {ticked}
+    ontick={tick}
+    idOf={tagOf}
+    {chosen}
+    onchoose={choose}
+    {onopen}
+    bind:this={table}
+  >
     {#snippet cells(id, shows)}<TagCells {page} {id} {shows} />{/snippet}
     {#snippet none()}No tag fits this filter. <button onclick={() => setFilter('')}>Clear it</button>{/snippet}
   </Table>
@@ -74,5 +147,19 @@
     flex-direction: column;
     min-height: 0;
     padding: 0;
+  }
+  .buttons {
+    display: flex;
+    gap: 6px;
+    margin-left: auto;
+  }
+  /* There a tag that is touched takes the place of the table. */
+  @media (max-width: 699px) {
+    section :global(input#filter) {
+      flex-basis: 80px;
+    }
+    .meant:disabled {
+      display: none;
+    }
   }
 </style>

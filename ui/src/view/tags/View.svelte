@@ -11,7 +11,6 @@
 <script lang="ts">
   import { tick } from 'svelte';
   import type { Page } from '../../state/page.svelte';
-  import { deedOf, isTyping } from '../keys';
   import RecentCommands from '../setpoint/RecentCommands.svelte';
   import SetpointPanel from '../setpoint/SetpointPanel.svelte';
   import EmptyState from './EmptyState.svelte';
@@ -32,19 +31,11 @@
     await panel?.start();
   }
 
-  function onKey(event: KeyboardEvent) {
-    if (!chosen || isTyping(event) || !page.operator.hasKeys || deedOf(event, TAGS) !== 'trend') return;
-    event.preventDefault();
-    page.address.go(page.trends.with(chosen));
-  }
-
   function close() {
     page.address.go({ subject: '' });
     table?.focus();
   }
 </script>
-
-<svelte:window onkeydown={onKey} />
 
 <div class="work" class:chosen>
   {#if isEmpty}
@@ -55,7 +46,7 @@
   {#if chosen}
     <aside aria-label="Chosen tag">
       <SetpointPanel {page} tag={chosen} bind:this={panel} onleave={() => table?.focus()} onclose={close} />
-      {#if page.past === undefined}<RecentCommands {page} />{/if}
+      <RecentCommands {page} />
     </aside>
   {/if}
 </div>

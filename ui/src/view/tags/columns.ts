@@ -9,6 +9,8 @@ export type TagColumn = 'tag' | 'value' | 'unit' | 'quality' | 'age' | 'setpoint
 
 /** A letter is narrower than a digit in bold, in which widths are counted; so is a digit that is not bold. */
 const LETTER = 0.77;
+/** Half of a name is bold. */
+const NAME_LETTER = 0.82;
 const LIGHT_DIGIT = 0.92;
 /** −115.5, and most of what is typed. */
 const WISH_DIGITS = 6;
@@ -32,7 +34,12 @@ export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] 
   const widest = (least: number, of: (reading: TagReading) => number) => Math.min(TEXT_DIGITS_MAX, Math.max(least, longest(of)));
   const wish = widest(WISH_DIGITS, ({ setpoint }) => (setpoint ? formatValue(setpoint.value).length : 0));
   return [
-    { name: 'tag', title: 'Tag', digits: 20, whole: Math.min(NAME_DIGITS_MAX, MARK_DIGITS + longest(({ tag }) => tag.length) * LETTER) },
+    {
+      name: 'tag',
+      title: 'Tag',
+      digits: 20,
+      whole: Math.min(NAME_DIGITS_MAX, MARK_DIGITS + longest(({ tag }) => tag.length) * NAME_LETTER),
+    },
     { name: 'value', title: 'Value', digits: widest(REAL_DIGITS, ({ type }) => digitsOf(type)), isFigure: true },
     { name: 'unit', title: 'Unit', digits: widest('Unit'.length, ({ unit }) => formatUnit(unit).length) * LETTER },
     { name: 'quality', title: 'Quality', digits: QUALITY_DIGITS, goes: 3 },
@@ -41,6 +48,11 @@ export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] 
     { name: 'owner', title: 'Owner', digits: widest('Owner'.length, ({ owner }) => owner.length) * LETTER, goes: 2 },
     { name: 'fence', title: 'Fence', digits: 'Fence'.length, goes: 1 },
   ];
+}
+
+/** Whether an operator may do without it. Without its column, a quality that is not good stands beside the name. */
+export function isOptional({ name }: Column<TagColumn>): boolean {
+  return !['tag', 'value', 'unit'].includes(name);
 }
 
 /** The longest value of a declared type, in digits. */

@@ -67,11 +67,14 @@
   path {
     fill: var(--setpoint);
   }
-  /* Legible where a takeover lies behind it, too. */
+  /* Legible where a takeover lies behind it, too. What has no room goes word by word: half a figure is another figure. */
   .words {
     overflow: hidden;
     background: var(--panel);
-    text-overflow: ellipsis;
+    max-height: 20px;
+    margin-right: 8px;
+    text-align: left;
+    white-space: normal;
   }
   @media (max-width: 699px) {
     .words {

@@ -11,6 +11,8 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import { hasSetpoint } from '../../command/entry';
+  import { takeoversIn } from '../../data/audited';
+  import { Journal } from '../../data/journal';
   import type { Span } from '../../data/series';
   import { describeTag } from '../../format/alarm';
   import { formatDate } from '../../format/time';
@@ -23,19 +25,19 @@
   import AddTag from './AddTag.svelte';
   import { choicesOf, suggested, tagsOf } from './choice';
   import Day from './Day.svelte';
+  import { dayOf } from './day';
+  import { doneTo } from './done';
   import Figures from './Figures.svelte';
   import { isolate, lanesOf, TRACES_MAX } from './lanes';
-  import { alarmsOf, commandsOf, knownOf, raisedOf, takeoversOf, within } from './marks';
+  import { alarmsOf, commandsOf, gathered, knownOf, raisedOf, takeoversOf, within } from './marks';
   import Plot from './Plot.svelte';
   import Presets from './Presets.svelte';
   import type { Drawn } from './drawn';
 
   let { page }: { page: Page } = $props();
 
-  /** The journal also says what has left the list of alarms, so there is no hurry. */
-  const JOURNAL_EVERY_MS = 60_000;
-  /** Most entries that a node tells at once. */
-  const JOURNAL_MAX = 1_000;
+  /** The latest alarms, commands and takeovers are heard live, so there is no hurry about the records of them, in ms. */
+  const RECORDS_EVERY_MS = 60_000;
   /** Rows of a sheet for each tag: every sample of a day that is read each second. Where there are more, each stands for an interval. */
   const SHEET_ROWS = 100_000;
 
@@ -77,12 +79,19 @@
     const question = { tags: asked, lengthMs: chosen.ms, until };
     return untrack(() => page.trends.follow(question));
   });
-  const journal = new Asked(
-    () => page.client.listAlarmJournal(JOURNAL_MAX, 0n),
-    untrack(() => page.timer),
-    JOURNAL_EVERY_MS,
-  );
-  $effect(() => untrack(journal.start));
+  const { client, timer } = untrack(() => page);
+  const alarmJournal = new Journal(client.listAlarmJournal);
+  const firstDay = $derived(dayOf(span.from));
+  const journal = new Asked(() => alarmJournal.read(firstDay), timer, RECORDS_EVERY_MS);
+  $effect(() => {
+    void firstDay;
+    return journal.start();
+  });
+  const done = new Asked(() => doneTo(client, tags.slice(0, TRACES_MAX), span), timer, RECORDS_EVERY_MS);
+  $effect(() => {
+    void [chosen, until];
+    return tags.length > 0 ? done.start() : undefined;
+  });
 
   const unitOf = (tag: string) => page.declared.tagOf(tag)?.unit ?? page.trends.past.get(tag)?.unit ?? '';
   const { lanes, left } = $derived(lanesOf(tags.map((tag) => ({ tag, unit: unitOf(tag) }))));
@@ -99,16 +108,12 @@
     ),
   );
 
-  const raised = $derived(raisedOf(journal.answer ?? [], page.alarms.all));
+  const raised = $derived(raisedOf(journal.answer ?? [], page.alarms.all, site));
+  const commands = $derived(commandsOf([...(done.answer?.commands ?? []), ...page.commands.latest], tags, unitOf));
+  const takeovers = $derived(takeoversIn(done.answer?.moves ?? [], page.site.cluster?.takeovers ?? []));
+  const alarms = $derived(alarmsOf(raised, tags));
   const marks = $derived(
-    within(
-      [
-        ...alarmsOf(raised, tags),
-        ...commandsOf(page.commands.latest, tags, unitOf),
-        ...takeoversOf(page.site.cluster?.takeovers ?? [], tags, span.to),
-      ],
-      span,
-    ),
+    within([...alarms, ...gathered(within(commands, span), chosen.ms), ...takeoversOf(takeovers, tags, span.to)], span),
   );
 
   const choose = (wanted: readonly string[]) => {
@@ -163,6 +168,11 @@
     onisolate={(tag, adds) => (isolated = isolate(isolated, tag, adds))}
     bind:kept
   />
+  {#if done.trouble}
+    <p class="quiet small">Older commands and takeovers are not known. Asking again.</p>
+  {:else if done.answer && done.answer.wholeSinceMs > span.from}
+    <p class="quiet small">Before {formatDate(done.answer.wholeSinceMs)}, commands and takeovers may lack their marks.</p>
+  {/if}
   {#if left.length > 0}
     <p class="card" role="status">No room for {left.map(({ tag }) => tag).join(', ')}: ten tags of four units fit.</p>
   {/if}

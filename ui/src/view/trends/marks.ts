@@ -8,7 +8,8 @@ import { formatUnit } from '../../format/number';
 import { formatSpan } from '../../format/time';
 import type { AlarmJournalEntry, AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
 import type { TakeoverStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
-import type { Command } from '../../gen/labkeeper/v1/command_pb.js';
+import { type Command, CommandKind, CommandState } from '../../gen/labkeeper/v1/command_pb.js';
+import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 
 /** From when to when, which is the same moment unless it lasted. */
 export interface Mark extends Span {
@@ -22,10 +23,13 @@ export interface Mark extends Span {
 /** Changes of an alarm by which it calls for somebody. */
 const RISES = ['RAISED', 'ESCALATED', 'REALARM'];
 
+/** Signs of 14 pixels that fit side by side above the curves of a screen. */
+const SIGNS_MAX = 60;
+
 const msOf = (unixNs: bigint) => Number(unixNs / 1_000_000n);
 
 /** When alarms were raised: as the journal has it, and for the latest as they are listed. */
-export function raisedOf(journal: readonly AlarmJournalEntry[], listed: readonly AlarmStatus[]): Mark[] {
+export function raisedOf(journal: readonly AlarmJournalEntry[], listed: readonly AlarmStatus[], site?: Site): Mark[] {
   const risen = journal
     .filter(({ transition }) => RISES.includes(transition))
     .map(({ alarm, occurrence, priority, timeUnixNs }) => ({ alarm, occurrence, priority, at: timeUnixNs }));
@@ -33,7 +37,7 @@ export function raisedOf(journal: readonly AlarmJournalEntry[], listed: readonly
   const marks = [...risen, ...present].flatMap(({ alarm, occurrence, priority, at }): Mark[] => {
     const urgency = priorityOf(priority);
     if (!urgency || at === 0n) return [];
-    const { what, where } = describeAlarm(alarm);
+    const { what, where } = describeAlarm(alarm, site);
     return [{ id: `${alarm} ${occurrence}`, kind: 'alarm', priority: urgency, words: `${what}, ${where}`, from: msOf(at), to: msOf(at) }];
   });
   return [...new Map(marks.map((mark) => [mark.id, mark])).values()];
@@ -50,13 +54,26 @@ export function alarmsOf(marks: readonly Mark[], tags: readonly string[]): Mark[
   return marks.filter(({ id }) => tags.includes(tagOfAlarm(id.split(' ')[0] ?? '')));
 }
 
+/** Those to some tags, each once. */
 export function commandsOf(commands: readonly Command[], tags: readonly string[], unitOf: (tag: string) => string): Mark[] {
   // What was refused changed nothing.
-  const taken = commands.filter(({ tag, revision }) => tags.includes(tag) && revision > 0n);
-  return taken.map((command) => {
-    const words = `${command.actor}: ${formatValue(command.value)} ${formatUnit(unitOf(command.tag))}`.trim();
+  const taken = commands.filter(({ tag, state }) => tags.includes(tag) && state !== CommandState.REJECTED);
+  return [...new Map(taken.map((command) => [command.id, command])).values()].map((command) => {
+    const what = command.kind === CommandKind.ACTION ? 'run' : `${formatValue(command.value)} ${formatUnit(unitOf(command.tag))}`;
+    const words = `${command.actor}: ${what}`.trim();
     return { id: command.id, kind: 'command', words, from: startOf(command), to: startOf(command) };
   });
+}
+
+/** One mark for those that would cover each other in a picture of so many ms: a script may give hundreds of commands in it. */
+export function gathered(marks: readonly Mark[], lengthMs: number): Mark[] {
+  const groups: { first: Mark; more: number }[] = [];
+  for (const mark of [...marks].sort((a, b) => a.from - b.from)) {
+    const group = groups.at(-1);
+    if (group && mark.from - group.first.from < lengthMs / SIGNS_MAX) group.more += 1;
+    else groups.push({ first: mark, more: 0 });
+  }
+  return groups.map(({ first, more }) => (more > 0 ? { ...first, words: `${first.words}, and ${more} more` } : first));
 }
 
 /** For how long nobody drove the segments of some tags. */

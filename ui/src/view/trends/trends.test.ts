@@ -2,12 +2,12 @@ import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { AlarmJournalEntrySchema, AlarmStatusSchema } from '../../gen/labkeeper/v1/alarm_pb.js';
 import { TakeoverStatusSchema } from '../../gen/labkeeper/v1/cluster_pb.js';
-import { CommandSchema } from '../../gen/labkeeper/v1/command_pb.js';
+import { CommandSchema, CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import { SiteSchema } from '../../gen/labkeeper/v1/site_pb.js';
 import { choicesOf, found, suggested, tagsOf } from './choice';
 import { countsOf, dayOf } from './day';
 import { isolate, lanesOf } from './lanes';
-import { alarmsOf, commandsOf, knownOf, raisedOf, takeoversOf, within } from './marks';
+import { alarmsOf, commandsOf, gathered, knownOf, raisedOf, takeoversOf, within } from './marks';
 
 describe('lanes', () => {
   const of = (...units: string[]) => {
@@ -63,7 +63,7 @@ describe('marks', () => {
         ...{ id, revision, tag: FLOW, actor: 'ben', value: { kind: { case: 'number', value: 4.2 } } },
         steps: [{ timeUnixNs: at(5) }],
       });
-    const commands = [taken('x', 2n), taken('refused', 0n)];
+    const commands = [taken('x', 2n), taken('x', 2n), { ...taken('refused', 0n), state: CommandState.REJECTED }];
     expect(commandsOf(commands, [FLOW], () => 'degC')).toMatchObject([{ id: 'x', from: 5, words: 'ben: 4.200 °C' }]);
     const takeover = create(TakeoverStatusSchema, { segment: 'cryo', from: 'n1', to: 'n2', beganUnixMs: 100n, enabledMs: 800n });
     expect(takeoversOf([takeover], [FLOW], 5_000)).toMatchObject([{ from: 100, to: 900, words: 'n1 → n2, 0.8 s' }]);
@@ -106,4 +106,9 @@ describe('the choice of tags', () => {
   it('is read from an address, each once', () => {
     expect(tagsOf('a/b/c,,a/b/c,cryo/**,d/e/f')).toEqual(['a/b/c', 'd/e/f']);
   });
+});
+
+it('commands that would cover each other are one mark, which counts them', () => {
+  const marks = [5_000, 0, 400, 999].map((at) => ({ id: `${at}`, kind: 'command' as const, words: `at ${at}`, from: at, to: at }));
+  expect(gathered(marks, 60_000).map(({ words }) => words)).toEqual(['at 0, and 2 more', 'at 5000']);
 });

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
-import { AlarmStatusSchema } from '../../gen/labkeeper/v1/alarm_pb.js';
-import { Access, SiteSchema } from '../../gen/labkeeper/v1/site_pb.js';
+import { AlarmStatusSchema } from '../gen/labkeeper/v1/alarm_pb.js';
+import { Access, SiteSchema } from '../gen/labkeeper/v1/site_pb.js';
 import { placeOf, tagToOperate } from './place';
 
 const set = { access: Access.READ_WRITE, type: 'f32' };

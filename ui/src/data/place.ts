@@ -1,12 +1,13 @@
 // Where an alarm is to be met: the devices that matter, who drives them, and who has control of them. Pure.
 
-import { hasSetpoint } from '../../command/entry';
-import { tagOfAlarm } from '../../format/alarm';
-import { listed } from '../../format/list';
-import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
-import type { GetClusterStatusResponse } from '../../gen/labkeeper/v1/cluster_pb.js';
-import type { Control } from '../../gen/labkeeper/v1/control_pb.js';
-import type { Site, Tag } from '../../gen/labkeeper/v1/site_pb.js';
+import { controlOf } from '../command/control';
+import { hasSetpoint } from '../command/entry';
+import { tagOfAlarm } from '../format/alarm';
+import { listed } from '../format/list';
+import type { AlarmStatus } from '../gen/labkeeper/v1/alarm_pb.js';
+import type { GetClusterStatusResponse } from '../gen/labkeeper/v1/cluster_pb.js';
+import type { Control } from '../gen/labkeeper/v1/control_pb.js';
+import type { Site, Tag } from '../gen/labkeeper/v1/site_pb.js';
 
 /** A device by its name, and as "segment/device"; or the cluster. */
 export type Place = { name: string; path: string } | 'cluster';
@@ -46,7 +47,7 @@ export function whoDrives(
     return owner ? `${listed(its)} ${its.length > 1 ? 'are' : 'is'} driven by ${owner}.` : `Nobody drives ${listed(its)}.`;
   });
   const held = devices.flatMap((device) => {
-    const holder = control?.find(({ scope }) => scopesOf(device, site).includes(scope))?.holder;
+    const holder = controlOf(control ?? [], `${site?.devices[device]?.segment}/${device}`, site)?.holder;
     return holder ? [`${holder} has control of ${device}.`] : [];
   });
   return [...driven, ...(control && held.length === 0 ? ['Nobody has control: anyone may act.'] : held)].join(' ');
@@ -57,10 +58,4 @@ function devicesOf({ alarm, action }: AlarmStatus, site: Site | undefined): stri
   const [, own = ''] = alarm.split('/');
   const words = action.split(/[^\w.-]+/).map((word) => word.replace(/\.+$/, ''));
   return [...new Set([own, ...words])].filter((word) => site && Object.hasOwn(site.devices, word));
-}
-
-/** Of what control covers a device. */
-function scopesOf(device: string, site: Site | undefined): string[] {
-  const groups = Object.entries(site?.groups ?? {}).filter(([, { devices }]) => devices.includes(device));
-  return [`device/${device}`, `segment/${site?.devices[device]?.segment}`, ...groups.map(([name]) => `group/${name}`)];
 }

@@ -1,0 +1,135 @@
+// What the audit keeps, as the page shows it: checked, in groups, and as the past of commands and owners.
+
+import { expect, type LabPage, test } from './lab-page';
+import { ask, cluster, leaderAndFollower, nodeUrls, restore, setpointAt, tell, WRITABLE_TAG } from './nodes';
+
+const [NODE = ''] = nodeUrls();
+
+/** Sets the tag as a script does, and waits until it is taken or refused. */
+async function set(number: number, actor: string): Promise<void> {
+  const body = JSON.stringify({ id: crypto.randomUUID(), tag: WRITABLE_TAG, value: { number }, actor, reason: 'Kühlung, 4 µs' });
+  await (await fetch(`${NODE}/api/v1/commands`, { method: 'POST', body })).text();
+}
+
+/** Changes what the nodes answer to the page. */
+async function answering(lab: LabPage, path: RegExp, change: (body: string) => string): Promise<void> {
+  await lab.page.route(path, async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, body: change(await response.text()) });
+  });
+}
+test.afterEach(({ page }) => page.unrouteAll({ behavior: 'ignoreErrors' }));
+
+const moment = (ms: number) => new Date(ms).toISOString();
+
+test('the page checks the chain, hears what is new without asking, and names an entry that was changed', async ({ lab }) => {
+  const chain = lab.page.getByTestId('chain');
+  await lab.open(NODE, 'audit');
+  await set(1e6, 'too bold');
+  await expect(lab.rows.filter({ hasText: 'too bold' })).toContainText('Refused');
+  const asked: string[] = [];
+  lab.page.on('request', (request) => request.url().includes('/audit') && asked.push(request.url()));
+  await set(await setpointAt(0.4), 'night run');
+  const number = await lab.rows.filter({ hasText: 'night run' }).getAttribute('data-row');
+  await expect(chain).toHaveText('✓ Chain checked');
+  expect(asked).toEqual([]);
+
+  await answering(lab, /v1\/audit/, (body) => body.replace('night run', 'somebody else'));
+  await lab.page.reload();
+  await expect(chain).toContainText(`The chain breaks at entry ${number}:`);
+});
+
+test('what is confirmed together is one group', async ({ lab }) => {
+  const { page } = lab;
+  await lab.open(NODE);
+  // Each to where it is, so that the lab stays as it was.
+  for (const tag of [WRITABLE_TAG, 'laser/laser-1/power']) {
+    await lab.filter(tag);
+    await lab.row(tag).dblclick();
+    await lab.panel.getByLabel('New value').fill(await lab.cell(tag, 'value').innerText());
+    await lab.panel.getByRole('button', { name: 'Review' }).click();
+  }
+  await page.getByRole('link', { name: 'With 1 more' }).click();
+  await page.getByLabel('Reason').fill('for the night');
+  await page.getByRole('button', { name: 'Confirm all 2' }).click();
+  await expect(page.getByRole('heading', { name: 'Sent together' })).toBeVisible();
+  await lab.goTo('Audit');
+  await lab.rows.filter({ hasText: '2 of 2]' }).click();
+  await page.getByRole('link', { name: 'All that was confirmed with it' }).click();
+  await expect(lab.rows).toHaveText([/power.*2 of 2.*for the night/s, /temperature_setpoint.*1 of 2.*for the night/s]);
+});
+
+test('a command that is no longer among the latest is marked in its curve, and seen in a replay', async ({ lab }) => {
+  // Alone in its second, so that it has a mark of its own.
+  await lab.page.waitForTimeout(1_100);
+  await set(await setpointAt(0.45), 'early run');
+  await lab.open(NODE, 'commands');
+  const commands = lab.page.locator('main').getByRole('listitem');
+  await expect(commands.filter({ hasText: 'early run' })).toContainText('verified');
+  const then = moment(Date.now());
+  await lab.goTo('Audit');
+  for (let i = 0; i < 51; i++) await set(1e6, 'late run');
+
+  await lab.open(NODE, `trends?of=${WRITABLE_TAG}&window=1+min&at=${then}`);
+  await expect(lab.page.getByRole('button', { name: /early run: \d.* °C/ })).toBeVisible();
+  await lab.open(NODE, `commands?past=${then}`);
+  await expect(commands.filter({ hasText: 'early run' })).toContainText('verified');
+  await expect(commands.filter({ hasText: 'late run' })).toHaveCount(0);
+});
+
+test.describe('when a node dies', () => {
+  test.use({ nodesDie: true });
+  test.afterEach(restore);
+
+  test('its takeover is in curves and replays also when the cluster lists it no more', async ({ lab }) => {
+    const { owner } = (await cluster()).segments.find(({ name }) => name === 'cryo')!;
+    const latest = async () => (await cluster()).takeovers?.find(({ segment }) => segment === 'cryo');
+    await tell('fail', owner);
+    await expect.poll(latest).toMatchObject({ from: owner, enabledMs: expect.any(String) });
+    const { to, beganUnixMs, enabledMs } = (await latest())!;
+    await restore();
+    const [began, took] = [Number(beganUnixMs), Number(enabledMs)];
+
+    await answering(lab, /v1\/cluster$/, (body) => JSON.stringify({ ...JSON.parse(body), takeovers: [] }));
+    const driver = lab.page.getByRole('row', { name: /^cryo/ }).getByRole('cell').first();
+    for (const [ms, who] of [
+      [began + took - 3, 'nobody'],
+      [began + took + 3, to],
+    ] as const) {
+      await lab.open(NODE, `cluster?past=${moment(ms)}`);
+      await expect(driver).toHaveText(who);
+    }
+    // Without sockets, all that the page knows of the cluster is the answer above.
+    await lab.page.routeWebSocket(/live/, (socket) => socket.close());
+    await lab.page.goto(`${NODE}/trends?of=${WRITABLE_TAG}&window=1+min&at=${moment(began + 3)}`);
+    const marks = lab.page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: '→' });
+    await expect(marks.last()).toHaveAccessibleName(new RegExp(`${owner} → ${to}, ${(took / 1_000).toFixed(1)} s`));
+  });
+
+  test('an acknowledgement and a shelf that no node took are taken by the next leader', async ({ lab }) => {
+    const { page } = lab;
+    const [seen, aside] = ['magnet/magnet-1/helium_level/low', 'cryo/cryostat-1/shield/range'];
+    const states = async () => {
+      const { alarms } = await ask<{ alarms: { alarm: string; state: string }[] }>('/api/v1/alarms?all=true');
+      return [seen, aside].map((name) => alarms.find(({ alarm }) => alarm === name)?.state);
+    };
+    await lab.open((await leaderAndFollower()).follower, `alarms?of=${aside}`);
+    try {
+      for (const alarm of [seen, aside]) await tell('raise', alarm);
+      await expect.poll(states).toEqual(['unacknowledged', 'unacknowledged']);
+      await page.getByLabel('Reason').fill('calibration');
+      await page.route(/alarms\/(acknowledge|shelve)/, (route) => route.abort());
+      await page.locator(`tr[data-alarm="${seen}"]`).getByRole('button', { name: 'Acknowledge' }).click();
+      await page.getByRole('button', { name: /^Shelve until/ }).click();
+      await tell('fail', (await cluster()).leader);
+      await expect(page.getByTestId('notice-switched')).toBeVisible();
+      await page.unrouteAll();
+      await expect.poll(states).toEqual(['acknowledged', 'shelved']);
+      await page.getByRole('button', { name: 'Shelved 1' }).click();
+      await page.getByRole('button', { name: 'End it now' }).click();
+      await expect.poll(states).not.toContain('shelved');
+    } finally {
+      for (const alarm of [seen, aside]) await tell('clear', alarm);
+    }
+  });
+});

@@ -1,0 +1,53 @@
+<!-- The segments, each with the letter that leads to its devices. -->
+<script lang="ts">
+  import type { Page } from '../state/page.svelte';
+  import { lettersOf } from './keys';
+
+  let { page }: { page: Page } = $props();
+
+  let dialog = $state<HTMLDialogElement>();
+
+  const names = $derived((page.site.cluster?.segments ?? []).map(({ name }) => name).sort());
+  const letters = $derived(lettersOf(names));
+
+  export function open(): void {
+    dialog?.showModal();
+  }
+
+  function go(name: string) {
+    dialog?.close();
+    page.address.go({ page: 'devices', subject: '', filter: `${name}/` });
+  }
+
+  function onkeydown(event: KeyboardEvent) {
+    // To the page behind, the same letter may mean "acknowledge".
+    event.stopPropagation();
+    const name = names.find((each) => letters.get(each) === event.key);
+    if (!name || event.repeat || event.ctrlKey || event.altKey || event.metaKey) return;
+    event.preventDefault();
+    go(name);
+  }
+</script>
+
+<dialog class="card" aria-label="Go to a segment" bind:this={dialog} {onkeydown}>
+  <h2>Go to a segment</h2>
+  {#each names as name (name)}
+    <button onclick={() => go(name)}>{name} <b>{letters.get(name)}</b></button>
+  {/each}
+  <button onclick={() => dialog?.close()}>Stay here <b>Esc</b></button>
+</dialog>
+
+<style>
+  dialog {
+    min-width: 220px;
+    color: inherit;
+    border-color: var(--ink2);
+  }
+  button {
+    display: flex;
+    justify-content: space-between;
+    gap: 16px;
+    width: 100%;
+    margin: 6px 0;
+  }
+</style>

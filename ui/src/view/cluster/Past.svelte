@@ -1,0 +1,35 @@
+<!-- Who drove what at a past moment, and since which takeover. -->
+<script lang="ts">
+  import { formatDate, formatSpan } from '../../format/time';
+  import type { Page } from '../../state/page.svelte';
+  import Facts from '../parts/Facts.svelte';
+  import Panel from '../parts/Panel.svelte';
+
+  let { page }: { page: Page } = $props();
+
+  const { cluster } = $derived(page.site);
+
+  function takeoverOf(name: string): string {
+    const last = cluster?.takeovers.find(({ segment }) => segment === name);
+    if (!last) return 'none is recorded';
+    const took = last.enabledMs === undefined ? 'not finished' : `took ${formatSpan(Number(last.enabledMs))}`;
+    return `${last.from || 'nobody'} → ${last.to} at ${formatDate(Number(last.beganUnixMs))}, ${took}`;
+  }
+</script>
+
+<div>
+  <Panel title="Who drove what">
+    {#if cluster}
+      <Facts label="Segments" heads={['Segment', 'Driven by', 'Last takeover']} rows={cluster.segments} idOf={({ name }) => name}>
+        {#snippet cells({ name, owner })}
+          <th scope="row">{name}</th>
+          <td data-head="Driven by">{owner || 'nobody'}</td>
+          <td data-head="Last takeover">{takeoverOf(name)}</td>
+        {/snippet}
+      </Facts>
+    {:else}
+      <p class="quiet">Asking …</p>
+    {/if}
+    <p class="quiet">Who led then, and how each node was, is not recorded.</p>
+  </Panel>
+</div>

@@ -1,0 +1,34 @@
+// In which order the table has its tags. Pure.
+
+import { numberOf, type TagStore } from '../../data/store';
+import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
+import type { TagColumn } from './columns';
+import { trustNow } from './reading';
+
+const WORST_FIRST = ['bad', 'stale', 'uncertain', 'good'];
+
+/** Ids of all tags as of `nowMs`, by a column, downwards with a minus before its name. Equals go by name; who has nothing there is last either way. */
+export function orderOf(store: TagStore, sort: string, nowMs: number): number[] {
+  const trustOf = (id: number) => trustNow(store, id, nowMs).trust;
+  const keys: Record<TagColumn, (reading: TagReading, id: number) => string | number> = {
+    tag: ({ tag }) => tag,
+    // What is struck out in the table has no place among the figures.
+    value: (_, id) => (trustOf(id) === 'bad' ? NaN : (store.values[id] ?? NaN)),
+    unit: ({ unit }) => unit.toLowerCase(),
+    quality: (_, id) => WORST_FIRST.indexOf(trustOf(id)),
+    age: (_, id) => nowMs - (store.times[id] || NaN),
+    setpoint: ({ setpoint }) => numberOf(setpoint?.value),
+    owner: ({ owner }) => owner,
+    fence: ({ rung }) => rung,
+  };
+  const column = sort.replace(/^-/, '');
+  const keyOf = keys[Object.hasOwn(keys, column) ? (column as TagColumn) : 'tag'];
+  const sign = column === sort ? 1 : -1;
+  const rows = store.readings.map((reading, id) => {
+    const key = keyOf(reading, id);
+    return { id, tag: reading.tag, key, lacks: key === '' || Number.isNaN(key) };
+  });
+  return rows.sort((a, b) => compare(a.lacks, b.lacks) || sign * compare(a.key, b.key) || compare(a.tag, b.tag)).map(({ id }) => id);
+}
+
+const compare = <T>(a: T, b: T) => (a < b ? -1 : a > b ? 1 : 0);

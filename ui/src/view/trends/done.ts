@@ -1,0 +1,19 @@
+// What was done to some tags in a stretch of time, and who took their segments over: asked of the audit.
+
+import type { Client } from '../../api/client';
+import { commandOf, COMMANDS, ENTRIES_MAX, MOVES, wholeSince } from '../../data/audited';
+import type { Span } from '../../data/series';
+
+export async function doneTo(client: Pick<Client, 'listAudit'>, tags: readonly string[], { from, to }: Span) {
+  const [since, until] = [Math.floor(from), Math.ceil(to)];
+  const [commands, moves] = await Promise.all([
+    client.listAudit(0n, ENTRIES_MAX, { actions: COMMANDS, targets: tags, since, until }),
+    // A takeover that began within it has its entries when it is over, which may be any time later.
+    client.listAudit(0n, ENTRIES_MAX, { actions: MOVES, targets: tags.map((tag) => tag.split('/')[0] ?? ''), since }),
+  ]);
+  return {
+    commands: commands.entries.map(commandOf),
+    moves: moves.entries,
+    wholeSinceMs: Math.max(wholeSince(commands), wholeSince(moves)),
+  };
+}
