@@ -37,6 +37,7 @@ inputs:
       - labkeeper.v1.GetCommandRequest
       - labkeeper.v1.GetSiteRequest
       - labkeeper.v1.GetTagsRequest
+      - labkeeper.v1.GetTaskRequest
       - labkeeper.v1.GetTreeRequest
       - labkeeper.v1.HistoryService
       - labkeeper.v1.HistorySilence

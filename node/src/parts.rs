@@ -84,6 +84,8 @@ impl Parts {
             recorder: recorder.clone(),
             tenure: tenure.clone(),
             tree: Arc::default(),
+            disk: Arc::default(),
+            elections: Arc::default(),
             demonstration: std::env::var(labkeeper_host::DEMONSTRATION).unwrap_or_default(),
         });
         let latest = Arc::<Latest>::default();
@@ -184,7 +186,9 @@ impl Parts {
 
     pub(crate) async fn peers(self, actor: Context) -> Result<(), ChildError> {
         actor.ready();
-        actor.token().run_until_cancelled(self.peers.run(self.cluster.clone(), &self.config.seeds)).await;
+        let watch =
+            async { tokio::join!(self.peers.run(self.cluster.clone(), &self.config.seeds), self.status.elections.watch(&self.cluster)) };
+        actor.token().run_until_cancelled(watch).await;
         Ok(())
     }
 
@@ -239,6 +243,7 @@ impl Parts {
 
     pub(crate) fn own_alarms(&self) -> OwnAlarmsContext {
         OwnAlarmsContext {
+            status: self.status.clone(),
             cluster: self.cluster.clone(),
             me: self.node_id(),
             config: self.config.clone(),

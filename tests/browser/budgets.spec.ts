@@ -14,8 +14,11 @@ const MINUTE = 60_000;
 const MINUTES = Number(process.env['LABKEEPER_MINUTES'] ?? 10);
 /** How often something is done of which the longest time counts. */
 const ROUNDS = 5;
-/** 4 Mbit/s with the way of a line to another town. */
-const SLOW_LINE = { offline: false, latency: 20, downloadThroughput: 500_000, uploadThroughput: 500_000 };
+/** Slow lines, with how long all tags may take there, in ms. The thinner one carries less than the tags' changes. */
+const LINES = [
+  { mbit: 4, allMs: 10_000, isShort: false },
+  { mbit: 0.6, allMs: 60_000, isShort: true },
+];
 
 /** Keeps a figure, and fails beyond its budget. */
 function hold(figure: Required<Figure>): void {
@@ -100,36 +103,45 @@ test('ten thousand tags that all change, with a trend, take a quarter of a core'
   hold({ what: '10,000 tags that change ten times a second, with a trend: the page', unit: '% of a core', values: shares!, budget: 25 });
 });
 
-test('a slow line shows the latest of everything', async ({ lab, context }) => {
-  test.setTimeout(2 * MINUTE);
-  const { leader } = await cluster();
-  const memory = async () => Number(await tell('memory', leader)) / 1e6;
-  const before = await memory();
-  const session = await context.newCDPSession(lab.page);
-  await session.send('Network.enable');
-  await session.send('Network.emulateNetworkConditions', SLOW_LINE);
-  await firstValue(lab.page);
-  await lab.page.goto(`${NODE}/tags`);
-  const first = await whenFirst(lab.page);
-  await expect(lab.page.getByTestId('count')).toHaveText(/^10\D?002\b/);
-  const all = await lab.page.evaluate(() => performance.now());
-  const shown = lab.rows.first().getByTestId('value');
-  const tag = await lab.rows.first().getAttribute('data-row');
-  const numberIn = (text: string | null) => Number(text?.replace(/\D/g, ''));
-  const lags: number[] = [];
-  for (let round = 0; round < 20; round++) {
-    await lab.page.waitForTimeout(1_000);
-    const seen = numberIn(await shown.textContent());
-    const { tags } = await ask<{ tags: { sample: { value: { unsigned: string } } }[] }>(`/api/v1/tags?selector=${tag}`);
-    // The register counts a hundredth of a second with each step.
-    lags.push((Number(tags[0]?.sample.value.unsigned) - seen) * 10);
-    await expect(lab.link, 'a slow link is no dead leader').toContainText('leads');
-  }
-  keep({ what: 'a page is opened over 4 Mbit/s: until the first live value is painted', unit: 'ms', values: [first] });
-  hold({ what: 'the same: until all 10,000 tags are there', unit: 'ms', values: [all], budget: 10_000 });
-  hold({ what: 'how old values are there that change ten times a second', unit: 'ms', values: lags, budget: 3_000 });
-  hold({ what: 'memory that it costs the leader', unit: 'MB', values: [(await memory()) - before], budget: 20 });
-});
+for (const { mbit, allMs, isShort } of LINES)
+  test(`a slow line shows the latest of everything: ${mbit} Mbit/s`, async ({ lab, context }) => {
+    test.setTimeout(2 * MINUTE);
+    const { leader } = await cluster();
+    const memory = async () => Number(await tell('memory', leader)) / 1e6;
+    const before = await memory();
+    const session = await context.newCDPSession(lab.page);
+    await session.send('Network.enable');
+    // With the way of a line to another town.
+    const bytes = mbit * 125_000;
+    await session.send('Network.emulateNetworkConditions', {
+      offline: false,
+      latency: 20,
+      downloadThroughput: bytes,
+      uploadThroughput: bytes,
+    });
+    await firstValue(lab.page);
+    await lab.page.goto(`${NODE}/tags`);
+    const first = await whenFirst(lab.page);
+    await expect(lab.page.getByTestId('count')).toHaveText(/^10\D?002\b/, { timeout: allMs });
+    const all = await lab.page.evaluate(() => performance.now());
+    const shown = lab.rows.first().getByTestId('value');
+    const tag = await lab.rows.first().getAttribute('data-row');
+    const numberIn = (text: string | null) => Number(text?.replace(/\D/g, ''));
+    const lags: number[] = [];
+    for (let round = 0; round < 20; round++) {
+      await lab.page.waitForTimeout(1_000);
+      const seen = numberIn(await shown.textContent());
+      const { tags } = await ask<{ tags: { sample: { value: { unsigned: string } } }[] }>(`/api/v1/tags?selector=${tag}`);
+      // The register counts a hundredth of a second with each step.
+      lags.push((Number(tags[0]?.sample.value.unsigned) - seen) * 10);
+      await expect(lab.link, 'a slow link is no dead leader').toContainText('leads');
+    }
+    if (isShort) await expect(lab.link).toContainText('slow link');
+    keep({ what: `a page is opened over ${mbit} Mbit/s: until the first live value is painted`, unit: 'ms', values: [first] });
+    hold({ what: 'the same: until all 10,000 tags are there', unit: 'ms', values: [all], budget: allMs });
+    hold({ what: 'how old values are there that change ten times a second', unit: 'ms', values: lags, budget: 3_000 });
+    hold({ what: 'memory that it costs the leader', unit: 'MB', values: [(await memory()) - before], budget: 20 });
+  });
 
 test.describe('a leader that is lost', () => {
   test.use({ nodesDie: true });
@@ -146,10 +158,13 @@ test.describe('a leader that is lost', () => {
       for (let round = 0; round < ROUNDS; round++) {
         const { leader, term, nodes } = await cluster();
         await lab.open((await leaderAndFollower()).follower);
+        // A page that is open, not one that still loads.
+        await expect(lab.page.getByTestId('count')).toHaveText(/^10\D?002\b/);
+        await lab.page.waitForLoadState('networkidle');
         await lab.link.evaluate((link, term) => {
           const look = () => {
             const now = Number(/leads, term (\d+)/.exec(link.textContent ?? '')?.[1] ?? 0);
-            if (now > term) Object.assign(globalThis, { liveAt: Date.now() });
+            if (now > term && !('liveAt' in globalThis)) Object.assign(globalThis, { liveAt: Date.now() });
           };
           new MutationObserver(look).observe(link, { characterData: true, childList: true, subtree: true });
         }, Number(term));

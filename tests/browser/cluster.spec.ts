@@ -1,7 +1,7 @@
 // Nodes, what runs in them, and who did what, as an operator finds them.
 
 import { expect, test } from './lab-page';
-import { cluster, isMock, leaderAndFollower, nodeUrls, restore, tell } from './nodes';
+import { ask, cluster, isMock, leaderAndFollower, nodeUrls, post, restore, tell } from './nodes';
 
 test.describe('a node that dies', () => {
   test.use({ nodesDie: true });
@@ -35,7 +35,28 @@ test.describe('a node that dies', () => {
       expect(times, `${name}: what the leader says`).toEqual(
         [told?.assignedMs, told?.connectedMs, told?.readMs, told?.enabledMs].map(Number),
       );
+      if (isMock || !told) continue;
+      // The new owner takes it after the grant and before it connects, by its own log; times are cut to whole ms.
+      const line = (await tell('log', told.to))
+        .split('\n')
+        .findLast((each) => each.includes('taking a segment over') && each.includes(`"${name}"`));
+      const tookMs = Date.parse((JSON.parse(line ?? '{}') as { timestamp: string }).timestamp) - Number(told.beganUnixMs);
+      expect(tookMs, line).toBeGreaterThanOrEqual(times[0]!);
+      expect(tookMs, line).toBeLessThanOrEqual(times[1]! + 1);
     }
+  });
+
+  test('as the leader has the election in its timeline, and stays in the history of the link', async ({ lab }) => {
+    test.skip(isMock, 'nobody votes there');
+    const { leader } = await cluster();
+    await lab.open((await leaderAndFollower()).follower, 'cluster');
+    await tell('fail', leader);
+    await lab.page.getByTestId('notice-switched').getByRole('button', { name: 'Dismiss' }).click();
+    const next = await cluster();
+    await expect(lab.page.getByRole('region', { name: `${leader} was lost` }).first()).toContainText(
+      new RegExp(`${next.leader} called an election after [\\d\\s]+ ms, and led term ${next.term} after [\\d\\s]+ ms`),
+    );
+    await expect(lab.page.getByRole('region', { name: 'Link of this page' })).toContainText(`Lost ${leader}; live on ${next.leader}`);
   });
 });
 
@@ -118,16 +139,56 @@ test('a task that somebody quarantines is troubled, with the reason, until it is
   await expect(task).toContainText('running');
 });
 
-test('a task that fails stands out, with its restarts and its last error', async ({ lab }) => {
-  test.skip(!isMock, 'no task of a real node fails when it is told to');
-  await lab.open(nodeUrls()[0] as string, 'supervision');
-  const tree = lab.page.getByRole('tree', { name: 'Tasks' });
-  await lab.page.getByRole('button', { name: 'Only troubled' }).click();
-  const task = tree.getByRole('treeitem').filter({ hasText: ':502' });
-  await expect(task).toContainText(/lately [1-5] of 5/);
-  await expect(task).toContainText('panicked: index out of bounds');
-  // By keyboard alone: the last one of those shown, opened beside the tree.
-  await tree.focus();
-  await lab.page.keyboard.press('End');
-  await expect(lab.page.getByRole('complementary', { name: 'Chosen task' })).toContainText('drivers/src/modbus/decode.rs');
+test.describe('a task that is killed', () => {
+  test.skip(isMock, 'it has no supervisors');
+
+  const NODE = 'lab-a';
+  const tasks = async () =>
+    (await ask<{ tree: { children: { path: string; state: string }[] } }>(`/api/v1/tree?node=${NODE}`)).tree.children;
+  const act = (path: string, action: string) =>
+    post('tree/control', { node: NODE, path, action: `CHILD_ACTION_${action}`, reason: 'a drill' });
+  const runs = (path: string) =>
+    expect.poll(async () => (await tasks()).find((task) => task.path === path)?.state, { intervals: [50] }).toBe('CHILD_STATE_RUNNING');
+
+  /** Each time as soon as it is back. */
+  async function kill(path: string, times: number): Promise<void> {
+    for (let time = 0; time < times; time++) {
+      await runs(path);
+      await act(path, 'KILL');
+    }
+  }
+
+  test('stands out while it backs off, with its restarts, their history and its log', async ({ lab }) => {
+    const { path } = (await tasks()).find((task) => /segments\/.*\/alarms$/.test(task.path))!;
+    await lab.open(nodeUrls()[1] as string, 'supervision');
+    await lab.page.getByRole('button', { name: 'Only troubled' }).click();
+    try {
+      // The pause has grown to seconds by then.
+      await kill(path, 7);
+      const row = lab.page.locator(`[data-task="${path.replace('node', NODE)}"]`);
+      await expect(row).toContainText(/failed, again in \d.*lately 7 of 12.*killed by test: a drill/s);
+      // By keyboard alone: the last one of those shown, opened beside the tree.
+      await lab.page.getByRole('tree', { name: 'Tasks' }).focus();
+      await lab.page.keyboard.press('End');
+      for (const name of ['Restart history', 'Log'])
+        await expect(lab.page.getByRole('list', { name }).getByText('failed: killed by test')).toHaveCount(7);
+      await expect(lab.page.getByText(/^Woken \d+ times a second/)).toBeVisible();
+    } finally {
+      await act(path, 'RESTART');
+    }
+  });
+
+  test('too often is given up by its supervisor, which is started again with all below it', async ({ lab }) => {
+    await lab.open(nodeUrls()[1] as string, `supervision?of=${NODE}/telemetry`);
+    const chosen = lab.page.getByRole('complementary', { name: 'Chosen task' });
+    await kill('node/telemetry/rate', 5);
+    await expect(lab.page.locator(`[data-task="${NODE}/telemetry/rate"]`)).toContainText('lately 5 of 5');
+    await expect(chosen).toContainText('It has never ended');
+    await kill('node/telemetry/rate', 1);
+    await expect(lab.page.locator(`[data-task="${NODE}/telemetry"]`)).toContainText(/one for one.*escalated.*1, lately 1 of 5/s);
+    await expect(chosen.getByRole('list', { name: 'Restart history' })).toContainText(
+      'gave up: restart 6 within 30s was asked for by rate',
+    );
+    await runs('node/telemetry/rate');
+  });
 });

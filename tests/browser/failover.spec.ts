@@ -1,7 +1,10 @@
 // Nodes that die or freeze while somebody works: what the page says, what it never shows, and what becomes of what was under way.
 
 import { expect, type LabPage, test } from './lab-page';
-import { ask, cluster, isMock, leaderAndFollower, nodeUrls, restore, setpointAt, tell, WRITABLE_TAG } from './nodes';
+import { ask, cluster, isLong, isMock, leaderAndFollower, nodeUrls, restore, setpointAt, tell, WRITABLE_TAG } from './nodes';
+
+/** Longer than whatever waits or tries again in the page. */
+const OUTAGE_MS = 600_000;
 
 test.use({ nodesDie: true });
 test.afterEach(restore);
@@ -78,6 +81,19 @@ test('a setpoint that was under way when the leader died is written once, and it
   if (isWritten) expect(Number.parseFloat((await lab.cell(WRITABLE_TAG, 'value').textContent()) ?? '')).toBeCloseTo(wanted, 1);
 });
 
+test('a setpoint that a frozen leader has swallowed is carried out by the next, and the strip says so', async ({ lab }) => {
+  test.skip(isMock, 'the mock holds no node still');
+  const { leader } = await cluster();
+  await lab.open((await leaderAndFollower()).follower);
+  await lab.filter(WRITABLE_TAG);
+  await lab.row(WRITABLE_TAG).dblclick();
+  await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.45)));
+  await lab.panel.getByRole('button', { name: 'Review' }).click();
+  await lab.page.route('**/api/v1/commands', (route) => tell('freeze', leader).then(() => route.continue()), { times: 1 });
+  await lab.panel.getByRole('button', { name: /^Confirm/ }).click();
+  await expect(lab.page.getByTestId('notice-switched')).toContainText(/1 command re-checked: verified/i);
+});
+
 test('what was seen and what was put aside stays so under another leader', async ({ lab }) => {
   const [seen, aside] = ['magnet/magnet-1/helium_level/low', 'cryo/cryostat-1/shield/range'];
   const stateOf = async (alarm: string) => {
@@ -136,6 +152,10 @@ test('without most nodes values are as of a time and nothing can be written; wit
   for (const { name } of nodes.filter(({ http }) => http !== own)) await tell('fail', name);
   await expect(lab.page.getByTestId('notice-no-leader')).toContainText(/No leader: 1 of 3 nodes reachable.*Values as of .* writing is off/);
   await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeDisabled();
+  if (isLong) {
+    test.setTimeout(OUTAGE_MS + 60_000);
+    await lab.page.waitForTimeout(OUTAGE_MS);
+  }
   for (const { name } of nodes) await tell('heal', name);
   await lab.isLive();
   await expect(lab.page.getByTestId('notice-no-leader')).toHaveCount(0);

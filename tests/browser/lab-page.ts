@@ -5,12 +5,17 @@ import { test as base, expect, type Locator, type Page } from '@playwright/test'
 export { expect };
 
 /** A test in which any error that the page reports, such as a breach of its security policy, is a failure. */
-export const test = base.extend<{ lab: LabPage; nodesDie: boolean }>({
+export const test = base.extend<{ lab: LabPage; nodesDie: boolean; isRefused: boolean }>({
   /** Whether nodes die in the test: the browser itself reports each request that a dead one does not answer. */
   nodesDie: [false, { option: true }],
-  lab: async ({ page, nodesDie }, use) => {
+  /** Whether a node refuses something: the browser reports that, too. */
+  isRefused: [false, { option: true }],
+  lab: async ({ page, nodesDie, isRefused }, use) => {
     const errors: string[] = [];
-    const isExpected = (text: string) => text.includes('WebSocket connection') || (nodesDie && text.includes('net::ERR_'));
+    const isExpected = (text: string) =>
+      text.includes('WebSocket connection') ||
+      (nodesDie && text.includes('net::ERR_')) ||
+      (isRefused && text.includes('responded with a status'));
     page.on('pageerror', (error) => errors.push(error.message));
     page.on('console', (message) => {
       if (message.type() === 'error' && !isExpected(message.text())) errors.push(message.text());

@@ -1,7 +1,7 @@
 // What is live looks live, what is old never does, and nobody waits for what is over.
 
 import { expect, type LabPage, test } from './lab-page';
-import { ask, nodeUrls, tell } from './nodes';
+import { ask, isLong, isMock, leaderAndFollower, nodeUrls, tell } from './nodes';
 
 const [NODE = ''] = nodeUrls();
 const FLOW = 'cryo/chiller-1/flow';
@@ -38,6 +38,8 @@ test('a device that stops answering is seen within two seconds, with its age, an
 });
 
 test('a tab that slept shows what is, and replays nothing', async ({ lab, context }) => {
+  const sleepS = isLong ? 60 : 4;
+  test.setTimeout((sleepS + 30) * 1_000);
   const browser = await context.newCDPSession(lab.page);
   const seconds = lab.cell(RUNNING, 'value');
   await lab.open(NODE);
@@ -55,7 +57,7 @@ test('a tab that slept shows what is, and replays nothing', async ({ lab, contex
   const before = await running();
   await browser.send('Debugger.enable');
   await browser.send('Debugger.pause');
-  await expect.poll(running, { message: 'the lab goes on' }).toBeGreaterThan(before + 4);
+  await expect.poll(running, { message: 'the lab goes on', timeout: (sleepS + 10) * 1_000 }).toBeGreaterThan(before + sleepS);
   const now = await running();
   await browser.send('Debugger.resume');
   await expect.poll(async () => numberIn(await seconds.textContent())).toBeGreaterThanOrEqual(now);
@@ -63,4 +65,32 @@ test('a tab that slept shows what is, and replays nothing', async ({ lab, contex
   // Pictures may be due between the messages that waited. But they come at once, and not at the pace of the lab, which takes a second for each.
   const old = shown.filter(({ text }) => numberIn(text) > before + 1 && numberIn(text) < now).map(({ at }) => at);
   expect(old.length > 0 ? Math.max(...old) - Math.min(...old) : 0, JSON.stringify(shown)).toBeLessThan(500);
+});
+
+test('a page that takes nothing is sent heartbeats alone, and then the latest', async ({ lab }) => {
+  test.skip(isMock, 'it paces nobody');
+  /** The first byte of a message says what it is. */
+  const [TAKEN, HEARTBEAT] = [0x10, 0x22];
+  const { leader } = await leaderAndFollower();
+  const line = { isStuck: true, bytes: 0, beatsInARow: 0, release: () => {} };
+  await lab.page.routeWebSocket(`${leader.replace('http', 'ws')}/**`, (page) => {
+    const node = page.connectToServer();
+    page.onMessage((message) => {
+      if (line.isStuck && message[0] === TAKEN) line.release = () => node.send(message);
+      else node.send(message);
+    });
+    node.onMessage((message) => {
+      line.bytes += message.length;
+      line.beatsInARow = message[0] === HEARTBEAT ? line.beatsInARow + 1 : 0;
+      page.send(message);
+    });
+  });
+  await lab.open(leader);
+  await lab.filter(RUNNING);
+  await expect.poll(() => line.beatsInARow, { timeout: 20_000 }).toBeGreaterThan(10);
+  expect(line.bytes).toBeLessThan(64_000);
+  const now = await running();
+  line.isStuck = false;
+  line.release();
+  await expect.poll(async () => numberIn(await lab.cell(RUNNING, 'value').textContent())).toBeGreaterThanOrEqual(now);
 });

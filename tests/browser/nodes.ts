@@ -10,13 +10,16 @@ export const MOCK_NODES = [0, 1, 2].map((node) => `http://127.0.0.1:${MOCK_PORT 
 const STAGE = isMock ? `${MOCK_NODES[0]}/mock` : process.env['LABKEEPER_STAGE'];
 export const hasStage = STAGE !== undefined;
 
+/** Whether a tab sleeps for a minute, and a site is down for ten, instead of seconds. */
+export const isLong = process.env['LABKEEPER_LONG'] === '1';
+
 /** A tag whose setpoint may be moved within its limits, and that reads back what was written. */
 export const WRITABLE_TAG = process.env['LABKEEPER_WRITABLE_TAG'] ?? 'cryo/chiller-1/temperature_setpoint';
 
 export interface Cluster {
   leader: string;
   term: string;
-  nodes: { name: string; http: string; role: string; draining?: boolean }[];
+  nodes: { name: string; http: string; grpc: string; role: string; draining?: boolean }[];
   segments: { name: string; owner: string; home: string; epoch: string; held?: { tag: string }[] }[];
   /** The latest first; times in ms since the former owner was lost. */
   takeovers: {
@@ -101,8 +104,8 @@ export async function calm(): Promise<void> {
   }).toPass({ timeout: 20_000, intervals: [500] });
 }
 
-/** Asks the site to do something for the sake of the next test. */
-async function post(path: string, request: object): Promise<void> {
+/** Asks the site to do something, beside the page. */
+export async function post(path: string, request: object): Promise<void> {
   const body = JSON.stringify({ ...request, actor: 'test' });
   const answer = await fetch(`${nodeUrls()[0]}/api/v1/${path}`, { method: 'POST', body });
   expect(answer.ok, `${path} ${body}: ${answer.status}`).toBe(true);

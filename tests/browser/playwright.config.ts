@@ -8,22 +8,25 @@ import { hasStage, isMock, MOCK_NODES } from './nodes';
 const LOOKS_ON = ['page.spec.ts', 'setpoint.spec.ts', 'look.spec.ts'];
 /** What needs a quiet lab, and what leaves none: ten alarms within ten minutes are a flood, and it takes as long until that is over. */
 const [FIRST, LAST] = ['colours.spec.ts', 'flood.spec.ts'];
-/** What `make budgets` measures, over another lab. */
-const MEASURES = 'budgets.spec.ts';
+/** What has nodes of its own, by the scene that `tests/tests/browser` names. */
+const SCENES: Record<string, string> = { budgets: 'budgets.spec.ts', members: 'members.spec.ts' };
+
+function projects() {
+  const { LABKEEPER_SHOTS: pictures, LABKEEPER_SCENE: scene = '' } = process.env;
+  if (pictures) return [{ name: 'pictures', testMatch: pictures }];
+  if (SCENES[scene]) return [{ name: scene, testMatch: SCENES[scene] }];
+  if (!hasStage || !(isMock || process.env['LABKEEPER_FAULTS'])) return [{ name: 'lab', testMatch: LOOKS_ON }];
+  return [
+    { name: 'first', testMatch: FIRST },
+    { name: 'lab', testMatch: '*.spec.ts', testIgnore: [FIRST, LAST, ...Object.values(SCENES)] },
+    { name: 'last', testMatch: LAST },
+  ];
+}
 
 export default defineConfig({
   testDir: '.',
-  projects: process.env['LABKEEPER_SHOTS']
-    ? [{ name: 'pictures', testMatch: process.env['LABKEEPER_SHOTS'] }]
-    : process.env['LABKEEPER_FIGURES']
-      ? [{ name: 'budgets', testMatch: MEASURES }]
-      : hasStage && (isMock || process.env['LABKEEPER_FAULTS'])
-        ? [
-            { name: 'first', testMatch: FIRST },
-            { name: 'lab', testMatch: '*.spec.ts', testIgnore: [FIRST, LAST, MEASURES] },
-            { name: 'last', testMatch: LAST },
-          ]
-        : [{ name: 'lab', testMatch: LOOKS_ON }],
+  projects: projects(),
+  grep: new RegExp(process.env['LABKEEPER_ONLY'] ?? ''),
   outputDir: '../../target/browser-test',
   // Commands to one tag follow one another, and the machine is shared with the cluster.
   workers: 1,

@@ -1,36 +1,37 @@
-// The page below a path of the lab's web server, which is set up as docs/operations.md says for nginx.
+// The page below a path of the lab's web server, which is set up as docs/operations.md says for nginx, and wherever else it does not reach the leader.
 
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { createProxyServer } from 'httpxy';
-import { expect, test } from './lab-page';
-import { isMock, leaderAndFollower, WRITABLE_TAG } from './nodes';
+import { expect, LabPage, test } from './lab-page';
+import { cluster, isMock, leaderAndFollower, restore, setpointAt, tell, WRITABLE_TAG } from './nodes';
 
 const PATH = '/behind/a/proxy';
 
-let server: Server;
+let server: Server | undefined;
 
 /** Where a web server shows a node. No node advertises an address there, so the others let no page of it in. */
 async function below(node: string): Promise<string> {
   const proxy = createProxyServer({ target: node });
   const within = (url = '') => url.replace(PATH, '');
-  server = createServer((request, response) => {
+  const web = createServer((request, response) => {
     if (!request.url?.startsWith(`${PATH}/`)) return response.writeHead(404).end('not of the lab');
     request.url = within(request.url);
     return proxy.web(request, response);
   });
-  server.on('upgrade', (request, socket, head) => {
+  server = web;
+  web.on('upgrade', (request, socket, head) => {
     request.url = within(request.url);
     // A page that goes takes its socket along.
     proxy.ws(request, socket, {}, head).catch(() => socket.destroy());
   });
-  await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}${PATH}`;
+  await new Promise<void>((listening) => web.listen(0, '127.0.0.1', listening));
+  return `http://127.0.0.1:${(web.address() as AddressInfo).port}${PATH}`;
 }
 
 test.afterEach(() => {
-  server.close();
-  server.closeAllConnections();
+  server?.close();
+  server?.closeAllConnections();
 });
 
 test('everything that the page asks for first lies below the path', async ({ lab }) => {
@@ -50,12 +51,55 @@ test('an address of the page can be opened there', async ({ lab }) => {
   await expect(lab.panel).toContainText(WRITABLE_TAG);
 });
 
-test('behind a node that follows, values come every other second, and nothing is set', async ({ lab }) => {
+test.describe('a page that reaches one follower alone', () => {
   test.skip(isMock, 'its nodes let every page in');
-  await lab.page.goto(`${await below((await leaderAndFollower()).follower)}/tags?of=${WRITABLE_TAG}`);
-  const values = () => lab.rows.getByTestId('value').allTextContents();
-  await expect.poll(async () => (await values()).length).toBeGreaterThan(0);
-  const before = await values();
-  await expect.poll(values, { timeout: 5_000 }).not.toEqual(before);
-  await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeDisabled();
+  test.afterEach(restore);
+
+  test('is live through it, sets a value, and follows to the next leader', async ({ lab }) => {
+    const { follower } = await leaderAndFollower();
+    const { leader, term, nodes } = await cluster();
+    await lab.open(await below(follower));
+    await expect(lab.link).toContainText(`${leader} leads, term ${term}, via ${nodes.find(({ http }) => http === follower)?.name}`);
+    await lab.filter(WRITABLE_TAG);
+    await lab.row(WRITABLE_TAG).dblclick();
+    await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.35)));
+    await lab.panel.getByRole('button', { name: 'Review' }).click();
+    await lab.panel.getByRole('button', { name: /^Confirm/ }).click();
+    await lab.isVerified();
+    await tell('fail', leader);
+    await expect(lab.page.getByTestId('notice-switched')).toContainText(`${leader} was lost`);
+    await valuesMove(lab);
+  });
+
+  test('is not live once that follower is alone', async ({ lab }) => {
+    const { follower } = await leaderAndFollower();
+    await lab.open(await below(follower));
+    for (const { name, http } of (await cluster()).nodes) if (http !== follower) await tell('freeze', name);
+    await expect(lab.page.getByTestId('notice-no-leader')).toContainText('writing is off');
+  });
+
+  test('because the browser keeps address spaces apart is live, and says why', async ({ playwright, launchOptions }) => {
+    const { follower } = await leaderAndFollower();
+    // To this browser the follower's address is a public one, and the others are what they are.
+    const args = [...(launchOptions.args ?? []), `--ip-address-space-overrides=${new URL(follower).host}=public`];
+    const browser = await playwright.chromium.launch({ ...launchOptions, args });
+    try {
+      const lab = new LabPage(await browser.newPage());
+      await lab.open(follower, 'cluster');
+      await expect(lab.page.getByTestId('spaces')).toContainText(/different\s+address\s+spaces.*LocalNetworkAccessAllowedForUrls/s);
+      await lab.goTo('Tags');
+      await valuesMove(lab);
+      await expect(lab.page.getByTestId('notice-relay')).toContainText(`does not reach ${(await cluster()).leader}`);
+    } finally {
+      await browser.close();
+    }
+  });
 });
+
+async function valuesMove(lab: LabPage): Promise<void> {
+  await lab.filter('running_time');
+  const value = lab.rows.first().getByTestId('value');
+  await expect(value).toHaveText(/\d/);
+  const seconds = async () => Number((await value.textContent())?.replace(/\D/g, ''));
+  await expect.poll(seconds).toBeGreaterThan(await seconds());
+}

@@ -227,6 +227,8 @@ export class Cluster {
           renewedUnixMs: BigInt(up ? (this.agreed ?? Date.now()) : since),
         },
         draining: isDraining,
+        ...(up && { clockAheadMs: [0, 2.3, -0.4][i], disk: { freeBytes: BigInt(181 + 7 * i) * 10n ** 9n, totalBytes: 250n * 10n ** 9n } }),
+        roundTripMs: up && name !== this.leader ? 0.4 : undefined,
       })),
       segments: this.segments.map((segment) => {
         const { name, home, owner, epoch, successor, cause, since } = segment;

@@ -44,7 +44,12 @@ import { QueryHistoryResponseSchema } from '../src/gen/labkeeper/v1/history_pb.j
 import { LiveRequestSchema } from '../src/gen/labkeeper/v1/live_pb.js';
 import { GetSiteResponseSchema } from '../src/gen/labkeeper/v1/site_pb.js';
 import { GetTagsResponseSchema } from '../src/gen/labkeeper/v1/tag_pb.js';
-import { ControlChildRequestSchema, ControlChildResponseSchema, GetTreeResponseSchema } from '../src/gen/labkeeper/v1/tree_pb.js';
+import {
+  ControlChildRequestSchema,
+  ControlChildResponseSchema,
+  GetTaskResponseSchema,
+  GetTreeResponseSchema,
+} from '../src/gen/labkeeper/v1/tree_pb.js';
 import { Alarms } from './alarms.mjs';
 import { Audit } from './audit.mjs';
 import { Cluster } from './cluster.mjs';
@@ -157,6 +162,7 @@ const READ = {
   '/api/v1/cluster': (node, asked) => toJson(GetClusterStatusResponseSchema, cluster.status(node.name, asked.get('why') === 'true')),
   '/api/v1/audit': (_, asked) => toJson(ListAuditResponseSchema, audit.list(asked)),
   '/api/v1/tree': (node, asked) => toJson(GetTreeResponseSchema, trees.get(asked.get('node') || node.name)),
+  '/api/v1/tree/task': (_, asked) => answerOf(GetTaskResponseSchema, trees.task(asked.get('node'), asked.get('path'))),
   '/api/v1/tags': (_, asked) => answerOf(GetTagsResponseSchema, { tags: readings(selected(lab, asked.getAll('selector')), cluster) }),
   '/api/v1/commands': () => answerOf(ListCommandsResponseSchema, { commands: [...cluster.commands.values()].reverse() }),
 };

@@ -34,6 +34,7 @@ export class Trees {
     const child = {
       path,
       kind: isSupervisor ? ChildKind.SUPERVISOR : ChildKind.WORKER,
+      strategy: !isSupervisor ? '' : at === 'ownership/' ? 'rest_for_one' : 'one_for_one',
       state: ChildState.RUNNING,
       sinceMs: BigInt(restarts.at(-1) ?? 0),
       restarts: BigInt(restarts.length),
@@ -44,6 +45,14 @@ export class Trees {
     const quarantine = this.quarantined.get(`${node} ${path}`);
     if (quarantine) return { ...child, state: ChildState.QUARANTINED, sinceMs: BigInt(quarantine.at), quarantine: quarantine.why };
     return path.includes(`/${FAILING.segment}/`) && path.endsWith(':502') && !this.lab.isCalm ? { ...child, ...failing(now) } : child;
+  }
+
+  /** The past of a task: its last end, which is logged. */
+  task(node, path) {
+    const { nowMs, children } = this.get(node).tree;
+    const exits = children.flatMap((child) => (child.path === path && child.lastExit) || []);
+    const log = exits.map(({ atMs, reason }) => ({ timeUnixMs: BigInt(this.began) + atMs, level: 'WARN', path, text: reason }));
+    return { nowMs, exits, log, wakes: nowMs / 50n };
   }
 
   /** What a person does to a task; the answer is the task after it. */

@@ -19,4 +19,13 @@ if (bytes > GZIP_BYTES_MAX) {
   console.error(`too large: ${summary}`);
   process.exit(1);
 }
+// Whoever ships the page owes these notices.
+const read = (path) => readFileSync(new URL(path, import.meta.url), 'utf8');
+const unnamed = Object.keys(JSON.parse(read('../package.json')).dependencies).filter(
+  (name) => !read('../dist/licenses.txt').includes(`## ${name} - `),
+);
+if (unnamed.length > 0) {
+  console.error(`dist/licenses.txt lacks ${unnamed.join(', ')}`);
+  process.exit(1);
+}
 console.log(summary);

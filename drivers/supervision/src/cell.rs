@@ -9,14 +9,17 @@ use crate::command::Command;
 use crate::exit::Exit;
 use crate::group::Key;
 use crate::intensity::RestartWindow;
-use crate::spec::{ChildSpec, OnGiveUp, Role, SupervisorSpec};
-use crate::status::{ChildStatus, Kind, MailboxStats, State};
+use crate::spec::{ChildSpec, OnGiveUp, Role, Strategy, SupervisorSpec};
+use crate::status::{ChildStatus, Kind, MailboxStats, Past, State};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
+
+/// Ends that are kept of a child: more than the dozen that lead to a quarantine, and a kilobyte unless they are panics.
+const EXITS_MAX: usize = 16;
 
 type Gauge = Arc<dyn Fn() -> MailboxStats + Send + Sync>;
 
@@ -35,6 +38,8 @@ pub(crate) struct Cell {
     progress: AtomicU64,
     /// As `progress`: when its present step began; zero between steps.
     step: AtomicU64,
+    /// Steps that it has begun.
+    wakes: AtomicU64,
     board: Mutex<Board>,
 }
 
@@ -42,12 +47,14 @@ struct Board {
     state: State,
     since: Instant,
     window: Option<Box<RestartWindow>>,
-    last_exit: Option<Arc<Exit>>,
+    /// Newest first.
+    exits: Vec<Arc<Exit>>,
     mailbox: Option<Gauge>,
 }
 
 /// Where a running supervisor is found: its children and its queue of commands.
 pub(crate) struct Desk {
+    strategy: Strategy,
     pub(crate) intensity: u32,
     pub(crate) period: Duration,
     /// In the order in which they are started.
@@ -59,7 +66,7 @@ pub(crate) struct Desk {
 impl Desk {
     fn new(spec: &SupervisorSpec) -> Self {
         let (children, commands, window) = Default::default();
-        Self { intensity: spec.intensity, period: spec.period, children, commands, window }
+        Self { strategy: spec.strategy, intensity: spec.intensity, period: spec.period, children, commands, window }
     }
 }
 
@@ -79,9 +86,9 @@ impl Cell {
     }
 
     fn new(id: Arc<str>, parent: Option<Arc<Self>>, desk: Option<Box<Desk>>, counts_alone: bool, now: Instant) -> Self {
-        let board = Mutex::new(Board { state: State::Waiting, since: now, window: None, last_exit: None, mailbox: None });
-        let (generation, ready, progress, step) = Default::default();
-        Self { id, parent, desk, counts_alone, generation, ready, progress, step, board }
+        let board = Mutex::new(Board { state: State::Waiting, since: now, window: None, exits: Vec::new(), mailbox: None });
+        let (generation, ready, progress, step, wakes) = Default::default();
+        Self { id, parent, desk, counts_alone, generation, ready, progress, step, wakes, board }
     }
 
     pub(crate) fn id(&self) -> &Arc<str> {
@@ -125,7 +132,8 @@ impl Cell {
     pub(crate) fn ended(&self, exit: Exit) {
         let mut board = self.board.lock();
         let gauge = board.mailbox.take();
-        board.last_exit = Some(Arc::new(exit));
+        board.exits.truncate(EXITS_MAX - 1);
+        board.exits.insert(0, Arc::new(exit));
         drop(board);
         // May hold the last handle of something, and so run code of the child's: not under the lock.
         drop(gauge);
@@ -158,6 +166,9 @@ impl Cell {
 
     /// A step begins, at `at`, or the last one has ended.
     pub(crate) fn set_step(&self, at: Option<u64>) {
+        if at.is_some() {
+            self.wakes.fetch_add(1, Relaxed);
+        }
         self.step.store(at.map_or(0, |at| at.saturating_add(1)), Relaxed);
     }
 
@@ -171,11 +182,12 @@ impl Cell {
         let instant = |at: u64| epoch + Duration::from_nanos(at);
         let (restarts_in_window, intensity) = self.restarts_in_window(now);
         let board = self.board.lock();
-        let (state, since, last_exit, gauge) = (board.state.clone(), board.since, board.last_exit.clone(), board.mailbox.clone());
+        let (state, since, last_exit, gauge) = (board.state.clone(), board.since, board.exits.first().cloned(), board.mailbox.clone());
         drop(board);
         ChildStatus {
             path,
             kind: if self.desk.is_some() { Kind::Supervisor } else { Kind::Worker },
+            strategy: self.desk().map(|desk| desk.strategy),
             state,
             since,
             restarts: self.generation.load(Relaxed).saturating_sub(1),
@@ -187,6 +199,10 @@ impl Cell {
             busy_since: self.step.load(Relaxed).checked_sub(1).map(instant),
             progress_at: self.progress().map(instant),
         }
+    }
+
+    pub(crate) fn past(&self) -> Past {
+        Past { exits: self.board.lock().exits.clone(), wakes: self.wakes.load(Relaxed) }
     }
 
     fn restarts_in_window(&self, now: Instant) -> (usize, u32) {

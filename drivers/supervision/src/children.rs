@@ -53,6 +53,14 @@ impl Children {
         self.ask(Order::Restart(id.to_owned())).await
     }
 
+    /// Ends a child as if it had failed for `reason`: it is counted, backs off, and may be given up. Answers when it has ended.
+    ///
+    /// # Errors
+    /// There is no such child, it does not run, or it blocks its thread.
+    pub async fn kill_child(&self, id: &str, reason: &str) -> Result<(), CommandError> {
+        self.ask(Order::Kill(id.to_owned(), reason.into())).await
+    }
+
     /// Stops a child, and those that depend on it, until it is released or restarted. Returns when it has ended, as
     /// [`Self::stop_child`].
     ///

@@ -24,6 +24,7 @@ pub(crate) enum Order {
     Start(ChildSpec),
     Stop(String),
     Restart(String),
+    Kill(String, Arc<str>),
     Quarantine(String, Arc<str>),
     Release(String),
 }
@@ -39,6 +40,8 @@ pub enum CommandError {
     AlreadyThere(String),
     /// The child is not quarantined: there is nothing to release.
     NotQuarantined(String),
+    /// The child is down, or on its way there: there is nothing to kill.
+    NotRunning(String),
     /// The specification contradicts itself.
     Refused(SpecError),
     /// The child was aborted and is not gone: it blocks its thread. Only the end of the process ends it for sure.
@@ -52,6 +55,7 @@ impl fmt::Display for CommandError {
             Self::NoSuchChild(path) => write!(f, "there is no {path}"),
             Self::AlreadyThere(path) => write!(f, "{path} is there already"),
             Self::NotQuarantined(path) => write!(f, "{path} is not quarantined"),
+            Self::NotRunning(path) => write!(f, "{path} does not run"),
             Self::Refused(error) => error.fmt(f),
             Self::Stuck(path) => write!(f, "{path} blocks its thread and cannot be ended"),
         }

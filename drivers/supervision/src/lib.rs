@@ -73,7 +73,7 @@ pub use decide::{Scope, Verdict, decide};
 pub use exit::{Exit, GaveUp, Panic, Reason};
 pub use intensity::RestartWindow;
 pub use spec::{ChildError, ChildFuture, ChildSpec, OnGiveUp, Restart, Role, Start, Strategy, SupervisorSpec};
-pub use status::{ChildStatus, Kind, MailboxStats, State};
+pub use status::{ChildStatus, Kind, MailboxStats, Past, State};
 pub use system::{Root, System};
 
 /// The monotonic clock, which a test can pause.

@@ -1,6 +1,7 @@
 //! The tree as data: what a person, the command line or a page sees of each child.
 
 use crate::exit::Exit;
+use crate::spec::Strategy;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -72,6 +73,8 @@ pub struct ChildStatus {
     pub path: String,
     /// What it is.
     pub kind: Kind,
+    /// Whom it restarts with a child that failed, if it is a supervisor.
+    pub strategy: Option<Strategy>,
     /// Where it is in its life.
     pub state: State,
     /// Since when it is there.
@@ -91,4 +94,13 @@ pub struct ChildStatus {
     pub busy_since: Option<Instant>,
     /// When this incarnation last reported progress.
     pub progress_at: Option<Instant>,
+}
+
+/// What has happened to a child since it came into the tree.
+#[derive(Clone, Debug)]
+pub struct Past {
+    /// Its latest ends, newest first.
+    pub exits: Vec<Arc<Exit>>,
+    /// How often it was woken.
+    pub wakes: u64,
 }

@@ -9,7 +9,7 @@ use crate::children::Children;
 use crate::command::{Command, CommandError};
 use crate::exit::{Exit, GaveUp, Reason};
 use crate::spec::SupervisorSpec;
-use crate::status::{ChildStatus, State};
+use crate::status::{ChildStatus, Past, State};
 use crate::{now, panic, tree};
 use std::sync::Arc;
 use std::time::Instant;
@@ -97,6 +97,12 @@ impl System {
         self.cell(path).map(|cell| cell.status(path.to_owned(), self.0.epoch, now()))
     }
 
+    /// What has happened to one child, by its path.
+    #[must_use]
+    pub fn past(&self, path: &str) -> Option<Past> {
+        self.cell(path).map(|cell| cell.past())
+    }
+
     /// Changes whenever the tree has changed; a hint to look again. A reader that is slow misses values, not changes.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
@@ -116,6 +122,15 @@ impl System {
     pub async fn restart(&self, path: &str) -> Result<(), CommandError> {
         let (children, id) = self.split(path)?;
         children.restart_child(id).await
+    }
+
+    /// [`Children::kill_child`], by the child's path.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn kill(&self, path: &str, reason: &str) -> Result<(), CommandError> {
+        let (children, id) = self.split(path)?;
+        children.kill_child(id, reason).await
     }
 
     /// [`Children::quarantine_child`], by the child's path.

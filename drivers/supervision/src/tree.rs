@@ -304,6 +304,7 @@ impl Supervisor {
             _ if self.group.is_ending() => Err(CommandError::NoSuchSupervisor(self.cell.path())),
             Order::Start(spec) => self.start(spec),
             Order::Stop(id) => return self.stop(&id, reply),
+            Order::Kill(id, reason) => return self.kill(&id, reason, reply),
             Order::Quarantine(id, reason) => return self.quarantine(&id, reason, reply),
             Order::Restart(id) => self.staying(&id).map(|key| self.group.restart(key, now())),
             Order::Release(id) => self.staying(&id).and_then(|key| self.release(key, &id)),
@@ -329,6 +330,14 @@ impl Supervisor {
         };
         self.waiting.entry(key).or_default().push(reply);
         self.group.stop(key, now());
+    }
+
+    fn kill(&mut self, id: &str, reason: Arc<str>, reply: Reply) {
+        match self.staying(id) {
+            Ok(key) if self.group.kill(key, reason, now()) => self.waiting.entry(key).or_default().push(reply),
+            Ok(_) => drop(reply.send(Err(CommandError::NotRunning(self.path_of(id))))),
+            Err(error) => drop(reply.send(Err(error))),
+        }
     }
 
     fn quarantine(&mut self, id: &str, reason: Arc<str>, reply: Reply) {

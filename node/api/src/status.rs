@@ -1,5 +1,6 @@
 //! The cluster as this node sees it: who is there, who leads, who owns what.
 
+pub mod elections;
 mod nodes;
 mod segments;
 pub mod takeovers;
@@ -10,7 +11,7 @@ use labkeeper_field::ownership::tenure::Tenure;
 use labkeeper_field::peers::Peers;
 use labkeeper_field::telemetry::history;
 use labkeeper_history::files::Tier;
-use labkeeper_host::VERSION;
+use labkeeper_host::{VERSION, clock};
 use labkeeper_machine::Level;
 use labkeeper_machine::command::NodeInfo;
 use labkeeper_model::{CommandId, ErrorCode, NodeId};
@@ -18,10 +19,14 @@ use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, RaftStatus, Role};
 use labkeeper_recorder::Recorder;
 use labkeeper_supervision::System;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
+
+/// Entries that a node may be behind what the leader said last, and still speak for it: a fraction of a second of catching up.
+const BEHIND_MAX: u64 = 1_000;
 
 /// Everything that a node's status is made from.
 pub struct StatusSource {
@@ -45,6 +50,10 @@ pub struct StatusSource {
     pub tenure: Tenure,
     /// The node's supervision tree, once it runs.
     pub tree: Arc<OnceLock<System>>,
+    /// The fuller of its disks, as it was measured last: a disk that hangs must not hold up an answer.
+    pub disk: Arc<Mutex<Option<v1::DiskSpace>>>,
+    /// When it was elected.
+    pub elections: Arc<elections::Elections>,
     /// Where the demonstration that started the node takes orders; empty if none did.
     pub demonstration: String,
 }
@@ -62,6 +71,14 @@ impl StatusSource {
             None => self.peers.is_heard(leader),
         };
         leads.then_some(leader)
+    }
+
+    /// Whether a node leads, and this one knows what that one knows.
+    #[must_use]
+    pub fn keeps_up(&self) -> bool {
+        let applied = self.cluster.status().applied;
+        let is_near = |leader| self.peers.state(leader).is_none_or(|state| state.applied_index <= applied.saturating_add(BEHIND_MAX));
+        self.readiness().is_ok() && self.leader().is_some_and(is_near)
     }
 
     /// Whether the node can take commands.
@@ -105,7 +122,7 @@ impl StatusSource {
                 removed,
                 leader: raft.leader.map(|id| machine.node_name(id)).unwrap_or_default(),
                 term: raft.term,
-                nodes: nodes::statuses(machine, &raft, &states),
+                nodes: nodes::statuses(machine, &raft, &states, &self.peers),
                 segments: segments::statuses(self, machine, &states, why),
                 takeovers: takeovers::latest(machine),
                 answered_by: self.me.name.to_string(),
@@ -147,6 +164,9 @@ impl StatusSource {
             instance: CommandId(self.me.instance).to_string(),
             members: self.cluster.read(|machine| machine.nodes().keys().copied().collect()),
             history: history::told(self.recorder.kept()),
+            clock_unix_ns: Some(clock::own().0),
+            disk: *self.disk.lock(),
+            election: self.elections.last(),
             samples_from_day: self.recorder.oldest_day(Tier::Samples),
         }
     }

@@ -8,12 +8,13 @@
 use super::status::StatusSource;
 use crate::elsewhere::connect;
 use crate::error::ApiError;
+use labkeeper_host::tail;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::tree_service_client::TreeServiceClient;
-use labkeeper_supervision::{ChildStatus, CommandError, Exit, Kind, MailboxStats, State, System};
+use labkeeper_supervision::{ChildStatus, CommandError, Exit, Kind, MailboxStats, State, Strategy, System};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
@@ -28,6 +29,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(8);
 const BUSY_MIN: Duration = Duration::from_millis(100);
 /// Largest tree: 20,000 tasks.
 const TREE_BYTES_MAX: usize = 4 << 20;
+/// Lines of the log in one answer: two screens, and 25 kB at most.
+const LOG_LINES: usize = 50;
 
 /// Whose tree is asked for.
 pub enum Whose {
@@ -98,20 +101,40 @@ pub async fn watch(source: Arc<StatusSource>, out: mpsc::Sender<Result<v1::Watch
     }
 }
 
+/// The past of a task of this node.
+///
+/// # Errors
+/// There is no such task.
+pub fn task(source: &StatusSource, path: &str) -> Result<v1::GetTaskResponse, ApiError> {
+    let system = system(source)?;
+    let path = full_path(system, path);
+    let past = system.past(&path).ok_or_else(|| command_error(CommandError::NoSuchChild(path.clone())))?;
+    let clock = Clock { started: source.started, now: Instant::now() };
+    Ok(v1::GetTaskResponse {
+        now_ms: clock.ms(clock.now),
+        exits: past.exits.iter().map(|exit| clock.exit(exit)).collect(),
+        log: tail::of(&path, LOG_LINES).into_iter().map(log_line).collect(),
+        wakes: past.wakes,
+    })
+}
+
 /// Acts on a task of this node.
 ///
 /// # Errors
 /// There is no such task, or it cannot be done to it.
 pub async fn control(source: &StatusSource, request: &v1::ControlChildRequest) -> Result<v1::ControlChildResponse, ApiError> {
-    let system = source.tree.get().ok_or_else(|| ApiError::new(ErrorCode::UnknownTask, "the tree does not run yet"))?;
+    let system = system(source)?;
     let path = full_path(system, &request.path);
     let v1::ControlChildRequest { actor, reason, .. } = request;
     let action = request.action();
-    tracing::warn!(path, action = action.as_str_name(), actor, reason, "an operator acts on a task");
+    // Among the task's own lines.
+    tracing::error_span!("actor", path)
+        .in_scope(|| tracing::warn!(path, action = action.as_str_name(), actor, reason, "an operator acts on a task"));
     let done = match action {
         v1::ChildAction::Unspecified => return Err(ApiError::new(ErrorCode::BadRequest, "action: missing, or not known to this version")),
         v1::ChildAction::Restart => system.restart(&path).await,
-        v1::ChildAction::Quarantine => system.quarantine(&path, &quarantine_reason(actor, reason)).await,
+        v1::ChildAction::Quarantine => system.quarantine(&path, &by_whom(actor, reason)).await,
+        v1::ChildAction::Kill => system.kill(&path, &format!("killed {}", by_whom(actor, reason))).await,
         v1::ChildAction::Release => system.release(&path).await,
     };
     done.map_err(command_error)?;
@@ -119,6 +142,10 @@ pub async fn control(source: &StatusSource, request: &v1::ControlChildRequest) -
     let clock = Clock { started: source.started, now };
     let child = system.find(&path).map(|child| clock.child(&child));
     Ok(v1::ControlChildResponse { child, now_ms: clock.ms(now) })
+}
+
+fn system(source: &StatusSource) -> Result<&System, ApiError> {
+    source.tree.get().ok_or_else(|| ApiError::new(ErrorCode::UnknownTask, "the tree does not run yet"))
 }
 
 /// The path from the root on, which people leave out: there is only one root.
@@ -130,7 +157,7 @@ fn full_path(system: &System, path: &str) -> String {
     format!("{root}/{path}")
 }
 
-fn quarantine_reason(actor: &str, reason: &str) -> String {
+fn by_whom(actor: &str, reason: &str) -> String {
     let actor = if actor.is_empty() { "an operator" } else { actor };
     if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
 }
@@ -138,7 +165,7 @@ fn quarantine_reason(actor: &str, reason: &str) -> String {
 fn command_error(error: CommandError) -> ApiError {
     let code = match error {
         CommandError::NoSuchSupervisor(_) | CommandError::NoSuchChild(_) => ErrorCode::UnknownTask,
-        CommandError::NotQuarantined(_) => ErrorCode::AlreadyDecided,
+        CommandError::NotQuarantined(_) | CommandError::NotRunning(_) => ErrorCode::AlreadyDecided,
         CommandError::AlreadyThere(_) | CommandError::Refused(_) | CommandError::Stuck(_) => ErrorCode::Internal,
     };
     ApiError::new(code, error.to_string())
@@ -172,6 +199,7 @@ impl Clock {
         v1::TreeChild {
             path: child.path.clone(),
             kind: kind.into(),
+            strategy: child.strategy.map_or("", Strategy::as_str).to_owned(),
             state: state.into(),
             since_ms: self.ms(child.since),
             retry_at_ms: retry_at,
@@ -197,6 +225,11 @@ impl Clock {
             abnormal: exit.reason.is_abnormal(),
         }
     }
+}
+
+fn log_line(line: tail::Line) -> v1::LogLine {
+    let time_unix_ms = i64::try_from(line.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX);
+    v1::LogLine { time_unix_ms, level: line.level.to_string(), path: line.task, text: line.text }
 }
 
 fn mailbox(stats: MailboxStats) -> v1::Mailbox {

@@ -1,11 +1,12 @@
 use super::*;
-use labkeeper_supervision::{Reason, Strategy, SupervisorSpec};
+use labkeeper_supervision::{Reason, SupervisorSpec};
 
 fn status(started: Instant) -> ChildStatus {
     let at = |ms| started + Duration::from_millis(ms);
     ChildStatus {
         path: "node/segments/cryo".into(),
         kind: Kind::Worker,
+        strategy: None,
         state: State::BackingOff { until: at(9_500) },
         since: at(8_000),
         restarts: 3,
@@ -26,6 +27,7 @@ fn a_task_is_told_in_milliseconds_since_the_node_started() {
     let expected = v1::TreeChild {
         path: "node/segments/cryo".into(),
         kind: v1::ChildKind::Worker.into(),
+        strategy: String::new(),
         state: v1::ChildState::BackingOff.into(),
         since_ms: 8_000,
         retry_at_ms: Some(9_500),
@@ -59,8 +61,8 @@ fn a_quarantine_is_told_with_its_reason() {
     let quarantined = ChildStatus { state: State::Quarantined { reason: "failed 6 times".into() }, ..status(started) };
     let told = Clock { started, now: started }.child(&quarantined);
     assert_eq!((told.state(), told.quarantine.as_str(), told.retry_at_ms), (v1::ChildState::Quarantined, "failed 6 times", None));
-    assert_eq!(quarantine_reason("ann", "leaks"), "by ann: leaks");
-    assert_eq!(quarantine_reason("", ""), "by an operator");
+    assert_eq!(by_whom("ann", "leaks"), "by ann: leaks");
+    assert_eq!(by_whom("", ""), "by an operator");
 }
 
 #[test]

@@ -14,6 +14,7 @@
 //! Nothing here knows of sockets, tasks, consensus or bytes, and nothing reads a clock (`clippy.toml` refuses it).
 
 mod budget;
+mod clocks;
 mod comm_fault;
 mod detector;
 mod freshness;
@@ -29,6 +30,7 @@ mod watch;
 mod word;
 
 pub use budget::{WORD_EVERY, WORDS_AT_ONCE};
+pub use clocks::{Offset, RoundTrips, apart_ms};
 pub use comm_fault::{Answering, CommFault};
 pub use detector::Detector;
 pub use freshness::{START_PATIENCE, patience};

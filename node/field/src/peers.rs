@@ -1,6 +1,8 @@
-//! The other nodes: what each says of itself, and when it was last heard of.
+//! The other nodes: what each says of itself, when it was last heard of, and how far away it and its clock are.
 
-use labkeeper_model::{ErrorCode, NodeId};
+use labkeeper_detect::{Offset, RoundTrips};
+use labkeeper_host::clock;
+use labkeeper_model::{ErrorCode, NodeId, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 use parking_lot::Mutex;
@@ -20,6 +22,7 @@ pub const HEARD_WITHIN: Duration = Duration::from_secs(2);
 pub struct Peers {
     states: Mutex<BTreeMap<NodeId, (Instant, v1::GetNodeStateResponse)>>,
     heard: Mutex<BTreeMap<NodeId, Instant>>,
+    trips: Mutex<BTreeMap<NodeId, RoundTrips>>,
 }
 
 impl Peers {
@@ -29,6 +32,18 @@ impl Peers {
         let states = self.states.lock();
         let (at, state) = states.get(&id)?;
         (at.elapsed() < HEARD_WITHIN).then(|| state.clone())
+    }
+
+    /// What a question to a node and its answer usually take, if it answers.
+    #[must_use]
+    pub fn round_trip(&self, id: NodeId) -> Option<Duration> {
+        self.trips.lock().get(&id)?.usual()
+    }
+
+    /// A node's clock against this one's, if it answers and tells the time.
+    #[must_use]
+    pub fn clock(&self, id: NodeId) -> Option<Offset> {
+        self.trips.lock().get(&id)?.offset()
     }
 
     /// Notes that a node's samples arrive.
@@ -66,12 +81,16 @@ impl Peers {
 
     async fn ask(&self, cluster: &Cluster, id: NodeId, grpc: String) {
         let Ok(mut client) = cluster.peer(&grpc) else { return };
+        // In this order: a pause between the two then counts as a part of the round trip.
+        let (began, asked) = (Instant::now(), clock::own());
         let answer = timeout(ANSWER_MAX, client.get_node_state(v1::GetNodeStateRequest {})).await;
+        let took = began.elapsed();
         let was_there = self.state(id).is_some();
         match answer {
             // Another node may have taken the address over.
             Ok(Ok(answer)) if answer.get_ref().node_id == id => {
                 let state = answer.into_inner();
+                self.trips.lock().entry(id).or_default().hear(asked, took, state.clock_unix_ns.map(Timestamp));
                 cluster.hear(&state);
                 if !was_there {
                     tracing::info!(node = state.name, grpc, "a node answers");
@@ -80,6 +99,7 @@ impl Peers {
             }
             _ if was_there => {}
             _ => {
+                self.trips.lock().remove(&id);
                 if self.states.lock().remove(&id).is_some() {
                     tracing::warn!(node = id, grpc, "a node does not answer any more");
                 }

@@ -4,6 +4,7 @@ pub mod clock;
 mod logging;
 mod signal;
 mod start_error;
+pub mod tail;
 
 pub use logging::init_logging;
 pub use signal::told_to_stop;

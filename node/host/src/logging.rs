@@ -1,7 +1,10 @@
 //! The log: for people on a terminal, JSON otherwise.
 
+use crate::tail::Tail;
 use std::io::IsTerminal as _;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// What is logged where `LABKEEPER_LOG` says nothing: our own events (the targets of all our crates begin with that
 /// word), and of libraries only errors. Consensus warns at each attempt to
@@ -14,7 +17,11 @@ const FILTER_DEFAULT: &str = "error,async_nats=off,labkeeper=info";
 pub fn init_logging() {
     let filter = EnvFilter::try_from_env("LABKEEPER_LOG").unwrap_or_else(|_| EnvFilter::new(FILTER_DEFAULT));
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    let outcome = if std::io::stderr().is_terminal() { builder.try_init() } else { builder.json().flatten_event(true).try_init() };
+    let outcome = if std::io::stderr().is_terminal() {
+        builder.finish().with(Tail).try_init()
+    } else {
+        builder.json().flatten_event(true).finish().with(Tail).try_init()
+    };
     // Already set up by whoever embeds this crate: theirs counts.
     drop(outcome);
 }

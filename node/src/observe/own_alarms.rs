@@ -3,14 +3,16 @@
 //!
 //! Level-triggered: what is found is compared with what the replicated state has, and said again until that agrees.
 
+use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
-use labkeeper_detect::{ClockWatch, DiskWatch, HistoryWatch, Now};
+use labkeeper_detect::{ClockWatch, DiskWatch, HistoryWatch, Now, apart_ms};
 use labkeeper_field::ownership::tenure::Tenure;
 use labkeeper_history::files::{day_of, oldest_day};
 use labkeeper_host::clock;
 use labkeeper_machine::alarms::AlarmCommand;
 use labkeeper_machine::{Command, Level};
 use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
+use labkeeper_proto::v1;
 use labkeeper_raft::{Agreement, Cluster};
 use labkeeper_recorder::{Holding, Recorder};
 use labkeeper_supervision::{ChildError, Context};
@@ -40,6 +42,8 @@ pub struct OwnAlarmsContext {
     pub recorder: Arc<Recorder>,
     /// Whether it has a session: a node that catches up compares nothing.
     pub tenure: Tenure,
+    /// Has the other nodes' clocks, and shows how full the disk is.
+    pub status: Arc<StatusSource>,
 }
 
 /// Runs until it is told to end.
@@ -51,14 +55,18 @@ pub async fn run(context: OwnAlarmsContext, actor: Context) -> Result<(), ChildE
     let Some([clock_id, disk_id, states_id, room_id, stuck_id]) = ids(&context.config.name) else { return Ok(()) };
     let [clock_said, disk_said, room_said] = [&clock_id, &disk_id, &room_id].map(|alarm| was_said(&context.cluster, alarm));
     let (mut clock, mut disk, mut room) = (ClockWatch::new(clock_said), DiskWatch::new(disk_said), HistoryWatch::new(room_said));
+    // By how much is not said again while the alarm stands.
+    let mut apart = clock_said.then_some(0.0);
     let look = async {
         loop {
             sleep(LOOK_EVERY).await;
+            let fullest = fullest([&context.config.data_dir, &context.config.history.dir]);
+            *context.status.disk.lock() = fullest.map(|(space, _)| space);
             let Some(session) = *context.tenure.session().borrow() else { continue };
+            apart = compared_with_others(&context, apart);
             let words = [
-                compared(&context.cluster, &mut clock).await.map(|(found, text)| (clock_id.clone(), found, text)),
-                measured([&context.config.data_dir, &context.config.history.dir], &mut disk)
-                    .map(|(found, text)| (disk_id.clone(), found, text)),
+                compared(&context.cluster, &mut clock, apart).await.map(|(found, text)| (clock_id.clone(), found, text)),
+                fullest.map(|(space, dir)| measured(space, dir, &mut disk)).map(|(found, text)| (disk_id.clone(), found, text)),
                 compared_states(&context.cluster).map(|(found, text)| (states_id.clone(), found, text)),
                 room_left(&context, &mut room).map(|(found, text)| (room_id.clone(), found, text)),
                 stuck(&context).map(|(found, text)| (stuck_id.clone(), found, text)),
@@ -108,30 +116,48 @@ fn was_said(cluster: &Cluster, alarm: &AlarmId) -> bool {
     cluster.read(|machine| machine.alarm(alarm).is_some_and(|alarm| alarm.told().active.is_some()))
 }
 
-/// Compares the clock with the time of an entry that has just come.
-async fn compared(cluster: &Cluster, watch: &mut ClockWatch) -> Option<(bool, String)> {
+/// How far the clock is ahead of most others, in ms, if that is too far. Nodes of version 0.1 do not tell theirs, and are not counted.
+fn compared_with_others(context: &OwnAlarmsContext, was: Option<f64>) -> Option<f64> {
+    let peers = &context.status.peers;
+    let mut others: Vec<NodeId> = context.cluster.read(|machine| machine.nodes().keys().copied().collect());
+    others.retain(|id| *id != context.me && peers.state(*id).is_none_or(|state| state.clock_unix_ns.is_some()));
+    apart_ms(&others.into_iter().map(|id| peers.clock(id)).collect::<Vec<_>>(), was)
+}
+
+/// Compares the clock with the time of an entry that has just come; `apart` is what the finer comparison with the others has found.
+async fn compared(cluster: &Cluster, watch: &mut ClockWatch, apart: Option<f64>) -> Option<(bool, String)> {
     let mut applied = cluster.applied();
     applied.mark_unchanged();
     timeout(ENTRY_MAX, applied.changed()).await.ok()?.ok()?;
     let (now, site_time) = (Now { time: clock::own(), moment: clock::boot() }, cluster.read(labkeeper_machine::Machine::time));
     let (is_apart, ahead_s) = watch.handle(now, site_time)?;
-    let side = if ahead_s < 0.0 { "behind" } else { "ahead of" };
-    Some((is_apart, format!("its clock is {:.1} s {side} the site's time", ahead_s.abs())))
+    let side = |ahead: f64| if ahead < 0.0 { "behind" } else { "ahead of" };
+    Some(match apart {
+        Some(ms) if !is_apart => (true, format!("its clock is {:.2} s {} the other nodes'", ms.abs() / 1e3, side(ms))),
+        _ => (is_apart, format!("its clock is {:.1} s {} the site's time", ahead_s.abs(), side(ahead_s))),
+    })
 }
 
-/// How full the fullest disk is.
-fn measured(dirs: [&Path; 2], watch: &mut DiskWatch) -> Option<(bool, String)> {
-    let full = |dir| used(dir).inspect_err(|error| tracing::debug!(%error, "how full the disk is cannot be told")).ok();
-    let (used, dir) = dirs.into_iter().filter_map(|dir| Some((full(dir)?, dir))).reduce(|a, b| if b.0 > a.0 { b } else { a })?;
-    Some((watch.handle(used), format!("{:.0} % of the disk under {} are in use", used * 100.0, dir.display())))
+/// Whether a disk is too full.
+fn measured(space: v1::DiskSpace, dir: &Path, watch: &mut DiskWatch) -> (bool, String) {
+    (watch.handle(used(space)), format!("{:.0} % of the disk under {} are in use", used(space) * 100.0, dir.display()))
+}
+
+fn fullest(dirs: [&Path; 2]) -> Option<(v1::DiskSpace, &Path)> {
+    let space = |dir| space(dir).inspect_err(|error| tracing::debug!(%error, "how full the disk is cannot be told")).ok();
+    dirs.into_iter().filter_map(|dir| Some((space(dir)?, dir))).reduce(|a, b| if used(b.0) > used(a.0) { b } else { a })
+}
+
+fn space(dir: &Path) -> io::Result<v1::DiskSpace> {
+    let disk = rustix::fs::statvfs(dir)?;
+    // Blocks that only root may use are nobody's who runs as it should.
+    let usable = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
+    Ok(v1::DiskSpace { free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize), total_bytes: usable.saturating_mul(disk.f_frsize) })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a share of a disk to three digits")]
-fn used(dir: &Path) -> io::Result<f64> {
-    let disk = rustix::fs::statvfs(dir)?;
-    // Blocks that only root may use are nobody's who runs as it should.
-    let usable = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail).max(1);
-    Ok(1.0 - disk.f_bavail as f64 / usable as f64)
+fn used(space: v1::DiskSpace) -> f64 {
+    1.0 - space.free_bytes as f64 / space.total_bytes.max(1) as f64
 }
 
 /// Says what the replicated state has otherwise.

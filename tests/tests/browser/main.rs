@@ -6,7 +6,7 @@ mod stage;
 
 use anyhow::ensure;
 use labkeeper_tests::repo::root;
-use labkeeper_tests::{Cluster, Setup, page};
+use labkeeper_tests::{Cluster, Lab, Setup, page, released};
 use stage::Stage;
 use std::path::Path;
 use std::time::SystemTime;
@@ -24,7 +24,19 @@ async fn an_operator_works_with_the_lab_through_its_page() -> anyhow::Result<()>
     cluster.settled().await?;
     lab::remember(&cluster, began).await?;
     lab::set(&cluster).await?;
-    browse(&mut cluster, &[]).await?;
+    browse(&mut cluster, "lab", &[]).await?;
+    cluster.finish()
+}
+
+/// Begins with the released program, where there is one.
+#[tokio::test]
+async fn nodes_are_upgraded_added_and_removed_under_its_eyes() -> anyhow::Result<()> {
+    let mut setup = Setup::new(3, Lab::standard()?).with_clocks();
+    if let Some(released) = released::program() {
+        setup = setup.run_by(&released);
+    }
+    let mut cluster = setup.start().await?;
+    browse(&mut cluster, "members", &[]).await?;
     cluster.finish()
 }
 
@@ -36,7 +48,7 @@ async fn the_page_keeps_within_its_budgets() -> anyhow::Result<()> {
     let mut counting = JoinSet::new();
     cluster.lab().devices().into_iter().for_each(|device| drop(counting.spawn(lab::count(device))));
     let figures = cluster.dir().join("figures");
-    browse(&mut cluster, &[("LABKEEPER_FIGURES", &figures.display().to_string())]).await?;
+    browse(&mut cluster, "budgets", &[("LABKEEPER_FIGURES", &figures.display().to_string())]).await?;
     let report = lab::report(&std::fs::read_to_string(figures)?);
     println!("{report}");
     if let Some(path) = std::env::var_os("LABKEEPER_WRITE") {
@@ -45,8 +57,8 @@ async fn the_page_keeps_within_its_budgets() -> anyhow::Result<()> {
     cluster.finish()
 }
 
-/// Runs the browser's tests, and does what they ask for meanwhile.
-async fn browse(cluster: &mut Cluster, environment: &[(&str, &str)]) -> anyhow::Result<()> {
+/// Runs the browser's tests of one scene, and does what they ask for meanwhile. `LABKEEPER_ONLY` chooses among them by file or title.
+async fn browse(cluster: &mut Cluster, scene: &str, environment: &[(&str, &str)]) -> anyhow::Result<()> {
     let mut stage = Stage::open().await?;
     let urls: Vec<String> = cluster.nodes.iter().map(|node| node.client.url("")).collect();
     let mut browser = tokio::process::Command::new("npm")
@@ -54,6 +66,7 @@ async fn browse(cluster: &mut Cluster, environment: &[(&str, &str)]) -> anyhow::
         .arg(root().join("tests/browser"))
         .env("LABKEEPER_HTTP", urls.join(","))
         .env("LABKEEPER_STAGE", stage.url())
+        .env("LABKEEPER_SCENE", scene)
         .envs(environment.iter().copied())
         .kill_on_drop(true)
         .spawn()?;

@@ -4,6 +4,10 @@
 //! |---|---|
 //! | `fail`, `freeze` NODE | it is killed as by a power cut, or held still |
 //! | `heal` NODE | it goes on, or is started again |
+//! | `upgrade` NODE | it is stopped, and started with the program under test |
+//! | `add` NODE | a new one is started that belongs to no site: the answer is its URL |
+//! | `advance`, `retard` NODE | its clock steps by 0.15 s |
+//! | `log` NODE | nothing: the answer is its log |
 //! | `raise`, `clear` ALARM | what its tag reads is wrong, or right |
 //! | `trip`, `mend` INTERLOCK | the same for what an interlock requires |
 //! | `raise`, `clear` flood | the same for two hundred alarms |
@@ -21,6 +25,9 @@ use labkeeper_tests::{Cluster, Node, usage};
 use std::net::Ipv4Addr;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
+
+/// Beyond the 100 ms of an alarm, and far below the second from which a clock no longer counts.
+const CLOCK_STEP_MS: i64 = 150;
 
 /// Where orders come in.
 pub(crate) struct Stage {
@@ -85,6 +92,22 @@ async fn carry_out(verb: &str, what: &str, cluster: &mut Cluster) -> anyhow::Res
             let node = node(cluster, what)?;
             if node.is_running() { node.resume()? } else { node.launch()? }
         }
+        "upgrade" => {
+            let node = node(cluster, what)?;
+            node.stop().await?;
+            node.run_by(None);
+            node.start().await?;
+        }
+        "add" => {
+            let mut node = Node::prepare(what, cluster.dir())?;
+            node.start().await?;
+            let url = node.client.url("");
+            cluster.nodes.push(node);
+            return Ok(url);
+        }
+        "advance" => node(cluster, what)?.clock()?.step(CLOCK_STEP_MS)?,
+        "retard" => node(cluster, what)?.clock()?.step(-CLOCK_STEP_MS)?,
+        "log" => return Ok(node(cluster, what)?.log()),
         "raise" | "trip" => lab::turn(cluster, what, lab::Is::Wrong).await?,
         "clear" | "mend" => lab::turn(cluster, what, lab::Is::Right).await?,
         "silence" => cluster.plant.fault(what, "no_answer").await?,

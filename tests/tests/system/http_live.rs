@@ -132,8 +132,8 @@ async fn some_tags_are_followed_more_closely_than_the_rest() -> anyhow::Result<(
     let mut live = Live::open(&cluster.nodes[cluster.leader().await?].client).await?;
     live.ask(closely("cryo/bank-cryo/gain", 0)).await?;
     let snapshot = |kind| if let Kind::Snapshot(s) = kind { Some(s) } else { None };
+    let closer = live.until("snapshot of one, which is on the screen and comes first", snapshot).await?;
     let all = live.until("snapshot of all tags", snapshot).await?;
-    let closer = live.until("snapshot of one", snapshot).await?;
     assert!(all.name.is_empty() && all.tags.len() > 1, "{all:?}");
     assert_eq!((closer.name.as_str(), closer.tags.len()), ("closer", 1));
     cluster.set(0, setpoint("cryo/bank-cryo/gain", v1::value::Kind::Number(42.0))).await?;

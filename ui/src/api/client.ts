@@ -31,7 +31,12 @@ import { type Error as SiteError, ErrorSchema } from '../gen/labkeeper/v1/error_
 import { QueryHistoryResponseSchema } from '../gen/labkeeper/v1/history_pb.js';
 import { GetSiteResponseSchema } from '../gen/labkeeper/v1/site_pb.js';
 import { GetTagsResponseSchema } from '../gen/labkeeper/v1/tag_pb.js';
-import { ControlChildRequestSchema, ControlChildResponseSchema, GetTreeResponseSchema } from '../gen/labkeeper/v1/tree_pb.js';
+import {
+  ControlChildRequestSchema,
+  ControlChildResponseSchema,
+  GetTaskResponseSchema,
+  GetTreeResponseSchema,
+} from '../gen/labkeeper/v1/tree_pb.js';
 import { COMMIT_MS_MAX } from '../command/deed';
 import type { Span } from '../data/series';
 import { Hands } from './hands';
@@ -47,6 +52,8 @@ const PASSED_ON_MS = 2_000;
 const TASK_MS_MAX = PASSED_ON_MS + 8_000;
 /** How long leadership may take to move, in ms: three elections. */
 const TRANSFER_MS_MAX = 3_000;
+/** How long a change of members may take, in ms: a node that joins gets the whole state first. */
+const MEMBERS_MS_MAX = 120_000;
 /** A node that reads the past from its files gets a ms for so many of them, up to a limit in ms. */
 const PAST_PER_MS = 10_000;
 const PAST_MS_MAX = 9_000;
@@ -107,6 +114,13 @@ export class Client {
   transferLeader = (node: string) =>
     this.post(TransferLeaderRequestSchema, TransferLeaderResponseSchema, 'api/v1/cluster/transfer-leader', { node }, { waitMs: TRANSFER_MS_MAX, isOnce: true }); // prettier-ignore
 
+  /** Lets the page's own node, which belongs to no site, join that of another. */
+  joinCluster = (to: string) => this.changeMembers('join', { to });
+
+  removeNode = (node: string, actor: string) => this.changeMembers('leave', { node, actor });
+
+  raiseLevel = (actor: string) => this.changeMembers('raise-level', { actor });
+
   /** Has the demonstration that takes orders there kill the leader. It answers once a command has gone through. */
   killLeader = (demonstration: string) => {
     const call: Call = { method: 'POST', path: 'kill-leader', waitMs: OUTAGE_MS_MAX, isOnce: true };
@@ -116,6 +130,14 @@ export class Client {
   /** What runs in a node. */
   getTree = (node: string) =>
     this.call(GetTreeResponseSchema, { method: 'GET', path: `api/v1/tree?${new URLSearchParams({ node })}`, waitMs: PASSED_ON_MS });
+
+  /** How a task has ended, and what it has logged. */
+  getTask = (node: string, path: string) =>
+    this.call(GetTaskResponseSchema, {
+      method: 'GET',
+      path: `api/v1/tree/task?${new URLSearchParams({ node, path })}`,
+      waitMs: PASSED_ON_MS,
+    });
 
   /** Acts on a task. It has no id, so it is asked for once. */
   controlChild = (request: MessageInitShape<typeof ControlChildRequestSchema>) =>
@@ -206,6 +228,11 @@ export class Client {
     more: Pick<Call, 'waitMs' | 'isOnce'> = { waitMs: COMMIT_MS_MAX },
   ): Promise<MessageShape<Desc>> {
     return this.call(answered, { method: 'POST', path, body: toJson(asked, create(asked, request)), ...more });
+  }
+
+  /** What has come of it stands in the cluster's status. */
+  private changeMembers(deed: string, body: Record<string, string>): Promise<unknown> {
+    return callAny(this.caller, { method: 'POST', path: `api/v1/cluster/${deed}`, body, waitMs: MEMBERS_MS_MAX, isOnce: true });
   }
 
   private async call<Desc extends DescMessage>(schema: Desc, call: Call): Promise<MessageShape<Desc>> {

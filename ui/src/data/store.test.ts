@@ -187,6 +187,16 @@ describe('tags that are followed more closely', () => {
     expect([...store.values]).toEqual([1, 6, 7]);
   });
 
+  it('keep their values when a snapshot of all ends that they have overtaken', () => {
+    const store = new TagStore();
+    store.loadSnapshot(snapshot(1, { a: { value: 1 }, b: { value: 2 } }));
+    store.awaitSnapshot();
+    store.loadSnapshot(snapshot(1, { b: { value: 3 } }, 'closer'));
+    store.applyFrame(said(1, 0, 5));
+    store.loadSnapshot(snapshot(2, { a: { value: 4 }, b: { value: 3 } }));
+    expect([...store.values]).toEqual([4, 5]);
+  });
+
   it('are found again where tags came or went', () => {
     const store = new TagStore();
     store.loadSnapshot(snapshot(1, { a: { value: 1 }, b: { value: 2 } }));

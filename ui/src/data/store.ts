@@ -80,7 +80,8 @@ export class TagStore {
     const whole = this.coming;
     this.coming = [];
     this.generation = generation;
-    return this.load(whole);
+    // What is followed more closely has overtaken the parts.
+    return this.load(whole, (id) => this.closer.has(id));
   }
 
   /** Takes over what changed beside the samples; says whether it belongs to the snapshot at hand. */
@@ -95,8 +96,8 @@ export class TagStore {
     return true;
   }
 
-  /** As `loadSnapshot`, from an answer over HTTP; frames stay ignored until a snapshot comes. */
-  load(tags: readonly TagReading[]): boolean {
+  /** As `loadSnapshot`, from an answer over HTTP; frames stay ignored until a snapshot comes. What `isNewer` here keeps its value. */
+  load(tags: readonly TagReading[], isNewer = (_id: number) => false): boolean {
     const before = { ids: this.ids, values: this.values, times: this.times, qualities: this.qualities, texts: this.texts };
     const same = tags.length === this.readings.length && tags.every((tag, id) => tag.tag === this.readings[id]?.tag);
     this.readings = tags;
@@ -113,7 +114,7 @@ export class TagStore {
     tags.forEach((reading, id) => {
       this.put(id, reading.sample);
       const old = before.ids.get(reading.tag);
-      if (old === undefined || !this.isUnread(id) || !before.times[old]) return;
+      if (old === undefined || !(this.isUnread(id) || isNewer(id)) || !before.times[old]) return;
       // A new leader may not have heard the owner yet. The last value, with its age, says more than nothing.
       this.values[id] = before.values[old] ?? NaN;
       this.times[id] = before.times[old] ?? 0;

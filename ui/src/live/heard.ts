@@ -7,8 +7,8 @@ import type { Heard } from './link';
 export function heardOf({ kind }: LiveResponse): Heard | undefined {
   switch (kind.case) {
     case 'welcome': {
-      const { node, isLeader, term, peers } = kind.value;
-      return { kind: 'welcome', node, isLeader, term: Number(term), peers };
+      const { node, isLeader, leader, relays, term, peers } = kind.value;
+      return { kind: 'welcome', node, isLeader, leader, relays, term: Number(term), peers };
     }
     case 'snapshot':
     case 'changes':

@@ -18,7 +18,9 @@ export interface LinkView {
   phase: 'connecting' | 'live' | 'lost';
   /** The leader; the last one if lost; empty before the first. */
   node: string;
-  /** Where the leader is; empty if there is none. */
+  /** The follower that tells in its place; empty if it tells itself. */
+  via: string;
+  /** Where the one is that tells; empty if there is none. */
   url: string;
   term: number;
   /** Silence of the leader (live), or time without one (lost, connecting), in ms. */

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { type Effect, GRACE_MS, type Heard, Link } from './link';
 import { RETRY_MS_MAX, retryPause, SILENCE_MS_MAX, SLOW_MS } from './peer';
+import { BEGIN_MS, DIRECT_MS, DOUBT_MS } from './relay';
 
 const N1 = 'http://10.1.0.5:7680';
 const N2 = 'http://10.2.0.5:7680';
@@ -18,6 +19,8 @@ class World {
   readonly open = new Set<string>();
   readonly remembered: string[] = [];
   readonly dead = new Set<string>();
+  /** Who was last told to relay. */
+  asked: string[] = [];
   readonly link: Link;
 
   constructor(origin = N1, remembered: string[] = []) {
@@ -28,6 +31,7 @@ class World {
   carryOut(effects: Effect[]): void {
     for (const effect of effects) {
       if (effect.do === 'remember') this.remembered.splice(0, this.remembered.length, ...effect.urls);
+      else if (effect.do === 'repeat') this.asked = ALL.filter((url) => this.link.isRelay(url));
       else if (effect.do === 'close') this.open.delete(effect.url);
       else if (this.dead.has(effect.url)) this.carryOut(this.link.handleClose(effect.url, this.now));
       else {
@@ -44,7 +48,12 @@ class World {
   }
 
   welcome(url: string, term: number, isLeader: boolean, node = NAMES.get(url) ?? url): void {
-    this.hear(url, { kind: 'welcome', node, isLeader, term, peers: ALL });
+    this.hear(url, { kind: 'welcome', node, isLeader, leader: '', relays: false, term, peers: ALL });
+  }
+
+  /** A follower names its leader. */
+  names(url: string, leader: string, term: number, relays = false): void {
+    this.hear(url, { kind: 'welcome', node: NAMES.get(url) ?? url, isLeader: false, leader, relays, term, peers: ALL });
   }
 
   data = (url: string, term: number) => this.hear(url, { kind: 'data', term });
@@ -103,7 +112,7 @@ describe('which sockets are open', () => {
 
   it('closes the socket to a node that has left the site', () => {
     const world = settled();
-    world.hear(N1, { kind: 'welcome', node: 'n1', isLeader: true, term: 8, peers: [N1, N2] });
+    world.hear(N1, { kind: 'welcome', node: 'n1', isLeader: true, leader: 'n1', relays: false, term: 8, peers: [N1, N2] });
     expect([...world.open].sort()).toEqual([N1, N2]);
   });
 
@@ -262,5 +271,74 @@ describe('a slow link', () => {
     expect(world.view()).toMatchObject({ phase: 'live', isSlow: false });
     world.pass(SILENCE_MS_MAX);
     expect(world.open.has(N1)).toBe(false);
+  });
+});
+
+describe('a leader that the page does not reach', () => {
+  /** n1 leads in term 8, out of reach; n2 has been asked. */
+  function asking(): World {
+    const world = new World(N2);
+    world.dead.add(N1);
+    for (const url of [N2, N3]) world.names(url, 'n1', 8);
+    world.pass(DIRECT_MS - 100, [N2, N3]);
+    expect(world.asked).toEqual([]);
+    world.pass(100, [N2, N3]);
+    expect(world.asked).toEqual([N2]);
+    return world;
+  }
+
+  it('is heard through one follower until it answers itself, which is no failover', () => {
+    const world = asking();
+    world.names(N2, 'n1', 8, true);
+    expect(world.data(N2, 8)).toBe(true);
+    world.dead.clear();
+    world.pass(600, [N2, N3]);
+    expect(world.view()).toMatchObject({ phase: 'live', node: 'n1', via: 'n2', url: N2 });
+    world.welcome(N1, 8, true);
+    expect([world.data(N2, 8), world.data(N1, 8), world.asked]).toEqual([false, true, []]);
+    expect(world.view()).toMatchObject({ phase: 'live', via: '', url: N1, switched: undefined });
+  });
+
+  it('is lost when the follower loses it, and its successor is heard the same way', () => {
+    const world = asking();
+    world.names(N2, 'n1', 8, true);
+    world.data(N2, 8);
+    world.names(N2, 'n1', 8);
+    expect(world.view().phase).toBe('lost');
+    world.names(N2, 'n4', 9, true);
+    world.data(N2, 9);
+    expect(world.view()).toMatchObject({ phase: 'live', via: 'n2', switched: { from: 'n1', to: 'n4' } });
+  });
+
+  it('is asked for at the next follower if the first does not begin', () => {
+    const world = asking();
+    world.pass(BEGIN_MS, [N2, N3]);
+    expect(world.asked).toEqual([N3]);
+  });
+
+  it('is not asked for during an election', () => {
+    const world = settled();
+    world.names(N2, 'n1', 8);
+    world.kill(N1);
+    world.pass(DOUBT_MS - 100, [N2, N3]);
+    expect(world.asked).toEqual([]);
+    world.pass(100, [N2, N3]);
+    expect(world.asked).toEqual([N2]);
+  });
+
+  it('is not asked for beside a first snapshot that is slow to come', () => {
+    const world = new World();
+    world.welcome(N1, 8, true);
+    world.names(N2, 'n1', 8);
+    world.pass(SILENCE_MS_MAX + DIRECT_MS, [N2]);
+    expect(world.asked).toEqual([]);
+  });
+
+  it('counts before a deposed one that the page does reach', () => {
+    const world = settled();
+    world.names(N2, 'n4', 9);
+    world.pass(DIRECT_MS, ALL);
+    world.names(N2, 'n4', 9, true);
+    expect([world.data(N1, 8), world.data(N2, 9)]).toEqual([false, true]);
   });
 });

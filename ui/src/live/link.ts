@@ -10,6 +10,7 @@
 // Rules:
 //  - Data of the highest term wins; data of an older term is dropped, so a frozen leader that wakes up paints nothing.
 //  - Only a leader's term counts: a node that is cut off and asks for votes in vain must not silence the leader.
+//  - A leader that followers name and the page does not reach is heard through one of them, until it answers itself.
 //  - A slow link is no dead node: one that was given up for its silence after it had welcomed the page gets twice the time.
 //  - When no node answers at all, the term is forgotten: a site that is founded anew counts from 1 again.
 //
@@ -17,6 +18,7 @@
 
 import type { LinkView, Switch } from './link-view';
 import { baseOf, fellSilent, heard as wordsOf, isSlow, type Peer, peerAt, retryPause } from './peer';
+import { Relay } from './relay';
 
 /** Longest wait for a socket to open, in ms: two round trips at 250 ms each, doubled twice. A dead address must not hold a place; a slow one gets more. */
 export const CONNECT_MS_MAX = 2_000;
@@ -29,26 +31,31 @@ export const PEERS_MAX = 8;
 
 /** What a message says about its sender. */
 export type Heard =
-  | { kind: 'welcome'; node: string; isLeader: boolean; term: number; peers: readonly string[] }
+  | { kind: 'welcome'; node: string; isLeader: boolean; leader: string; relays: boolean; term: number; peers: readonly string[] }
   /** Data that carries a term: snapshots and frames. */
   | { kind: 'data'; term: number }
   /** Data without one: commands, cluster. */
   | { kind: 'event' }
   | { kind: 'heartbeat' };
 
-/** What the shell has to do. */
-export type Effect = { do: 'open' | 'close'; url: string } | { do: 'remember'; urls: readonly string[] };
+/** What the shell has to do; `repeat` is to tell all nodes again what is wanted of them. */
+export type Effect = { do: 'open' | 'close'; url: string } | { do: 'remember'; urls: readonly string[] } | { do: 'repeat' };
 
 interface Leader {
   url: string;
   node: string;
+  /** The follower at `url`, if that is not the leader itself. */
+  via: string;
   term: number;
   /** Whether its data has begun to come. */
   live: boolean;
+  /** Whether the page heard it through a follower until it answered itself: nothing was lost then. */
+  goesOn: boolean;
 }
 
 export class Link {
   private readonly peers = new Map<string, Peer>();
+  private readonly relay = new Relay();
   private readonly base: string;
   private leader: Leader | undefined;
   private lastLeader: { node: string; term: number; at: number } | undefined;
@@ -127,12 +134,22 @@ export class Link {
       Object.assign(peer, { phase: 'connecting', at: now });
       effects.push({ do: 'open', url: peer.url });
     }
+    const next = this.nextRelay();
+    if (next && next.at <= now) {
+      this.relay.ask(next.peer, now);
+      effects.push({ do: 'repeat' });
+    }
     return effects;
+  }
+
+  /** Whether the node at `url` is to tell in the leader's place. */
+  isRelay(url: string): boolean {
+    return this.relay.url === url;
   }
 
   /** When `handleTimeout` is due; undefined if nothing is. */
   pollTimeout(): number | undefined {
-    let due: number | undefined;
+    let due = this.nextRelay()?.at;
     for (const peer of this.peers.values()) {
       const at = dueAt(peer);
       if (at !== undefined && (due === undefined || at < due)) due = at;
@@ -152,6 +169,7 @@ export class Link {
     return {
       phase,
       node: this.leader?.node ?? this.lastLeader?.node ?? '',
+      via: this.leader?.via ?? '',
       url: this.leader?.url ?? '',
       term: this.leader?.term ?? this.lastLeader?.term ?? 0,
       sinceMs: Math.max(0, now - ((phase === 'live' ? leading?.at : this.lastLeader?.at) ?? this.began)),
@@ -166,17 +184,27 @@ export class Link {
 
   private welcome(peer: Peer, heard: Heard & { kind: 'welcome' }, now: number): Effect[] {
     peer.failures = 0;
-    peer.node = heard.node;
+    Object.assign(peer, {
+      node: heard.node,
+      follows: heard.isLeader ? '' : heard.leader,
+      term: heard.term,
+      relays: heard.relays,
+      namedAt: now,
+    });
     const twin = [...this.peers.values()].find((other) => other !== peer && other.phase === 'open' && other.node === heard.node);
     if (twin) {
       peer.phase = 'parked';
       return [{ do: 'close', url: peer.url }];
     }
-    if (heard.isLeader) this.follow(peer, heard.term, now);
+    if (heard.isLeader || (heard.relays && this.isRelay(peer.url))) this.follow(peer, heard.term, now);
     else if (this.leader?.url === peer.url) this.loseLeader(now);
 
     const listed = heard.peers.flatMap((url) => baseOf(url) ?? []);
     const effects: Effect[] = [];
+    if (this.leader?.url === peer.url && this.relay.url !== '' && !this.isRelay(peer.url)) {
+      this.relay.url = '';
+      effects.push({ do: 'repeat' });
+    }
     if (this.leader?.url === peer.url && listed.length > 0) {
       effects.push(...this.forgetAllBut(listed), { do: 'remember', urls: listed });
     }
@@ -186,28 +214,35 @@ export class Link {
 
   /** Whether data of `term` from `peer` may be shown. */
   private data(peer: Peer, term: number, now: number): boolean {
-    if (this.leader?.url !== peer.url || term > this.leader.term) this.follow(peer, term, now);
+    if (!peer.relays && (this.leader?.url !== peer.url || term > this.leader.term)) this.follow(peer, term, now);
     const leader = this.leader;
     if (leader?.url !== peer.url || term < leader.term) return false;
     if (!leader.live) {
       leader.live = true;
       const last = this.lastLeader;
-      if (last) this.switched = { from: last.node, to: leader.node, term, outageMs: now - last.at, at: now };
+      if (last && !leader.goesOn) this.switched = { from: last.node, to: leader.node, term, outageMs: now - last.at, at: now };
     }
     return true;
   }
 
-  /** Takes `peer` as the leader, unless a leader of the same or a higher term is known. */
+  /** Takes `peer` as the leader or as its voice, unless a leader of a higher term is known, or one of the same speaks itself. */
   private follow(peer: Peer, term: number, now: number): void {
-    const same = this.leader?.url === peer.url;
-    if (term < this.termMax || (term === this.termMax && this.leader && !same)) return;
-    if (this.leader && !same) this.loseLeader(now);
+    const [node, via] = peer.relays ? [peer.follows, peer.node] : [peer.node, ''];
+    const same = this.leader?.url === peer.url && this.leader.node === node;
+    if (term < this.termMax || (term === this.termMax && this.leader?.via === '' && !same)) return;
+    const goesOn = this.leader?.live === true && term === this.termMax;
+    if (!same) this.loseLeader(now);
     this.termMax = term;
-    this.leader = { url: peer.url, node: peer.node, term, live: same && this.leader?.live === true };
+    this.leader = { url: peer.url, node, via, term, live: same && this.leader?.live === true, goesOn };
+  }
+
+  private nextRelay(): ReturnType<Relay['next']> {
+    return this.relay.next(this.peers.values(), this.leader?.term ?? this.termMax - 1);
   }
 
   private loseLeader(now: number): void {
     if (!this.leader) return;
+    this.relay.lose(this.leader.node, now);
     // A leader that never sent data was none as far as the operator is concerned: the outage began with the one before.
     if (this.leader.live) {
       const heardAt = this.peers.get(this.leader.url)?.at ?? now;
@@ -219,7 +254,7 @@ export class Link {
   private giveUp(peer: Peer, now: number): void {
     if (this.leader?.url === peer.url) this.loseLeader(now);
     peer.failures += 1;
-    Object.assign(peer, { phase: 'waiting', at: now + retryPause(peer.failures, this.random()) });
+    Object.assign(peer, { phase: 'waiting', follows: '', at: now + retryPause(peer.failures, this.random()) });
     for (const other of this.peers.values()) {
       if (other.phase === 'parked' && other.node === peer.node) Object.assign(other, { phase: 'waiting', at: now });
     }

@@ -14,6 +14,11 @@ export interface Peer {
   readonly url: string;
   /** The node's name; empty until it has said so. */
   node: string;
+  /** What its welcome said: the other node that leads (or empty), in which term, whether it tells in that one's place; and when. */
+  follows: string;
+  term: number;
+  relays: boolean;
+  namedAt: number;
   phase: 'waiting' | 'connecting' | 'open' | 'parked';
   /** When it was last heard; for `connecting`, when that began; for `waiting`, when to try again. */
   at: number;
@@ -45,6 +50,10 @@ export function peerAt(url: string, now: number): Peer {
   return {
     url,
     node: '',
+    follows: '',
+    term: 0,
+    relays: false,
+    namedAt: now,
     phase: 'waiting',
     at: now,
     graceUntil: now,

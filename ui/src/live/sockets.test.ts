@@ -150,3 +150,15 @@ it('goes on with the other nodes where the browser refuses to open a socket at a
   expect(opened).toEqual(['wss://lab.example/labkeeper/api/v1/live']);
   expect(sockets.view()).toMatchObject({ known: 2, phase: 'connecting' });
 });
+
+it.each([true, false])('says what it has taken only to a node that understands it: %s', (paces) => {
+  const [socket] = page().opened as [FakeSocket];
+  socket.onopen?.();
+  const said: Said[] = [
+    { case: 'welcome', value: { node: 'n1', isLeader: true, term: 3n, paces } },
+    { case: 'frame', value: { term: 3n, values: Array<number>(2_000).fill(1) } },
+  ];
+  for (const kind of [...said, frame(3n)]) socket.say(kind);
+  const bytes = said.reduce((sum, kind) => sum + toBinary(LiveResponseSchema, create(LiveResponseSchema, { kind })).length, 0);
+  expect(socket.sent.slice(1).map((sent) => fromBinary(LiveRequestSchema, sent).kind.value)).toEqual(paces ? [BigInt(bytes)] : []);
+});

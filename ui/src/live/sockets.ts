@@ -1,6 +1,6 @@
 // The shell around the link: real sockets, a real clock, decoded messages. It decides nothing.
 
-import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { EVERYTHING } from '../data/wanted';
 import { LiveRequestSchema, type LiveResponse, LiveResponseSchema } from '../gen/labkeeper/v1/live_pb.js';
 import { heardOf } from './heard';
@@ -14,6 +14,15 @@ const ALL_HZ_MAX = 1;
 /** What tags are called that are followed more closely. */
 const CLOSER = 'closer';
 const PATH = 'api/v1/live';
+/** After so many bytes a node is told that they are taken: half of what it must be told after. */
+const TAKEN_BYTES = 8_192;
+
+/** What has come over one socket, in bytes, how much of that its node knows of, and whether it wants to. */
+interface Taken {
+  bytes: number;
+  said: number;
+  isWanted: boolean;
+}
 
 /** The part of a WebSocket that is used; tests bring their own. */
 export interface Socket {
@@ -73,7 +82,7 @@ export class Sockets {
 
   /** Says again what is wanted. What a node tells already goes on. */
   repeat(): void {
-    for (const socket of this.open) socket.send(this.subscription());
+    for (const [url, socket] of this.sockets) if (this.open.has(socket)) socket.send(this.subscription(url));
   }
 
   dismissSwitch(): void {
@@ -88,6 +97,7 @@ export class Sockets {
   private carryOut(effects: readonly Effect[]): void {
     for (const effect of effects) {
       if (effect.do === 'remember') this.around.remember(effect.urls);
+      else if (effect.do === 'repeat') this.repeat();
       else if (effect.do === 'open') this.begin(effect.url);
       else this.close(effect.url);
     }
@@ -112,10 +122,11 @@ export class Sockets {
     socket.onopen = () => {
       this.link.handleOpen(url, this.around.now());
       this.open.add(socket);
-      socket.send(this.subscription());
+      socket.send(this.subscription(url));
       this.arm();
     };
-    socket.onmessage = ({ data }) => this.hear(url, data);
+    const taken = { bytes: 0, said: 0, isWanted: false };
+    socket.onmessage = ({ data }) => data instanceof ArrayBuffer && this.hear(url, take(socket, data, taken));
     socket.onclose = () => {
       if (this.sockets.get(url) !== socket) return;
       this.sockets.delete(url);
@@ -142,9 +153,7 @@ export class Sockets {
     socket.close();
   }
 
-  private hear(url: string, data: unknown): void {
-    if (!(data instanceof ArrayBuffer)) return;
-    const message = fromBinary(LiveResponseSchema, new Uint8Array(data));
+  private hear(url: string, message: LiveResponse): void {
     const heard = heardOf(message);
     if (!heard) return;
     const { accept, effects } = this.link.handleMessage(url, heard, this.around.now());
@@ -152,15 +161,33 @@ export class Sockets {
     this.carryOut(effects);
   }
 
-  private subscription(): Uint8Array<ArrayBuffer> {
+  private subscription(url: string): Uint8Array<ArrayBuffer> {
     const value = {
       selectors: [...this.selectors],
       rateHzMax: this.selectors === EVERYTHING ? ALL_HZ_MAX : RATE_HZ_MAX,
       parts: true,
+      paced: true,
       alarms: true,
+      relay: this.link.isRelay(url),
       also: this.closer.length === 0 ? [] : [{ name: CLOSER, selectors: [...this.closer], rateHzMax: RATE_HZ_MAX }],
       auditFrom: this.auditFrom,
     };
-    return toBinary(LiveRequestSchema, create(LiveRequestSchema, { kind: { case: 'subscribe', value } }));
+    return encoded({ kind: { case: 'subscribe', value } });
   }
+}
+
+/** Decodes a message, and lets its node send more. One of version 0.1 would close the socket at such a word. */
+function take(socket: Socket, data: ArrayBuffer, taken: Taken): LiveResponse {
+  const message = fromBinary(LiveResponseSchema, new Uint8Array(data));
+  if (message.kind.case === 'welcome') taken.isWanted = message.kind.value.paces;
+  taken.bytes += data.byteLength;
+  if (taken.isWanted && taken.bytes - taken.said >= TAKEN_BYTES) {
+    taken.said = taken.bytes;
+    socket.send(encoded({ kind: { case: 'takenBytes', value: BigInt(taken.bytes) } }));
+  }
+  return message;
+}
+
+function encoded(request: MessageInitShape<typeof LiveRequestSchema>): Uint8Array<ArrayBuffer> {
+  return toBinary(LiveRequestSchema, create(LiveRequestSchema, request));
 }

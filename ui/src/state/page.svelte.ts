@@ -146,6 +146,9 @@ export class Page {
       const cluster = await this.client.getCluster();
       if (this.site.isLive()) return;
       this.site.load(cluster);
+      // A socket is about to tell them, the leader's or a follower's, unless none can be opened.
+      const { reachable, sinceMs } = this.sockets.view();
+      if (cluster.leader && (reachable > 0 || sinceMs < ELECTION_MS_MAX)) return;
       const tags = cluster.initialised ? await this.client.getTags(this.tags.wanted) : [];
       if (tags.length > 0 && !this.site.isLive()) this.tags.load(tags);
     } catch {

@@ -4,7 +4,7 @@ import type { Browser } from '../browser';
 import { type Known, knownOf } from '../data/known';
 import type { GetClusterStatusResponse } from '../gen/labkeeper/v1/cluster_pb.js';
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
-import type { LinkView } from '../live/link-view';
+import type { LinkView, Switch } from '../live/link-view';
 import { withMajority } from '../live/majority';
 import { Pace } from '../live/pace';
 import { ServerClock } from '../live/server-clock';
@@ -13,6 +13,8 @@ import type { Part } from './part';
 
 /** How long what the cluster says of itself is good for, in ms: it says so every second, and every two seconds without a leader. */
 const TOLD_MS = 5_000;
+/** Losses of the link that are remembered: a screen of them. */
+const SWITCHES_MAX = 20;
 
 export class Site implements Part {
   link = $state.raw<LinkView>() as LinkView;
@@ -26,6 +28,9 @@ export class Site implements Part {
   firstVersion = '';
   /** How many times a second the page is told of its tags, if its link is too slow for them. */
   slowHz = $state.raw<number>();
+
+  /** When this page was without a leader, newest first; `lostMs` is UTC at the site. */
+  switches = $state.raw<readonly (Switch & { lostMs: number })[]>([]);
 
   /** When that was heard: UTC at the site, ms. */
   private clusterMs = $state.raw(0);
@@ -77,14 +82,23 @@ export class Site implements Part {
   /** Ages and the link's chip are brought up to date. */
   beat(): void {
     this.ms = this.now();
-    this.link = this.view();
+    this.show(this.view());
     this.slowHz = this.pace.slowHz(this.browser.now());
   }
 
   /** Shows at once what became of the link, but not the mere passing of time. */
   paint(): void {
     const view = this.view();
-    if (changedInKind(view, this.link)) this.link = view;
+    if (changedInKind(view, this.link)) this.show(view);
+  }
+
+  private show(view: LinkView): void {
+    const { switched } = view;
+    if (switched && switched !== this.link.switched) {
+      const lostMs = this.now() - (this.browser.now() - switched.at) - switched.outageMs;
+      this.switches = [{ ...switched, lostMs }, ...this.switches].slice(0, SWITCHES_MAX);
+    }
+    this.link = view;
   }
 
   private view = (): LinkView => withMajority(this.sockets.view(), this.cluster, this.now());
@@ -92,5 +106,7 @@ export class Site implements Part {
 
 /** Whether the view differs in more than the time that has passed. */
 function changedInKind(a: LinkView, b: LinkView): boolean {
-  return (['phase', 'node', 'url', 'term', 'reachable', 'known', 'originDown', 'switched'] as const).some((key) => a[key] !== b[key]);
+  return (['phase', 'node', 'via', 'url', 'term', 'reachable', 'known', 'originDown', 'switched'] as const).some(
+    (key) => a[key] !== b[key],
+  );
 }

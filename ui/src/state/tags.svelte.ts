@@ -86,7 +86,8 @@ export class Tags implements Part {
   /** Shows the values that are new since the last call. */
   paint(): void {
     this.rows.touch(this.store.takeDirty());
-    if (this.wanted === EVERYTHING && this.loaded) this.lookCloser();
+    // Also while the rest is on its way, which takes a thin link many seconds.
+    if (this.wanted === EVERYTHING && this.store.readings.length > 0) this.lookCloser();
   }
 
   /** Of everything, what is looked at is followed more closely, once it has stood still from one frame to the next. */

@@ -1,7 +1,7 @@
 <!-- What there is to say about the link, and that a past moment is shown, in rows of their own. Empty, and without height, when all is well. -->
 <script lang="ts">
   import { formatClock } from '../format/time';
-  import { noticesOf, pastNotice, versionNotice } from './notices';
+  import { noticesOf, pastNotice, recheckedOf, versionNotice } from './notices';
   import type { Page } from '../state/page.svelte';
   import { momentOf } from './route';
 
@@ -9,6 +9,9 @@
   let { page, pastMs }: { page: Page; pastMs: number | undefined } = $props();
 
   const MINUTE = 60_000;
+
+  /** Behind a proxy it is so every day; the top bar goes on saying it. */
+  let knowsOfRelay = $state(false);
 
   const valuesAt = $derived.by(() => {
     if (page.tags.snapshots === 0) return '';
@@ -19,7 +22,7 @@
   const unfounded = $derived(page.site.cluster?.initialised === false);
   const notices = $derived([
     ...(pastMs === undefined ? [] : [pastNotice(pastMs, page.site.ms)]),
-    ...(unfounded ? [] : noticesOf(page.site.link, page.now(), valuesAt)),
+    ...(unfounded ? [] : noticesOf(page.site.link, page.now(), valuesAt).filter(({ id }) => id !== 'relay' || !knowsOfRelay)),
     ...(page.site.version === page.site.firstVersion ? [] : [versionNotice(page.site.version)]),
   ]);
   const goBy = (ms: number) => page.address.go({ past: momentOf((pastMs ?? 0) + ms) });
@@ -33,7 +36,11 @@
       >{detail}
       {#if link}<a href={link.url}>{link.text}</a>.{/if}</span
     >
-    {#if id === 'switched'}
+    {#if id === 'relay'}
+      <span class="gap"></span>
+      <button onclick={() => (knowsOfRelay = true)}>Dismiss</button>
+    {:else if id === 'switched'}
+      {#if page.site.switches[0]}{recheckedOf(page.commands.flows.values(), page.site.switches[0])}{/if}
       <span class="gap"></span>
       <button onclick={() => page.dismissSwitch()}>Dismiss</button>
     {:else if id === 'past' && pastMs !== undefined}

@@ -19,7 +19,7 @@
   const driven = $derived(segments.filter((segment) => page.site.cluster && isDriven(segment, page.site.cluster)).length);
 
   const leader = $derived.by(() => {
-    const { phase, node, term, sinceMs, reachable, known, isSlow } = page.site.link;
+    const { phase, node, via, term, sinceMs, reachable, known, isSlow } = page.site.link;
     if (phase === 'connecting') return { who: reachable > 0 ? 'No leader' : 'Connecting …', term: '', more: '' };
     if (phase === 'lost') return { who: 'Leader lost', term: '', more: `, ${reachable} of ${known} nodes` };
     const { slowHz } = page.site;
@@ -28,7 +28,7 @@
     return {
       isUsual: !slowHz && !isSlow,
       who: `${node} leads`,
-      term: `, term ${term}`,
+      term: `, term ${term}${via && `, via ${via}`}`,
       more: `, ${slowHz ? `slow link, receiving at ${slowHz.toFixed(1)} Hz` : heard}`,
     };
   });

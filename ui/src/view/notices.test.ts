@@ -13,6 +13,7 @@ const live: LinkView = {
   urls: [],
   isSlow: false,
   originDown: '',
+  via: '',
   switched: undefined,
 };
 const check = (view: Partial<LinkView>, expected: string[], now = 0) =>

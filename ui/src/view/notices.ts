@@ -1,6 +1,8 @@
 // What the strip below the top bar says, if anything. It takes rows of its own and covers nothing: a click meant for a button must
 // never land on a notice. Pure.
 
+import type { Flow } from '../command/deed';
+import { isOver, nameOf } from '../command/progress';
 import { formatClock, formatDate, formatSpan } from '../format/time';
 import { ELECTION_MS_MAX, type LinkView } from '../live/link-view';
 import { DAY } from './windows';
@@ -8,7 +10,7 @@ import { DAY } from './windows';
 export interface Notice {
   /** `urgent` interrupts a screen reader, the others do not. */
   kind: 'info' | 'warning' | 'urgent';
-  id: 'lost' | 'no-leader' | 'no-node' | 'switched' | 'origin' | 'past' | 'version';
+  id: 'lost' | 'no-leader' | 'no-node' | 'switched' | 'origin' | 'past' | 'version' | 'relay';
   title: string;
   detail: string;
   /** Where else the page is to be had. */
@@ -22,7 +24,9 @@ const FIRST_MS_MAX = 1_500;
 
 /** `now` is the monotonic time that the view was made at; `valuesAt` the UTC time of the newest value, as text. */
 export function noticesOf(view: LinkView, now: number, valuesAt: string): Notice[] {
-  return [linkNotice(view, valuesAt), originNotice(view), switchNotice(view, now)].filter((notice) => notice !== undefined);
+  return [linkNotice(view, valuesAt), originNotice(view), relayNotice(view), switchNotice(view, now)].filter(
+    (notice) => notice !== undefined,
+  );
 }
 
 /** That the pages show a past moment (UTC, ms, as `nowMs` is). */
@@ -34,6 +38,20 @@ export function pastNotice(ms: number, nowMs: number): Notice {
 /** That the nodes run another version than the one that this page came with. */
 export function versionNotice(version: string): Notice {
   return { kind: 'info', id: 'version', title: `The leader runs ${version} now.`, detail: 'Reload this page when it suits you.' };
+}
+
+/** What has become of this page's commands that were under way while it had no leader; empty if none was. */
+export function recheckedOf(flows: Iterable<Flow>, { lostMs, outageMs }: { lostMs: number; outageMs: number }): string {
+  const states = [...flows].flatMap((flow) => {
+    if (flow.stage !== 'sent' || flow.requestedMs > lostMs + outageMs) return [];
+    const { command, request, isVerified } = flow;
+    if (!command) return request.deadlineUnixMs < lostMs ? [] : ['not known'];
+    const wasOver = isOver(command, isVerified) && command.steps.every(({ timeUnixNs }) => timeUnixNs / 1_000_000n < lostMs);
+    return wasOver ? [] : [nameOf(command.state)];
+  });
+  return states.length === 0
+    ? ''
+    : `${states.length} ${states.length > 1 ? 'commands' : 'command'} re-checked: ${[...new Set(states)].join(', ')}.`;
 }
 
 function linkNotice(view: LinkView, valuesAt: string): Notice | undefined {
@@ -54,14 +72,24 @@ function linkNotice(view: LinkView, valuesAt: string): Notice | undefined {
   return { kind: 'warning', id: 'lost', title: `Lost ${node}`, detail: `Looking for the leader (${formatSpan(sinceMs)}). ${values}` };
 }
 
-function originNotice({ originDown, phase, node, url }: LinkView): Notice | undefined {
+function originNotice({ originDown, phase, node, via, url }: LinkView): Notice | undefined {
   if (!originDown || phase !== 'live') return undefined;
   return {
     kind: 'warning',
     id: 'origin',
     title: `This page came from ${originDown}, which does not answer`,
     detail: 'It keeps working. Before reloading it,',
-    link: { url, text: `open it on ${node}` },
+    link: { url, text: `open it on ${via || node}` },
+  };
+}
+
+function relayNotice({ phase, node, via }: LinkView): Notice | undefined {
+  if (!via || phase !== 'live') return undefined;
+  return {
+    kind: 'warning',
+    id: 'relay',
+    title: `This browser does not reach ${node}`,
+    detail: `Everything goes through ${via}. Cluster says why that may be.`,
   };
 }
 

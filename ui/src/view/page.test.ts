@@ -35,7 +35,8 @@ class FakeBrowser implements Browser {
 
   connect = (url: string) => {
     const send = (data: Uint8Array) => {
-      const wish = fromBinary(LiveRequestSchema, data).kind.value;
+      const { kind } = fromBinary(LiveRequestSchema, data);
+      const wish = kind.case === 'subscribe' ? kind.value : undefined;
       this.subscribed.push(wish?.selectors);
       this.closer = wish?.also[0]?.selectors;
     };

@@ -83,7 +83,7 @@ impl Group {
     }
 
     /// Those that depend on this child wait for it.
-    fn block(&mut self, key: Key) {
+    pub(super) fn block(&mut self, key: Key) {
         if self.strategy != Strategy::OneForOne {
             self.blockers.insert(key);
         }
@@ -188,7 +188,10 @@ impl Group {
                     None => self.abort(key, Some(Reason::Hung(hang_after)), now),
                 }
             }
-            Phase::Stopping { aborted: false, .. } => self.abort(key, None, now),
+            Phase::Stopping { aborted: false, failure } => {
+                let failure = failure.clone();
+                self.abort(key, failure, now);
+            }
             Phase::Stopping { aborted: true, .. } => self.stuck(key),
             Phase::BackingOff(_) if self.ending.is_none() => self.settle(key, Then::Start, now),
             Phase::BackingOff(_) | Phase::Queued | Phase::Quarantined(_) | Phase::Done => {}

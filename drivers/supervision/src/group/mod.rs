@@ -187,6 +187,16 @@ impl Group {
         self.direct(key, Then::Start, self.strategy.scope(), now);
     }
 
+    /// A person lets a child fail; `false` if it is not up. It has its time to end: aborted, it might leave a thread writing beside its successor.
+    pub(crate) fn kill(&mut self, key: Key, reason: Arc<str>, now: Instant) -> bool {
+        let Some(member) = self.member(key).filter(|member| matches!(member.phase, Phase::Starting | Phase::Running)) else { return false };
+        let due = now.checked_add(member.spec.shutdown);
+        self.block(key);
+        self.set(key, Phase::Stopping { failure: Some(Reason::Failed(reason)), aborted: false }, due);
+        self.acts.push_back(Act::Cancel(key));
+        true
+    }
+
     /// Stops a child, with those that depend on it, until it is restarted by a person.
     pub(crate) fn quarantine(&mut self, key: Key, reason: Arc<str>, now: Instant) {
         self.direct(key, Then::Hold(reason), self.strategy.scope(), now);

@@ -11,6 +11,7 @@ mod hang;
 mod limits;
 mod order;
 mod panics;
+mod past;
 mod strategies;
 mod stuck;
 mod support;

@@ -41,6 +41,16 @@ impl TreeService for Services {
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
+    async fn get_task(&self, request: Request<v1::GetTaskRequest>) -> Result<Response<v1::GetTaskResponse>, Status> {
+        let v1::GetTaskRequest { node, path, passed_on } = request.into_inner();
+        match tree::whose(&self.status, &node, passed_on).await? {
+            Whose::Own => Ok(Response::new(tree::task(&self.status, &path)?)),
+            Whose::Other(mut peer) => {
+                tree::answer(&node, peer.get_task(v1::GetTaskRequest { node: node.clone(), path, passed_on: true })).await
+            }
+        }
+    }
+
     async fn control_child(&self, request: Request<v1::ControlChildRequest>) -> Result<Response<v1::ControlChildResponse>, Status> {
         let request = request.into_inner();
         match tree::whose(&self.status, &request.node, request.passed_on).await? {

@@ -1,4 +1,4 @@
-//! The routes about nodes: what runs on each, planned work, and tags that are held after a takeover; each a line to what is behind it.
+//! The routes about nodes: what runs on each, who belongs to the site, planned work, and tags that are held after a takeover; each a line to what is behind it.
 
 use super::HttpState;
 use super::routes::{Answer, Body, Parameters, parameters, parse};
@@ -7,8 +7,10 @@ use crate::error::ApiError;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use futures::TryStreamExt as _;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
+use labkeeper_proto::v1::cluster_service_server::ClusterService as _;
 use labkeeper_proto::v1::tree_service_server::TreeService as _;
 use serde::Deserialize;
 use tokio::sync::mpsc;
@@ -17,7 +19,11 @@ use tonic::Request;
 pub(super) fn router() -> Router<HttpState> {
     Router::new()
         .route("/tree", get(tree))
+        .route("/tree/task", get(task))
         .route("/tree/control", post(control_child))
+        .route("/cluster/join", post(join))
+        .route("/cluster/leave", post(leave))
+        .route("/cluster/raise-level", post(raise_level))
         .route("/cluster/drain", post(drain))
         .route("/cluster/undrain", post(undrain))
         .route("/cluster/transfer-leader", post(transfer))
@@ -36,8 +42,35 @@ async fn tree(State(state): State<HttpState>, query: Parameters<TreeQuery>) -> A
     Ok(Json(state.services.get_tree(Request::new(request)).await?.into_inner()))
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TaskQuery {
+    #[serde(default)]
+    node: String,
+    path: String,
+}
+
+async fn task(State(state): State<HttpState>, query: Parameters<TaskQuery>) -> Answer<v1::GetTaskResponse> {
+    let TaskQuery { node, path } = parameters(query)?;
+    Ok(Json(state.services.get_task(Request::new(v1::GetTaskRequest { node, path, passed_on: false })).await?.into_inner()))
+}
+
 async fn control_child(State(state): State<HttpState>, body: Body) -> Answer<v1::ControlChildResponse> {
     Ok(Json(state.services.control_child(Request::new(parse(body)?)).await?.into_inner()))
+}
+
+/// Answers with the last stage. The node goes on joining if nobody waits for that.
+async fn join(State(state): State<HttpState>, body: Body) -> Answer<v1::JoinClusterResponse> {
+    let mut stages: Vec<_> = state.services.join_cluster(Request::new(parse(body)?)).await?.into_inner().try_collect().await?;
+    Ok(Json(stages.pop().unwrap_or_default()))
+}
+
+async fn leave(State(state): State<HttpState>, body: Body) -> Answer<v1::LeaveClusterResponse> {
+    Ok(Json(state.services.leave_cluster(Request::new(parse(body)?)).await?.into_inner()))
+}
+
+async fn raise_level(State(state): State<HttpState>, body: Body) -> Answer<v1::RaiseLevelResponse> {
+    Ok(Json(state.services.raise_level(Request::new(parse(body)?)).await?.into_inner()))
 }
 
 /// Answers once the drain is in force: how far it is stands in the cluster's status.

@@ -1,15 +1,18 @@
 //! The live socket of the web UI: a welcome, then snapshots and frames of samples in columns, commands, and the cluster.
 //!
-//! Only the leader sends data; a follower sends heartbeats, so that a page that holds a socket to every node can tell a dead
-//! node from a quiet one and is live again as soon as there is a new leader. One task serves a socket; while a
-//! message is being written the task is held, samples are conflated, and nobody else notices. What pages see of the same tags is put
-//! together once for all of them (`watch`).
+//! The leader sends data; a follower sends heartbeats, so that a page that holds a socket to every node can tell a dead node from a quiet one
+//! and is live again as soon as there is a new leader. A follower that is asked to relay tells the same from its own state and samples.
+//!
+//! One task serves a socket. Events and each choice of tags take turns while the line has room; while it has none, samples are conflated, and
+//! nobody else notices. What pages see of the same tags is put together once for all of them (`watch`).
 
 mod choice;
+mod line;
+mod window;
 
 use super::HttpState;
 use crate::watch::{Follower, parts};
-use crate::{alarms, audit, tags, wire};
+use crate::{alarms, audit, wire};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
@@ -19,28 +22,27 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use labkeeper_host::{VERSION, clock};
 use labkeeper_machine::reply::Effect;
-use labkeeper_model::time::transfer_max;
 use labkeeper_model::{CommandId, LogIndex};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::live_response::Kind;
 use labkeeper_raft::Cluster;
+use line::{Gone, Line, encoded};
 use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::convert::Infallible;
 use std::iter::once;
 use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Longest silence towards a page; it takes 700 ms for a loss.
-const HEARTBEAT_EVERY: Duration = Duration::from_millis(200);
 /// How long a page has to say what it wants, and whether in parts, before it gets everything at once: some round trips of a far link.
 const CHOICE_MAX: Duration = Duration::from_secs(1);
-/// Shortest time between two looks at commands: each may go four steps within a few ms.
-const COMMANDS_EVERY: Duration = Duration::from_millis(20);
+/// Most commands that wait to be told to a page that takes nothing: a second of a busy site, and 16 kB.
+const COMMANDS_MAX: usize = 1_024;
 /// Commands that are told anew to a page that may have missed some: as many as it lists.
 const LATEST_COMMANDS: usize = 50;
-/// How often it is looked whether another node leads, or a heartbeat is due, while a page has nothing to be told.
+/// How often it is looked whether an event or a heartbeat is due while a page has nothing to be told.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How often the cluster's status is sent, changed or not.
 const CLUSTER_EVERY: Duration = Duration::from_secs(1);
@@ -51,8 +53,6 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// What is read from a page at once. So many bytes are cleared each time that it is looked whether there is anything: 128 kB, which others begin
 /// with, would be a sixth of what a node does for fifty pages.
 const READ_BYTES: usize = 4 << 10;
-/// Longest time that a page may take for one message beyond what its bytes take: ten times what a page allows us.
-const SEND_MAX: Duration = Duration::from_secs(7);
 /// Messages about alarms that wait for a page: 10,000 alarms are 94 of them.
 const ALARMS_QUEUE: usize = 100;
 /// Choices that a page may have at a time: all tags, those that it follows closely, and more for whoever builds pages of his own.
@@ -64,16 +64,19 @@ pub(super) async fn upgrade(State(state): State<HttpState>, socket: WebSocketUpg
         let mut live = Live::new(state, socket);
         tokio::select! {
             () = stop.cancelled() => {}
-            () = live.run() => {}
+            _ = live.run() => {}
         }
     })
 }
 
 struct Live {
     state: HttpState,
-    socket: WebSocket,
-    /// What the page wants to see, by the names that it gives.
-    choices: BTreeMap<String, Choice>,
+    line: Line,
+    /// What the page wants to see. What it follows most closely comes first: that is on its screen, and is there before the rest is even encoded.
+    choices: Vec<Choice>,
+    /// Alarms, commands, entries of the audit and the cluster that wait for their turn.
+    events: VecDeque<Bytes>,
+    wants_relay: bool,
     /// Whether the page joins snapshots that come in parts.
     parts: bool,
     /// Until when its choice is waited for; `None` once it has chosen.
@@ -85,8 +88,6 @@ struct Live {
     /// The next entry of the audit that it is told of, 0 for the next one that there will be; `None` if it wants none.
     audit_from: Option<u64>,
     welcomed: Option<v1::LiveWelcome>,
-    /// When the last heartbeat was sent.
-    beat: Instant,
     cluster_sent: Option<Instant>,
     /// Whether nodes, or who drives what, have changed since then.
     cluster_changed: bool,
@@ -104,8 +105,10 @@ impl Live {
         let effects = state.services.cluster.effects();
         Self {
             state,
-            socket,
-            choices: BTreeMap::new(),
+            line: Line::new(socket),
+            choices: vec![],
+            events: VecDeque::new(),
+            wants_relay: false,
             parts: false,
             choice_until: Some(Instant::now() + CHOICE_MAX),
             effects,
@@ -114,44 +117,45 @@ impl Live {
             alarms: None,
             audit_from: None,
             welcomed: None,
-            beat: Instant::now(),
             cluster_sent: None,
             cluster_changed: false,
             generation: 0,
         }
     }
 
-    async fn run(&mut self) {
+    async fn run(&mut self) -> Result<Infallible, Gone> {
+        let mut leaders = self.state.services.cluster.status_changes();
         let mut ticked = Instant::now();
         let mut due = ticked;
         loop {
             tokio::select! {
                 biased;
-                message = self.socket.recv() => match message {
+                message = self.line.socket.recv() => match message {
                     Some(Ok(Message::Binary(bytes))) => {
-                        if !self.take_request(&bytes) {
-                            return;
-                        }
+                        self.take_request(&bytes)?;
                         due = Instant::now();
                     }
-                    Some(Ok(Message::Close(_)) | Err(_)) | None => return,
+                    Some(Ok(Message::Close(_)) | Err(_)) | None => return Err(Gone),
                     Some(Ok(_)) => {}
                 },
+                Ok(()) = leaders.changed() => due = Instant::now(),
                 effect = self.effects.recv() => match effect {
                     Ok((_, Effect::CommandChanged { id })) => {
+                        if self.commands.len() >= COMMANDS_MAX && !self.line.has_room() {
+                            self.commands = self.latest_commands().into_iter().collect();
+                        }
                         self.commands.insert(id);
-                        due = due.min(ticked + COMMANDS_EVERY);
+                        // Each may go four steps within a few ms: they are told no more often than values.
+                        due = due.min(ticked + self.choices.first().map_or(LOOK_EVERY, |closest| closest.every));
                     }
                     Ok((_, Effect::NodesChanged | Effect::OwnershipChanged { .. } | Effect::TakenOver { .. })) => self.cluster_changed = true,
                     Ok(_) => {}
                     // Whatever was missed may have been about a command: the latest of them are told as they are.
                     Err(broadcast::error::RecvError::Lagged(_)) => self.commands.extend(self.latest_commands()),
-                    Err(broadcast::error::RecvError::Closed) => return,
+                    Err(broadcast::error::RecvError::Closed) => return Err(Gone),
                 },
-                () = news(self.choices.values_mut().filter_map(Choice::follower), due) => {
-                    if !self.tick().await {
-                        return;
-                    }
+                () = news(self.choices.iter_mut().filter_map(Choice::follower), due) => {
+                    self.tick().await?;
                     ticked = Instant::now();
                     due = ticked + LOOK_EVERY;
                 }
@@ -159,109 +163,113 @@ impl Live {
         }
     }
 
-    /// Takes the page's choice; `false` ends the socket, since what sends malformed messages is not our page.
-    fn take_request(&mut self, bytes: &[u8]) -> bool {
-        let Ok(v1::LiveRequest { kind: Some(v1::live_request::Kind::Subscribe(subscribe)) }) = v1::LiveRequest::decode(bytes) else {
-            return false;
-        };
-        let v1::LiveSubscribe { selectors, rate_hz_max, parts, alarms, also, audit_from } = subscribe;
-        let is_good =
-            |choice: &v1::LiveChoice| tags::selectors(&choice.selectors).is_ok() && tags::rate_interval(choice.rate_hz_max).is_ok();
-        let goes_on = !also.is_empty() || audit_from.is_some();
-        let chosen: Vec<v1::LiveChoice> = once(v1::LiveChoice { name: String::new(), selectors, rate_hz_max }).chain(also).collect();
-        if chosen.len() > CHOICES_MAX || !chosen.iter().all(is_good) {
-            return false;
+    /// What sends malformed messages is not our page.
+    fn take_request(&mut self, bytes: &[u8]) -> Result<(), Gone> {
+        match v1::LiveRequest::decode(bytes).ok().and_then(|request| request.kind).ok_or(Gone)? {
+            v1::live_request::Kind::Subscribe(subscribe) => self.subscribe(subscribe)?,
+            v1::live_request::Kind::TakenBytes(taken) => self.line.window.take(taken, Instant::now()),
         }
-        let mut before = std::mem::take(&mut self.choices);
-        for choice in chosen {
-            let same = before.remove(&choice.name).filter(|before| goes_on && before.is(&choice));
-            self.choices.insert(choice.name.clone(), same.unwrap_or_else(|| Choice::new(choice)));
-        }
-        (self.parts, self.wants_alarms, self.audit_from) = (parts, alarms, going_on(audit_from, self.audit_from));
-        self.choice_until = None;
-        true
+        Ok(())
     }
 
-    /// Sends what is due; `false` when the page is gone.
-    async fn tick(&mut self) -> bool {
-        let mut due = vec![];
-        let welcome = self.welcome();
-        let is_news =
-            self.welcomed.as_ref().is_none_or(|last| last != &v1::LiveWelcome { time_unix_ms: last.time_unix_ms, ..welcome.clone() });
-        let (is_leader, term) = (welcome.is_leader, welcome.term);
-        if is_news {
-            self.choices.values_mut().for_each(Choice::begin);
-            self.alarms = None;
-            self.cluster_sent = None;
-            self.welcomed = Some(welcome.clone());
-            due.push(encoded(Kind::Welcome(welcome)));
+    fn subscribe(&mut self, subscribe: v1::LiveSubscribe) -> Result<(), Gone> {
+        let v1::LiveSubscribe { selectors, rate_hz_max, parts, alarms, also, audit_from, relay, paced } = subscribe;
+        if also.len() >= CHOICES_MAX {
+            return Err(Gone);
         }
-        if is_leader {
+        let goes_on = !also.is_empty() || audit_from.is_some();
+        let chosen = once(v1::LiveChoice { name: String::new(), selectors, rate_hz_max }).chain(also);
+        let by_name: BTreeMap<_, _> = chosen.map(|choice| (choice.name.clone(), choice)).collect();
+        let mut before = std::mem::take(&mut self.choices);
+        for choice in by_name.into_values() {
+            let same = before.iter().position(|before| goes_on && before.is(&choice)).map(|at| before.swap_remove(at));
+            self.choices.push(same.or_else(|| Choice::new(choice)).ok_or(Gone)?);
+        }
+        self.choices.sort_by_key(|choice| choice.every);
+        (self.parts, self.wants_alarms, self.audit_from) = (parts, alarms, going_on(audit_from, self.audit_from));
+        (self.wants_relay, self.line.is_paced, self.choice_until) = (relay, paced, None);
+        Ok(())
+    }
+
+    /// Sends what is due, as far as there is room.
+    async fn tick(&mut self) -> Result<(), Gone> {
+        let welcome = self.welcome();
+        let (tells, term) = (welcome.is_leader || welcome.relays, welcome.term);
+        if self.welcomed.as_ref().is_none_or(|last| last != &v1::LiveWelcome { time_unix_ms: last.time_unix_ms, ..welcome.clone() }) {
+            self.begin(welcome).await?;
+        }
+        if self.choice_until.take_if(|until| *until <= Instant::now()).is_some() {
+            // It says nothing, as pages did that were always told everything.
+            self.choices.extend(Choice::new(v1::LiveChoice::default()));
+        }
+        if !tells {
+            self.commands.clear();
+        }
+        // Only the first round takes what is new, so that a page that never catches up is still listened to.
+        let mut is_first = true;
+        while self.line.has_room() && (is_first || self.has_unsent()) {
+            if is_first && self.events.is_empty() {
+                self.events = self.new_events(tells).into();
+            }
+            self.line.turn(&mut self.events, term).await?;
+            for choice in &mut self.choices {
+                if is_first && tells {
+                    choice.refill(term, &mut self.generation, &self.state.services.tags, self.parts);
+                }
+                self.line.turn(&mut choice.unsent, term).await?;
+            }
+            is_first = false;
+        }
+        self.line.beat(term).await
+    }
+
+    fn has_unsent(&self) -> bool {
+        !self.events.is_empty() || self.choices.iter().any(|choice| !choice.unsent.is_empty())
+    }
+
+    /// Welcomes the page, which knows nothing from then on. Events from before are not lost, and do not come after it.
+    async fn begin(&mut self, welcome: v1::LiveWelcome) -> Result<(), Gone> {
+        self.choices.iter_mut().for_each(Choice::begin);
+        (self.alarms, self.cluster_sent, self.welcomed) = (None, None, Some(welcome.clone()));
+        self.events.push_back(encoded(Kind::Welcome(welcome)));
+        while let Some(message) = self.events.pop_front() {
+            self.line.send(message).await?;
+        }
+        Ok(())
+    }
+
+    fn welcome(&self) -> v1::LiveWelcome {
+        let services = &self.state.services;
+        let raft = services.cluster.status();
+        let is_leader = raft.leader.is_some() && raft.leader == raft.node_id;
+        let relays = self.wants_relay && raft.leader.is_some() && !is_leader && services.status.keeps_up();
+        services.cluster.read(|machine| v1::LiveWelcome {
+            node: services.membership.me.name.to_string(),
+            is_leader,
+            term: raft.term,
+            leader: raft.leader.map(|id| machine.node_name(id)).unwrap_or_default(),
+            peers: machine.nodes().values().map(|node| node.http.clone()).collect(),
+            time_unix_ms: clock::now().as_millis(),
+            version: VERSION.to_owned(),
+            relays,
+            paces: true,
+        })
+    }
+
+    /// Of the cluster every node tells, of the rest only one that `tells`.
+    fn new_events(&mut self, tells: bool) -> Vec<Bytes> {
+        let mut due = vec![];
+        if tells {
             self.add_alarms(&mut due);
-            self.add_tags(term, &mut due);
             self.add_commands(&mut due);
             self.add_audit(&mut due);
-        } else {
-            self.choices.values_mut().for_each(Choice::begin);
-            self.alarms = None;
-            self.commands.clear();
         }
         let pause = if self.cluster_changed { CLUSTER_PAUSE } else { CLUSTER_EVERY };
         if self.cluster_sent.is_none_or(|at| at.elapsed() >= pause) {
             (self.cluster_sent, self.cluster_changed) = (Some(Instant::now()), false);
             due.push(encoded(Kind::Cluster(self.state.services.status.cluster_status(false))));
         }
-        for message in due {
-            // A heartbeat between the parts of something large, too.
-            if !(self.send(message).await && self.beat(term).await) {
-                return false;
-            }
-        }
-        self.beat(term).await
-    }
-
-    /// Sends a heartbeat if one is due; `false` when the page is gone.
-    async fn beat(&mut self, term: u64) -> bool {
-        if self.beat.elapsed() < HEARTBEAT_EVERY {
-            return true;
-        }
-        self.beat = Instant::now();
-        self.send(encoded(Kind::Heartbeat(v1::LiveHeartbeat { term, time_unix_ms: clock::now().as_millis() }))).await
-    }
-
-    async fn send(&mut self, message: Bytes) -> bool {
-        let longest = SEND_MAX + transfer_max(message.len());
-        matches!(tokio::time::timeout(longest, self.socket.send(Message::Binary(message))).await, Ok(Ok(())))
-    }
-
-    fn welcome(&self) -> v1::LiveWelcome {
-        let services = &self.state.services;
-        let raft = services.cluster.status();
-        services.cluster.read(|machine| v1::LiveWelcome {
-            node: services.membership.me.name.to_string(),
-            is_leader: raft.leader.is_some() && raft.leader == raft.node_id,
-            term: raft.term,
-            leader: raft.leader.map(|id| machine.node_name(id)).unwrap_or_default(),
-            peers: machine.nodes().values().map(|node| node.http.clone()).collect(),
-            time_unix_ms: clock::now().as_millis(),
-            version: VERSION.to_owned(),
-        })
-    }
-
-    fn add_tags(&mut self, term: u64, due: &mut Vec<Bytes>) {
-        if let Some(until) = self.choice_until {
-            if Instant::now() < until {
-                return;
-            }
-            // It says nothing, as pages did that were always told everything.
-            self.choice_until = None;
-            self.choices.insert(String::new(), Choice::new(v1::LiveChoice::default()));
-        }
-        let tags = &self.state.services.tags;
-        for choice in self.choices.values_mut() {
-            due.extend(choice.snapshot(term, &mut self.generation, tags, self.parts).into_iter().map(encoded));
-            due.extend(choice.frames(term));
-        }
+        due
     }
 
     fn add_alarms(&mut self, due: &mut Vec<Bytes>) {
@@ -318,10 +326,6 @@ async fn news(followers: impl Iterator<Item = &mut Follower>, due: Instant) {
         // Either way it is time to look.
         let _ = timeout_at(due, steps.next()).await;
     }
-}
-
-fn encoded(kind: Kind) -> Bytes {
-    v1::LiveResponse { kind: Some(kind) }.encode_to_vec().into()
 }
 
 #[cfg(test)]

@@ -6,6 +6,8 @@
 //! | `POST /api/v1/commands` | set a setpoint; `GET` lists, `GET /api/v1/commands/{id}` waits if asked to |
 //! | `POST /api/v1/commands/run`, `cancel`, `steer`, `select`, `deselect` | actions, ramps and selections |
 //! | `GET /api/v1/cluster?why=true` | who is there, who leads, who owns what, and, if asked, why |
+//! | `POST /api/v1/cluster/join`, `leave`, `raise-level`, `drain`, `undrain`, `transfer-leader` | as over gRPC |
+//! | `GET /api/v1/tree?node=NAME`, `GET /api/v1/tree/task?node=NAME&path=PATH`, `POST /api/v1/tree/control` | what runs in a node |
 //! | `GET /api/v1/site`, `POST /api/v1/site/plan`, `POST /api/v1/site/apply` | as over gRPC |
 //! | `GET /api/v1/alarms?all=true`, `GET /api/v1/alarms/journal?alarm=..&limit=..&before=..` | what needs attention, and what happened |
 //! | `POST /api/v1/alarms/acknowledge`, `shelve`, `unshelve`, `out-of-service`, `return-to-service`, `reset`, `comment` | as over gRPC |

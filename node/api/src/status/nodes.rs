@@ -1,5 +1,6 @@
 //! A node as the status shows it: what the site knows of it, and what it says of itself.
 
+use labkeeper_field::peers::Peers;
 use labkeeper_machine::Machine;
 use labkeeper_machine::state::Session;
 use labkeeper_model::NodeId;
@@ -9,10 +10,28 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Every node of the site, ordered by name. `states` are their own words, as far as they answer.
-pub(super) fn statuses(machine: &Machine, raft: &RaftStatus, states: &BTreeMap<NodeId, v1::GetNodeStateResponse>) -> Vec<v1::NodeStatus> {
-    let mut nodes: Vec<v1::NodeStatus> = machine.nodes().keys().filter_map(|id| status(machine, *id, raft, states.get(id))).collect();
+pub(super) fn statuses(
+    machine: &Machine,
+    raft: &RaftStatus,
+    states: &BTreeMap<NodeId, v1::GetNodeStateResponse>,
+    peers: &Peers,
+) -> Vec<v1::NodeStatus> {
+    let mut nodes: Vec<v1::NodeStatus> =
+        machine.nodes().keys().filter_map(|id| status(machine, *id, raft, states.get(id), peers)).collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    centre_clocks(&mut nodes);
     nodes
+}
+
+/// Tells each clock against the median of all, so that the wrong one stands out also if it is that of the node that has measured.
+fn centre_clocks(nodes: &mut [v1::NodeStatus]) {
+    let mut clocks: Vec<f64> = nodes.iter().filter_map(|node| node.clock_ahead_ms).collect();
+    clocks.sort_by(f64::total_cmp);
+    // One clock alone was compared with nothing.
+    let median = (clocks.len() > 1).then(|| clocks[(clocks.len() - 1) / 2]);
+    for node in nodes {
+        node.clock_ahead_ms = node.clock_ahead_ms.zip(median).map(|(ahead, median)| ahead - median);
+    }
 }
 
 /// Names of nodes, ordered.
@@ -22,7 +41,13 @@ pub(super) fn names(machine: &Machine, ids: &[NodeId]) -> Vec<String> {
     names
 }
 
-fn status(machine: &Machine, id: NodeId, raft: &RaftStatus, state: Option<&v1::GetNodeStateResponse>) -> Option<v1::NodeStatus> {
+fn status(
+    machine: &Machine,
+    id: NodeId,
+    raft: &RaftStatus,
+    state: Option<&v1::GetNodeStateResponse>,
+    peers: &Peers,
+) -> Option<v1::NodeStatus> {
     let node = machine.nodes().get(&id)?;
     let state_or_nothing = state.cloned().unwrap_or_default();
     Some(v1::NodeStatus {
@@ -40,6 +65,10 @@ fn status(machine: &Machine, id: NodeId, raft: &RaftStatus, state: Option<&v1::G
         draining: machine.draining(id),
         // Version 0.1 says nothing of levels, and knows the first.
         level: state.map_or(0, |state| state.level.max(1)),
+        round_trip_ms: state.and(peers.round_trip(id)).map(|took| took.as_secs_f64() * 1e3),
+        clock_ahead_ms: if raft.node_id == Some(id) { Some(0.0) } else { state.and(peers.clock(id)).map(|clock| clock.ahead_ms) },
+        disk: state_or_nothing.disk,
+        election: state_or_nothing.election,
     })
 }
 

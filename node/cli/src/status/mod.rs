@@ -86,6 +86,7 @@ pub(super) mod sample {
             }),
             draining: id == 1,
             level: if role == v1::NodeRole::Unreachable { 0 } else { 2 },
+            ..Default::default()
         }
     }
 

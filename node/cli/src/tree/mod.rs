@@ -36,6 +36,8 @@ pub(super) struct TreeArgs {
 enum TreeAction {
     /// End a task and start it again
     Restart(ActionArgs),
+    /// Let a task fail as if it had crashed, to see what its supervisor does
+    Kill(ActionArgs),
     /// End a task, and keep it down until it is released
     Quarantine(ActionArgs),
     /// Start a task again that failed too often or was quarantined
@@ -62,6 +64,7 @@ struct ActionArgs {
 pub(super) async fn run(args: TreeArgs) -> Result<(), CliError> {
     match args.action {
         Some(TreeAction::Restart(action)) => act(&action, v1::ChildAction::Restart, "started again").await,
+        Some(TreeAction::Kill(action)) => act(&action, v1::ChildAction::Kill, "killed").await,
         Some(TreeAction::Quarantine(action)) => act(&action, v1::ChildAction::Quarantine, "quarantined").await,
         Some(TreeAction::Release(action)) => act(&action, v1::ChildAction::Release, "released").await,
         None => {

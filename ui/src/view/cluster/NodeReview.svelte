@@ -1,4 +1,4 @@
-<!-- What will happen to the segments if a node is drained, let back in or made the leader: asked of the site at this moment. -->
+<!-- What will happen if something is done with a node or the site's level: asked of the site at this moment. -->
 <script lang="ts">
   import { Asked } from '../../state/asked.svelte';
   import type { Page } from '../../state/page.svelte';
@@ -12,10 +12,13 @@
   const explained = new Asked(page.client.explainCluster, page.timer);
   $effect(() => explained.start());
 
+  const hasId = $derived(deed === 'drain' || deed === 'undrain');
   const outlook = $derived(explained.answer && outlookOf(deed, node, explained.answer));
 
   function hand(id: string, reason: string): Promise<unknown> {
     if (deed === 'lead') return page.client.transferLeader(node);
+    if (deed === 'remove') return page.client.removeNode(node, page.operator.actor);
+    if (deed === 'raise') return page.client.raiseLevel(page.operator.actor);
     const request = { id, node, actor: page.operator.actor, reason };
     return deed === 'drain' ? page.client.drainNode(request) : page.client.undrainNode(request);
   }
@@ -25,8 +28,9 @@
   {page}
   title={titleOf(deed, node)}
   isPossible={outlook?.isPossible ?? false}
-  takesReason={deed !== 'lead'}
-  isOnce={deed === 'lead'}
+  takesName={deed !== 'lead'}
+  takesReason={hasId}
+  isOnce={!hasId}
   {hand}
   {onclose}
 >

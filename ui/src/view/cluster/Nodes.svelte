@@ -7,7 +7,7 @@
   import Mark from '../parts/Mark.svelte';
   import { isOperated } from '../parts/phone';
   import type { Deed } from './deed';
-  import { factsOf, lastFactsOf } from './facts';
+  import { factsOf, lastFactsOf, machineOf } from './facts';
 
   let { page, ondeed }: { page: Page; ondeed: (deed: Deed, node: NodeStatus) => void } = $props();
 
@@ -31,9 +31,6 @@
   const left = ({ name }: NodeStatus) => (cluster?.segments ?? []).filter(({ owner }) => owner === name).length;
 </script>
 
-{#if cluster && isLive && cluster.voters.length > 1 && cluster.mayLose === 0}
-  <p class="last">No other node may be lost: without a majority nothing is driven.</p>
-{/if}
 <section class="nodes" aria-label="Nodes">
   {#each nodes as node (node.name)}
     {@const facts = factsNow(node)}
@@ -45,18 +42,22 @@
       </h2>
       <p>{facts.standing}</p>
       <p class="quiet">{facts.more}</p>
+      {#if isHeard(node)}<p class="quiet">{machineOf(node)}</p>{/if}
       {#each alarmsOf(node) as alarm (alarm.alarm)}
         {@const priority = priorityOf(alarm.priority)}
         <p class="alarm">
           {#if priority}<Mark {priority} small />{/if}{describeAlarm(alarm.alarm, page.declared.site).what}
         </p>
       {/each}
-      {#if isHeard(node) && isOperated(page)}
+      {#if page.site.isTold && isOperated(page)}
         <div class="deeds">
-          <button disabled={!isLive} onclick={() => ondeed(node.draining ? 'undrain' : 'drain', node)}
-            >{node.draining ? 'Undrain' : 'Drain'}</button
-          >
-          {#if node.role === NodeRole.FOLLOWER}<button disabled={!isLive} onclick={() => ondeed('lead', node)}>Let it lead</button>{/if}
+          {#if isHeard(node)}
+            <button disabled={!isLive} onclick={() => ondeed(node.draining ? 'undrain' : 'drain', node)}
+              >{node.draining ? 'Undrain' : 'Drain'}</button
+            >
+            {#if node.role === NodeRole.FOLLOWER}<button disabled={!isLive} onclick={() => ondeed('lead', node)}>Let it lead</button>{/if}
+          {/if}
+          {#if nodes.length > 1}<button disabled={!isLive} onclick={() => ondeed('remove', node)}>Remove</button>{/if}
         </div>
       {/if}
     </article>
@@ -68,10 +69,6 @@
     display: grid;
     grid-template-columns: repeat(auto-fit, minmax(min(230px, 100%), 1fr));
     gap: 10px;
-  }
-  .last {
-    padding-left: 8px;
-    border-left: 4px solid var(--p2);
   }
   h2 {
     display: flex;
@@ -97,6 +94,7 @@
   }
   .deeds {
     display: flex;
+    flex-wrap: wrap;
     gap: 6px;
     margin-top: 6px;
   }

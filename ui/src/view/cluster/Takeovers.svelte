@@ -6,7 +6,7 @@
   import type { Page } from '../../state/page.svelte';
   import Facts from '../parts/Facts.svelte';
   import Panel from '../parts/Panel.svelte';
-  import { causeInWords, formatMs, gapOf, movesOf } from './takeover';
+  import { causeInWords, electionOf, formatMs, gapOf, movesOf } from './takeover';
 
   let { page }: { page: Page } = $props();
 
@@ -30,7 +30,9 @@
 
 {#each moves as move (`${move.from} ${move.cause} ${move.takeovers.at(-1)?.logIndex} ${move.takeovers.at(-1)?.epoch}`)}
   {@const title = causeInWords(move.cause, move.from)}
+  {@const election = electionOf(move, page.site.cluster?.nodes ?? [])}
   <Panel {title} label="{title} at {formatClock(move.beganMs, true)}" about="at {formatClock(move.beganMs)}, {gapOf(move)}">
+    {#if election}<p>{election}</p>{/if}
     <Facts
       label="Takeover at {formatClock(move.beganMs)}"
       heads={['Segment', 'To', 'Lost', 'Granted', 'Connected', 'Read', 'Driven again', 'Devices']}

@@ -1,4 +1,4 @@
-<!-- The nodes, who drives what, and how long each takeover took. A node is drained, let back in or made the leader after a look at what will
+<!-- The nodes, who drives what, and how long each takeover took. A node is drained, let back in, made the leader or removed after a look at what will
      happen. -->
 <script lang="ts" module>
   import { REVIEW } from '../keys';
@@ -13,10 +13,13 @@
   import type { Page } from '../../state/page.svelte';
   import type { Deed } from './deed';
   import Demonstration from './Demonstration.svelte';
+  import Members from './Members.svelte';
   import NodeReview from './NodeReview.svelte';
   import Nodes from './Nodes.svelte';
   import Segments from './Segments.svelte';
+  import Switches from './Switches.svelte';
   import Takeovers from './Takeovers.svelte';
+  import Warnings from './Warnings.svelte';
 
   let { page }: { page: Page } = $props();
 
@@ -26,12 +29,17 @@
 {#if page.site.cluster}
   <div>
     {#if page.site.cluster.demonstration}<Demonstration {page} url={page.site.cluster.demonstration} />{/if}
+    <Warnings {page} />
     <Nodes {page} ondeed={(deed, { name }) => (asked = { deed, node: name })} />
     {#if asked}
       {#key asked}<NodeReview {page} {...asked} onclose={() => (asked = undefined)} />{/key}
     {/if}
-    <Segments {page} />
-    <Takeovers {page} />
+    {#if page.site.cluster.segments.length > 0}
+      <Segments {page} />
+      <Takeovers {page} />
+    {/if}
+    <Switches {page} />
+    <Members {page} cluster={page.site.cluster} onraise={() => (asked = { deed: 'raise', node: '' })} />
   </div>
 {/if}
 

@@ -3,8 +3,9 @@ import { describe, expect, it } from 'vitest';
 import { knownOf } from '../../data/known';
 import { GetClusterStatusResponseSchema, GrantCause, NodeRole, NodeStatusSchema } from '../../gen/labkeeper/v1/cluster_pb.js';
 import { outlookOf } from './deed';
-import { factsOf, lastFactsOf } from './facts';
+import { factsOf, lastFactsOf, machineOf } from './facts';
 import { findingsOf } from './health';
+import { mixedSpacesOf } from './spaces';
 
 const AT = Date.UTC(2026, 10, 22, 16, 24, 5);
 
@@ -16,6 +17,12 @@ describe('a node', () => {
     expect(factsOf(node, { term: 8n, leading: 48_213n }).standing).toBe('entry 48\u2009200, no lag');
     expect(factsOf(node, { term: 8n, leading: 50_200n }).standing).toBe('entry 48\u2009200, 2\u2009000 behind');
     expect(factsOf(node, { term: 8n, leading: 0n }).standing).toContain('no leader');
+  });
+
+  it('tells its clock and its disk, unless it is too old to', () => {
+    const disk = { freeBytes: 1_240_000_000n, totalBytes: 64_000_000_000n };
+    expect(machineOf(create(NodeStatusSchema, { clockAheadMs: -140.4, disk }))).toBe('clock 140 ms behind, 1.2 of 64 GB free');
+    expect(machineOf(node)).toBe('');
   });
 
   it('that does not answer has only a past, and says so', () => {
@@ -85,4 +92,28 @@ describe('a segment', () => {
     expect(findings({ held: [{ tag: 'a' }], drifting: [{ tag: 'b' }, { tag: 'c' }] })).toEqual(['1 tag held', '2 setpoints differ']);
     expect(findings({ leaseRemainingMs: 0n, devicesOnline: 0 })).toEqual(['not driven']);
   });
+});
+
+describe('what cannot be undone', () => {
+  const nodes = [
+    { name: 'n1', role: NodeRole.LEADER, level: 2 },
+    { name: 'n3', role: NodeRole.FOLLOWER, level: 1 },
+    { name: 'n4', role: NodeRole.UNREACHABLE },
+  ];
+  const site = cluster({ more: { nodes, newestLevel: 2 } });
+
+  it('a node is not removed while it drives, or while the majority needs it', () => {
+    expect(outlookOf('remove', 'n1', site)).toEqual({ sentences: ['n1 drives cryo and vacuum: drain it first.'], isPossible: false });
+    expect(['n3', 'n4'].map((name) => outlookOf('remove', name, site).isPossible)).toEqual([false, true]);
+  });
+
+  it('the level is not raised before every node knows it', () => {
+    expect(outlookOf('raise', '', site)).toEqual({ sentences: ['First start or upgrade n3 and n4.'], isPossible: false });
+  });
+});
+
+it('addresses of several spaces are told of, and names are not guessed at', () => {
+  const of = (...hosts: string[]) => mixedSpacesOf(hosts.map((host, at) => ({ name: `n${at}`, http: `http://${host}:7680` })));
+  expect(of('10.1.0.5', '172.31.0.1', '192.168.1.1', '100.64.0.1', '[fd00::1]', 'lab-a', '127.example.org', 'no address')).toBe('');
+  expect(of('172.32.0.1', '[2001:db8::1]', '10.0.0.1', 'localhost')).toBe('n0 public, n1 public, n2 private, n3 loopback');
 });

@@ -1,9 +1,9 @@
-// What will happen if a node is drained, let back in, or made the leader: in sentences, from what the site says of each segment's owners. Pure.
+// What will happen if a node is drained, let back in, made the leader or removed, or the site's level is raised: in sentences. Pure.
 
 import { formatSpan } from '../../format/time';
-import { type GetClusterStatusResponse, GrantCause, type SegmentStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
+import { type GetClusterStatusResponse, GrantCause, NodeRole, type SegmentStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
 
-export type Deed = 'drain' | 'undrain' | 'lead';
+export type Deed = 'drain' | 'undrain' | 'lead' | 'remove' | 'raise';
 
 export interface Outlook {
   sentences: readonly string[];
@@ -18,17 +18,42 @@ const all = new Intl.ListFormat('en-GB', { type: 'conjunction' });
 const any = new Intl.ListFormat('en-GB', { type: 'disjunction' });
 
 export function titleOf(deed: Deed, node: string): string {
-  return { drain: `Drain ${node}`, undrain: `Undrain ${node}`, lead: `Let ${node} lead` }[deed];
+  return {
+    drain: `Drain ${node}`,
+    undrain: `Undrain ${node}`,
+    lead: `Let ${node} lead`,
+    remove: `Remove ${node}`,
+    raise: 'Raise the site’s level',
+  }[deed];
 }
 
 /** `cluster` says of each segment what speaks for and against each node. */
 export function outlookOf(deed: Deed, name: string, cluster: GetClusterStatusResponse): Outlook {
   if (deed === 'drain') return drainOf(name, cluster);
+  if (deed === 'remove') return removalOf(name, cluster);
+  if (deed === 'raise') return raiseOf(cluster);
   if (deed === 'lead')
     return { sentences: [`${name} leads from then on. Who drives which segment stays, and this page follows.`], isPossible: true };
   const back = cluster.segments.filter(({ home, owner }) => home === name && owner !== name);
   const returns = back.length > 0 ? `${namesOf(back)} ${come(back)} home, ${takes(cluster)}.` : 'No segment is at home there and away.';
   return { sentences: [`${name} may own segments again.`, returns], isPossible: true };
+}
+
+function removalOf(name: string, { nodes, segments }: GetClusterStatusResponse): Outlook {
+  const owned = segments.filter(({ owner }) => owner === name);
+  if (owned.length > 0) return { sentences: [`${name} drives ${namesOf(owned)}: drain it first.`], isPossible: false };
+  const left = nodes.filter((node) => node.name !== name);
+  const silent = left.filter(({ role }) => role === NodeRole.UNREACHABLE).map((node) => node.name);
+  if (silent.length * 2 >= left.length)
+    return { sentences: [`Too few would be left that answer: first start or remove ${all.format(silent)}.`], isPossible: false };
+  const frail = left.length < 3 ? ['With fewer than three nodes, the site stands still when its leader is lost.'] : [];
+  return { sentences: [`${name} leaves the site for good. It can come back only as a new node.`, ...frail], isPossible: true };
+}
+
+function raiseOf({ nodes, newestLevel }: GetClusterStatusResponse): Outlook {
+  const old = nodes.filter(({ level }) => level < newestLevel).map(({ name }) => name);
+  if (old.length > 0) return { sentences: [`First start or upgrade ${all.format(old)}.`], isPossible: false };
+  return { sentences: [`The site goes to level ${newestLevel} for good: older versions then refuse the nodes’ data.`], isPossible: true };
 }
 
 function drainOf(name: string, cluster: GetClusterStatusResponse): Outlook {

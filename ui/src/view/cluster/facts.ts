@@ -1,4 +1,4 @@
-// A node in three lines: what it does, how it stands, and what it is. Of one that does not answer, what was known last, and said to be that. Pure.
+// A node in a few lines: what it does, how it stands, and what it is. Of one that does not answer, what was known last, and said to be that. Pure.
 
 import type { Known } from '../../data/known';
 import { formatInteger } from '../../format/number';
@@ -28,7 +28,19 @@ export function factsOf(node: NodeStatus, { term, leading }: { term: bigint; lea
   const behind = leading - node.appliedIndex;
   const entry = `entry ${formatInteger(node.appliedIndex)}`;
   const standing = node.role === NodeRole.LEADER ? `term ${term}, ${entry}` : `${entry}, ${lagOf(leading, behind)}`;
-  return { role: roleOf(node), standing, more: [`${formatInteger(node.samplesPerS)} samples/s`, ...selfOf(node)].join(', ') };
+  const trip = node.roundTripMs === undefined ? '' : `, round trip ${figureOf(node.roundTripMs)} ms`;
+  return {
+    role: roleOf(node),
+    standing: standing + trip,
+    more: [`${formatInteger(node.samplesPerS)} samples/s`, ...selfOf(node)].join(', '),
+  };
+}
+
+/** Its clock against the others', and its disk, as far as it tells them. */
+export function machineOf({ clockAheadMs, disk }: NodeStatus): string {
+  const clock = clockAheadMs === undefined ? [] : [`clock ${offsetOf(clockAheadMs)}`];
+  const room = disk ? [`${figureOf(Number(disk.freeBytes) / 1e9)} of ${figureOf(Number(disk.totalBytes) / 1e9)} GB free`] : [];
+  return [...clock, ...room].join(', ');
 }
 
 /** Of a node that nobody hears, or of which nobody tells. */
@@ -53,4 +65,15 @@ function lagOf(leading: bigint, behind: bigint): string {
 
 function selfOf({ version, uptimeMs }: NodeStatus): string[] {
   return [version, uptimeMs > 0n ? `up ${formatAge(Number(uptimeMs))}` : ''].filter((each) => each !== '');
+}
+
+function offsetOf(aheadMs: number): string {
+  const ms = Math.abs(aheadMs);
+  return ms < 1
+    ? 'within 1 ms'
+    : `${ms < 10_000 ? `${formatInteger(Math.round(ms))} ms` : formatAge(ms)} ${aheadMs > 0 ? 'ahead' : 'behind'}`;
+}
+
+function figureOf(value: number): string {
+  return value < 10 ? value.toFixed(1) : formatInteger(Math.round(value));
 }

@@ -1,7 +1,7 @@
 // Takeovers in words and times: which segments left a node together, why, and after how long each step of it was reached. Pure.
 
 import { formatInteger } from '../../format/number';
-import { GrantCause, type TakeoverStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
+import { GrantCause, type NodeStatus, type TakeoverStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
 
 /** So many are shown: the last failure of a node, its return, and one more. */
 const SHOWN = 3;
@@ -55,6 +55,18 @@ export function gapOf({ takeovers }: Pick<Move, 'takeovers'>): string {
   const gaps = takeovers.map(({ enabledMs }) => enabledMs);
   const known = gaps.filter((gap) => gap !== undefined);
   return known.length < gaps.length ? 'under way' : `driven again after ${formatMs(known.reduce((a, b) => (a > b ? a : b), 0n))}`;
+}
+
+/** The election that its segments waited for, with times as the first of them counts; empty if there was none, or its winner does not tell. */
+export function electionOf({ beganMs, takeovers }: Move, nodes: readonly NodeStatus[]): string {
+  const after = (unixMs: bigint) => formatMs(unixMs - BigInt(beganMs));
+  for (const { name, election } of nodes) {
+    if (!election || election.calledUnixMs < beganMs) continue;
+    const { term, calledUnixMs, wonUnixMs } = election;
+    if (takeovers.some(({ beganUnixMs, assignedMs }) => wonUnixMs <= beganUnixMs + assignedMs))
+      return `${name} called an election after ${after(calledUnixMs)}, and led term ${term} after ${after(wonUnixMs)}.`;
+  }
+  return '';
 }
 
 /** A step's time; a dash for one that was not reached, or of which nobody told. */

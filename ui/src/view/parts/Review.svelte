@@ -11,6 +11,7 @@
     /** Whether it can be done at all, as far as is known. */
     isPossible?: boolean;
     /** Whether the site keeps who does it, and why. */
+    takesName?: boolean;
     takesReason?: boolean;
     hand: (id: string, reason: string) => Promise<unknown>;
     /** It is done, or was left. */
@@ -18,7 +19,7 @@
     /** What will happen. */
     children: Snippet;
   }
-  let { page, title, isPossible = true, takesReason = true, hand, onclose, children, ...how }: Props = $props();
+  let { page, title, isPossible = true, takesName = true, takesReason = true, hand, onclose, children, ...how }: Props = $props();
 
   const own = $props.id();
   let box = $state<HTMLElement>();
@@ -51,8 +52,10 @@
 <section class="card" aria-label={title} tabindex="-1" bind:this={box} {onkeydown}>
   <h2>{title}?</h2>
   <div class="words">{@render children()}</div>
-  {#if takesReason}
-    <div class="fields"><WhyAndWho {page} {reason} onreason={(text) => (reason = text)} bind:this={who} /></div>
+  {#if takesName}
+    <div class="fields">
+      <WhyAndWho {page} reason={takesReason ? reason : undefined} onreason={(text) => (reason = text)} bind:this={who} />
+    </div>
   {/if}
   <div class="buttons">
     <!-- Each time that it is looked at, it is another deed. -->

@@ -4,7 +4,8 @@
 
   interface Props {
     page: Page;
-    reason: string;
+    /** Undefined where the site keeps none. */
+    reason: string | undefined;
     onreason: (reason: string) => void;
   }
   let { page, reason, onreason }: Props = $props();
@@ -18,8 +19,10 @@
   }
 </script>
 
-<label for="{own}-reason">Reason</label>
-<input id="{own}-reason" value={reason} placeholder="optional" oninput={(event) => onreason(event.currentTarget.value)} />
+{#if reason !== undefined}
+  <label for="{own}-reason">Reason</label>
+  <input id="{own}-reason" value={reason} placeholder="optional" oninput={(event) => onreason(event.currentTarget.value)} />
+{/if}
 {#if !page.operator.name}
   <label for="{own}-name">Your name</label>
   <input id="{own}-name" bind:value={name} placeholder="asked once" />

@@ -7,7 +7,8 @@
   import Path from '../parts/Path.svelte';
   import { isOperated } from '../parts/phone';
   import Review from '../parts/Review.svelte';
-  import { ageOf, failureOf, restartsOf, type Task } from './tasks';
+  import TaskPast from './TaskPast.svelte';
+  import { ageOf, failureOf, restartsOf, strategyOf, type Task } from './tasks';
 
   interface Props {
     page: Page;
@@ -18,7 +19,13 @@
   }
   let { page, task, ondone, onclose }: Props = $props();
 
-  type Action = Exclude<ChildAction, ChildAction.UNSPECIFIED>;
+  const WITH_IT: Record<string, string> = {
+    one_for_one: 'a task that fails is started again alone',
+    rest_for_one: 'a task that fails takes those after it along',
+    one_for_all: 'a task that fails takes all others along',
+  };
+
+  type Action = Exclude<ChildAction, ChildAction.UNSPECIFIED | ChildAction.KILL>;
   const TITLES: Record<Action, string> = {
     [ChildAction.RESTART]: 'Restart',
     [ChildAction.QUARANTINE]: 'Quarantine',
@@ -54,6 +61,10 @@
     <dl>
       <dt>For</dt>
       <dd>{ageOf(task)}</dd>
+      {#if child.strategy}
+        <dt>Strategy</dt>
+        <dd>{strategyOf(task)}: {WITH_IT[child.strategy]}</dd>
+      {/if}
       <dt>Restarts</dt>
       <dd>{restartsOf(child) || 'none'}</dd>
       {#if child.quarantine}
@@ -91,6 +102,7 @@
         {/if}
       </div>
     {/if}
+    <TaskPast {page} node={task.node} path={child.path} />
   {/if}
 </Panel>
 
@@ -99,7 +111,6 @@
     display: grid;
     grid-template-columns: max-content minmax(0, 1fr);
     gap: 4px 12px;
-    overflow-y: auto;
   }
   dt {
     color: var(--ink2);

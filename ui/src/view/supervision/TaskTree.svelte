@@ -3,7 +3,7 @@
   import { rowsInView, scrollToRow } from '../../data/window';
   import { deedOf, ROWS } from '../keys';
   import { FOLDS } from './keys';
-  import { ageOf, failureOf, type Folds, isOpen, isSupervisor, restartsOf, type Task } from './tasks';
+  import { ageOf, failureOf, type Folds, isOpen, isSupervisor, restartsOf, strategyOf, type Task } from './tasks';
 
   interface Props {
     tasks: readonly Task[];
@@ -98,6 +98,7 @@
               if (task.below > 0) onfold(task.id, !isUnfolded);
             }}>{task.below === 0 ? '' : isUnfolded ? '▾' : '▸'}</span
           >{task.name}
+          <span class="about small quiet">{task.child?.mailbox ? `${task.child.mailbox.depth} waiting` : strategyOf(task)}</span>
         </span>
         <span class="state {task.state.kind}">
           {task.state.text}{#if !isUnfolded && task.troubledBelow > 0}<b class="wrong">, {task.troubledBelow} troubled below</b>{/if}
@@ -126,7 +127,7 @@
   .heads,
   .task {
     display: grid;
-    grid-template-columns: minmax(200px, 2fr) 170px 50px 120px minmax(0, 4fr);
+    grid-template-columns: minmax(250px, 3fr) 170px 50px 120px minmax(0, 4fr);
     align-items: center;
     gap: 0 10px;
     padding: 0 12px;
@@ -157,6 +158,9 @@
   }
   .supervisor {
     font-weight: 600;
+  }
+  .about {
+    font-weight: 400;
   }
   .fold {
     display: inline-block;
@@ -189,7 +193,7 @@
   .narrow .state {
     padding-left: calc(var(--level) * var(--indent) + 18px);
   }
-  .narrow .age {
+  .narrow :is(.age, .about) {
     display: none;
   }
 </style>

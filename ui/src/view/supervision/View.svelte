@@ -108,6 +108,9 @@
   .chosen {
     grid-template-columns: minmax(0, 1fr) 340px;
   }
+  aside {
+    overflow-y: auto;
+  }
   section {
     display: flex;
     flex-direction: column;
@@ -143,7 +146,7 @@
   }
   @media (max-width: 1199px) {
     .chosen {
-      grid-template: minmax(200px, 1fr) auto / minmax(0, 1fr);
+      grid-template: minmax(200px, 1fr) fit-content(55%) / minmax(0, 1fr);
     }
   }
   /* On a phone the chosen one takes the place of the others. */

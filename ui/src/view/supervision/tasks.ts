@@ -7,7 +7,7 @@
 // A task is named by its node and its path there without the root, as the command line has it: "lab-a/ownership/segments/cryo".
 
 import { formatAge, formatSpan } from '../../format/time';
-import { ChildKind, ChildState, type Tree, type TreeChild } from '../../gen/labkeeper/v1/tree_pb.js';
+import { ChildKind, ChildState, type GetTaskResponse, type Tree, type TreeChild } from '../../gen/labkeeper/v1/tree_pb.js';
 
 /** A node with its tree, or why that is not known. */
 export interface Told {
@@ -105,6 +105,17 @@ export function ageOf({ child, nowMs }: Task): string {
   return child ? formatAge(nowMs - Number(child.sinceMs)) : '';
 }
 
+/** Whom a supervisor restarts with a task that fails; empty for others. */
+export function strategyOf({ child }: Task): string {
+  return child?.strategy.replaceAll('_', ' ') ?? '';
+}
+
+/** How often a task was woken between two looks; undefined if it, or its node, is new since the first. */
+export function wakesPerS(before: GetTaskResponse | undefined, { wakes, nowMs }: GetTaskResponse): number | undefined {
+  if (!before || wakes < before.wakes || nowMs <= before.nowMs) return undefined;
+  return Math.round((Number(wakes - before.wakes) * 1_000) / Number(nowMs - before.nowMs));
+}
+
 export function isSupervisor({ child }: Task): boolean {
   return child?.kind === ChildKind.SUPERVISOR;
 }
@@ -118,6 +129,9 @@ function stateOf(child: TreeChild, tree: Tree): State {
   const nowMs = Number(tree.nowMs);
   switch (child.state) {
     case ChildState.RUNNING:
+      // A supervisor fails by giving up on a task below it.
+      if (child.kind === ChildKind.SUPERVISOR && hasFailedLately(child) && child.lastExit?.reason.includes(' gave up: '))
+        return { text: 'escalated, running', kind: 'wrong' };
       return child.busySinceMs === undefined
         ? { text: 'running', kind: 'good' }
         : { text: `busy for ${formatSpan(nowMs - Number(child.busySinceMs))}`, kind: 'moving' };

@@ -1,6 +1,7 @@
 //! One choice of a page: some tags, at a rate of their own. They are told whole once, and then by what is new.
 
-use crate::tags::Tags;
+use super::line::encoded;
+use crate::tags::{self, Tags};
 use crate::watch::{Follower, Places, Told, parts};
 use axum::body::Bytes;
 use labkeeper_proto::v1;
@@ -8,6 +9,7 @@ use labkeeper_proto::v1::live_response::Kind;
 use prost::Message as _;
 use prost::bytes::BytesMut;
 use prost::encoding::{WireType, encode_key, encode_varint};
+use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -21,6 +23,10 @@ pub(super) struct Choice {
     chosen: v1::LiveChoice,
     generation: u32,
     feed: Option<Feed>,
+    /// The time between two frames.
+    pub(super) every: Duration,
+    /// What waits for its turn: one snapshot, or one sample of each tag.
+    pub(super) unsent: VecDeque<Bytes>,
 }
 
 /// What the page gets, and what it knows by the latest snapshot.
@@ -32,8 +38,11 @@ struct Feed {
 }
 
 impl Choice {
-    pub(super) const fn new(chosen: v1::LiveChoice) -> Self {
-        Self { chosen, generation: 0, feed: None }
+    /// `None` if its selectors or its rate are none.
+    pub(super) fn new(chosen: v1::LiveChoice) -> Option<Self> {
+        tags::selectors(&chosen.selectors).ok()?;
+        let every = tags::rate_interval(chosen.rate_hz_max).ok()?;
+        Some(Self { chosen, generation: 0, feed: None, every, unsent: VecDeque::new() })
     }
 
     /// Whether it is this one.
@@ -44,15 +53,24 @@ impl Choice {
     /// Whoever listens knows nothing yet.
     pub(super) fn begin(&mut self) {
         self.feed = None;
+        self.unsent.clear();
     }
 
     pub(super) fn follower(&mut self) -> Option<&mut Follower> {
         self.feed.as_mut().map(|feed| &mut feed.follower)
     }
 
+    /// Takes what is new, unless something still waits: meanwhile newer samples replace older ones.
+    pub(super) fn refill(&mut self, term: u64, generation: &mut u32, tags: &Tags, in_parts: bool) {
+        if self.unsent.is_empty() {
+            let snapshot = self.snapshot(term, generation, tags, in_parts);
+            self.unsent = snapshot.into_iter().map(encoded).chain(self.frames(term)).collect();
+        }
+    }
+
     /// All tags, if they have not been told or others were added, or what changed of them beside their samples. `generation` counts the snapshots
     /// of all choices.
-    pub(super) fn snapshot(&mut self, term: u64, generation: &mut u32, tags: &Tags, in_parts: bool) -> Vec<Kind> {
+    fn snapshot(&mut self, term: u64, generation: &mut u32, tags: &Tags, in_parts: bool) -> Vec<Kind> {
         self.feed.take_if(|feed| feed.follower.is_over());
         if let Some(feed) = &mut self.feed {
             if feed.told.elapsed() < SNAPSHOT_EVERY {
@@ -82,7 +100,7 @@ impl Choice {
     }
 
     /// New samples, as encoded messages.
-    pub(super) fn frames(&mut self, term: u64) -> Vec<Bytes> {
+    fn frames(&mut self, term: u64) -> Vec<Bytes> {
         let Some(feed) = &mut self.feed else { return vec![] };
         let Some(Told { messages, skipped }) = feed.follower.columns(&feed.places) else { return vec![] };
         let own = v1::LiveFrame { term, generation: self.generation, skipped, ..Default::default() };

@@ -1,0 +1,33 @@
+//! When this node was elected: the log has what became of the segments after a loss, but not how long it was without a leader.
+
+use labkeeper_host::clock;
+use labkeeper_proto::v1;
+use labkeeper_raft::{Cluster, Role};
+use parking_lot::Mutex;
+
+/// The last election that this node has won.
+#[derive(Debug, Default)]
+pub struct Elections(Mutex<Option<v1::Election>>);
+
+impl Elections {
+    pub(super) fn last(&self) -> Option<v1::Election> {
+        *self.0.lock()
+    }
+
+    /// Notes each, for as long as consensus runs.
+    pub async fn watch(&self, cluster: &Cluster) {
+        let mut changes = cluster.status_changes();
+        let (mut term, mut called) = (changes.borrow().term, None);
+        while changes.changed().await.is_ok() {
+            let status = changes.borrow_and_update().clone();
+            let now = clock::now().as_millis();
+            // Who wins a term has begun it.
+            if status.term != term {
+                (term, called) = (status.term, Some(now));
+            }
+            if let Some(called_unix_ms) = called.take_if(|_| status.role == Role::Leader) {
+                *self.0.lock() = Some(v1::Election { term, called_unix_ms, won_unix_ms: now });
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+<!-- Who votes, how a node is added, and the site's level. On a node that belongs to no site: joining one. -->
+<script lang="ts">
+  import { listed } from '../../format/list';
+  import type { GetClusterStatusResponse } from '../../gen/labkeeper/v1/cluster_pb.js';
+  import type { Page } from '../../state/page.svelte';
+  import Deed from '../parts/Deed.svelte';
+  import Panel from '../parts/Panel.svelte';
+  import { isOperated } from '../parts/phone';
+
+  let { page, cluster, onraise }: { page: Page; cluster: GetClusterStatusResponse; onraise: () => void } = $props();
+
+  let to = $state('');
+
+  const { initialised, answeredBy, voters, nodes, mayLose, level, newestLevel } = $derived(cluster);
+</script>
+
+<Panel title="Members">
+  {#if initialised}
+    <p>Voting: {listed(voters)}.{page.site.isTold ? ` The site may lose ${mayLose || 'none'} of them.` : ''} Its level is {level || 1}.</p>
+    <p class="quiet">
+      To add a node, start it, open Cluster on its own page, and let it join {nodes.find(({ name }) => name === answeredBy)?.grpc}.
+    </p>
+    {#if level < newestLevel && isOperated(page)}<div><button onclick={onraise}>Raise the level</button></div>{/if}
+  {:else}
+    <p>{answeredBy} belongs to no site yet.</p>
+    {#if isOperated(page)}
+      <div>
+        <label>A node of the site <input placeholder="lab-a:7600" autocomplete="off" spellcheck="false" bind:value={to} /></label>
+        <Deed {page} name="join" hand={() => page.client.joinCluster(to.trim())} disabled={!to.trim()} needsLeader={false} isOnce primary
+          >Join</Deed
+        >
+      </div>
+    {/if}
+  {/if}
+</Panel>
+
+<style>
+  div {
+    display: flex;
+    flex-wrap: wrap;
+    align-items: center;
+    gap: 8px;
+  }
+</style>

@@ -1,0 +1,16 @@
+<!-- What the strip has said of lost leaders, for whoever was not at the screen. -->
+<script lang="ts">
+  import { formatDate, formatSpan } from '../../format/time';
+  import type { Page } from '../../state/page.svelte';
+  import Panel from '../parts/Panel.svelte';
+
+  let { page }: { page: Page } = $props();
+</script>
+
+{#if page.site.switches.length > 0}
+  <Panel title="Link of this page">
+    {#each page.site.switches as { at, lostMs, from, to, term, outageMs } (at)}
+      <p><span class="quiet">{formatDate(lostMs)}</span> Lost {from}; live on {to} (term {term}) after {formatSpan(outageMs)}.</p>
+    {/each}
+  </Panel>
+{/if}

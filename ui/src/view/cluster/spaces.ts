@@ -1,0 +1,20 @@
+// Address spaces as browsers tell them apart: a page from a more public one may not call a less public one. Pure.
+
+import { baseOf } from '../../live/peer';
+
+/** Hosts as a URL has them. The first that fits counts; what a name stands for, a page cannot find out. */
+const SPACES = {
+  loopback: /^(127(\.\d+){3}|\[::1]|(.*\.)?localhost)$/,
+  private:
+    /^((10\.\d+|192\.168|169\.254|172\.(1[6-9]|2\d|3[01])|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\.\d+\.\d+$|\[f([cd]\w|e[89ab])\w:|.*\.local$)/,
+  public: /^([\d.]+$|\[)/,
+};
+
+/** "lab-a public, lab-b private" if the nodes' addresses are known to lie in several spaces; else empty. */
+export function mixedSpacesOf(nodes: readonly { name: string; http: string }[]): string {
+  const known = nodes.flatMap(({ name, http }) => {
+    const space = baseOf(http) && Object.entries(SPACES).find(([, hosts]) => hosts.test(new URL(http).hostname))?.[0];
+    return space ? [{ name, space }] : [];
+  });
+  return new Set(known.map(({ space }) => space)).size > 1 ? known.map(({ name, space }) => `${name} ${space}`).join(', ') : '';
+}

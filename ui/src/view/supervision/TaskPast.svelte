@@ -1,0 +1,67 @@
+<!-- How busy a task is, how it has ended so far, and the end of its log. -->
+<script lang="ts">
+  import { formatInteger } from '../../format/number';
+  import { formatAge, formatClock, formatDate } from '../../format/time';
+  import type { GetTaskResponse } from '../../gen/labkeeper/v1/tree_pb.js';
+  import { Asked } from '../../state/asked.svelte';
+  import type { Page } from '../../state/page.svelte';
+  import Known from '../parts/Known.svelte';
+  import { wakesPerS } from './tasks';
+
+  let { page, node, path }: { page: Page; node: string; path: string } = $props();
+
+  /** Pause between looks, in ms: that of the tree beside it. */
+  const EVERY_MS = 1_000;
+
+  let before: GetTaskResponse | undefined;
+  async function ask() {
+    const told = await page.client.getTask(node, path);
+    const perS = wakesPerS(before, told);
+    before = told;
+    return { ...told, perS };
+  }
+
+  // svelte-ignore state_referenced_locally (the page is the same for as long as this is there)
+  const asked = new Asked(ask, page.timer, EVERY_MS);
+  $effect(() => asked.start());
+</script>
+
+<Known {asked} what="Its past">
+  {#snippet children({ nowMs, exits, log, perS })}
+    <p class="quiet">Woken {perS === undefined ? '…' : formatInteger(perS)} times a second.</p>
+    <h3>Restart history</h3>
+    <ol class="small" aria-label="Restart history">
+      {#each exits as { generation, atMs, reason } (generation)}
+        <li><span class="quiet">{formatAge(Number(nowMs - atMs))} ago</span> {reason}</li>
+      {:else}<li class="quiet">It has never ended.</li>{/each}
+    </ol>
+    <h3>Log</h3>
+    <ol class="small" aria-label="Log">
+      {#each log as line}
+        {@const ms = Number(line.timeUnixMs)}
+        <li>
+          <span class="quiet" title={formatDate(ms)}>{formatClock(ms)} {line.path.slice(path.length + 1)}</span>
+          {#if line.level !== 'INFO'}<b>{line.level}</b>{/if}
+          {line.text}
+        </li>
+      {:else}<li class="quiet">Nothing among the node’s latest lines.</li>{/each}
+    </ol>
+  {/snippet}
+</Known>
+
+<style>
+  h3 {
+    margin: 4px 0 0;
+    font-size: inherit;
+  }
+  ol {
+    margin: 0;
+    padding: 0;
+    list-style: none;
+  }
+  li {
+    padding: 2px 0;
+    border-top: 1px solid var(--track);
+    overflow-wrap: anywhere;
+  }
+</style>
