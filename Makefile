@@ -25,7 +25,7 @@ SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time: three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
 
-.PHONY: help demo clean-demo ui ui-shots test setup lint build rules unit raft simulation system browser budgets fix deny advisories sim soak chaos bench
+.PHONY: help demo clean-demo ui ui-shots test setup lint build rules unit raft simulation system browser budgets fix deny advisories sim nights soak chaos bench
 
 help: ## what there is
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 20
@@ -84,9 +84,9 @@ simulation: ## ownership in thousands of seeded worlds, and with each rule left 
 system: build ## real nodes, simulated devices, killed processes
 	@$(STEP) "system tests" $(TEST) $(addprefix --test ,$(SYSTEM)) -- --test-threads=$(SYSTEM_THREADS)
 
-browser: build ## how every page looks, and the setpoint flow, in a real browser
+browser: build ## how every page looks, and all that an operator does, in a real browser while nodes are killed and frozen
 	@$(STEP) "look of the pages" npm --prefix tests/browser run look-alike
-	@$(STEP) "browser test" $(TEST) --test browser -- --nocapture
+	@$(STEP) "browser test" $(TEST) --test browser -- --nocapture --test-threads=1
 
 MINUTES ?= 10
 budgets: build ## what the page costs with 10,000 tags, and how soon it shows them; fails beyond a budget: make budgets MINUTES=60 WRITE=docs/benchmarks.md

@@ -1,7 +1,7 @@
-// More alarms at once than anybody can look at one by one. It is the last test: a flood is over after ten minutes, and the page says so until then.
+// More alarms at once than anybody can look at one by one. On the mock it is the last: a flood is over after ten minutes, and the page says so until then.
 
 import { expect, test } from './lab-page';
-import { ask, calm, isMock, nodeUrls, tell } from './nodes';
+import { ask, nodeUrls, tell } from './nodes';
 
 const BOTTLE = 'gas/gas-1/argon_bottle/low';
 
@@ -10,8 +10,6 @@ test.afterEach(async () => {
 });
 
 test('in a flood of 200 the matrix leads to any of them at once, and nothing hidden is acknowledged', async ({ lab }) => {
-  // What others have left would stand among them.
-  if (!isMock) await calm();
   await tell('raise', 'flood');
   await lab.open(nodeUrls()[0] as string, 'alarms');
   await expect(lab.page.getByRole('region', { name: 'Flood' })).toContainText(/Flood: 2\d\d alarms in .* of them in cryo/);

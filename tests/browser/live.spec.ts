@@ -86,11 +86,11 @@ test('a page that takes nothing is sent heartbeats alone, and then the latest', 
     });
   });
   await lab.open(leader);
-  await lab.filter(RUNNING);
   await expect.poll(() => line.beatsInARow, { timeout: 20_000 }).toBeGreaterThan(10);
   expect(line.bytes).toBeLessThan(64_000);
   const now = await running();
   line.isStuck = false;
   line.release();
+  await lab.filter(RUNNING);
   await expect.poll(async () => numberIn(await lab.cell(RUNNING, 'value').textContent())).toBeGreaterThanOrEqual(now);
 });

@@ -19,7 +19,7 @@ export const WRITABLE_TAG = process.env['LABKEEPER_WRITABLE_TAG'] ?? 'cryo/chill
 export interface Cluster {
   leader: string;
   term: string;
-  nodes: { name: string; http: string; grpc: string; role: string; draining?: boolean }[];
+  nodes: { name: string; http: string; grpc: string; role: string; draining?: boolean; session?: { renewedUnixMs: string } }[];
   segments: { name: string; owner: string; home: string; epoch: string; held?: { tag: string }[] }[];
   /** The latest first; times in ms since the former owner was lost. */
   takeovers: {
@@ -79,13 +79,19 @@ export const cluster = () => ask<Cluster>('/api/v1/cluster');
 /** Lets every node run and own segments again, and waits until all name the same leader and each has its segments back: so that one test begins as the other. */
 export async function restore(): Promise<void> {
   for (const { name } of (await cluster()).nodes) await tell('heal', name);
+  const healed = Date.now();
   await expect(async () => {
     // A test may have failed before it ended what it had begun.
     for (const { name, draining } of (await cluster()).nodes)
       if (draining) await post('cluster/undrain', { node: name, reason: 'the next test' });
     const told = await Promise.all(nodeUrls().map(async (url) => (await (await fetch(`${url}/api/v1/cluster`)).json()) as Cluster));
     expect(new Set(told.map(({ leader, term }) => `${leader} in term ${term}`)).size, 'leaders').toBe(1);
-    const [{ nodes, segments } = { nodes: [], segments: [] }] = told;
+    const [nodes, segments] = [told.flatMap((each) => each.nodes), told.flatMap((each) => each.segments)];
+    // A node that has just started still tells how it was before, and the others do until its lease is over.
+    expect(
+      nodes.filter(({ session }) => !(Number(session?.renewedUnixMs) >= healed)).map(({ name }) => name),
+      'not renewed',
+    ).toEqual([]);
     expect(nodes.filter(({ role }) => !['NODE_ROLE_LEADER', 'NODE_ROLE_FOLLOWER'].includes(role)).map(({ name }) => name)).toEqual([]);
     expect(segments.filter(({ owner, home }) => owner !== home).map(({ name }) => name)).toEqual([]);
   }).toPass({ timeout: 25_000, intervals: [100] });
@@ -111,13 +117,15 @@ export async function post(path: string, request: object): Promise<void> {
   expect(answer.ok, `${path} ${body}: ${answer.status}`).toBe(true);
 }
 
-/** The leader's URL, and one of a node that follows. */
+/** The leader's URL, and one of a node that follows, once there are both: on a machine that stalls, a leader is unconfirmed for a moment. */
 export async function leaderAndFollower(): Promise<{ leader: string; follower: string }> {
-  const { leader, nodes } = await cluster();
-  const leading = nodes.find(({ name }) => name === leader);
-  const following = nodes.find(({ role }) => role === 'NODE_ROLE_FOLLOWER');
-  if (!leading || !following) throw new Error(`the cluster has no leader or no follower: ${JSON.stringify(nodes)}`);
-  return { leader: leading.http, follower: following.http };
+  let nodes: Cluster['nodes'] = [];
+  const urlOf = (role: string) => nodes.find((node) => node.role === `NODE_ROLE_${role}`)?.http ?? '';
+  await expect(async () => {
+    ({ nodes } = await cluster());
+    expect([urlOf('LEADER'), urlOf('FOLLOWER')], JSON.stringify(nodes)).not.toContain('');
+  }).toPass({ timeout: 5_000, intervals: [100] });
+  return { leader: urlOf('LEADER'), follower: urlOf('FOLLOWER') };
 }
 
 /** A setpoint within the limits, `share` of the way from the smallest to the largest, to a tenth. */

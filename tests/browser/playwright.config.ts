@@ -2,23 +2,24 @@
 // against the mock that UI developers use. Nodes that somebody else has started are looked at and given setpoints, and left alive.
 
 import { defineConfig } from '@playwright/test';
-import { hasStage, isMock, MOCK_NODES } from './nodes';
+import { isMock, MOCK_NODES } from './nodes';
 
-/** What needs nobody to do anything to the lab: all that `make test` runs. With LABKEEPER_FAULTS=1 nodes die for the others. */
+/** What needs nobody to do anything to the lab. */
 const LOOKS_ON = ['page.spec.ts', 'setpoint.spec.ts', 'look.spec.ts'];
 /** What needs a quiet lab, and what leaves none: ten alarms within ten minutes are a flood, and it takes as long until that is over. */
 const [FIRST, LAST] = ['colours.spec.ts', 'flood.spec.ts'];
-/** What has nodes of its own, by the scene that `tests/tests/browser` names. */
-const SCENES: Record<string, string> = { budgets: 'budgets.spec.ts', members: 'members.spec.ts' };
+/** What needs another site than the mock's. */
+const OTHERS = ['budgets.spec.ts', 'members.spec.ts'];
+/** The file for which `tests/tests/browser` has started nodes. */
+const SPEC = process.env['LABKEEPER_SPEC'] ?? '';
 
 function projects() {
-  const { LABKEEPER_SHOTS: pictures, LABKEEPER_SCENE: scene = '' } = process.env;
+  const pictures = process.env['LABKEEPER_SHOTS'];
   if (pictures) return [{ name: 'pictures', testMatch: pictures }];
-  if (SCENES[scene]) return [{ name: scene, testMatch: SCENES[scene] }];
-  if (!hasStage || !(isMock || process.env['LABKEEPER_FAULTS'])) return [{ name: 'lab', testMatch: LOOKS_ON }];
+  if (!isMock) return [{ name: 'lab', testMatch: SPEC ? `${SPEC}.spec.ts` : LOOKS_ON }];
   return [
     { name: 'first', testMatch: FIRST },
-    { name: 'lab', testMatch: '*.spec.ts', testIgnore: [FIRST, LAST, ...Object.values(SCENES)] },
+    { name: 'lab', testMatch: '*.spec.ts', testIgnore: [FIRST, LAST, ...OTHERS] },
     { name: 'last', testMatch: LAST },
   ];
 }
@@ -27,7 +28,7 @@ export default defineConfig({
   testDir: '.',
   projects: projects(),
   grep: new RegExp(process.env['LABKEEPER_ONLY'] ?? ''),
-  outputDir: '../../target/browser-test',
+  outputDir: `../../target/browser-test/${SPEC}`,
   // Commands to one tag follow one another, and the machine is shared with the cluster.
   workers: 1,
   // A command's deadline is 10 s; everything else takes a fraction of one. Three times that, for a loaded machine.

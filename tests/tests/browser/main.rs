@@ -8,12 +8,38 @@ use anyhow::ensure;
 use labkeeper_tests::repo::root;
 use labkeeper_tests::{Cluster, Lab, Setup, page, released};
 use stage::Stage;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::SystemTime;
 use tokio::task::JoinSet;
 
+/// Files of tests that need another site than the lab.
+const MEMBERS: &str = "members";
+const BUDGETS: &str = "budgets";
+
+/// Each file has a new lab: alarms remember for minutes how often they came, and would chatter and flood by what others did.
+/// `LABKEEPER_SPECS=alarms,flood` chooses files.
 #[tokio::test]
 async fn an_operator_works_with_the_lab_through_its_page() -> anyhow::Result<()> {
+    let specs = std::env::var("LABKEEPER_SPECS").map_or_else(|_| specs(), |chosen| Ok(chosen.split(',').map(str::to_owned).collect()))?;
+    let mut failed = vec![];
+    for spec in specs {
+        failed.extend(in_a_new_lab(&spec).await.err().map(|error| format!("{spec}: {error:#}")));
+    }
+    ensure!(failed.is_empty(), "{}", failed.join("\n"));
+    Ok(())
+}
+
+fn specs() -> anyhow::Result<BTreeSet<String>> {
+    let mut specs = BTreeSet::new();
+    for entry in std::fs::read_dir(root().join("tests/browser"))? {
+        specs.extend(entry?.file_name().to_string_lossy().strip_suffix(".spec.ts").map(str::to_owned));
+    }
+    ensure!(specs.remove(MEMBERS) && specs.remove(BUDGETS), "these are not the browser's tests: {specs:?}");
+    Ok(specs)
+}
+
+async fn in_a_new_lab(spec: &str) -> anyhow::Result<()> {
     let mut cluster = Setup::new(3, lab::site()?).uninitialised().await?;
     // Turned before anybody reads it: the day begins without an alarm.
     lab::calm(&cluster).await?;
@@ -24,7 +50,7 @@ async fn an_operator_works_with_the_lab_through_its_page() -> anyhow::Result<()>
     cluster.settled().await?;
     lab::remember(&cluster, began).await?;
     lab::set(&cluster).await?;
-    browse(&mut cluster, "lab", &[]).await?;
+    browse(&mut cluster, spec, &[]).await?;
     cluster.finish()
 }
 
@@ -36,7 +62,7 @@ async fn nodes_are_upgraded_added_and_removed_under_its_eyes() -> anyhow::Result
         setup = setup.run_by(&released);
     }
     let mut cluster = setup.start().await?;
-    browse(&mut cluster, "members", &[]).await?;
+    browse(&mut cluster, MEMBERS, &[]).await?;
     cluster.finish()
 }
 
@@ -48,7 +74,7 @@ async fn the_page_keeps_within_its_budgets() -> anyhow::Result<()> {
     let mut counting = JoinSet::new();
     cluster.lab().devices().into_iter().for_each(|device| drop(counting.spawn(lab::count(device))));
     let figures = cluster.dir().join("figures");
-    browse(&mut cluster, "budgets", &[("LABKEEPER_FIGURES", &figures.display().to_string())]).await?;
+    browse(&mut cluster, BUDGETS, &[("LABKEEPER_FIGURES", &figures.display().to_string())]).await?;
     let report = lab::report(&std::fs::read_to_string(figures)?);
     println!("{report}");
     if let Some(path) = std::env::var_os("LABKEEPER_WRITE") {
@@ -57,8 +83,8 @@ async fn the_page_keeps_within_its_budgets() -> anyhow::Result<()> {
     cluster.finish()
 }
 
-/// Runs the browser's tests of one scene, and does what they ask for meanwhile. `LABKEEPER_ONLY` chooses among them by file or title.
-async fn browse(cluster: &mut Cluster, scene: &str, environment: &[(&str, &str)]) -> anyhow::Result<()> {
+/// Runs the browser's tests of one file, and does what they ask for meanwhile. `LABKEEPER_ONLY` chooses among them by title.
+async fn browse(cluster: &mut Cluster, spec: &str, environment: &[(&str, &str)]) -> anyhow::Result<()> {
     let mut stage = Stage::open().await?;
     let urls: Vec<String> = cluster.nodes.iter().map(|node| node.client.url("")).collect();
     let mut browser = tokio::process::Command::new("npm")
@@ -66,7 +92,7 @@ async fn browse(cluster: &mut Cluster, scene: &str, environment: &[(&str, &str)]
         .arg(root().join("tests/browser"))
         .env("LABKEEPER_HTTP", urls.join(","))
         .env("LABKEEPER_STAGE", stage.url())
-        .env("LABKEEPER_SCENE", scene)
+        .env("LABKEEPER_SPEC", spec)
         .envs(environment.iter().copied())
         .kill_on_drop(true)
         .spawn()?;
