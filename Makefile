@@ -111,6 +111,9 @@ SEEDS ?= 1..2000
 sim: build ## any number of seeds of both simulations, consensus and ownership: make sim SEEDS=1..5000
 	@$(STEP) "simulation of seeds $(SEEDS)" env LABKEEPER_SIM_SEEDS=$(SEEDS) LABKEEPER_SEEDS=$(SEEDS) $(TEST) --test sim --test seeds -- --nocapture
 
+nights: ## the history through hours of harm, simulated: make nights SEEDS=1..500, or SEEDS=1..2 RATE=20000
+	@$(STEP) "nights of seeds $(SEEDS)" env LABKEEPER_SEEDS=$(SEEDS) $(if $(filter command line,$(origin RATE)),LABKEEPER_RATE=$(RATE)) cargo test --release -p labkeeper-recorder --lib -- simulation --nocapture
+
 ROUNDS ?= 100
 soak: build ## the failover tests for hours: make soak ROUNDS=1000
 	@$(STEP) "soak, $(ROUNDS) rounds" env LABKEEPER_ROUNDS=$(ROUNDS) $(TEST) --test system -- failover:: acked_writes:: --nocapture --test-threads=1

@@ -134,11 +134,11 @@ fn put_together(mut parts: Vec<Part<'_>>, (from_ms, to_ms): (i64, i64), present:
         let before = at.checked_sub(1).map(|before| told[before].span);
         // Whoever drives a segment tells what was commanded since the last one did.
         let is_missing = |gap: &Gap| !is_setpoint || gap.reason != Reason::NoOwner;
-        gaps.extend(between(before.map(|span| (span, end_ms(span))), now, present).filter(is_missing));
+        // One that was cut off goes on missing things when its successor has them.
+        let own = |gap: Gap| Gap { to_ms: gap.to_ms.min(successor(now.span.epoch)), ..gap };
+        gaps.extend(between(before.map(|span| (span, end_ms(span))), now, present).filter(is_missing).map(own));
         if now.is_recorded {
-            // One that was cut off goes on missing things when its successor has them.
-            let until_ms = successor(now.span.epoch);
-            gaps.extend(now.span.losses.iter().map(|lost| loss(lost, now.why)).map(|gap| Gap { to_ms: gap.to_ms.min(until_ms), ..gap }));
+            gaps.extend(now.span.losses.iter().map(|lost| loss(lost, now.why)).map(own));
         } else {
             gaps.push(Gap { from_ms: now.span.from_ms, to_ms: end_ms(now.span), reason: Reason::NotRecorded, detail: String::new() });
         }
@@ -200,10 +200,11 @@ fn between(before: Option<(&Span, i64)>, now: &Told<'_>, present: &Present) -> O
     if before.epoch == now.span.epoch {
         return if before.next == now.span.first || is_told { None } else { gap(end_ms, missing()) };
     }
+    let begins_with_a_loss = now.span.losses.iter().any(|loss| loss.reason == Reason::Disk);
     match present.elsewhere.range(before.epoch..now.span.epoch).next() {
         Some((_, node)) => gap(end_ms, (Reason::NotHere, format!("from {node}"))),
-        // A stream begins with 0: this one had more.
-        None if now.span.first > 0 && !is_told => gap(end_ms, missing()),
+        // A stream begins with 0: this one had more, unless its owner had no room from the start.
+        None if now.span.first > 0 && !is_told && (present.may_come || !begins_with_a_loss) => gap(end_ms, missing()),
         None => gap(end_ms, (Reason::NoOwner, now.why.to_owned())),
     }
 }
@@ -228,7 +229,7 @@ fn begin(rows: &mut Rows, from_ms: i64, gaps: &[Gap]) {
     rows.settle();
     let first = rows.time_ms.partition_point(|time| *time < from_ms);
     let Some(last) = first.checked_sub(1) else { return };
-    let is_known = gaps.iter().all(|gap| gap.to_ms <= rows.time_ms[last] || gap.from_ms > from_ms);
+    let is_known = gaps.iter().all(|gap| gap.to_ms <= rows.time_ms[last].max(gap.from_ms) || gap.from_ms > from_ms);
     let rest = std::mem::take(rows);
     rows.extend(&rest, if is_known { last } else { first }..rest.len());
 }

@@ -4,6 +4,7 @@
 //! ```text
 //!   data   48213  2774893201                       the bytes before the footer, and their CRC-32
 //!   sums   46263  1950                             where the bytes of a smaller file are that has the sums of its samples, and how many
+//!   origins  45120  1143                            the same of one that says which chunk each row came from
 //!   table  lab-a  the owner's session ran out       who recorded, and why it drove the segment
 //!   chunk  0  7  1200  1800  1797763977000  …       its table, epoch, first record, the one behind its last, from, to
 //!   loss   1797763980000  …                         what is missing in that chunk: from, to, reason, samples
@@ -27,6 +28,8 @@ pub struct BlockHead {
     pub data: Option<(u64, u32)>,
     /// Where another file is within it that has the sums of its samples, and how many bytes that has.
     pub sums: Option<(u64, u64)>,
+    /// The same of one that has the [origins](crate::origins) of its rows.
+    pub origins: Option<(u64, u64)>,
     /// Who recorded, and why.
     pub tables: Vec<Table>,
     /// The chunks in it, each with the number of its table.
@@ -77,7 +80,7 @@ impl BlockHead {
     /// Without any tags yet.
     #[must_use]
     pub fn new(tables: Vec<Table>, chunks: Vec<(usize, Span)>) -> Self {
-        Self { data: None, sums: None, tables, chunks, tags: String::new() }
+        Self { tables, chunks, ..Self::default() }
     }
 
     /// Adds a tag behind those that are there; its rows follow theirs.
@@ -115,6 +118,9 @@ impl BlockHead {
         if let Some((from, bytes)) = self.sums {
             let _ = writeln!(text, "sums\t{from}\t{bytes}");
         }
+        if let Some((from, bytes)) = self.origins {
+            let _ = writeln!(text, "origins\t{from}\t{bytes}");
+        }
         for Table { node, why } in &self.tables {
             let _ = writeln!(text, "table\t{}\t{}", escaped(node), escaped(why));
         }
@@ -137,6 +143,7 @@ impl BlockHead {
             match fields[..] {
                 ["data", bytes, crc32, ..] => head.data = Some((bytes.parse().ok()?, crc32.parse().ok()?)),
                 ["sums", from, bytes, ..] => head.sums = Some((from.parse().ok()?, bytes.parse().ok()?)),
+                ["origins", from, bytes, ..] => head.origins = Some((from.parse().ok()?, bytes.parse().ok()?)),
                 ["table", node, why, ..] => {
                     head.tables.push(Table { node: unescaped(node).into_owned(), why: unescaped(why).into_owned() });
                 }
@@ -215,6 +222,9 @@ mod tests {
         head.add_tag("chiller-1/inlet", ("K", "f32", 60_000), 5, [0]);
         assert_eq!(head.to_text(), format!("{text}tag\t5\t0\tf32\tchiller-1/inlet\tK\t60000\n"));
         assert_eq!(head.tags().map(|tag| tag.every_ms).collect::<Vec<_>>(), [0, 60_000], "earlier versions promised nothing");
+        let merged = text.replace("table", "origins\t45120\t1143\ntable");
+        let head = BlockHead::from_text(&merged).expect("ours");
+        assert_eq!((head.origins, head.to_text()), (Some((45_120, 1_143)), merged));
     }
 
     proptest! {

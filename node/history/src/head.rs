@@ -283,7 +283,9 @@ impl Head {
     pub fn whole_since(&self, segment: &str) -> Option<i64> {
         let newest = self.left.get(segment).map_or(Bound::Unbounded, |key| Bound::Excluded(*key));
         let (_, first) = self.segments.get(segment)?.range((newest, Bound::Unbounded)).next()?;
-        Some(first.span.from_ms).filter(|_| !first.span.is_imported())
+        // The value that was in force when it began is in the chunk before.
+        let every_ms = first.table.head.tags.iter().map(|tag| i64::from(tag.every_ms)).max().unwrap_or(0);
+        Some(first.span.from_ms + 2 * every_ms).filter(|_| !first.span.is_imported())
     }
 
     /// Takes which chunks of a segment are still in files, and how far, after one was damaged: the others get a file again.

@@ -9,6 +9,7 @@
 use crate::StreamId;
 use crate::import::segment_of;
 use crate::record::Loss;
+use crate::sources::Positions;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -55,6 +56,13 @@ impl Holes {
         self.0.iter().any(|hole| hole.stream == *stream && hole.missing.start < records.end && records.start < hole.missing.end)
     }
 
+    /// A segment of which somebody who is so far waits for something.
+    #[must_use]
+    pub fn ahead_of(&self, positions: &Positions) -> Option<&str> {
+        let is_ahead = |hole: &&Hole| positions.get(&hole.stream).is_none_or(|next| *next < hole.missing.end);
+        self.0.iter().find(is_ahead).map(|hole| segment_of(&hole.stream.segment))
+    }
+
     /// Leaves out of how far everything goes what is behind a hole: the next record of each stream, and until when its samples are before that. Whoever
     /// goes on from there gets what fills it. What a node has that has just come to the site goes back for months, and is not waited for.
     pub fn keep_out(&self, known: &mut BTreeMap<StreamId, (u64, i64)>) {
@@ -83,6 +91,12 @@ mod tests {
         let mut holes = Holes::default();
         holes.find(stream("cryo", 7), 5..9, Some(5_000), 60_000);
         holes
+    }
+
+    #[test]
+    fn whoever_is_not_past_a_hole_waits() {
+        let holes = holes();
+        assert_eq!([5, 9].map(|next| holes.ahead_of(&[(stream("cryo", 7), next)].into())), [Some("cryo"), None]);
     }
 
     #[test]

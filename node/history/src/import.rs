@@ -133,7 +133,12 @@ impl Open {
     /// Whether samples fit into it: of each tag, they stand in the order of time.
     fn has_room(&self, run: &[Sampled], now_ms: i64) -> bool {
         let is_same_day = run.first().is_some_and(|first| day_of(first.time_ms) == day_of(self.to_ms));
-        !self.is_full(now_ms) && is_same_day && of_tags(run).all(|of_tag| self.latest(of_tag[0].tag) < of_tag[0].time_ms)
+        !self.is_full(now_ms) && is_same_day && self.goes_on_with(run, now_ms)
+    }
+
+    /// Whether samples are the next ones of somebody who has brought some lately.
+    fn goes_on_with(&self, run: &[Sampled], now_ms: i64) -> bool {
+        now_ms - self.begun_ms < 2 * CHUNK_MS_MAX && of_tags(run).all(|of_tag| self.latest(of_tag[0].tag) < of_tag[0].time_ms)
     }
 
     fn latest(&self, tag: u32) -> i64 {
@@ -293,6 +298,9 @@ impl Import {
             let others = before.as_ref().filter(|open| open.head != head);
             let joined = others.and_then(|open| joined(open.told(came_ms), &head)).unwrap_or_else(|| head.clone());
             renumber(&mut run, &head, &joined);
+            // A correction counts from when it came, however long other nodes take to hear of it.
+            let is_old = came_ms - opened_ms(self.stream.epoch).cast_signed() >= CHUNK_MS_MAX;
+            is_another |= is_old && self.next > 0 && !before.as_ref().is_some_and(|open| open.goes_on_with(&run, came_ms));
             let mut open = match before {
                 Some(open) if !self.has_ended && open.head == joined && open.has_room(&run, came_ms) => open,
                 before => {

@@ -24,6 +24,7 @@ pub mod gap;
 pub mod head;
 pub mod holes;
 pub mod import;
+pub mod origins;
 mod overlay;
 pub mod record;
 mod renamed;

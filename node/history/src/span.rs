@@ -1,5 +1,6 @@
 //! What there is to know of a chunk without its samples, and which copy of it counts.
 
+use crate::files::day_of;
 use crate::record::Loss;
 use labkeeper_model::Epoch;
 use std::collections::BTreeMap;
@@ -45,9 +46,38 @@ pub fn counted(sources: &[Vec<&Span>]) -> Vec<Vec<bool>> {
     sources.iter().enumerate().map(|(source, spans)| spans.iter().map(|span| counts(source, span)).collect()).collect()
 }
 
+/// The chunks that count of each source, in layers: between two chunks of a layer counts none of another source. So layers can be laid over each other
+/// as wholes, in the order of their first chunks. As a rule a source is one layer.
+#[must_use]
+pub fn layers(sources: &[Vec<&Span>]) -> Vec<Vec<Vec<bool>>> {
+    let mut chunks = vec![];
+    for (source, (spans, counted)) in sources.iter().zip(counted(sources)).enumerate() {
+        // What was brought in of different days never meets.
+        let lane = |span: &Span| span.is_imported().then(|| day_of(span.to_ms));
+        chunks
+            .extend((0..spans.len()).filter(|place| counted[*place]).map(|place| (lane(spans[place]), spans[place].key(), source, place)));
+    }
+    chunks.sort();
+    let mut layers = vec![vec![]; sources.len()];
+    for layer in chunks.chunk_by(|(_, _, one, _), (_, _, other, _)| one == other) {
+        let (_, _, source, _) = layer[0];
+        let mut counted = vec![false; sources[source].len()];
+        layer.iter().for_each(|(.., place)| counted[*place] = true);
+        layers[source].push(counted);
+    }
+    layers
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_source_comes_apart_where_another_one_counts_between_its_chunks() {
+        let [first, second, late, last] = [6, 7, 8, 9].map(|epoch| Span { epoch, ..Span::default() });
+        let found = layers(&[vec![&first, &second, &last], vec![&late], vec![&second]]);
+        assert_eq!(found, [vec![vec![true, true, false], vec![false, false, true]], vec![vec![true]], vec![]]);
+    }
 
     #[test]
     fn the_longest_copy_counts_once() {

@@ -8,7 +8,7 @@ use labkeeper_history::head::Chunk;
 use labkeeper_history::import::imported;
 use labkeeper_history::rows::Rows;
 use labkeeper_history::series::Series;
-use labkeeper_history::span::{Span, counted};
+use labkeeper_history::span::{Span, layers};
 use labkeeper_history::trend::{HOUR_MS, PART_MS};
 use labkeeper_parquet::{Parts, Reader};
 use std::cell::OnceCell;
@@ -76,28 +76,28 @@ impl Source {
 
 /// What there is of a segment in a time.
 #[derive(Default)]
-struct Found {
+pub(crate) struct Found {
     chunks: Vec<Arc<Chunk>>,
-    /// Files, and which of their chunks count.
+    /// Files, once for each of their layers.
     files: Vec<(Tier, FileName, Arc<Reader>, Vec<bool>)>,
 }
 
 impl Found {
-    fn sweep(&self, are_sums_enough: bool) -> Sweep<'_> {
+    pub(crate) fn sweep(&self, are_sums_enough: bool) -> Sweep<'_> {
         let files = self.files.iter().map(|(tier, name, file, counted)| (*tier, name, file.parts(counted, are_sums_enough))).collect();
         Sweep { chunks: &self.chunks, files }
     }
 }
 
 /// The same, while it is asked about one tag after the other: each file is read once, however many there are.
-struct Sweep<'f> {
+pub(crate) struct Sweep<'f> {
     chunks: &'f [Arc<Chunk>],
     files: Vec<(Tier, &'f FileName, Parts<'f>)>,
 }
 
 impl<'f> Sweep<'f> {
     /// What it has of "device/tag"; `None` if that is more than the rows that are left.
-    fn parts(&mut self, recorder: &Recorder, name: &str, from_ms: i64, to_ms: i64, left: &mut usize) -> Option<Vec<Part<'f>>> {
+    pub(crate) fn parts(&mut self, recorder: &Recorder, name: &str, from_ms: i64, to_ms: i64, left: &mut usize) -> Option<Vec<Part<'f>>> {
         let mut parts: Vec<Part<'_>> = self.chunks.iter().map(|chunk| Part::of(chunk, name)).collect();
         let mut damaged = vec![];
         for (number, (tier, file_name, file)) in self.files.iter_mut().enumerate() {
@@ -190,17 +190,25 @@ impl Recorder {
 
     /// What was imported to a segment, and what was recorded, as it is read soonest.
     fn find_all(&self, segment: &str, from_ms: i64, to_ms: i64, interval_ms: i64) -> [Found; 2] {
-        [imported(segment), segment.to_owned()].map(|kept_as| {
-            loop {
-                if let Ok(found) = self.find(&kept_as, from_ms, to_ms, interval_ms) {
-                    break found;
-                }
-            }
-        })
+        [imported(segment), segment.to_owned()].map(|kept_as| self.find(&kept_as, (from_ms, to_ms), interval_ms, &|_| true))
     }
 
-    /// What there is of a segment in a time, each chunk once.
-    fn find(&self, segment: &str, from_ms: i64, to_ms: i64, interval_ms: i64) -> Result<Found, Gone> {
+    /// What there is of a segment in a time, each wanted chunk once.
+    pub(crate) fn find(&self, segment: &str, time: (i64, i64), interval_ms: i64, is_wanted: &dyn Fn(&Span) -> bool) -> Found {
+        loop {
+            if let Ok(found) = self.try_to_find(segment, time, interval_ms, is_wanted) {
+                return found;
+            }
+        }
+    }
+
+    fn try_to_find(
+        &self,
+        segment: &str,
+        (from_ms, to_ms): (i64, i64),
+        interval_ms: i64,
+        is_wanted: &dyn Fn(&Span) -> bool,
+    ) -> Result<Found, Gone> {
         let (mut sources, whole_since): (Vec<Source>, _) = {
             let head = self.head.read();
             let chunks = head.chunks(segment).into_iter().flat_map(|chunks| chunks.values().cloned());
@@ -210,13 +218,21 @@ impl Recorder {
             sources.extend(self.files_of(segment, from_ms, to_ms)?);
         }
         sources.sort_by_key(|source| source.order(interval_ms));
-        let counted = counted(&sources.iter().map(Source::spans).collect::<Vec<_>>());
+        let layers = layers(&sources.iter().map(Source::spans).collect::<Vec<_>>());
         let mut found = Found::default();
-        for (source, counted) in sources.into_iter().zip(counted).filter(|(_, counted)| counted.contains(&true)) {
+        for (source, mut layers) in sources.into_iter().zip(layers) {
+            for counted in &mut layers {
+                counted.iter_mut().zip(source.spans()).for_each(|(counts, span)| *counts &= is_wanted(span));
+            }
+            layers.retain(|counted| counted.contains(&true));
+            if layers.is_empty() {
+                continue;
+            }
             match source {
                 Source::Memory(chunk) => found.chunks.push(chunk),
                 Source::File(tier, file, _) => match self.open(tier, &file) {
-                    Ok(reader) => found.files.push((tier, file, reader.ok_or(Gone)?, counted)),
+                    Ok(None) => return Err(Gone),
+                    Ok(Some(reader)) => found.files.extend(layers.into_iter().map(|counted| (tier, file.clone(), reader.clone(), counted))),
                     Err(error) => tracing::warn!(%error, "{file} cannot be read; what is in it is missing"),
                 },
             }

@@ -5,8 +5,10 @@
 //!                                                    └─► in a file: the rows of it
 //! ```
 //!
-//! How far he is has no holes, so he waits for what is missing here and may still come from another node.
+//! How far he is has no holes, so he waits for what is missing here and may still come from another node. Of one tag and time he keeps what
+//! he gets last, so he does not get a sample whose correction he has.
 
+use crate::answer::Found;
 use crate::recorder::Recorder;
 use crate::shelf::Shelf;
 use bytes::Bytes;
@@ -14,7 +16,7 @@ use labkeeper_history::StreamId;
 use labkeeper_history::cell::Cell;
 use labkeeper_history::files::{FileName, Tier};
 use labkeeper_history::head::Table;
-use labkeeper_history::import::segment_of;
+use labkeeper_history::import::{imported, segment_of};
 use labkeeper_history::record::{ChunkHead, Record, Said};
 use labkeeper_history::rows::Rows;
 use labkeeper_history::sources::Positions;
@@ -37,6 +39,8 @@ pub struct Portion {
     /// What counts of it is before this.
     to_ms: i64,
     source: Source,
+    /// What he has got of the same time, and counts more.
+    corrections: Found,
 }
 
 enum Source {
@@ -111,15 +115,38 @@ impl Recorder {
         &self,
         portion: &Portion,
         is_wanted: impl Fn(&str) -> bool,
-        take: impl FnMut(Whose<'_>, Vec<Sample>) -> io::Result<()>,
+        mut take: impl FnMut(Whose<'_>, Vec<Sample>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let read = portion.read(is_wanted, take);
+        let mut corrections = portion.corrections.sweep(false);
+        let read = portion.read(is_wanted, |whose, mut samples| {
+            let (name, mut unbounded) = (whose.tag.split_once('/').map_or(whose.tag, |(_, name)| name), usize::MAX);
+            let (from_ms, to_ms) = around(samples.iter().map(|(time, _)| (*time, *time)));
+            let parts = corrections.parts(self, name, from_ms, to_ms.saturating_add(1), &mut unbounded);
+            for piece in parts.iter().flatten().flat_map(|part| &part.pieces).filter(|piece| piece.rows.sums.is_empty()) {
+                samples.retain(|(time, _)| piece.rows.time_ms.binary_search(time).is_err());
+            }
+            if samples.is_empty() { Ok(()) } else { take(whose, samples) }
+        });
         if let (Err(error), Source::File { name, .. }) = (&read, &portion.source)
             && error.kind() == io::ErrorKind::InvalidData
         {
             self.check(Tier::Samples, name)?;
         }
         read
+    }
+
+    /// A segment of which somebody who is so far gets nothing for now: something is missing here that another node may have.
+    #[must_use]
+    pub fn awaited(&self, positions: &Positions) -> Option<String> {
+        self.head.read().holes().ahead_of(positions).map(str::to_owned)
+    }
+
+    /// The chunks with something of a time that were brought in later than a stream, and that somebody has got.
+    fn corrections(&self, of: &StreamId, (from_ms, to_ms): (i64, i64), positions: &Positions) -> Found {
+        let had: BTreeMap<u64, u64> = imported_later(of, positions).collect();
+        let is_wanted =
+            |span: &Span| had.get(&span.epoch).is_some_and(|next| *next > span.first) && span.from_ms <= to_ms && from_ms <= span.to_ms;
+        if had.is_empty() { Found::default() } else { self.find(&imported(segment_of(&of.segment)), (from_ms, to_ms), 0, &is_wanted) }
     }
 
     fn portion(&self, segment: String, positions: &Positions) -> io::Result<Option<Portion>> {
@@ -133,7 +160,7 @@ impl Recorder {
             *first_ms = span.from_ms.min(*first_ms);
         };
         // Memory comes first: what leaves it meanwhile is in a file by then.
-        let (holes, mut tables) = {
+        let (holes, tables) = {
             let head = self.head.read();
             let mut tables = BTreeMap::new();
             for (key, chunk) in head.chunks(&segment).into_iter().flatten() {
@@ -142,7 +169,7 @@ impl Recorder {
                     continue;
                 }
                 lacking.insert(*key, (chunk.span.next, Place::Memory));
-                tables.insert(*key, chunk.table.clone());
+                tables.insert(*key, (chunk.table.clone(), (chunk.span.from_ms, chunk.span.to_ms)));
             }
             (head.holes().clone(), tables)
         };
@@ -157,6 +184,15 @@ impl Recorder {
             let Some(in_files) = in_files(&shelf, names, lacks)? else { return Ok(None) };
             lacking.extend(in_files);
         }
+        let is_imported = segment_of(&segment) != segment;
+        // A node that is just back may not know yet a later stream that he has: then it cannot say what counts of those before.
+        let is_known = |epoch: u64| begun.contains_key(&epoch) && !holes.may_fill(&stream(epoch), &(0..1));
+        lacking.retain(|(epoch, _), _| {
+            let mut later =
+                positions.range(stream(epoch + 1)..=stream(u64::MAX)).filter(|(_, next)| **next > 0).map(|(later, _)| later.epoch);
+            // What was brought in may have expired or be lost, and is waited for only until every node was asked.
+            if is_imported { has(*epoch, 1) || self.is_complete() || later.all(is_known) } else { later.next().is_none_or(is_known) }
+        });
         let Some(((epoch, first), (_, place))) = lacking.first_key_value() else { return Ok(None) };
         let (epoch, first) = (*epoch, *first);
         let position = |epoch| positions.get(&stream(epoch)).copied().unwrap_or(0);
@@ -164,7 +200,6 @@ impl Recorder {
         if waits(epoch, position(epoch), first) {
             return Ok(None);
         }
-        let is_imported = segment_of(&segment) != segment;
         // One that was cut off goes on for a while, and its successor's word counts.
         let successor_ms = begun.range(epoch + 1..).next().map_or(i64::MAX, |(_, from_ms)| *from_ms);
         let to_ms = if is_imported { i64::MAX } else { successor_ms };
@@ -175,9 +210,12 @@ impl Recorder {
                 // One record may be larger than a portion.
                 let bytes = if bytes.is_empty() { self.part(&stream(epoch), from, 0, u32::MAX)?.0 } else { bytes };
                 // Without one it has left memory meanwhile, and is in a file.
-                let (Some(table), Some((end, last))) = (tables.remove(&(epoch, first)), in_a_row(&bytes)) else { return Ok(None) };
-                let (positions, source) = ([(stream(epoch), last.number + 1)].into(), Source::Records { table, bytes: bytes.slice(..end) });
-                Ok(Some(Portion { segment, positions, until_ms: last.until_ms, to_ms, source }))
+                let (Some((table, _)), Some((end, last))) = (tables.get(&(epoch, first)), in_a_row(&bytes)) else { return Ok(None) };
+                let time = around(tables.range(..=(epoch, last.number)).map(|(_, (_, time))| *time));
+                let corrections = self.corrections(&stream(epoch), time, positions);
+                let source = Source::Records { table: table.clone(), bytes: bytes.slice(..end) };
+                let positions = [(stream(epoch), last.number + 1)].into();
+                Ok(Some(Portion { segment, positions, until_ms: last.until_ms, to_ms, source, corrections }))
             }
             Place::File(name) => {
                 // Only what comes next of each stream: a position has no holes.
@@ -191,16 +229,38 @@ impl Recorder {
                     lacking.iter().take_while(follows).map(|(key, (next, _))| (*key, *next)).collect();
                 let Some(file) = self.shelf(Tier::Samples).map_or(Ok(None), |shelf| shelf.read(name))? else { return Ok(None) };
                 let spans = || file.head().chunks.iter().map(|(_, span)| span);
+                // One stream after the other: whoever is interrupted finds out by the time how far he was. What was brought in is of any time, and
+                // goes together up to the next stream of which he has something.
+                let next = imported_later(&stream(epoch), positions).next().map_or(u64::MAX, |(epoch, _)| epoch);
+                taken.retain(|key, _| key.0 == epoch || (is_imported && key.0 < next));
                 let counted = spans().map(|span| taken.get(&span.key()) == Some(&span.next)).collect();
-                // One stream after the other: whoever is interrupted finds out by the time how far he was. What was brought in is of any time.
-                taken.retain(|key, _| is_imported || key.0 == epoch);
-                let until_ms = spans().filter(|span| taken.contains_key(&span.key())).map(|span| span.to_ms).max().unwrap_or(i64::MAX);
+                let (from_ms, until_ms) =
+                    around(spans().filter(|span| taken.contains_key(&span.key())).map(|span| (span.from_ms, span.to_ms)));
+                let corrections = self.corrections(&stream(epoch), (from_ms, until_ms), positions);
                 let to_ms = if is_imported { to_ms } else { to_ms.min(until_ms.saturating_add(1)) };
                 let positions = taken.into_iter().map(|((epoch, _), next)| (stream(epoch), next)).collect();
-                Ok(Some(Portion { segment, positions, until_ms, to_ms, source: Source::File { name: name.clone(), file, counted } }))
+                Ok(Some(Portion {
+                    segment,
+                    positions,
+                    until_ms,
+                    to_ms,
+                    source: Source::File { name: name.clone(), file, counted },
+                    corrections,
+                }))
             }
         }
     }
+}
+
+/// How far somebody is with what was brought in to a stream's segment and counts more than it, by epoch.
+fn imported_later<'p>(than: &StreamId, positions: &'p Positions) -> impl Iterator<Item = (u64, u64)> + use<'p> {
+    let stream = |epoch| StreamId { segment: imported(segment_of(&than.segment)), epoch };
+    positions.range(stream(than.epoch.saturating_add(1))..=stream(u64::MAX)).map(|(stream, next)| (stream.epoch, *next))
+}
+
+/// From the earliest beginning to the latest end.
+fn around(times: impl Iterator<Item = (i64, i64)>) -> (i64, i64) {
+    times.reduce(|all, time| (all.0.min(time.0), all.1.max(time.1))).unwrap_or_default()
 }
 
 /// The chunks of some files that somebody lacks; `None` if one of the files is there no more.

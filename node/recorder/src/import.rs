@@ -90,7 +90,7 @@ impl Recorder {
     }
 
     /// Lets a batch wait for the next round. What came later counts, in whichever order nodes write and hear of each other.
-    fn bring_in(&self, batch: Batch, now_ms: i64) -> oneshot::Receiver<bool> {
+    pub(crate) fn bring_in(&self, batch: Batch, now_ms: i64) -> oneshot::Receiver<bool> {
         let (kept, answer) = oneshot::channel();
         let came_ms = comes_ms(now_ms, streams(&self.head.read(), &batch.segment).next_back());
         self.imports.lock().push(Imported { batch, came_ms, kept });

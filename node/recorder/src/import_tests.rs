@@ -204,6 +204,8 @@ fn the_hours_of_a_day_that_is_corrected_are_made_anew() {
     process.seal_and_keep(&Simulated::default(), &hours, 40 * DAY, 1).expect("room");
     let (rows, _) = process.told();
     assert_eq!(rows, [(7_200, 20.0)]);
+    let names = |since| Vec::from_iter(process.recorder.names(since).expect("readable"));
+    assert_eq!([names(0), names(1)], [vec!["cryo/bank/level"], vec![]], "its hours know its name");
 }
 
 #[test]

@@ -25,12 +25,15 @@ mod import;
 pub mod inlet;
 mod journal;
 mod missing;
+mod names;
 mod pulse;
 mod recall;
 mod recorder;
 mod run;
 mod sealer;
 mod shelf;
+#[cfg(test)]
+mod simulation;
 mod writer;
 
 pub use answer::{Detail, TooMuch};

@@ -218,3 +218,16 @@ fn a_file_of_the_first_format_is_read_for_ever() {
     let merged = open(merge("cryo", [&file, &self::file(8, 0, 0, 5, "K")]).expect("readable"));
     assert_eq!((all(&merged, "bank-cryo/level").len(), all(&merged, "chiller/t0").len()), (1, 5));
 }
+
+#[test]
+fn a_merged_file_comes_apart_into_its_chunks_for_ever() {
+    // The owner of epoch 7 read on beside its successor.
+    let today = merge("cryo", &[file(7, 0, 0, 20, "K"), file(7, 2, 20, 90, "K"), file(9, 0, 30, 10, "K")]).expect("readable");
+    for bytes in [today, include_bytes!("../golden/merged.parquet").to_vec()] {
+        let file = open(bytes);
+        assert!(file.head().origins.is_some() && file.head().sums.is_some());
+        let of = |counted: [bool; 3]| seconds(&file.parts(&counted, true).of("chiller/t0", 0, i64::MAX).expect("readable").pieces[0].rows);
+        assert_eq!(of([false, true, false]), (21..30).collect::<Vec<_>>());
+        assert_eq!(of([true, false, true]), (1..=20).chain(31..=40).collect::<Vec<_>>());
+    }
+}

@@ -1,5 +1,6 @@
 //! What a file has of one tag after the other. Whoever asks in the order of names has nothing unpacked twice.
 
+use crate::origins::OriginsOf;
 use crate::read::{Cursor, Reader};
 use labkeeper_history::answer::{Part, Piece, Told};
 use labkeeper_history::block::{Table, TagRows};
@@ -14,8 +15,10 @@ pub struct Parts<'r> {
     cursor: Cursor<'r>,
     /// The chunks that count, with the numbers of their tables.
     chunks: Vec<(usize, &'r Span)>,
-    /// The times of the others.
-    left_out: Vec<(i64, i64)>,
+    /// Whether each chunk does.
+    counted: Vec<bool>,
+    /// Opened once rows of the others are to be left out.
+    origins: Option<OriginsOf<'r>>,
     tags: Peekable<Tags<'r>>,
     /// The tag that was asked about last.
     asked: String,
@@ -29,12 +32,12 @@ impl Reader {
     /// Opens it for questions, but for the chunks that do not count. If sums are enough, they are told instead of samples where they are there.
     #[must_use]
     pub fn parts(&self, counted: &[bool], are_sums_enough: bool) -> Parts<'_> {
-        // Those that are damaged are found when the file is checked: the samples say the same.
-        let sums = if are_sums_enough { self.sums().ok().flatten() } else { None };
+        // Those that are damaged are found when the file is checked: the samples say the same. A sum may be of several chunks.
+        let sums = if are_sums_enough && !counted.contains(&false) { self.sums().ok().flatten() } else { None };
         let chunks = self.head().chunks.iter().zip(counted).filter(|(_, counts)| **counts).map(|((table, span), _)| (*table, span));
-        let (chunks, left_out) = (chunks.collect(), self.left_out(counted));
         let sums = sums.map(|sums| Box::new(sums.parts(counted, false)));
-        Parts { reader: self, cursor: Cursor::new(self), chunks, left_out, tags: tags(self), asked: String::new(), sums }
+        let (chunks, counted) = (chunks.collect(), counted.to_vec());
+        Parts { reader: self, cursor: Cursor::new(self), chunks, counted, origins: None, tags: tags(self), asked: String::new(), sums }
     }
 }
 
@@ -69,8 +72,11 @@ impl<'r> Parts<'r> {
         let told = self.chunks.iter().map(told).collect();
         let mut pieces = vec![];
         for TagRows { unit, kind, rows, .. } in found {
-            let mut samples = self.cursor.rows(rows, from_ms, to_ms)?;
-            samples.leave_out(&self.left_out);
+            let mut samples = self.cursor.rows(rows.clone(), from_ms, to_ms)?;
+            if self.chunks.len() < self.counted.len() {
+                let origins = self.origins.take().map_or_else(|| OriginsOf::new(self.reader), Ok)?;
+                samples = self.origins.insert(origins).rows(&rows)?.select(&samples, &self.counted);
+            }
             pieces.push(Piece { unit, kind: kind.into(), rows: Cow::Owned(samples) });
         }
         Ok(Part { told, pieces })

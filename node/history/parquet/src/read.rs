@@ -7,7 +7,6 @@ use labkeeper_history::block::BlockHead;
 use labkeeper_history::cell::{Cell, Mark};
 use labkeeper_history::rows::{Rows, Sum};
 use labkeeper_history::silence::{Silence, in_force, silences};
-use labkeeper_history::span::Span;
 use labkeeper_history::trend::{HOUR_MS, PART_MS};
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
@@ -33,6 +32,7 @@ pub struct Reader {
     /// Of how long a time its rows are, if they are sums.
     lasts_ms: i64,
     sums: OnceLock<Box<Self>>,
+    origins: OnceLock<Box<Self>>,
 }
 
 impl Reader {
@@ -51,7 +51,7 @@ impl Reader {
         let text = texts.filter(|entry| entry.key == HEAD_KEY).find_map(|entry| entry.value.as_deref());
         let none_of_ours = || io::Error::new(io::ErrorKind::InvalidData, "it does not say whose samples these are");
         let head = text.and_then(BlockHead::from_text).ok_or_else(none_of_ours)?;
-        Ok(Self { file, source, head, lasts_ms, sums: OnceLock::new() })
+        Ok(Self { file, source, head, lasts_ms, sums: OnceLock::new(), origins: OnceLock::new() })
     }
 
     /// What its samples are by intervals of [`PART_MS`], if it has that.
@@ -59,13 +59,25 @@ impl Reader {
     /// # Errors
     /// As [`Self::open`].
     pub(crate) fn sums(&self) -> io::Result<Option<&Self>> {
-        let Some((from, bytes)) = self.head.sums else { return Ok(None) };
-        if self.sums.get().is_none() {
+        self.within(self.head.sums, &self.sums)
+    }
+
+    /// Which chunks its rows came from, if it says that.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub(crate) fn origins(&self) -> io::Result<Option<&Self>> {
+        self.within(self.head.origins, &self.origins)
+    }
+
+    fn within<'r>(&self, place: Option<(u64, u64)>, open: &'r OnceLock<Box<Self>>) -> io::Result<Option<&'r Self>> {
+        let Some((from, bytes)) = place else { return Ok(None) };
+        if open.get().is_none() {
             let source = Source { file: self.source.file.clone(), from, bytes };
             // Whoever was sooner has opened the same.
-            let _ = self.sums.set(Box::new(Self::open_part(source, PART_MS)?));
+            let _ = open.set(Box::new(Self::open_part(source, PART_MS)?));
         }
-        Ok(self.sums.get().map(Box::as_ref))
+        Ok(open.get().map(Box::as_ref))
     }
 
     /// The same of one that is not on the disk.
@@ -126,19 +138,6 @@ impl Reader {
     #[must_use]
     pub fn is_of_hours(&self) -> bool {
         self.file.metadata().file_metadata().schema_descr().num_columns() > COLUMNS
-    }
-
-    /// The times of the chunks that do not count, each behind its beginning and up to its end.
-    pub(crate) fn left_out(&self, counted: &[bool]) -> Vec<(i64, i64)> {
-        let time = |span: &Span| match span.is_imported() {
-            // An hour begins with what its row stands for.
-            _ if self.is_of_hours() => Some((span.from_ms - 1, span.to_ms - 1)),
-            // Of one time there is one sample, however often it was brought in.
-            true => None,
-            // A stream's first sample may be of the moment in which it begins; in later chunks, that one is the last of the chunk before.
-            false => Some((span.from_ms - i64::from(span.first == 0), span.to_ms)),
-        };
-        self.head.chunks.iter().zip(counted).filter(|(_, counts)| !**counts).filter_map(|((_, span), _)| time(span)).collect()
     }
 
     /// Some of its rows: those of `from <= time < to`, and the one before them.

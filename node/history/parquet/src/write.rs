@@ -110,18 +110,19 @@ impl Writer {
 
     /// The file; `head` says what is in it, but for the tags.
     pub(crate) fn finish(self, head: BlockHead) -> Result<Vec<u8>> {
-        self.finish_around(head, None)
+        self.finish_around(head, None, None)
     }
 
-    /// The same, with a smaller file within it that has sums of its samples.
-    pub(crate) fn finish_around(mut self, mut head: BlockHead, sums: Option<Vec<u8>>) -> Result<Vec<u8>> {
+    /// The same, with smaller files within it that have the origins and the sums of its samples.
+    pub(crate) fn finish_around(mut self, mut head: BlockHead, origins: Option<Vec<u8>>, sums: Option<Vec<u8>>) -> Result<Vec<u8>> {
         if !self.group.is_empty() {
             self.end_group()?;
         }
         self.file.flush()?;
-        if let Some(sums) = sums {
-            head.sums = Some((self.file.inner().len() as u64, sums.len() as u64));
-            self.file.write_all(&sums)?;
+        for (place, within) in [(&mut head.origins, origins), (&mut head.sums, sums)] {
+            let Some(within) = within else { continue };
+            *place = Some((self.file.inner().len() as u64, within.len() as u64));
+            self.file.write_all(&within)?;
             self.file.flush()?;
         }
         let data = self.file.inner();
