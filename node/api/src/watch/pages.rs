@@ -4,30 +4,33 @@
 use crate::page::Filled;
 use axum::body::Bytes;
 use prost::Message;
-use prost::bytes::BytesMut;
 use prost::encoding;
 
 /// Messages in the making.
 pub(super) struct Pages {
     size: u32,
     filled: Filled,
-    open: BytesMut,
+    open: Vec<u8>,
     done: Vec<Bytes>,
 }
 
 impl Pages {
     /// Messages of at most so many entries, and of a size that every client takes; with 0, one message, however large.
     pub(super) fn new(size: u32) -> Self {
-        Self { size, filled: Filled::new(size), open: BytesMut::new(), done: vec![] }
+        Self { size, filled: Filled::new(size), open: vec![], done: vec![] }
     }
 
     /// Adds an entry to a repeated field of messages.
     pub(super) fn add<T: Message>(&mut self, field: u32, entry: &T) {
-        if self.size > 0 && !self.filled.take(entry.encoded_len()) {
+        // Reckoning it costs as much as writing: once is enough.
+        let length = entry.encoded_len();
+        if self.size > 0 && !self.filled.take(length) {
             self.end_page();
-            self.filled.take(entry.encoded_len());
+            self.filled.take(length);
         }
-        encoding::message::encode(field, entry, &mut self.open);
+        encoding::encode_key(field, encoding::WireType::LengthDelimited, &mut self.open);
+        encoding::encode_varint(length as u64, &mut self.open);
+        entry.encode_raw(&mut self.open);
     }
 
     /// Adds an entry to a repeated field of texts.
@@ -38,7 +41,7 @@ impl Pages {
     /// What comes next is on another page, if there are pages.
     pub(super) fn end_page(&mut self) {
         if self.size > 0 && !self.open.is_empty() {
-            self.done.push(self.open.split().freeze());
+            self.done.push(std::mem::take(&mut self.open).into());
             self.filled = Filled::new(self.size);
         }
     }
@@ -46,7 +49,7 @@ impl Pages {
     /// All messages; none if nothing was added.
     pub(super) fn finish(mut self) -> Vec<Bytes> {
         if !self.open.is_empty() {
-            self.done.push(self.open.freeze());
+            self.done.push(self.open.into());
         }
         self.done
     }
