@@ -36,10 +36,13 @@ impl Spread {
         self.times.get(rank.clamp(1, self.times.len().max(1)) - 1).copied().unwrap_or_default()
     }
 
-    /// `| 12 | 1501 | 1803 | 2011 | 2240 |`: how many, the shortest, the median, 9 of 10, the longest; in milliseconds.
+    /// `| 12 | 1501 | 1803 | 2011 | 2240 |`: how many, the shortest, the median, 9 of 10, the longest; in milliseconds, short ones to a hundredth.
     #[must_use]
     pub fn row(&self) -> String {
-        let ms = |share| self.quantile(share).as_millis();
+        let ms = |share| match self.quantile(share) {
+            short if short.as_millis() < 10 && !short.is_zero() => format!("{:.2}", short.as_secs_f64() * 1e3),
+            time => time.as_millis().to_string(),
+        };
         format!("| {} | {} | {} | {} | {} |", self.len(), ms(0.0), ms(0.5), ms(0.9), ms(1.0))
     }
 }

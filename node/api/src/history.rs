@@ -303,6 +303,6 @@ fn too_much() -> ApiError {
     ApiError::new(ErrorCode::TooLarge, what)
 }
 
-fn impossible(error: impl Display) -> ApiError {
+pub(crate) fn impossible(error: impl Display) -> ApiError {
     ApiError::new(ErrorCode::Internal, format!("the answer cannot be made: {error}"))
 }

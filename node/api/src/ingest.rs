@@ -1,7 +1,7 @@
 //! Samples that were measured elsewhere or before, from whoever brings them.
 
 use crate::error::ApiError;
-use crate::history::History;
+use crate::history::{History, impossible};
 use labkeeper_history::cell::Cell;
 use labkeeper_history::files::{DAY_MS, Tier};
 use labkeeper_history::import::Batch;
@@ -10,12 +10,15 @@ use labkeeper_history::series::Series;
 use labkeeper_history::trend::HOUR_MS;
 use labkeeper_host::clock;
 use labkeeper_model::site::{SiteSpec, ValueType};
-use labkeeper_model::{ErrorCode, TagPath};
+use labkeeper_model::{ErrorCode, NodeId, TagPath};
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
+use tokio::task::spawn_blocking;
 
 /// Most samples in one message, of 17 bytes or more each: 4.5 MB.
 const SAMPLES_MAX: usize = 262_144;
+/// The largest message: so many samples, and nearly as much again for names and texts.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// For how long a value holds if nobody says: loggers write at least once an hour.
 const HOLD_MS: i64 = HOUR_MS;
 /// How far ahead the clock of whoever measured may be.
@@ -30,43 +33,8 @@ impl History {
         let (site, identity) = (self.tags.cluster.read(|machine| machine.site().clone()), self.tags.cluster.identity());
         let me = identity.ok_or_else(|| ApiError::new(ErrorCode::NotInitialised, "this node belongs to no site yet"))?.node_id;
         let node = (me, self.tags.cluster.read(|machine| machine.node_name(me)));
-        let hold_ms = i64::try_from(request.hold_ms).ok().filter(|hold| *hold > 0).unwrap_or(HOLD_MS);
-        let why = match (request.actor.as_str(), request.source.as_str()) {
-            ("", "") => "imported".to_owned(),
-            (actor, "") => format!("imported by {actor}"),
-            ("", source) => format!("imported from {source}"),
-            (actor, source) => format!("imported by {actor} from {source}"),
-        };
-        let count = request.tags.iter().map(|tag| tag.time_ms.len() / 8).sum::<usize>();
-        if count > SAMPLES_MAX {
-            return Err(ApiError::new(ErrorCode::TooLarge, format!("more than {SAMPLES_MAX} samples in one message; send several")));
-        }
-        let mut batches: BTreeMap<String, Batch> = BTreeMap::new();
-        // As a rule all are of one segment.
-        let mut room = Some(Vec::with_capacity(count));
-        let mut numbers: BTreeMap<String, u32> = BTreeMap::new();
-        for message in request.tags {
-            let path = TagPath::parse(&message.tag).map_err(|why| wrong(&message.tag, &why.to_string()))?;
-            let batch = || Batch {
-                segment: path.segment().to_owned(),
-                node: node.clone(),
-                why: why.clone(),
-                tags: vec![],
-                samples: room.take().unwrap_or_default(),
-                hold_ms,
-            };
-            let batch = batches.entry(path.segment().to_owned()).or_insert_with(batch);
-            let next = u32::try_from(batch.tags.len()).unwrap_or(u32::MAX);
-            let number = *numbers.entry(message.tag.clone()).or_insert(next);
-            let head = head(&site, &path, number, &message, request.undeclared)?;
-            match batch.tags.get(number as usize) {
-                // Columns may come in pieces.
-                Some(before) if *before == head => {}
-                Some(before) => return Err(wrong(&message.tag, &format!("comes twice, in {:?} and in {:?}", before.unit, head.unit))),
-                None => batch.tags.push(head),
-            }
-            add(&mut batch.samples, &site, &path, number, &message, clock::now().as_millis())?;
-        }
+        // The threads that take messages are those of consensus.
+        let batches = spawn_blocking(move || batches(request, &site, &node)).await.map_err(impossible)??;
         let mut kept = 0;
         for batch in batches.into_values().filter(|batch| !batch.samples.is_empty()) {
             let samples = batch.samples.len() as u64;
@@ -78,6 +46,48 @@ impl History {
         let kept_from = self.recorder.oldest_day(Tier::Samples).unwrap_or(0).max(0);
         Ok(v1::IngestHistoryResponse { samples: kept, kept_from_unix_ms: kept_from.saturating_mul(DAY_MS) })
     }
+}
+
+/// The samples of a message by segment, as a node takes them.
+fn batches(request: v1::IngestHistoryRequest, site: &SiteSpec, node: &(NodeId, String)) -> Result<BTreeMap<String, Batch>, ApiError> {
+    let hold_ms = i64::try_from(request.hold_ms).ok().filter(|hold| *hold > 0).unwrap_or(HOLD_MS);
+    let why = match (request.actor.as_str(), request.source.as_str()) {
+        ("", "") => "imported".to_owned(),
+        (actor, "") => format!("imported by {actor}"),
+        ("", source) => format!("imported from {source}"),
+        (actor, source) => format!("imported by {actor} from {source}"),
+    };
+    let count = request.tags.iter().map(|tag| tag.time_ms.len() / 8).sum::<usize>();
+    if count > SAMPLES_MAX {
+        return Err(ApiError::new(ErrorCode::TooLarge, format!("more than {SAMPLES_MAX} samples in one message; send several")));
+    }
+    let mut batches: BTreeMap<String, Batch> = BTreeMap::new();
+    // As a rule all are of one segment.
+    let mut room = Some(Vec::with_capacity(count));
+    let mut numbers: BTreeMap<String, u32> = BTreeMap::new();
+    for message in request.tags {
+        let path = TagPath::parse(&message.tag).map_err(|why| wrong(&message.tag, &why.to_string()))?;
+        let batch = || Batch {
+            segment: path.segment().to_owned(),
+            node: node.clone(),
+            why: why.clone(),
+            tags: vec![],
+            samples: room.take().unwrap_or_default(),
+            hold_ms,
+        };
+        let batch = batches.entry(path.segment().to_owned()).or_insert_with(batch);
+        let next = u32::try_from(batch.tags.len()).unwrap_or(u32::MAX);
+        let number = *numbers.entry(message.tag.clone()).or_insert(next);
+        let head = head(site, &path, number, &message, request.undeclared)?;
+        match batch.tags.get(number as usize) {
+            // Columns may come in pieces.
+            Some(before) if *before == head => {}
+            Some(before) => return Err(wrong(&message.tag, &format!("comes twice, in {:?} and in {:?}", before.unit, head.unit))),
+            None => batch.tags.push(head),
+        }
+        add(&mut batch.samples, site, &path, number, &message, clock::now().as_millis())?;
+    }
+    Ok(batches)
 }
 
 fn wrong(tag: &str, why: &str) -> ApiError {

@@ -40,7 +40,10 @@ pub(super) async fn follow(sink: &Sink, mut target: impl Target) -> Result<(), S
         let (recorder, from) = (sink.recorder.clone(), target.positions());
         let portions = spawn_blocking(move || recorder.follow(&from)).await.map_err(in_words)?.map_err(in_words)?;
         if portions.is_empty() {
-            sink.say(Ok(clock::now().as_millis()));
+            sink.say(match sink.recorder.awaited(&target.positions()) {
+                Some(segment) => Err(format!("it waits for samples of {segment} that this node has yet to fetch from another")),
+                None => Ok(clock::now().as_millis()),
+            });
             // Whether there is more or time is up, it is looked again.
             let _ = timeout(LOOK_EVERY, grown.changed()).await;
             continue;

@@ -13,6 +13,7 @@ use std::path::Path;
 use std::time::Instant;
 
 pub(crate) const TAG: &str = "cryo/bank-cryo/s01";
+const LIBRARIES: [&str; 3] = ["duckdb", "pandas", "polars"];
 const DAY_MS: i64 = 86_400_000;
 
 /// Sets a value after the other, each once the one before was read back from the device; so each is a reading.
@@ -55,15 +56,26 @@ async fn what_was_recorded_outlives_its_owner_and_the_outage_says_why() -> anyho
     cluster.finish()
 }
 
-/// The good values of the tag in a folder's files, as another program reads them.
+/// The good values of the tag in a folder's files, as DuckDB reads them.
 async fn in_files(folder: &Path) -> anyhow::Result<Vec<f64>> {
-    let files = folder.join("cryo.*.parquet");
-    let query = format!("select value from '{}' where tag = '{TAG}' and quality = 'good' order by time", files.display());
-    let program = format!("import duckdb; print([row[0] for row in duckdb.sql({query:?}).fetchall()])");
-    let python = root().join("tests/.venv/bin/python");
-    let ran = tokio::process::Command::new(python).arg("-c").arg(program).kill_on_drop(true).output().await?;
+    read_by("duckdb", &folder.join("cryo.*.parquet"), TAG).await
+}
+
+async fn read_by(library: &str, files: &Path, tag: &str) -> anyhow::Result<Vec<f64>> {
+    let mut python = tokio::process::Command::new(root().join("tests/.venv/bin/python"));
+    python.arg(root().join("tests/python/read_history.py")).arg(library).arg(files).arg(tag);
+    let ran = python.kill_on_drop(true).output().await?;
     ensure!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
     Ok(serde_json::from_slice(&ran.stdout)?)
+}
+
+#[tokio::test]
+async fn other_programs_pass_over_the_files_within_a_merged_one() -> anyhow::Result<()> {
+    for library in LIBRARIES {
+        let found = read_by(library, &root().join("node/history/parquet/golden/*.parquet"), "cryo/chiller/t0").await?;
+        ensure!(found == (1..30).chain(31..=40).map(f64::from).collect::<Vec<_>>(), "{library} finds {found:?}");
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -127,8 +139,10 @@ async fn files_outlive_the_journals_other_programs_read_them_and_a_node_without_
     told_by_all(&cluster, TAG, from, |past| past.samples.starts_with(&expected)).await?;
     // In the files that it fetched, another program finds each sample once, while the nodes go on.
     let values: Vec<f64> = expected.iter().filter(|sample| sample.is_good).filter_map(|sample| sample.value).collect();
-    let found = in_files(&cluster.nodes[2].data_dir().join("history/samples")).await?;
-    ensure!(values.len() >= 4 && found.ends_with(&values), "{found:?}, where the nodes tell {values:?}");
+    for library in LIBRARIES {
+        let found = read_by(library, &cluster.nodes[2].data_dir().join("history/samples/cryo.*.parquet"), TAG).await?;
+        ensure!(values.len() >= 4 && found.ends_with(&values), "{library} finds {found:?}, where the nodes tell {values:?}");
+    }
     cluster.finish()
 }
 

@@ -4,9 +4,9 @@ use anyhow::ensure;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use labkeeper_tests::alarms::alarm;
-use labkeeper_tests::history::{answered, noise, now_ms, pasts};
+use labkeeper_tests::history::{answered, noise, now_ms, pasts, told_by_all};
 use labkeeper_tests::outage::until_controlled;
-use labkeeper_tests::{Cluster, Nemesis, Step, wait};
+use labkeeper_tests::{Cluster, Nemesis, Step, disk, wait};
 use std::time::Instant;
 
 const TAG: &str = "cryo/bank-cryo/s01";
@@ -23,7 +23,7 @@ async fn told(cluster: &Cluster, node: usize, kind: &str) -> anyhow::Result<()> 
 }
 
 #[tokio::test]
-async fn a_node_that_can_record_nothing_drives_its_devices_and_says_so() -> anyhow::Result<()> {
+async fn a_node_that_can_record_nothing_drives_its_devices_says_so_and_goes_on_when_there_is_room() -> anyhow::Result<()> {
     if !rustix::process::geteuid().is_root() {
         println!("SKIPPED: mounting a small file system needs root");
         return Ok(());
@@ -36,6 +36,24 @@ async fn a_node_that_can_record_nothing_drives_its_devices_and_says_so() -> anyh
     nemesis.take(&mut cluster, &[Step::Restart, Step::Settle]).await?;
     told(&cluster, 0, "not-recorded").await?;
     until_controlled(&cluster.clients(), TAG, 5, Instant::now()).await?;
+    disk::run("mount", &["-o", "remount,size=3g", &cluster.nodes[0].data_dir().display().to_string()])?;
+    let room_ms = now_ms()?;
+    let past = told_by_all(&cluster, TAG, room_ms - 500, |past| past.samples.last().is_some_and(|last| last.value == Some(5.0))).await?;
+    ensure!(past.samples[0].time_ms - room_ms < 10_000, "there was room at {room_ms}: {past:?}");
+    told_by_all(&cluster, TAG, room_ms - 60_000, |past| past.reasons().contains(&v1::HistoryGapReason::Disk)).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn a_message_may_have_as_many_samples_as_the_contract_says() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    let begin = (now_ms()? / DAY_MS - 2) * DAY_MS;
+    let of = |parts| v1::IngestHistoryRequest { tags: (0..parts).flat_map(|n| noise(TAG, begin, n).tags).collect(), ..Default::default() };
+    let mut service = HistoryServiceClient::new(cluster.nodes[0].client.channel());
+    let mut kept = service.ingest_history(futures::stream::iter([of(2), of(3)])).await?.into_inner();
+    assert_eq!(kept.message().await?.map(|kept| kept.samples), Some(262_144));
+    let refused = kept.message().await.expect_err("half as many again");
+    ensure!(refused.message().contains("send several"), "{refused}");
     cluster.finish()
 }
 

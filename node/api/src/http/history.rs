@@ -23,20 +23,23 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// Most rows in one JSON document, which is made as a whole: 45 MB.
 const JSON_ROWS_MAX: usize = 1_000_000;
+/// Most rows of a sheet that wait for its reader: 2 MB, as much as two messages on their way.
+const HELD_ROWS_MAX: usize = 131_072;
 /// How far back is looked if nothing is said.
 const FROM_DEFAULT_MS: i64 = -3_600_000;
 
 /// `GET /api/v1/history?selector=GLOB&from=MS&to=MS&points=N&format=csv`. Times are UTC in milliseconds; negative ones count back from now.
 pub(super) async fn query(State(state): State<HttpState>, query: Parameters<Vec<(String, String)>>) -> Result<Response, ApiError> {
     let (request, as_csv) = understand(parameters(query)?)?;
-    let mut messages = state.services.history.query(&request).await?;
+    let ask = || state.services.history.query(&request);
     if as_csv {
-        return sheet(messages).await;
+        return sheet(ask).await;
     }
+    let mut messages = ask().await?;
     let (mut all, mut rows) = (v1::QueryHistoryResponse::default(), 0);
     while let Some(message) = messages.recv().await {
         let message = message?;
-        rows += message.tags.iter().map(|tag| tag.quality.len()).sum::<usize>();
+        rows += rows_of(&message);
         if rows > JSON_ROWS_MAX {
             let what = format!("more than {JSON_ROWS_MAX} rows; ask for less time, for points, or for format=csv");
             return Err(ApiError::new(ErrorCode::TooLarge, what));
@@ -44,6 +47,10 @@ pub(super) async fn query(State(state): State<HttpState>, query: Parameters<Vec<
         all.tags.extend(message.tags);
     }
     Ok(Json(all).into_response())
+}
+
+fn rows_of(message: &v1::QueryHistoryResponse) -> usize {
+    message.tags.iter().map(|tag| tag.quality.len()).sum()
 }
 
 /// What stands first in dates.
@@ -55,9 +62,18 @@ enum First {
 }
 
 /// An answer as a sheet, row by row. Whoever is refused learns it by the status: behind the heads a connection can only break.
-async fn sheet(mut messages: Messages) -> Result<Response, ApiError> {
-    let first = messages.recv().await.transpose()?;
-    let lines = stream::iter(first.map(Ok)).chain(ReceiverStream::new(messages)).map_ok(|message| {
+///
+/// One that is too large to be held is made twice, first to see that it can be: reading samples is cheap beside writing them as text.
+async fn sheet<Asked: Future<Output = Result<Messages, ApiError>>>(ask: impl Fn() -> Asked) -> Result<Response, ApiError> {
+    let (mut messages, mut held, mut rows) = (ask().await?, vec![], 0);
+    while let Some(message) = messages.recv().await.transpose()? {
+        rows += rows_of(&message);
+        if rows <= HELD_ROWS_MAX {
+            held.push(Ok(message));
+        }
+    }
+    let messages = if rows <= HELD_ROWS_MAX { stream::iter(held).left_stream() } else { ReceiverStream::new(ask().await?).right_stream() };
+    let lines = messages.map_ok(|message| {
         let lines = message.tags.iter().filter_map(csv::lines).collect::<String>();
         Bytes::from(lines)
     });
@@ -164,14 +180,26 @@ mod tests {
 
     #[tokio::test]
     async fn a_sheet_that_is_refused_has_no_first_byte() {
-        let answer = |message| {
-            let (out, messages) = tokio::sync::mpsc::channel(1);
-            out.try_send(message).expect("room for one");
-            sheet(messages)
+        let tag = |rows: usize| {
+            let [time_ms, value] = [(); 2].map(|()| vec![0; 8 * rows]);
+            let tag = v1::TagHistory { time_ms, value, quality: vec![1; rows], ..Default::default() };
+            Ok(v1::QueryHistoryResponse { tags: vec![tag], ..Default::default() })
         };
-        let refused = answer(Err(ApiError::new(ErrorCode::TooLarge, "too many"))).await.expect_err("a refusal");
-        assert_eq!(refused.code, ErrorCode::TooLarge);
-        assert_eq!(answer(Ok(v1::QueryHistoryResponse::default())).await.expect("a sheet").status(), 200);
+        let answer = |rows: usize, is_refused: bool| {
+            sheet(move || async move {
+                let (out, messages) = tokio::sync::mpsc::channel(2);
+                let second = if is_refused { Err(ApiError::new(ErrorCode::TooLarge, "too many")) } else { tag(1) };
+                [tag(rows), second].into_iter().for_each(|message| out.try_send(message).expect("room for two"));
+                Ok(messages)
+            })
+        };
+        for rows in [1, HELD_ROWS_MAX + 1] {
+            assert_eq!(answer(rows, true).await.expect_err("a refusal").code, ErrorCode::TooLarge);
+            let sheet = answer(rows, false).await.expect("a sheet");
+            assert_eq!(sheet.status(), 200);
+            let text = axum::body::to_bytes(sheet.into_body(), usize::MAX).await.expect("all of it");
+            assert_eq!(String::from_utf8_lossy(&text).lines().count(), 1 + rows + 1);
+        }
     }
 
     #[test]
