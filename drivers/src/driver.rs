@@ -11,50 +11,166 @@
 //! | refused | the device works and said no; look at the request |
 //! | fenced | let go of the device: somebody with a newer epoch has it |
 
-use crate::cells::Cells;
 use crate::departure::Departure;
-use crate::plan::Span;
-use labkeeper_model::site::Register;
-use labkeeper_model::{BadReason, Epoch, ErrorCode};
-use std::future::Future;
+use labkeeper_model::{BadReason, Epoch, ErrorCode, Timestamp, Value};
+use std::future::{Future, pending};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// One connection's worth of a protocol.
+/// One connection's worth of a protocol, made from the declaration of its bus.
 ///
-/// A failed request may leave the connection unusable; the driver then drops it and [`Driver::is_connected`] says so.
-/// Dropping the driver, or a future of it, closes what it holds.
+/// Devices go by their number in the order of their names on the bus, tags by theirs in the order of all names of their device. Every
+/// future but that of [`Driver::pushed`] is bounded in time by the driver. A failed request may leave the connection unusable; the driver
+/// then drops it and [`Driver::is_connected`] says so. Dropping the driver closes what it holds.
+///
+/// ```text
+///   connect ─► for each device, before its first request: greet ─► claim ─► read, write, ...; pushed in between
+/// ```
 pub trait Driver: Send {
-    /// Opens the connection, closing an earlier one. Bounded in time by the driver itself.
+    /// What a request asks, in the protocol's terms. The bus keeps it and never looks into it.
+    type Question: Send + Sync;
+
+    /// Whether values come unasked. Such a connection is never taken for idle: the driver keeps it alive, and says when it has ended.
+    const IS_TOLD: bool = false;
+
+    /// The requests that read these tags, which are readable. A tag that is in none is one whose values are pushed. Pure.
+    fn plan(&self, device: usize, tags: &[usize]) -> Vec<Request<Self::Question>>;
+
+    /// What to ask instead of a request that was refused with `narrower_may_work`; `None` if there is no less to ask for. Pure.
+    fn narrow(&self, _device: usize, _refused: &Request<Self::Question>) -> Option<Vec<Request<Self::Question>>> {
+        None
+    }
+
+    /// The longest that connecting, greeting, claiming and one request take together, beyond the time to open a connection and three
+    /// time-outs. A bus that stands for longer is taken for hung.
+    fn patience(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Until when the driver holds its next request back, because the line needs a rest.
+    fn quiet_until(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Opens the connection, closing an earlier one.
     fn connect(&mut self) -> impl Future<Output = Result<(), DriverError>> + Send;
+
     /// Whether there is a connection on which a request makes sense.
     fn is_connected(&self) -> bool;
+
     /// Whether the other end has closed a connection on which nothing is under way. Does not wait.
     fn has_hung_up(&self) -> bool;
-    /// Does one request of a read plan. `Ok` has exactly as many cells as the span.
-    fn read(&mut self, target: Target, span: Span) -> impl Future<Output = Result<Cells, DriverError>> + Send;
-    /// Writes consecutive cells, all in one request.
+
+    /// Makes sure that the device is the declared one, and ready. Until that has succeeded on this connection, nothing else is asked of
+    /// it. What changes the device leaves under `departure`, which a node without a lease is refused.
+    fn greet(&mut self, _device: usize, _departure: &Arc<Departure>) -> impl Future<Output = Result<(), DriverError>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Whether the device has to be claimed: it compares epochs, or grants a lock.
+    fn is_fenced(&self, _device: usize) -> bool {
+        false
+    }
+
+    /// Claims a device, once on a connection and again after each write that it refused. The frame leaves as that of a write does. A
+    /// device that knows a newer owner is [`WriteError::Refused`] with [`DriverError::Fenced`].
+    fn claim(&mut self, _device: usize, _epoch: Epoch, _departure: &Arc<Departure>) -> impl Future<Output = Result<(), WriteError>> + Send {
+        async { Err(WriteError::NotSent(DriverError::permanent("this driver cannot claim a device").into())) }
+    }
+
+    /// Does one request. `Ok` has one reading for each of its tags, in their order.
+    fn read(&mut self, device: usize, request: &Request<Self::Question>) -> impl Future<Output = Result<Vec<Reading>, DriverError>> + Send;
+
+    /// Writes one tag.
     ///
     /// Once the whole frame can be handed over without waiting, the driver calls [`Departure::ask`] and, if it may, hands the frame
-    /// over with no await in between; then it calls [`Departure::left`]. A frame that was taken in part ends the connection.
-    fn write(
-        &mut self,
-        target: Target,
-        first: Register,
-        cells: Cells,
-        departure: &Arc<Departure>,
-    ) -> impl Future<Output = Result<(), WriteError>> + Send;
+    /// over with no await in between; then it calls [`Departure::left`]. [`crate::socket::send`] does all that. A value that cannot be
+    /// put into a frame is [`Obstacle::Unfit`].
+    fn write(&mut self, order: &Order, departure: &Arc<Departure>) -> impl Future<Output = Result<Delivery, WriteError>> + Send;
+
+    /// Waits for what comes unasked; an error is the end of the connection. Called whenever there is a connection and no request, and
+    /// dropped for the next request: that must lose nothing. What is ready at once after a greeting belongs to the first reading.
+    fn pushed(&mut self) -> impl Future<Output = Result<Vec<News>, DriverError>> + Send {
+        pending()
+    }
+
+    /// Asks something that no tag declares, for somebody who explores a device. It changes nothing; the words are the protocol's.
+    fn probe(&mut self, _unit_id: u8, _question: &str) -> impl Future<Output = Result<String, DriverError>> + Send {
+        async { Err(DriverError::permanent("this driver takes no questions")) }
+    }
+
     /// Drops the connection, if there is one, with everything that has not reached the device yet.
     fn close(&mut self);
 }
 
-/// Whom a request is for, and how long its answer may take.
+/// One exchange of a poll.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request<Q> {
+    /// What is asked.
+    pub question: Q,
+    /// The tags that the answer holds; never empty.
+    pub tags: Vec<usize>,
+}
+
+/// What a device says of one tag.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Reading {
+    /// Its present value, in the tag's unit.
+    Value(Value),
+    /// Its value at a time of the source's; stale once that is longer ago than the device's `max_age`.
+    Dated(Value, Timestamp),
+    /// A value of unknown age: stale.
+    Undated(Value),
+    /// No value: the quality that follows from it, and why, for people.
+    Bad(BadReason, String),
+}
+
+/// What comes unasked.
+#[derive(Clone, Debug, PartialEq)]
+pub enum News {
+    /// Of a tag.
+    Reading {
+        /// Whose tag.
+        device: usize,
+        /// Which.
+        tag: usize,
+        /// What is said of it.
+        reading: Reading,
+    },
+    /// A device has gone while the connection stands: its tags are bad, and it is not written, until it is back or there is a new connection.
+    Gone {
+        /// Which.
+        device: usize,
+        /// How that is known.
+        error: DriverError,
+    },
+    /// It is there.
+    Back {
+        /// Which.
+        device: usize,
+    },
+}
+
+/// One write.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Order {
+    /// Whose tag.
+    pub device: usize,
+    /// Which.
+    pub tag: usize,
+    /// In the tag's unit, and accepted by the tag.
+    pub value: Value,
+    /// Tells this write from every other, for protocols whose answers name what they answer: digits and hyphens.
+    pub id: String,
+}
+
+/// How far a write is known to have come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Target {
-    /// The unit behind the connection.
-    pub unit_id: u8,
-    /// Longest time from handing over the request to having the whole answer.
-    pub timeout: Duration,
+pub enum Delivery {
+    /// As far as the protocol can tell, the device has taken it.
+    Confirmed,
+    /// It has left for somebody between, and only a reading can tell whether the device has it.
+    Forwarded,
 }
 
 /// Why a transient error came about.
@@ -177,7 +293,10 @@ pub enum Obstacle {
     /// The guard said no: its own words.
     #[error("{0}")]
     Guard(String),
-    /// The device cannot be reached, or the value does not fit.
+    /// The value cannot be said in the device's protocol; nothing is wrong with the device.
+    #[error("{0}")]
+    Unfit(String),
+    /// The device cannot be reached, or has no such tag.
     #[error(transparent)]
     Driver(#[from] DriverError),
 }
@@ -210,6 +329,7 @@ impl WriteError {
             Self::NotSent(Obstacle::Busy) => ErrorCode::Overloaded,
             Self::NotSent(Obstacle::NotReadYet) => ErrorCode::DeviceUnreachable,
             Self::NotSent(Obstacle::Stopped) => ErrorCode::NotOwner,
+            Self::NotSent(Obstacle::Unfit(_)) => ErrorCode::DeviceConfiguration,
             Self::NotSent(Obstacle::Guard(_)) => ErrorCode::WriteFailed,
             Self::NotSent(Obstacle::Driver(error)) | Self::Refused(error) => error.code(),
             Self::MayHaveReached(_) => ErrorCode::OutcomeUnknown,

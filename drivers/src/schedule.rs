@@ -75,6 +75,11 @@ impl Schedule {
         self.period = period.max(PERIOD_MIN);
     }
 
+    /// Brings the grid forward by a part of its period, from 0 to 1, but not into the past.
+    pub fn shift(&mut self, part: f64, now: Instant) {
+        self.due -= self.period.mul_f64(part).min(self.due.saturating_duration_since(now));
+    }
+
     /// Nobody is to poll before `until`: the grid begins there anew, and what lies between is not counted as skipped.
     pub const fn hold_until(&mut self, until: Instant) {
         self.due = until;

@@ -1,5 +1,7 @@
 //! Whose turn it is on a bus: which request comes next, or how long there is nothing to do.
 //!
+//! A device (a *unit*) has one *round* for each interval at which tags of it are read; a slow one lets the faster ones in between.
+//!
 //! The request that has been due longest goes first. A poll of several requests is taken one request at a time, so that a
 //! command waits for one request at most. A device that does not answer steps back: it is tried again only after its
 //! back-off, and all trying together takes at most a quarter of the time of a bus on which others answer.
@@ -18,6 +20,7 @@
 use crate::health::{Health, HealthState};
 use crate::pace::{Pace, Paced};
 use crate::schedule::{Schedule, Tick};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// After so much silence a connection is opened anew before its next use. Half of a minute, the shortest idle time after which
@@ -34,10 +37,10 @@ const REST_AFTER_TRY: u32 = 3;
 pub(crate) enum Turn {
     /// Open the connection.
     Connect,
-    /// Do one request of a unit's plan.
+    /// Do one request of a round.
     Read {
-        /// Which unit.
-        unit: usize,
+        /// Which round.
+        round: usize,
         /// Which request of its plan.
         request: usize,
     },
@@ -51,10 +54,17 @@ pub(crate) enum Turn {
 /// One device as the bus sees it.
 #[derive(Debug)]
 struct Unit {
+    health: Health,
+    rounds: Range<usize>,
+}
+
+/// The polls of one device at one interval.
+#[derive(Debug)]
+struct Round {
+    unit: usize,
     schedule: Schedule,
     pace: Pace,
-    health: Health,
-    /// How many turns a poll takes: one for each request of its plan. A unit with none never gets a turn.
+    /// How many turns a poll takes: one for each request of its plan. A round with none never gets a turn.
     requests: usize,
     /// The next request of the poll that is under way.
     cursor: usize,
@@ -62,14 +72,26 @@ struct Unit {
     began: Option<Instant>,
     /// Whether the poll under way met a refusal.
     refused: bool,
-    /// When the last poll was complete.
-    completed: Option<Instant>,
+    /// When the last poll was complete, and whether it met a refusal.
+    completed: Option<(Instant, bool)>,
 }
 
-impl Unit {
+impl Round {
+    fn new(unit: usize, (period, requests): (Duration, usize), now: Instant) -> Self {
+        let schedule = Schedule::new(period, now);
+        let pace = Pace::new(schedule.period());
+        Self { unit, schedule, pace, requests, cursor: 0, began: None, refused: false, completed: None }
+    }
+
     /// Since when it wants the bus.
     fn wants_since(&self) -> Option<Instant> {
         (self.requests > 0).then(|| self.began.unwrap_or_else(|| self.schedule.due()))
+    }
+
+    /// Ends the poll under way; the next begins then.
+    const fn put_off(&mut self, until: Instant) {
+        self.schedule.hold_until(until);
+        (self.began, self.cursor) = (None, 0);
     }
 }
 
@@ -83,6 +105,13 @@ enum Link {
 #[derive(Debug)]
 pub(crate) struct Turns {
     units: Vec<Unit>,
+    rounds: Vec<Round>,
+    /// The round that had the last turn.
+    last: usize,
+    /// By which part of its interval a round's second poll comes early.
+    phase: f64,
+    /// Whether a connection on which nothing is asked is idle.
+    idles: bool,
     link: Link,
     link_health: Health,
     /// No try of a silent unit before this.
@@ -90,45 +119,55 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
-    /// Units by poll period and number of turns of a poll; all are due at once.
-    pub(crate) fn new(units: impl IntoIterator<Item = (Duration, usize)>, now: Instant) -> Self {
-        let unit = |(period, requests)| {
-            let schedule = Schedule::new(period, now);
-            let pace = Pace::new(schedule.period());
-            Unit { schedule, pace, health: Health::default(), requests, cursor: 0, began: None, refused: false, completed: None }
-        };
-        Self {
-            units: units.into_iter().map(unit).collect(),
-            link: Link::Down { retry_at: now },
-            link_health: Health::default(),
-            try_not_before: now,
+    /// Units with their rounds, the fastest first, by period and number of turns of a poll. Rounds are numbered through all units, and all
+    /// are due at once.
+    pub(crate) fn new(shapes: impl IntoIterator<Item = impl IntoIterator<Item = (Duration, usize)>>, now: Instant) -> Self {
+        let (mut units, mut rounds) = (vec![], vec![]);
+        for (unit, shapes) in shapes.into_iter().enumerate() {
+            let first = rounds.len();
+            rounds.extend(shapes.into_iter().map(|shape| Round::new(unit, shape, now)));
+            units.push(Unit { health: Health::default(), rounds: first..rounds.len() });
         }
+        let link = Link::Down { retry_at: now };
+        Self { units, rounds, last: 0, phase: 0.0, idles: true, link, link_health: Health::default(), try_not_before: now }
+    }
+
+    /// The same with grids that are shifted by this part of their interval, from 0 to 1, after their first poll.
+    pub(crate) fn shifted(self, phase: f64) -> Self {
+        Self { phase, ..self }
+    }
+
+    /// The same for a connection that its driver keeps alive, or not.
+    pub(crate) fn kept_alive(self, is_kept: bool) -> Self {
+        Self { idles: !is_kept, ..self }
     }
 
     /// What to do at `now`.
     pub(crate) fn next(&self, now: Instant) -> Turn {
-        let ready = |unit: &usize| self.ready_at(*unit).is_some_and(|at| at <= now);
+        let ready = |round: &usize| self.ready_at(*round).is_some_and(|at| at <= now);
         // Among those who may, the one who has waited longest, however long it may have had to rest.
-        let longest = (0..self.units.len()).filter(ready).min_by_key(|unit| self.units[*unit].wants_since());
-        let Some(unit) = longest else {
-            return Turn::Wait { until: (0..self.units.len()).filter_map(|unit| self.ready_at(unit)).min() };
+        let longest = |among: Range<usize>| among.filter(ready).min_by_key(|round| self.rounds[*round].wants_since());
+        let Some(mut round) = longest(0..self.rounds.len()) else {
+            return Turn::Wait { until: (0..self.rounds.len()).filter_map(|round| self.ready_at(round)).min() };
         };
+        if round == self.last {
+            round = longest(self.units[self.rounds[round].unit].rounds.start..round).unwrap_or(round);
+        }
         match self.link {
             Link::Down { retry_at } if retry_at > now => Turn::Wait { until: Some(retry_at) },
-            Link::Down { .. } => Turn::Connect,
-            Link::Up { used_at } if now.saturating_duration_since(used_at) >= IDLE_MAX => Turn::Connect,
-            Link::Up { .. } => Turn::Read { unit, request: self.units[unit].cursor },
+            _ if self.is_up(now) => Turn::Read { round, request: self.rounds[round].cursor },
+            _ => Turn::Connect,
         }
     }
 
     /// Whether there is a connection that can be used at `now`.
     pub(crate) fn is_up(&self, now: Instant) -> bool {
-        matches!(self.link, Link::Up { used_at } if now.saturating_duration_since(used_at) < IDLE_MAX)
+        matches!(self.link, Link::Up { used_at } if !self.idles || now.saturating_duration_since(used_at) < IDLE_MAX)
     }
 
     /// Whether the other end may have closed the connection meanwhile, with good reason.
     pub(crate) fn is_silent(&self, now: Instant) -> bool {
-        matches!(self.link, Link::Up { used_at } if now.saturating_duration_since(used_at) >= SILENT)
+        matches!(self.link, Link::Up { used_at } if self.idles && now.saturating_duration_since(used_at) >= SILENT)
     }
 
     /// Until when a command for the unit has no prospect: the connection or the device is down and in its back-off. Commands
@@ -144,45 +183,59 @@ impl Turns {
         link_retry.max(device_retry).filter(|at| *at > now)
     }
 
-    /// A unit's turn begins: at the first request of a poll, its tick; whether that was late.
-    pub(crate) fn begin(&mut self, unit: usize, now: Instant) -> Option<(Tick, bool)> {
-        let unit = &mut self.units[unit];
-        if unit.began.is_some() {
+    /// A round's turn begins: at the first request of a poll, its tick; whether that was late.
+    pub(crate) fn begin(&mut self, round: usize, now: Instant) -> Option<(Tick, bool)> {
+        self.last = round;
+        let round = &mut self.rounds[round];
+        if round.began.is_some() {
             return None;
         }
-        let due = unit.schedule.due();
-        let tick = unit.schedule.begin(now)?;
-        (unit.began, unit.cursor, unit.refused) = (Some(due), 0, false);
-        Some((tick, unit.schedule.is_late(tick)))
+        let due = round.schedule.due();
+        let tick = round.schedule.begin(now)?;
+        (round.began, round.cursor, round.refused) = (Some(due), 0, false);
+        Some((tick, round.schedule.is_late(tick)))
     }
 
-    /// A request of a poll was answered; `refused` if with a refusal. If it was the last one, what the poll means for the pace.
-    pub(crate) fn answered(&mut self, unit: usize, refused: bool, now: Instant) -> Option<Paced> {
+    /// A request of a poll was answered; `refused` if with a refusal.
+    pub(crate) fn answered(&mut self, round: usize, refused: bool, now: Instant) {
         self.used(now);
-        let unit = &mut self.units[unit];
-        unit.health.answered();
-        unit.refused |= refused;
-        unit.cursor += 1;
-        if unit.cursor < unit.requests {
-            return None;
-        }
-        unit.health.completed(unit.refused);
+        self.units[self.rounds[round].unit].health.answered();
+        self.pass(round, refused);
+    }
+
+    /// A poll goes on to its next request.
+    pub(crate) fn pass(&mut self, round: usize, refused: bool) {
+        self.rounds[round].refused |= refused;
+        self.rounds[round].cursor += 1;
+    }
+
+    /// Ends a poll that has no request left, and says what it means for the pace.
+    pub(crate) fn complete(&mut self, number: usize, now: Instant) -> Option<Paced> {
+        let round = Some(&mut self.rounds[number]).filter(|round| round.cursor >= round.requests)?;
         // Waiting for the neighbours' requests is part of what makes the interval too short; waiting for its own last poll is not.
-        let could_begin = unit.began.max(unit.completed);
-        let paced = unit.pace.completed(could_begin.map_or(Duration::ZERO, |at| now.saturating_duration_since(at)));
-        unit.completed = Some(now);
+        let could_begin = round.began.max(round.completed.map(|(at, _)| at));
+        let paced = round.pace.completed(could_begin.map_or(Duration::ZERO, |at| now.saturating_duration_since(at)));
         if let Some(interval) = paced.changed {
-            unit.schedule.set_period(interval);
+            round.schedule.set_period(interval);
         }
-        (unit.began, unit.cursor) = (None, 0);
+        if round.completed.is_none() {
+            round.schedule.shift(self.phase, now);
+        }
+        self.greeted(number, now);
         Some(paced)
     }
 
-    /// The turn of a unit of which nothing is read, on an open connection: that counts as a poll, but nothing came over the connection.
-    pub(crate) fn greeted(&mut self, unit: usize) {
-        let unit = &mut self.units[unit];
-        unit.health.completed(false);
-        (unit.began, unit.cursor) = (None, 0);
+    /// Ends a poll. Of a round that asks for nothing, its turn on an open connection counts as one, though nothing came over it.
+    pub(crate) fn greeted(&mut self, round: usize, now: Instant) {
+        let round = &mut self.rounds[round];
+        (round.began, round.cursor, round.completed) = (None, 0, Some((now, round.refused)));
+        let unit = &mut self.units[round.unit];
+        unit.health.completed(self.rounds[unit.rounds.clone()].iter().any(|round| matches!(round.completed, Some((_, true)))));
+    }
+
+    /// Whether each round of a unit has had a complete poll.
+    pub(crate) fn is_read(&self, unit: usize) -> bool {
+        self.rounds[self.units[unit].rounds.clone()].iter().all(|round| round.completed.is_some())
     }
 
     /// A command was answered: a silent unit is worth a poll at once.
@@ -191,26 +244,23 @@ impl Turns {
         let unit = &mut self.units[unit];
         if unit.health.is_failing() {
             unit.health.answered();
-            unit.schedule.hold_until(now);
+            self.rounds[unit.rounds.clone()].iter_mut().for_each(|round| round.put_off(now));
         }
     }
 
-    /// A unit did not answer: its poll ends and it steps back. `started` is when the request was sent.
-    pub(crate) fn failed(&mut self, unit: usize, started: Instant, now: Instant, jitter: f64) {
-        let retry_at = self.units[unit].health.failed(now, jitter);
-        self.units[unit].schedule.hold_until(retry_at);
-        (self.units[unit].began, self.units[unit].cursor) = (None, 0);
-        self.used(now);
-        self.try_not_before = now + now.saturating_duration_since(started) * REST_AFTER_TRY;
+    /// A unit did not answer: its polls end and it steps back. The try has taken the line from `started` until `ended`.
+    pub(crate) fn failed(&mut self, unit: usize, started: Instant, ended: Instant, jitter: f64) {
+        let unit = &mut self.units[unit];
+        let retry_at = unit.health.failed(ended, jitter);
+        self.rounds[unit.rounds.clone()].iter_mut().for_each(|round| round.put_off(retry_at));
+        self.used(ended);
+        self.try_not_before = ended + ended.saturating_duration_since(started) * REST_AFTER_TRY;
     }
 
-    /// The connection was opened. Polls under way begin anew, because plans may have been made anew.
-    pub(crate) fn connected(&mut self, now: Instant) {
+    /// The connection was opened.
+    pub(crate) const fn connected(&mut self, now: Instant) {
         self.link = Link::Up { used_at: now };
         self.link_health.completed(false);
-        for unit in &mut self.units {
-            unit.cursor = 0;
-        }
     }
 
     /// The connection could not be opened: nobody is polled before the next attempt.
@@ -219,9 +269,8 @@ impl Turns {
         self.link = Link::Down { retry_at };
         for unit in &mut self.units {
             unit.health.failed(now, jitter);
-            unit.schedule.hold_until(retry_at);
-            (unit.began, unit.cursor) = (None, 0);
         }
+        self.rounds.iter_mut().for_each(|round| round.put_off(retry_at));
     }
 
     /// The connection is gone; it may be opened again at once.
@@ -229,9 +278,9 @@ impl Turns {
         self.link = Link::Down { retry_at: now };
     }
 
-    /// The number of requests of a unit's plan changed; those before the one whose turn it is are as they were.
-    pub(crate) fn replanned(&mut self, unit: usize, requests: usize) {
-        self.units[unit].requests = requests;
+    /// The number of requests of a round changed; those before the one whose turn it is are as they were.
+    pub(crate) fn replanned(&mut self, round: usize, requests: usize) {
+        self.rounds[round].requests = requests;
     }
 
     /// The health of a unit.
@@ -239,9 +288,9 @@ impl Turns {
         self.units[unit].health.state()
     }
 
-    /// The interval that a unit's polls have.
+    /// The interval that a unit's fastest polls have.
     pub(crate) fn interval(&self, unit: usize) -> Duration {
-        self.units[unit].pace.interval()
+        self.rounds[self.units[unit].rounds.start].pace.interval()
     }
 
     /// The health of the connection.
@@ -249,16 +298,16 @@ impl Turns {
         self.link_health.state()
     }
 
-    /// Since when the unit may have the bus; in the future if it has to wait.
-    fn ready_at(&self, index: usize) -> Option<Instant> {
-        let unit = &self.units[index];
-        let wants = unit.wants_since()?;
-        Some(if self.is_resting(index) { wants.max(self.try_not_before) } else { wants })
+    /// Since when the round may have the bus; in the future if it has to wait.
+    fn ready_at(&self, round: usize) -> Option<Instant> {
+        let round = &self.rounds[round];
+        let wants = round.wants_since()?;
+        Some(if self.is_resting(round.unit) { wants.max(self.try_not_before) } else { wants })
     }
 
     /// Whether the unit is silent while others answer, so that it has to leave them most of the time.
     fn is_resting(&self, unit: usize) -> bool {
-        let others_answer = || self.units.iter().any(|other| !other.health.is_failing() && other.requests > 0);
+        let others_answer = || self.rounds.iter().any(|other| !self.units[other.unit].health.is_failing() && other.requests > 0);
         self.units[unit].health.is_failing() && others_answer()
     }
 

@@ -8,10 +8,15 @@ const fn ms(n: u64) -> Duration {
 
 /// A bus that is connected, with units of a period in ms and a number of requests.
 fn connected(units: &[(u64, usize)], now: Instant) -> Turns {
-    let mut turns = Turns::new(units.iter().map(|(period, requests)| (ms(*period), *requests)), now);
+    let mut turns = Turns::new(units.iter().map(|(period, requests)| [(ms(*period), *requests)]), now);
     assert_eq!(turns.next(now), Turn::Connect);
     turns.connected(now);
     turns
+}
+
+fn answer(turns: &mut Turns, round: usize, refused: bool, now: Instant) {
+    turns.answered(round, refused, now);
+    turns.complete(round, now);
 }
 
 /// Runs a bus for a while: unit `u` answers after `latency(u)`, or not at all within a time-out. Returns how much of the time each took.
@@ -22,13 +27,13 @@ fn run(turns: &mut Turns, start: Instant, length: Duration, latency: impl Fn(usi
         match turns.next(now) {
             Turn::Connect => turns.connected(now),
             Turn::Wait { until } => now = until.expect("something is polled").max(now),
-            Turn::Read { unit, .. } => {
+            Turn::Read { round: unit, .. } => {
                 turns.begin(unit, now);
                 let started = now;
                 match latency(unit) {
                     Ok(took) => {
                         now += took;
-                        turns.answered(unit, false, now);
+                        answer(turns, unit, false, now);
                     }
                     Err(timeout) => {
                         now += timeout;
@@ -47,17 +52,17 @@ fn run(turns: &mut Turns, start: Instant, length: Duration, latency: impl Fn(usi
 fn the_longest_due_goes_first_and_a_poll_is_taken_request_by_request() {
     let start = Instant::now();
     let mut turns = connected(&[(100, 2), (70, 1)], start);
-    assert_eq!(turns.next(start), Turn::Read { unit: 0, request: 0 });
+    assert_eq!(turns.next(start), Turn::Read { round: 0, request: 0 });
     turns.begin(0, start);
-    turns.answered(0, false, start);
-    assert_eq!(turns.next(start), Turn::Read { unit: 0, request: 1 });
+    answer(&mut turns, 0, false, start);
+    assert_eq!(turns.next(start), Turn::Read { round: 0, request: 1 });
     assert_eq!(turns.begin(0, start), None, "the second request is of the same poll");
-    turns.answered(0, false, start);
-    assert_eq!(turns.next(start), Turn::Read { unit: 1, request: 0 });
+    answer(&mut turns, 0, false, start);
+    assert_eq!(turns.next(start), Turn::Read { round: 1, request: 0 });
     turns.begin(1, start);
-    turns.answered(1, false, start);
+    answer(&mut turns, 1, false, start);
     assert_eq!(turns.next(start), Turn::Wait { until: Some(start + ms(70)) });
-    assert_eq!(turns.next(start + ms(120)), Turn::Read { unit: 1, request: 0 }, "due since 70 goes before due since 100");
+    assert_eq!(turns.next(start + ms(120)), Turn::Read { round: 1, request: 0 }, "due since 70 goes before due since 100");
 }
 
 #[test]
@@ -94,7 +99,7 @@ fn a_unit_alone_on_its_bus_is_tried_as_soon_as_its_backoff_is_over() {
 #[test]
 fn a_failed_connect_holds_everybody_and_its_backoff_grows() {
     let start = Instant::now();
-    let mut turns = Turns::new([(ms(100), 1), (ms(100), 1)], start);
+    let mut turns = Turns::new([[(ms(100), 1)]; 2], start);
     turns.connect_failed(start, 1.0);
     assert_eq!(turns.next(start), Turn::Wait { until: Some(start + ms(200)) });
     assert_eq!(turns.hopeless_until(0, start), Some(start + ms(200)));
@@ -119,7 +124,7 @@ fn a_command_has_no_prospect_only_while_the_device_is_offline_and_waiting() {
     assert_eq!(turns.hopeless_until(1, start), None, "the neighbour is well");
     assert_eq!(turns.hopeless_until(0, start + ms(800)), None);
     turns.command_answered(0, start);
-    assert_eq!(turns.next(start), Turn::Read { unit: 0, request: 0 }, "what answered is polled at once");
+    assert_eq!(turns.next(start), Turn::Read { round: 0, request: 0 }, "what answered is polled at once");
 }
 
 #[test]
@@ -127,7 +132,7 @@ fn an_idle_connection_is_opened_anew_before_use() {
     let start = Instant::now();
     let mut turns = connected(&[(60_000, 1)], start);
     turns.begin(0, start);
-    turns.answered(0, false, start);
+    answer(&mut turns, 0, false, start);
     assert!(turns.is_up(start + ms(29_999)) && !turns.is_up(start + ms(30_000)));
     assert_eq!(turns.next(start + ms(60_000)), Turn::Connect);
 }
@@ -135,7 +140,7 @@ fn an_idle_connection_is_opened_anew_before_use() {
 #[test]
 fn units_without_requests_never_get_a_turn() {
     let start = Instant::now();
-    let turns = Turns::new([(ms(100), 0)], start);
+    let turns = Turns::new([[(ms(100), 0)]], start);
     assert_eq!(turns.next(start), Turn::Wait { until: None });
 }
 
@@ -145,9 +150,9 @@ fn a_greeting_is_a_poll_that_keeps_no_connection_young() {
     let mut turns = connected(&[(10_000, 1)], start);
     for tick in 0..3 {
         let now = start + ms(10_000) * tick;
-        assert_eq!(turns.next(now), Turn::Read { unit: 0, request: 0 });
+        assert_eq!(turns.next(now), Turn::Read { round: 0, request: 0 });
         turns.begin(0, now);
-        turns.greeted(0);
+        turns.greeted(0, now);
         assert_eq!((turns.health(0), turns.next(now)), (HealthState::Online, Turn::Wait { until: Some(now + ms(10_000)) }));
     }
     assert_eq!(turns.next(start + ms(30_000)), Turn::Connect, "nothing has come over it for 30 s");
@@ -158,12 +163,23 @@ fn a_split_plan_goes_on_where_it_was() {
     let start = Instant::now();
     let mut turns = connected(&[(100, 2)], start);
     turns.begin(0, start);
-    turns.answered(0, false, start);
+    answer(&mut turns, 0, false, start);
     turns.replanned(0, 4);
     for request in 1..4 {
-        assert_eq!(turns.next(start), Turn::Read { unit: 0, request });
-        turns.answered(0, true, start);
+        assert_eq!(turns.next(start), Turn::Read { round: 0, request });
+        answer(&mut turns, 0, true, start);
     }
     assert_eq!(turns.health(0), HealthState::Degraded);
     assert!(matches!(turns.next(start), Turn::Wait { .. }));
+}
+
+#[test]
+fn a_shifted_grid_has_its_first_poll_at_once_and_keeps_its_interval() {
+    let start = Instant::now();
+    let mut turns = connected(&[(100, 1)], start).shifted(0.25);
+    for (at, next) in [(0, 75), (75, 175)] {
+        assert!(turns.begin(0, start + ms(at)).is_some());
+        answer(&mut turns, 0, false, start + ms(at));
+        assert_eq!(turns.next(start + ms(at)), Turn::Wait { until: Some(start + ms(next)) });
+    }
 }

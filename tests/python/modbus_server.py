@@ -1,19 +1,22 @@
-"""A Modbus TCP server that is not ours (pymodbus), told what to hold by lines of JSON on stdin, answered on stdout.
+"""A Modbus server that is not ours (pymodbus), told what to hold by lines of JSON on stdin, answered on stdout.
 
     {"op": "write", "table": "input", "address": 0, "type": "f32", "word_order": "little", "value": 1.5}
     {"op": "read", "table": "holding", "address": 0, "type": "f32", "word_order": "little"}
 
 Values are encoded and decoded by pymodbus, not by us: what both sides agree on is then more than our own opinion.
+Its argument is a TCP port, or "rtu": then it speaks RTU on a pair of pseudo-terminals, and tells the name of the free end.
 Ends when stdin ends.
 """
 
 import asyncio
 import json
+import os
 import sys
+import tty
 
 from pymodbus.client.mixin import ModbusClientMixin
 from pymodbus.datastore import ModbusDeviceContext, ModbusSequentialDataBlock, ModbusServerContext
-from pymodbus.server import ModbusTcpServer
+from pymodbus.server import ModbusSerialServer, ModbusTcpServer
 
 CELLS = 2000
 # The function code by which pymodbus names a table.
@@ -51,11 +54,24 @@ def answer(device, request):
     return {"value": decode(request, device.getValues(table, address, request["cells"]))}
 
 
+def cable():
+    """The names of two serial ports, each of which receives what the other sends."""
+    (near, near_port), (far, far_port) = os.openpty(), os.openpty()
+    for port, source, sink in [(near_port, near, far), (far_port, far, near)]:
+        tty.setraw(port)
+        asyncio.get_running_loop().add_reader(source, lambda source, sink: os.write(sink, os.read(source, 4096)), source, sink)
+    return os.ttyname(near_port), os.ttyname(far_port)
+
+
 async def main(port):
     block = lambda: ModbusSequentialDataBlock(0, [0] * CELLS)  # noqa: E731
     device = ModbusDeviceContext(di=block(), co=block(), ir=block(), hr=block())
     context = ModbusServerContext(devices=device, single=True)
-    server = ModbusTcpServer(context, address=("127.0.0.1", port))
+    if port == "rtu":
+        own, port = cable()
+        server = ModbusSerialServer(context, port=own, baudrate=115200)
+    else:
+        server = ModbusTcpServer(context, address=("127.0.0.1", int(port)))
     await server.serve_forever(background=True)
     print(json.dumps({"listening": port}), flush=True)
 
@@ -65,4 +81,4 @@ async def main(port):
     await server.shutdown()
 
 
-asyncio.run(main(int(sys.argv[1])))
+asyncio.run(main(sys.argv[1]))

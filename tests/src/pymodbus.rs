@@ -38,6 +38,18 @@ impl Pymodbus {
     /// # Errors
     /// When `make setup` has not been run, or the server does not come up.
     pub async fn start(address: SocketAddr) -> anyhow::Result<Self> {
+        Ok(Self::start_at(&address.port().to_string()).await?.0)
+    }
+
+    /// Starts one that speaks RTU; with the path of the serial port at the other end of its cable.
+    ///
+    /// # Errors
+    /// As [`Pymodbus::start`].
+    pub async fn start_serial() -> anyhow::Result<(Self, String)> {
+        Self::start_at("rtu").await
+    }
+
+    async fn start_at(port: &str) -> anyhow::Result<(Self, String)> {
         let tests = root().join("tests");
         let python = tests.join(".venv/bin/python");
         ensure!(python.exists(), "{} is missing: run `make setup`", python.display());
@@ -45,7 +57,7 @@ impl Pymodbus {
             .args(["--pdeathsig", "KILL"])
             .arg(python)
             .arg(tests.join("python/modbus_server.py"))
-            .arg(address.port().to_string())
+            .arg(port)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
@@ -53,8 +65,8 @@ impl Pymodbus {
         let input = process.stdin.take().context("a piped stdin")?;
         let output = BufReader::new(process.stdout.take().context("a piped stdout")?).lines();
         let mut server = Self { _process: process, input, output };
-        server.answer().await.context("the Modbus server does not come up")?;
-        Ok(server)
+        let up = server.answer().await.context("the Modbus server does not come up")?;
+        Ok((server, up["listening"].as_str().context("where it listens")?.to_owned()))
     }
 
     /// Makes the device hold a value.

@@ -119,6 +119,7 @@ const OURS: &[(&str, &[&str], &str)] = &[
             "labkeeper-cli",
             "labkeeper-config",
             "labkeeper-detect",
+            "labkeeper-drivers",
             "labkeeper-field",
             "labkeeper-history",
             "labkeeper-host",
@@ -141,6 +142,7 @@ const OURS: &[(&str, &[&str], &str)] = &[
     (
         "labkeeper-benches",
         &[
+            "labkeeper-drivers",
             "labkeeper-history",
             "labkeeper-model",
             "labkeeper-parquet",
@@ -187,6 +189,7 @@ const FOREIGN: &[(&str, &[&str], &str)] = &[
     ("sled", &["labkeeper-raft"], "its flush is not durable by itself: one place knows how to use it"),
     ("parquet", &["labkeeper-parquet"], "one place knows the library, whose major versions are four a year"),
     ("zstd", &["labkeeper-history"], "one place knows how records are packed"),
+    ("mqttbytes", &["labkeeper-drivers"], "one place knows the packets, and what the codec cannot read"),
     ("tokio-modbus", &["labkeeper-drivers"], "the node speaks of tags, not of registers"),
     (
         "axum",
@@ -305,6 +308,12 @@ const WORDS: &[(&str, &[&str], &str)] = &[
     ("proto/model/src/", &["HashMap", "Instant", "SystemTime", "tokio"], "the vocabulary is used by the machine"),
     ("node/", &["openraft", "sled"], "only raft/ names them"),
     ("drivers/src/", &["openraft", "axum", "tonic"], "drivers know no cluster and serve nobody"),
+    (
+        "drivers/src/bus/",
+        &["modbus", "Modbus", "Register", "RegisterSource", "register", "Cells", "Span", "Table", "Source", "Topic"],
+        "a bus speaks values per tag, so that a protocol is one directory",
+    ),
+    ("drivers/src/driver.rs", &["modbus", "Register", "Cells", "Span"], "what every driver keeps knows no protocol"),
     ("drivers/supervision/src/", &["labkeeper_model", "HashMap", "SystemTime"], "supervision knows no lab, and plays the same way twice"),
 ];
 

@@ -1,41 +1,52 @@
-//! What a bus's task does besides polling: writes, single reads, and claims of a device's fence.
+//! What a bus's task does besides polling: writes, heartbeats, single reads, and what precedes a device's first request.
 //!
 //! ```text
 //!   write: prospect? ─► read before? ─► connected still? claim ─► caller still waits? ─► driver: guard and frame ─► answer
 //!   read:  prospect? ─────────────────► connected still? claim ─────────────────────────► driver ─► sample
 //! ```
 //!
-//! It decides nothing: prospects are the turns', the guard is asked by the driver, and what a refused claim means is the fence's.
+//! It decides nothing: prospects are the turns', the guard is asked by the driver, and what a refused claim means is the driver's too.
 
 use super::journal::{Fate, WriteEntry, Writing};
-use super::lanes::{ReadJob, WriteJob, Written};
-use super::task::{Task, Unit, now};
-use crate::cells::Cells;
+use super::lanes::{ProbeJob, ReadJob, WriteJob, Written};
+use super::task::Task;
+use super::timer::now;
 use crate::departure::Departure;
-use crate::driver::{Driver, DriverError, Obstacle, WriteError};
-use crate::fence;
-use crate::modbus::register;
-use crate::plan::Span;
-use labkeeper_model::site::Register;
+use crate::driver::{Driver, DriverError, Obstacle, Order, WriteError};
 use labkeeper_model::{Name, Sample};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 impl<D: Driver> Task<D> {
     pub(super) async fn write(&mut self, job: WriteJob) {
-        self.commands_in_a_row += 1;
-        let WriteJob { unit, tag, first, cells, departure, reply } = job;
-        let ready = self.prepare_write(unit).await;
+        let WriteJob { order, tag, departure, reply } = job;
+        let ready = self.prepare_write(order.device).await;
         // The caller gave up, while the write was in the queue or while the bus connected for it.
         if reply.is_closed() {
             return;
         }
         let outcome = match ready {
             Err(obstacle) => Err(WriteError::NotSent(obstacle)),
-            Ok(()) => self.send(unit, Some(tag), first, cells, &departure).await,
+            Ok(()) => self.send(&order, tag, &departure).await,
         };
         // A caller who gave up while the frame was on its way has no use for the outcome.
         let _ = reply.send(outcome);
+    }
+
+    /// One heartbeat. What keeps it from the device shows in the device's health and last error.
+    pub(super) async fn beat(&mut self, pulse: usize) {
+        let of = &self.pulses[pulse];
+        let (device, tag, name) = (of.device, of.tag, of.name.clone());
+        let next = of.next(self.shared.board.lock().last(device, tag).value.as_ref());
+        if let Some(value) = next.filter(|_| (self.shared.options.permit)().is_ok())
+            && self.prepare_write(device).await.is_ok()
+        {
+            let (order, departure) = (self.shared.order(device, tag, value), self.shared.permitted());
+            if self.send(&order, name, &departure).await.is_ok() {
+                self.pulses[pulse].last = Some(order.value);
+            }
+        }
+        self.pulses[pulse].rest(now());
     }
 
     async fn prepare_write(&mut self, unit: usize) -> Result<(), Obstacle> {
@@ -46,22 +57,15 @@ impl<D: Driver> Task<D> {
         Ok(self.prepare(unit).await?)
     }
 
-    /// One write request, with its entry in the journal. `tag` is `None` for a claim.
-    async fn send(
-        &mut self,
-        unit: usize,
-        tag: Option<Name>,
-        first: Register,
-        cells: Cells,
-        departure: &Arc<Departure>,
-    ) -> Result<Written, WriteError> {
-        let started = now();
-        let writing = self.writing(unit, tag, departure);
+    /// One write, with its entry in the journal.
+    async fn send(&mut self, order: &Order, tag: Name, departure: &Arc<Departure>) -> Result<Written, WriteError> {
+        let (started, unit) = (self.line_free_at(), order.device);
+        let writing = self.writing(unit, Some(tag), departure);
         self.sending(unit);
-        let outcome = honest(self.driver.write(self.units[unit].target, first, cells, departure).await, departure);
+        let outcome = honest(self.driver.write(order, departure).await, departure);
         writing.end(Fate::of(&outcome), self.shared.clock.boot_ns());
         match &outcome {
-            Ok(()) => self.command_done(unit, None, started),
+            Ok(_) => self.command_done(unit, None, started),
             Err(WriteError::NotSent(Obstacle::Driver(error)) | WriteError::MayHaveReached(error)) => {
                 self.command_done(unit, Some(error), started);
             }
@@ -73,10 +77,26 @@ impl<D: Driver> Task<D> {
             // Nothing was asked of the device.
             Err(WriteError::NotSent(_)) => {}
         }
-        outcome.map(|()| {
-            self.shared.stats.lock().writes += 1;
-            Written { at: self.shared.clock.now() }
+        outcome.map(|delivery| {
+            self.confirmed(unit, departure);
+            Written { at: self.shared.clock.now(), delivery }
         })
+    }
+
+    /// Counts a write, and warns of one that took longer than a change of owner allows for: at the 1st, 2nd, 4th, 8th, ...
+    fn confirmed(&self, unit: usize, departure: &Departure) {
+        self.shared.stats.lock().writes += 1;
+        let took = Duration::from_nanos(departure.left_ns().map_or(0, |left| self.shared.clock.boot_ns().saturating_sub(left)));
+        let (name, effect) = (&self.units[unit].name, self.units[unit].effect);
+        if took > effect {
+            self.note(unit, |device| {
+                device.slow_writes += 1;
+                if device.slow_writes.is_power_of_two() {
+                    let (times, remedy) = (device.slow_writes, "declare a longer `effect`, or put a gate before it");
+                    tracing::warn!(device = %name, ?took, ?effect, times, remedy, "a write was answered later than its effect");
+                }
+            });
+        }
     }
 
     fn writing(&self, unit: usize, tag: Option<Name>, departure: &Arc<Departure>) -> Writing {
@@ -93,15 +113,26 @@ impl<D: Driver> Task<D> {
         Writing::begin(Arc::clone(&self.shared.journal), Arc::clone(departure), entry)
     }
 
-    /// Makes sure that the device has this owner's epoch from this connection, if it compares epochs.
-    pub(super) async fn claim(&mut self, unit: usize) -> Result<(), DriverError> {
-        let Unit { fence, claimed, target, .. } = self.units[unit];
-        let Some(register) = fence.filter(|_| !claimed) else { return Ok(()) };
-        let epoch = self.shared.options.epoch;
-        let departure = self.shared.departure(Box::new(|| Ok(())));
+    /// Makes sure that the device is there and listens to this owner on this connection. A failure has been reported to everybody.
+    pub(super) async fn introduce(&mut self, unit: usize) -> Result<(), DriverError> {
+        if !self.units[unit].greeted {
+            let (started, departure) = (self.line_free_at(), self.shared.permitted());
+            self.driver.greet(unit, &departure).await.inspect_err(|error| self.device_failed(unit, error, started))?;
+            self.units[unit].greeted = true;
+        }
+        if !self.units[unit].claimed && self.driver.is_fenced(unit) {
+            let started = self.line_free_at();
+            self.claim(unit).await.inspect_err(|error| self.device_failed(unit, error, started))?;
+        }
+        self.catch_up()?;
+        self.units[unit].gone.clone().map_or(Ok(()), Err).inspect_err(|error| self.device_failed(unit, error, now()))
+    }
+
+    async fn claim(&mut self, unit: usize) -> Result<(), DriverError> {
+        let departure = self.shared.permitted();
         let writing = self.writing(unit, None, &departure);
         self.sending(unit);
-        let outcome = honest(self.driver.write(target, register, fence::claim(epoch)?, &departure).await, &departure);
+        let outcome = honest(self.driver.claim(unit, self.shared.options.epoch, &departure).await, &departure);
         writing.end(Fate::of(&outcome), self.shared.clock.boot_ns());
         match outcome {
             Ok(()) => {
@@ -109,12 +140,9 @@ impl<D: Driver> Task<D> {
                 self.shared.progressed.pass(&self.units[unit].name, |m| &mut m.claimed_at, self.shared.clock.now());
                 Ok(())
             }
-            Err(WriteError::Refused(refusal)) => {
-                self.sending(unit);
-                let held = self.driver.read(target, fence::span(register)).await.ok().as_ref().and_then(fence::held);
-                Err(fence::refused(self.units[unit].name.as_str(), epoch, refusal, held))
+            Err(WriteError::Refused(error) | WriteError::MayHaveReached(error) | WriteError::NotSent(Obstacle::Driver(error))) => {
+                Err(error)
             }
-            Err(WriteError::MayHaveReached(error) | WriteError::NotSent(Obstacle::Driver(error))) => Err(error),
             Err(WriteError::NotSent(obstacle)) => Err(DriverError::unreachable(format!("not claimed: {obstacle}"))),
         }
     }
@@ -123,39 +151,46 @@ impl<D: Driver> Task<D> {
         if job.reply.is_closed() {
             return;
         }
-        self.commands_in_a_row += 1;
         let outcome = match self.prospect(job.unit) {
             Ok(()) => self.prepare(job.unit).await,
             Err(error) => Err(error),
         };
         let outcome = match outcome {
-            Ok(()) => self.fetch(job.unit, &job.tag).await,
+            Ok(()) => self.fetch(job.unit, job.tag).await,
             Err(error) => Err(error),
         };
         // A caller who has stopped waiting finds the sample where the sink put it.
         let _ = job.reply.send(outcome);
     }
 
-    async fn fetch(&mut self, unit: usize, tag: &Name) -> Result<Sample, DriverError> {
-        let started = now();
-        let Unit { target, tags, .. } = &self.units[unit];
-        let Some(spec) = tags.get(tag) else { return Err(DriverError::permanent(format!("no tag {tag}"))) };
-        let (target, span) = (*target, Span::of(spec));
-        self.sending(unit);
-        let cells = self.driver.read(target, span).await;
-        self.command_done(unit, cells.as_ref().err(), started);
-        let mut board = self.shared.board.lock();
-        let sample = match cells.map(|cells| register::decode(&self.units[unit].tags[tag], &cells, 0)) {
-            Ok(Ok(value)) => board.good(unit, tag, value),
-            Ok(Err(no_value)) => board.no_value(unit, tag, no_value.reason()),
-            Err(error) => {
-                if error.is_an_answer() {
-                    board.bad(unit, tag, error.reason());
-                }
-                return Err(error);
+    async fn fetch(&mut self, unit: usize, tag: usize) -> Result<Sample, DriverError> {
+        let started = self.line_free_at();
+        if let Some(request) = self.driver.plan(unit, &[tag]).pop() {
+            self.sending(unit);
+            let answer = self.driver.read(unit, &request).await;
+            self.command_done(unit, answer.as_ref().err(), started);
+            let mut board = self.shared.board.lock();
+            if let Some(refusal) = answer.as_ref().err().filter(|error| error.is_an_answer()) {
+                board.failed(unit, [tag], refusal);
             }
+            board.answered(unit, &request.tags, answer?);
+        } else {
+            self.shared.board.lock().state(unit, &[tag], started);
+        }
+        Ok(self.shared.board.lock().last(unit, tag))
+    }
+
+    /// Somebody's own question. Whatever comes of it says nothing about the declared devices.
+    pub(super) async fn probe(&mut self, job: ProbeJob) {
+        if job.reply.is_closed() {
+            return;
+        }
+        let outcome = match self.keep_connected().await {
+            Ok(()) => self.driver.probe(job.unit_id, &job.question).await,
+            Err(error) => Err(error),
         };
-        sample.ok_or_else(|| DriverError::permanent(format!("{tag} cannot be read")))
+        // Nobody else has a use for it.
+        let _ = job.reply.send(outcome);
     }
 
     /// Refuses a command at once for which there is no prospect.
@@ -170,15 +205,12 @@ impl<D: Driver> Task<D> {
 
     /// Makes sure that there is a connection on which the device listens to this owner.
     async fn prepare(&mut self, unit: usize) -> Result<(), DriverError> {
-        if self.was_closed_idle() || !self.turns.is_up(now()) {
-            self.connect().await?;
-        }
-        let started = now();
-        let claimed = self.claim(unit).await;
-        if let Err(error) = &claimed {
-            self.device_failed(unit, error, started);
-        }
-        claimed
+        self.keep_connected().await?;
+        self.introduce(unit).await
+    }
+
+    async fn keep_connected(&mut self) -> Result<(), DriverError> {
+        if self.was_closed_idle() || !self.turns.is_up(now()) { self.connect().await } else { Ok(()) }
     }
 
     fn command_done(&mut self, unit: usize, error: Option<&DriverError>, started: Instant) {
@@ -197,12 +229,12 @@ impl<D: Driver> Task<D> {
 
 /// What a driver says of a write, held against what the departure saw. A frame that has left may have reached the device, whatever
 /// else is said; and one that was confirmed without having left was sent without asking.
-fn honest(outcome: Result<(), WriteError>, departure: &Departure) -> Result<(), WriteError> {
+fn honest<T>(outcome: Result<T, WriteError>, departure: &Departure) -> Result<T, WriteError> {
     match outcome {
         Err(WriteError::NotSent(obstacle)) if departure.has_left() => {
             Err(WriteError::MayHaveReached(DriverError::protocol(format!("the driver denies a frame that has left: {obstacle}"))))
         }
-        Ok(()) if !departure.has_left() => {
+        Ok(_) if !departure.has_left() => {
             tracing::error!("a driver confirms a write that it did not ask for");
             Err(WriteError::MayHaveReached(DriverError::protocol("the driver did not ask before it sent")))
         }

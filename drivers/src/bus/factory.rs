@@ -9,6 +9,7 @@
 //! What a task leaves to its successor: counters, milestones, last values, the journal and the handles. What it does not: the driver,
 //! the connection, the health of devices and whatever made it fail.
 
+use super::BusSpec;
 use super::handle::Shared;
 use super::options::Progress;
 use super::task::Task;
@@ -16,19 +17,24 @@ use crate::driver::Driver;
 use crate::link::CONNECT_TIMEOUT;
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// A bus reports progress at least so often while it has nothing to do.
 pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-type Drive = dyn Fn(Arc<Shared>, u64, Progress) -> BoxFuture<'static, ()> + Send + Sync;
+type Drive = dyn Fn(Arc<Shared>, f64, u64, Progress) -> BoxFuture<'static, ()> + Send + Sync;
 
 /// Makes the tasks of one bus. Cheap to clone.
 #[derive(Clone)]
 pub struct BusFactory {
     shared: Arc<Shared>,
     drive: Arc<Drive>,
+    /// What its driver adds to the longest turn.
+    patience: Duration,
+    /// By which part of their interval its polls are shifted.
+    phase: f64,
 }
 
 /// One run of a bus. Dropping it, or the future of [`BusTask::run`], closes the connection and fails what is waiting.
@@ -50,10 +56,22 @@ impl Drop for Open {
 }
 
 impl BusFactory {
-    pub(super) fn new<D: Driver + 'static>(driver: impl Fn() -> D + Send + Sync + 'static, shared: Arc<Shared>) -> Self {
-        let drive =
-            move |shared, task, progress| -> BoxFuture<'static, ()> { Box::pin(Task::new(driver(), shared, task, progress).drive()) };
-        Self { shared, drive: Arc::new(drive) }
+    pub(super) fn new<D: Driver + 'static>(driver: impl Fn(&BusSpec) -> D + Send + Sync + 'static, shared: Arc<Shared>) -> Self {
+        // The driver that is asked serves the first run.
+        let first = driver(&shared.spec);
+        let (patience, first) = (first.patience(), parking_lot::Mutex::new(Some(first)));
+        let drive = move |shared: Arc<Shared>, phase, task, progress| -> BoxFuture<'static, ()> {
+            let driver = first.lock().take().unwrap_or_else(|| driver(&shared.spec));
+            Box::pin(Task::new(driver, shared, phase).drive(task, progress))
+        };
+        Self { shared, drive: Arc::new(drive), patience, phase: 0.0 }
+    }
+
+    /// The same with polls that fall between those of the process's other buses. 200 buses that are opened together would wake together
+    /// for ever, and the last be 200 x 15 us = 3 ms late. Steps of the golden ratio spread any number of them evenly.
+    pub(crate) fn staggered(self) -> Self {
+        static OPENED: AtomicU32 = AtomicU32::new(0);
+        Self { phase: (f64::from(OPENED.fetch_add(1, Ordering::Relaxed)) * 0.618_033_988_75).fract(), ..self }
     }
 
     /// A task for the bus. Commands are taken in from here on; an earlier task, if it still runs, ends before its next command.
@@ -62,7 +80,7 @@ impl BusFactory {
     pub fn task(&self, progress: Progress) -> BusTask {
         let task = self.shared.lanes.open();
         let _open = Open { shared: Arc::clone(&self.shared), task };
-        BusTask { drive: (self.drive)(Arc::clone(&self.shared), task, progress), _open }
+        BusTask { drive: (self.drive)(Arc::clone(&self.shared), self.phase, task, progress), _open }
     }
 
     /// The longest time between two reports of progress of a bus that is well: a command that finds the connection down connects, claims
@@ -70,7 +88,7 @@ impl BusFactory {
     #[must_use]
     pub fn longest_turn(&self) -> Duration {
         let timeout = self.shared.spec.devices.values().map(|device| device.timeout).max().unwrap_or_default();
-        CONNECT_TIMEOUT + timeout * 3 + PROGRESS_EVERY
+        CONNECT_TIMEOUT + timeout * 3 + self.patience + PROGRESS_EVERY
     }
 }
 

@@ -6,22 +6,20 @@
 use super::board::Board;
 use super::factory::BusFactory;
 use super::journal::{Journal, WriteEntry};
-use super::lanes::{Lanes, QUEUE_LEN, ReadJob, Refusal, WriteJob, Written};
+use super::lanes::{Lanes, ProbeJob, QUEUE_LEN, ReadJob, Refusal, WriteJob, Written};
 use super::milestones::{Milestones, Progressed};
 use super::options::BusOptions;
 use super::stats::{BusStats, DeviceStats, QueueStats};
 use super::{BusSpec, Sink};
 use crate::clock::Clock;
 use crate::departure::{Departure, Guard};
-use crate::driver::{Cause, Driver, DriverError, Obstacle, WriteError};
-use crate::gate::Pass;
-use crate::link::Link;
-use crate::modbus::{ModbusTcp, register};
-use labkeeper_model::site::{DriverKind, TagSpec};
+use crate::driver::{Cause, Driver, DriverError, Obstacle, Order, WriteError};
+use labkeeper_model::site::TagSpec;
 use labkeeper_model::{Name, Sample, Value};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -36,11 +34,23 @@ pub(super) struct Shared {
     pub(super) stats: Mutex<BusStats>,
     pub(super) progressed: Progressed,
     pub(super) journal: Arc<Journal>,
+    /// The number of the next write. It begins at the time in microseconds: one epoch may open the same bus more than once.
+    orders: AtomicU64,
 }
 
 impl Shared {
+    /// A write with an id of its own.
+    pub(super) fn order(&self, device: usize, tag: usize, value: Value) -> Order {
+        Order { device, tag, value, id: format!("{}-{}", self.options.epoch, self.orders.fetch_add(1, Ordering::Relaxed)) }
+    }
+
+    /// A write of the bus's own, which needs the permit alone.
+    pub(super) fn permitted(&self) -> Arc<Departure> {
+        self.departure(Box::new(|| Ok(())))
+    }
+
     /// A write that may leave only while the owner has its permit, and then only if its own guard agrees.
-    pub(super) fn departure(&self, guard: Guard) -> Arc<Departure> {
+    fn departure(&self, guard: Guard) -> Arc<Departure> {
         let permit = Arc::clone(&self.options.permit);
         let both = move || permit().and_then(|()| guard());
         Arc::new(Departure::new(Box::new(both), Arc::clone(&self.clock)))
@@ -63,21 +73,10 @@ impl Drop for Waiting {
 }
 
 impl BusHandle {
-    /// Makes a bus with the driver that its devices name. Nothing happens before the factory's task runs.
-    #[must_use]
-    pub fn open(spec: BusSpec, options: BusOptions, sink: Arc<dyn Sink>, clock: Arc<dyn Clock>) -> (Self, BusFactory) {
-        match spec.driver {
-            DriverKind::ModbusTcp => {
-                let link = link(&spec, &options);
-                Self::open_with(move || ModbusTcp::new(link.clone()), spec, options, sink, clock)
-            }
-        }
-    }
-
     /// Makes a bus with a driver of the caller's; `driver` makes one for each start of the bus's task.
     #[must_use]
     pub fn open_with<D: Driver + 'static>(
-        driver: impl Fn() -> D + Send + Sync + 'static,
+        driver: impl Fn(&BusSpec) -> D + Send + Sync + 'static,
         spec: BusSpec,
         options: BusOptions,
         sink: Arc<dyn Sink>,
@@ -91,6 +90,7 @@ impl BusHandle {
             stats: Mutex::new(BusStats { devices, ..BusStats::default() }),
             progressed: Progressed::new(spec.devices.keys().cloned()),
             journal: Arc::default(),
+            orders: AtomicU64::new(clock.now().0.unsigned_abs() / 1_000),
             spec,
             options,
             clock,
@@ -132,12 +132,12 @@ impl BusHandle {
         guard: impl Fn() -> Result<(), String> + Send + 'static,
     ) -> Result<Written, WriteError> {
         let not_sent = |error: DriverError| WriteError::NotSent(Obstacle::Driver(error));
-        let (unit, spec) = self.find(device, tag).map_err(not_sent)?;
-        let cells = register::encode(spec, &value).map_err(|unfit| not_sent(DriverError::permanent(format!("{device}/{tag}: {unfit}"))))?;
+        let (unit, number, spec) = self.find(device, tag).map_err(not_sent)?;
+        let value = spec.accept(&value).map_err(|unfit| not_sent(DriverError::permanent(format!("{device}/{tag}: {unfit}"))))?;
         let (reply, answer) = oneshot::channel();
         let departure = self.shared.departure(Box::new(guard));
         let waiting = Waiting(Arc::clone(&departure));
-        let job = WriteJob { unit, tag: tag.clone(), first: spec.register, cells, departure, reply };
+        let job = WriteJob { order: self.shared.order(unit, number, value), tag: tag.clone(), departure, reply };
         match self.shared.lanes.push_write(job) {
             Err(Refusal::Full) => {
                 self.count(device, |queues| queues.writes_refused += 1);
@@ -161,13 +161,12 @@ impl BusHandle {
     /// # Errors
     /// [`DriverError`], by what to do next. The sink has been told of it, if there was a request.
     pub async fn read(&self, device: &Name, tag: &Name) -> Result<Sample, DriverError> {
-        let (unit, spec) = self.find(device, tag)?;
+        let (unit, number, spec) = self.find(device, tag)?;
         if !spec.access.is_readable() {
             return Err(DriverError::permanent(format!("{device}/{tag} is write-only")));
         }
         let (reply, answer) = oneshot::channel();
-        let stopped = || DriverError::unreachable("the bus was stopped");
-        match self.shared.lanes.push_read(ReadJob { unit, tag: tag.clone(), reply }) {
+        match self.shared.lanes.push_read(ReadJob { unit, tag: number, reply }) {
             Err(Refusal::Full) => {
                 self.count(device, |queues| queues.reads_refused += 1);
                 return Err(DriverError::Transient { cause: Cause::Busy, message: format!("too many reads are waiting for {device}") });
@@ -176,6 +175,19 @@ impl BusHandle {
             Ok(()) => {}
         }
         answer.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Asks a unit something that no tag declares, over the owner's connection: see [`Driver::probe`]. No sample comes of it.
+    ///
+    /// # Errors
+    /// [`DriverError`], by what to do next.
+    pub async fn probe(&self, unit_id: u8, question: &str) -> Result<String, DriverError> {
+        let (reply, answer) = oneshot::channel();
+        match self.shared.lanes.push_probe(ProbeJob { unit_id, question: question.to_owned(), reply }) {
+            Err(Refusal::Full) => Err(DriverError::Transient { cause: Cause::Busy, message: "too many reads are waiting".into() }),
+            Err(Refusal::Closed) => Err(stopped()),
+            Ok(()) => answer.await.unwrap_or_else(|_| Err(stopped())),
+        }
     }
 
     /// What the bus has done so far.
@@ -220,24 +232,17 @@ impl BusHandle {
         }
     }
 
-    /// A device's number in the order of names, and a tag of it.
-    fn find(&self, device: &Name, tag: &Name) -> Result<(usize, &TagSpec), DriverError> {
+    /// The numbers of a device and of its tag in the order of names, and the tag.
+    fn find(&self, device: &Name, tag: &Name) -> Result<(usize, usize, &TagSpec), DriverError> {
         let spec = self.spec();
         let found = spec.devices.iter().enumerate().find(|(_, (name, _))| *name == device);
         let (unit, (_, device_spec)) =
             found.ok_or_else(|| DriverError::permanent(format!("no device {device} on the bus to {}", spec.address)))?;
-        let tag = device_spec.tags.get(tag).ok_or_else(|| DriverError::permanent(format!("{device} has no tag {tag}")))?;
-        Ok((unit, tag))
+        let found = device_spec.tags.get(tag).ok_or_else(|| DriverError::permanent(format!("{device} has no tag {tag}")))?;
+        Ok((unit, device_spec.tags.range::<Name, _>(..tag).count(), found))
     }
 }
 
-/// How the devices of a bus are connected to.
-fn link(spec: &BusSpec, options: &BusOptions) -> Link {
-    let gate = spec.gate().map(|(segment, address)| Pass {
-        address: address.to_owned(),
-        segment: segment.clone(),
-        epoch: options.epoch,
-        node: options.node.clone(),
-    });
-    Link { address: spec.address.clone(), source: options.source, write_timeout: options.write_timeout, gate }
+fn stopped() -> DriverError {
+    DriverError::unreachable("the bus was stopped")
 }

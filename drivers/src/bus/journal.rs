@@ -2,7 +2,7 @@
 //!
 //! An entry is made when its [`Writing`] ends, however it ends: a bus that is stopped in the middle of a write leaves an entry too.
 //!
-//! It knows nothing of values and registers.
+//! It knows nothing of values.
 
 use crate::departure::Departure;
 use crate::driver::WriteError;
@@ -30,9 +30,9 @@ pub enum Fate {
 
 impl Fate {
     /// What an outcome says of it.
-    pub(super) const fn of(outcome: &Result<(), WriteError>) -> Self {
+    pub(super) const fn of<T>(outcome: &Result<T, WriteError>) -> Self {
         match outcome {
-            Ok(()) => Self::Acknowledged,
+            Ok(_) => Self::Acknowledged,
             Err(WriteError::Refused(_)) => Self::Refused,
             Err(WriteError::NotSent(_)) => Self::NotSent,
             Err(WriteError::MayHaveReached(_)) => Self::Unknown,

@@ -11,10 +11,8 @@
 //!
 //! It knows nothing of drivers.
 
-use crate::cells::Cells;
 use crate::departure::Departure;
-use crate::driver::{DriverError, WriteError};
-use labkeeper_model::site::Register;
+use crate::driver::{Delivery, DriverError, Order, WriteError};
 use labkeeper_model::{Name, Sample, Timestamp};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -25,19 +23,19 @@ use tokio::sync::{Notify, oneshot};
 /// person notices; behind more than that a command is better refused at once than carried out late.
 pub const QUEUE_LEN: usize = 32;
 
-/// A write that the device confirmed.
+/// A write that has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
     /// When the confirmation arrived.
     pub at: Timestamp,
+    /// Whether at the device, or only at somebody between.
+    pub delivery: Delivery,
 }
 
 /// A write that waits.
 pub(super) struct WriteJob {
-    pub(super) unit: usize,
+    pub(super) order: Order,
     pub(super) tag: Name,
-    pub(super) first: Register,
-    pub(super) cells: Cells,
     pub(super) departure: Arc<Departure>,
     pub(super) reply: oneshot::Sender<Result<Written, WriteError>>,
 }
@@ -45,14 +43,22 @@ pub(super) struct WriteJob {
 /// A single read that waits.
 pub(super) struct ReadJob {
     pub(super) unit: usize,
-    pub(super) tag: Name,
+    pub(super) tag: usize,
     pub(super) reply: oneshot::Sender<Result<Sample, DriverError>>,
 }
 
-/// Either.
+/// A question of somebody who explores.
+pub(super) struct ProbeJob {
+    pub(super) unit_id: u8,
+    pub(super) question: String,
+    pub(super) reply: oneshot::Sender<Result<String, DriverError>>,
+}
+
+/// Any of them.
 pub(super) enum Job {
     Write(WriteJob),
     Read(ReadJob),
+    Probe(ProbeJob),
 }
 
 /// Why a command is not taken in.
@@ -67,7 +73,7 @@ pub(super) enum Refusal {
 #[derive(Default)]
 struct Lane {
     writes: VecDeque<WriteJob>,
-    reads: VecDeque<ReadJob>,
+    reads: VecDeque<Job>,
 }
 
 struct Inner {
@@ -119,12 +125,22 @@ impl Lanes {
 
     /// Takes a write in.
     pub(super) fn push_write(&self, job: WriteJob) -> Result<(), Refusal> {
-        self.push(job.unit, |lane| &mut lane.writes, job)
+        self.push(job.order.device, |lane| &mut lane.writes, job)
     }
 
     /// Takes a single read in.
     pub(super) fn push_read(&self, job: ReadJob) -> Result<(), Refusal> {
-        self.push(job.unit, |lane| &mut lane.reads, job)
+        self.push(job.unit, |lane| &mut lane.reads, Job::Read(job))
+    }
+
+    /// Takes a probe in. It is of no device, and waits with the first one's reads.
+    pub(super) fn push_probe(&self, job: ProbeJob) -> Result<(), Refusal> {
+        self.push(0, |lane| &mut lane.reads, Job::Probe(job))
+    }
+
+    /// Whether no task has begun after this one.
+    pub(super) fn is_newest(&self, task: u64) -> bool {
+        self.inner.lock().task == task
     }
 
     fn push<T>(&self, unit: usize, queue: impl FnOnce(&mut Lane) -> &mut VecDeque<T>, job: T) -> Result<(), Refusal> {
@@ -165,7 +181,7 @@ impl Lanes {
         let (first, count) = (inner.next, inner.devices.len());
         for unit in (0..count).map(|i| (first + i) % count) {
             let lane = &mut inner.devices[unit];
-            let job = lane.writes.pop_front().map(Job::Write).or_else(|| lane.reads.pop_front().map(Job::Read));
+            let job = lane.writes.pop_front().map(Job::Write).or_else(|| lane.reads.pop_front());
             if job.is_some() {
                 inner.next = unit + 1;
                 return Ok(job);

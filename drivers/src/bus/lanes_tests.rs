@@ -3,25 +3,26 @@
 use super::*;
 use crate::clock::SystemClock;
 use futures::FutureExt;
-use labkeeper_model::site::Table;
+use labkeeper_model::Value;
 
 type Answer<T, E> = oneshot::Receiver<Result<T, E>>;
 
 fn write(unit: usize) -> (WriteJob, Answer<Written, WriteError>) {
     let (reply, answer) = oneshot::channel();
     let departure = Arc::new(Departure::new(Box::new(|| Ok(())), Arc::new(SystemClock)));
-    let first = Register { table: Table::Holding, address: 0 };
-    (WriteJob { unit, tag: Name::new("a").unwrap(), first, cells: Cells::Words(vec![0]), departure, reply }, answer)
+    let order = Order { device: unit, tag: 0, value: Value::U64(0), id: String::new() };
+    (WriteJob { order, tag: Name::new("a").unwrap(), departure, reply }, answer)
 }
 
 fn read(unit: usize) -> ReadJob {
-    ReadJob { unit, tag: Name::new("a").unwrap(), reply: oneshot::channel().0 }
+    ReadJob { unit, tag: 0, reply: oneshot::channel().0 }
 }
 
 /// What is taken next: `w0` is a write of device 0. Nothing if it would wait, or there is a newer task.
 fn take(lanes: &Lanes, task: u64) -> Option<String> {
     match lanes.take(task).now_or_never()?? {
-        Job::Write(job) => Some(format!("w{}", job.unit)),
+        Job::Write(job) => Some(format!("w{}", job.order.device)),
+        Job::Probe(job) => Some(job.question),
         Job::Read(job) => Some(format!("r{}", job.unit)),
     }
 }

@@ -4,7 +4,7 @@
 //! dead device stalls nobody but its neighbours on the same wire, and those only within the bound that the turns keep.
 //!
 //! ```text
-//!   handle.rs ── commands ──► lanes.rs ──► task.rs, commands.rs ──► driver
+//!   handle.rs ── commands ──► lanes.rs ──► task.rs, commands.rs, polls.rs ──► driver
 //!       ▲                                     │      ▲
 //!       └── stats.rs, milestones.rs, journal.rs ◄─┘      └── factory.rs, at each start
 //! ```
@@ -15,6 +15,8 @@
 //!
 //! A task that panics or hangs is made anew by whoever runs it; the handles stay.
 //!
+//! It knows no protocol: a driver speaks to it in values per tag.
+//!
 //! It knows nothing of leases and setpoints: the owner brings a permit and each write a guard, which are asked right before the frame is
 //! sent. Nothing is written to a device before it has been read once.
 
@@ -22,12 +24,16 @@ mod board;
 mod commands;
 mod factory;
 mod handle;
+mod heartbeat;
 mod journal;
 mod lanes;
 mod milestones;
 mod options;
+mod polls;
+mod round;
 mod stats;
 mod task;
+mod timer;
 
 pub use factory::{BusFactory, BusTask};
 pub use handle::BusHandle;
@@ -49,9 +55,12 @@ pub trait Sink: Send + Sync {
     /// While a device or its connection is in its back-off, nothing is read and nothing is reported.
     fn sample(&self, device: &Name, tag: &Name, sample: Sample);
 
-    /// After a bad reading: the device answered, and what it says is no value, as of a sensor that is broken. So whatever was good before says
-    /// nothing about now, which it does where an answer is only missing.
+    /// After a reading that is not good: the device has spoken, and that is no value to rely on, as of a sensor that is broken. So whatever was
+    /// good before says nothing about now, which it does where an answer is only missing.
     fn no_value(&self, _device: &Name, _tag: &Name) {}
+
+    /// Before a sample that is not good for another reason than the one before it: why, for people. `None`: it is good again.
+    fn why(&self, _device: &Name, _tag: &Name, _words: Option<&str>) {}
 }
 
 /// What one connection is for.

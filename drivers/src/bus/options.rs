@@ -28,6 +28,8 @@ pub struct BusOptions {
     pub write_timeout: Duration,
     /// The right to drive.
     pub permit: Permit,
+    /// How this node enters brokers.
+    pub mqtt: crate::mqtt::Access,
 }
 
 impl BusOptions {
@@ -45,13 +47,14 @@ impl Default for BusOptions {
             source: None,
             write_timeout: Self::WRITE_TIMEOUT_DEFAULT,
             permit: Arc::new(|| Ok(())),
+            mqtt: crate::mqtt::Access::default(),
         }
     }
 }
 
 impl fmt::Debug for BusOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, epoch, session, source, write_timeout, permit: _ } = self;
+        let Self { node, epoch, session, source, write_timeout, .. } = self;
         let mut out = f.debug_struct("BusOptions");
         out.field("node", node).field("epoch", epoch).field("session", session);
         out.field("source", source).field("write_timeout", write_timeout).finish_non_exhaustive()

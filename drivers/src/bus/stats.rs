@@ -75,7 +75,9 @@ pub struct DeviceStats {
     pub skipped: u64,
     /// Polls that took longer than their interval.
     pub overruns: u64,
-    /// The interval that polls have: the declared one, or a multiple of it while polls take longer.
+    /// Writes that were answered later than the device's `effect`.
+    pub slow_writes: u64,
+    /// The interval that its fastest polls have: the declared one, or a multiple of it while polls take longer.
     pub poll_interval_effective: Duration,
     /// Its commands.
     pub queues: QueueStats,

@@ -1,117 +1,119 @@
 //! The shell of a bus: waits, does what the turns say, and passes on what came of it.
 //!
-//! | came of a request | samples | turns |
-//! |---|---|---|
-//! | an answer | good, or bad where the cells are no value | go on |
-//! | a refusal, "busy" | bad (device error) for the tags of the request | go on |
-//! | a refused range | none yet: the request is split and done again | go on |
-//! | no proper answer | bad for all tags of the device | the device steps back |
-//! | no connection | bad for all tags of all devices | all step back |
-//! | the device had closed a connection that was idle | none | it is opened anew, and the request done again |
-//!
-//! It decides nothing: not whose turn it is, not when to try again, not whether a write is allowed. Commands are in `commands.rs`.
+//! It decides nothing: not whose turn it is, not when to try again, not whether a write is allowed. Polls are in `polls.rs`,
+//! commands in `commands.rs`.
 
 use super::factory::PROGRESS_EVERY;
 use super::handle::Shared;
+use super::heartbeat::Pulse;
 use super::lanes::Job;
 use super::options::Progress;
+use super::round::Round;
 use super::stats::DeviceStats;
-use crate::driver::{Cause, Driver, DriverError, Target};
-use crate::modbus::register;
-use crate::pace::Paced;
-use crate::plan::ReadPlan;
+use super::timer::{FAST, Timer, now};
+use crate::driver::{Driver, DriverError};
 use crate::turn::{Turn, Turns};
 use labkeeper_model::Name;
-use labkeeper_model::site::{DeviceSpec, Fencing, Register, TagSpec};
-use std::collections::BTreeMap;
+use labkeeper_model::site::DeviceSpec;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Most commands in a row while a poll is due. Of 33 requests one is a poll's then: at 10 ms each, a value every 0.33 s
 /// even under a flood of commands.
 const COMMANDS_IN_A_ROW_MAX: u32 = 32;
 
+/// One device.
 pub(super) struct Unit {
     pub(super) name: Name,
-    pub(super) target: Target,
-    pub(super) tags: BTreeMap<Name, TagSpec>,
-    plan: ReadPlan,
-    /// Where the device compares epochs.
-    pub(super) fence: Option<Register>,
+    pub(super) timeout: Duration,
+    /// How long a write may still act after it has left.
+    pub(super) effect: Duration,
+    /// Whether it was greeted on this connection.
+    pub(super) greeted: bool,
     /// Whether it has this owner's epoch from this connection.
     pub(super) claimed: bool,
+    /// Whether this run has read all of it.
+    pub(super) is_read: bool,
+    /// Why it is not there, if that was said on this connection.
+    pub(super) gone: Option<DriverError>,
 }
 
 /// One run of a bus.
-pub(super) struct Task<D> {
+pub(super) struct Task<D: Driver> {
     pub(super) driver: D,
     pub(super) units: Vec<Unit>,
+    pub(super) rounds: Vec<Round<D::Question>>,
+    pub(super) pulses: Vec<Pulse>,
     pub(super) turns: Turns,
     pub(super) shared: Arc<Shared>,
-    /// Which run it is.
-    number: u64,
-    progress: Progress,
-    pub(super) commands_in_a_row: u32,
-}
-
-/// The monotonic clock, which a test can pause.
-pub(super) fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
+    is_fast: bool,
+    commands_in_a_row: u32,
 }
 
 fn jitter() -> f64 {
     rand::random()
 }
 
-/// Waits until a turn is to be taken; with nothing to do, until progress is to be reported.
-async fn until(turn: Turn) {
-    if let Turn::Wait { until } = turn {
-        let latest = now() + PROGRESS_EVERY;
-        tokio::time::sleep_until(until.map_or(latest, |until| until.min(latest)).into()).await;
-    }
-}
-
-fn unit((name, device): (&Name, &DeviceSpec)) -> Unit {
-    let fence = match device.fencing {
-        Fencing::DeviceToken { register } => Some(register),
-        _ => None,
-    };
-    let target = Target { unit_id: device.unit_id, timeout: device.timeout };
-    Unit { name: name.clone(), target, tags: device.tags.clone(), plan: ReadPlan::new(&device.tags), fence, claimed: false }
-}
-
-/// A device of which nothing can be read has its turns too: to be connected to and claimed, before somebody writes to it.
-fn turns_of(plan: &ReadPlan) -> usize {
-    plan.requests().len().max(1)
-}
-
 impl<D: Driver> Task<D> {
-    /// A run that has not begun.
-    pub(super) fn new(driver: D, shared: Arc<Shared>, number: u64, progress: Progress) -> Self {
-        let devices = &shared.spec.devices;
-        let units: Vec<Unit> = devices.iter().map(unit).collect();
-        let shapes = devices.values().zip(&units).map(|(device, unit)| (device.poll, turns_of(&unit.plan)));
+    /// A run that has not begun. If it polls fast, its polls are shifted by `phase`.
+    pub(super) fn new(driver: D, shared: Arc<Shared>, phase: f64) -> Self {
+        let (devices, at) = (&shared.spec.devices, now());
+        let unit = |(name, device): (&Name, &DeviceSpec)| {
+            let (timeout, effect) = (device.timeout, device.effect.unwrap_or(shared.options.write_timeout));
+            Unit { name: name.clone(), timeout, effect, greeted: false, claimed: false, is_read: false, gone: None }
+        };
+        let units = devices.iter().map(unit).collect();
+        let pulses = devices.values().enumerate().filter_map(|(unit, device)| Pulse::of(unit, device, at)).collect();
+        let rounds: Vec<_> = devices.values().enumerate().map(|(unit, device)| Round::all(&driver, unit, device)).collect();
+        let is_fast = rounds.iter().flatten().any(|round| round.interval <= FAST);
         // The first poll is due when the bus is made: a new owner reads the hardware first.
-        let turns = Turns::new(shapes, now());
-        Self { driver, units, turns, shared, number, progress, commands_in_a_row: 0 }
+        let turns = Turns::new(rounds.iter().map(|of_unit| of_unit.iter().map(|round| (round.interval, round.turns()))), at);
+        let turns = turns.kept_alive(D::IS_TOLD).shifted(if is_fast { phase } else { 0.0 });
+        Self { driver, units, rounds: rounds.into_iter().flatten().collect(), pulses, turns, shared, is_fast, commands_in_a_row: 0 }
     }
 
-    /// Runs until there is a newer run. Dropping the future stops it, at any point.
-    pub(super) async fn drive(mut self) {
-        loop {
-            (self.progress)();
-            let turn = self.turns.next(now());
-            let idle = matches!(turn, Turn::Wait { .. });
-            let commands = idle || self.commands_in_a_row < COMMANDS_IN_A_ROW_MAX;
+    /// Runs until there is a newer run than the one of this number. Dropping the future stops it, at any point.
+    pub(super) async fn drive(mut self, number: u64, progress: Progress) {
+        let timer = Timer::new(self.is_fast);
+        while self.shared.lanes.is_newest(number) {
+            for pulse in 0..self.pulses.len() {
+                if self.pulses[pulse].due <= now() {
+                    progress();
+                    self.beat(pulse).await;
+                }
+            }
+            progress();
+            let at = now();
+            let turn = self.turns.next(at);
+            let commands = matches!(turn, Turn::Wait { .. }) || self.commands_in_a_row < COMMANDS_IN_A_ROW_MAX;
+            let (due, listens) = (self.due(turn, at), D::IS_TOLD && self.driver.is_connected());
             tokio::select! {
                 biased;
-                job = self.shared.lanes.take(self.number), if commands => match job {
-                    Some(Job::Write(job)) => self.write(job).await,
-                    Some(Job::Read(job)) => self.read(job).await,
+                job = self.shared.lanes.take(number), if commands => match job {
+                    Some(job) => self.serve(job).await,
                     None => return,
                 },
-                () = until(turn) => self.take(turn).await,
+                () = timer.until(due) => self.take(turn).await,
+                // The end of the connection has been reported to everybody; the turns know when to try again.
+                news = self.driver.pushed(), if listens => drop(self.hear(news)),
             }
+            // News and polls that ask for nothing need no waiting, and must not keep the thread.
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    /// When a turn is to be taken; with nothing to do, when a heartbeat or progress is due.
+    fn due(&self, turn: Turn, at: Instant) -> Instant {
+        let Turn::Wait { until } = turn else { return at };
+        self.pulses.iter().map(|pulse| pulse.due).chain(until).fold(at + PROGRESS_EVERY, Instant::min)
+    }
+
+    async fn serve(&mut self, job: Job) {
+        self.commands_in_a_row = self.commands_in_a_row.saturating_add(1);
+        match job {
+            Job::Write(job) => self.write(job).await,
+            Job::Read(job) => self.read(job).await,
+            Job::Probe(job) => self.probe(job).await,
         }
     }
 
@@ -123,20 +125,27 @@ impl<D: Driver> Task<D> {
             Turn::Connect => drop(self.connect().await),
             // The next turn is to connect.
             Turn::Read { .. } if self.was_closed_idle() => {}
-            Turn::Read { unit, request } => self.poll(unit, request).await,
+            Turn::Read { round, request } => self.poll(round, request).await,
         }
+    }
+
+    /// When the next request can be sent.
+    pub(super) fn line_free_at(&self) -> Instant {
+        self.driver.quiet_until().into_iter().fold(now(), Instant::max)
     }
 
     /// Whether the other end has closed the connection while nobody used it, which is its right and nobody's fault.
     pub(super) fn was_closed_idle(&mut self) -> bool {
-        let is_closed = self.turns.is_silent(now()) && self.driver.has_hung_up();
+        let at = now();
+        let is_closed =
+            if self.driver.is_connected() { self.turns.is_silent(at) && self.driver.has_hung_up() } else { self.turns.is_up(at) };
         if is_closed {
             self.forget_connection();
         }
         is_closed
     }
 
-    fn forget_connection(&mut self) {
+    pub(super) fn forget_connection(&mut self) {
         tracing::debug!(devices = ?self.names(), "the connection was closed while it was idle");
         self.driver.close();
         self.turns.link_lost(now());
@@ -149,18 +158,16 @@ impl<D: Driver> Task<D> {
             Ok(()) => self.connected(),
             Err(error) => self.connect_failed(error),
         }
-        self.shared.stats.lock().link = self.turns.link_health();
         outcome
     }
 
     fn connected(&mut self) {
         self.turns.connected(now());
+        self.shared.stats.lock().link = self.turns.link_health();
         let (at, past_a_gate) = (self.shared.clock.now(), self.shared.spec.gate().is_some());
         for (i, unit) in self.units.iter_mut().enumerate() {
-            // What was split is tried whole again: the device may be another one, or in another state.
-            unit.plan = ReadPlan::new(&unit.tags);
-            unit.claimed = false;
-            self.turns.replanned(i, turns_of(&unit.plan));
+            (unit.greeted, unit.claimed, unit.gone) = (false, false, None);
+            self.shared.board.lock().doubt(i);
             self.shared.progressed.pass(&unit.name, |m| &mut m.connected_at, at);
             if past_a_gate {
                 self.shared.progressed.pass(&unit.name, |m| &mut m.claimed_at, at);
@@ -169,106 +176,25 @@ impl<D: Driver> Task<D> {
         tracing::debug!(devices = ?self.names(), "connected");
     }
 
-    fn connect_failed(&mut self, error: &DriverError) {
+    pub(super) fn connect_failed(&mut self, error: &DriverError) {
         self.turns.connect_failed(now(), jitter());
         let mut stats = self.shared.stats.lock();
+        stats.link = self.turns.link_health();
         stats.connect_errors += 1;
         stats.last_connect_error = Some(error.to_string());
         drop(stats);
         for unit in 0..self.units.len() {
-            self.shared.board.lock().all_bad(unit, error.reason());
+            self.shared.board.lock().all_failed(unit, error);
             self.fenced(unit, error);
             self.note(unit, |device| device.last_error = Some(error.to_string()));
         }
     }
 
-    /// One request of a poll.
-    async fn poll(&mut self, unit: usize, request: usize) {
-        let started = now();
-        if let Some((tick, late)) = self.turns.begin(unit, started) {
-            self.note(unit, |device| {
-                device.skipped += tick.skipped;
-                device.late += u64::from(late);
-            });
-        }
-        if let Err(error) = self.claim(unit).await {
-            return self.device_failed(unit, &error, started);
-        }
-        let Unit { target, plan, .. } = &self.units[unit];
-        let Some(span) = plan.requests().get(request).map(|request| request.span) else { return self.greeted(unit) };
-        let (target, was_silent) = (*target, self.turns.is_silent(started));
-        self.sending(unit);
-        let asked = now();
-        let mut answer = self.driver.read(target, span).await;
-        // It came long ago: this whole process stood still, and the device may have something else by now.
-        if answer.is_ok() && now().saturating_duration_since(asked) > 2 * target.timeout {
-            answer = self.driver.read(target, span).await;
-        }
-        match answer {
-            Ok(cells) => {
-                let Unit { tags, plan, .. } = &self.units[unit];
-                let mut board = self.shared.board.lock();
-                for slot in &plan.requests()[request].slots {
-                    match register::decode(&tags[&slot.tag], &cells, slot.offset) {
-                        Ok(value) => board.good(unit, &slot.tag, value),
-                        Err(no_value) => board.no_value(unit, &slot.tag, no_value.reason()),
-                    };
-                }
-                drop(board);
-                self.poll_answered(unit, false);
-                self.note(unit, |_| {});
-            }
-            // It was closed while the question was on its way. A connection that was just opened is not silent, so this happens once.
-            Err(DriverError::Transient { cause: Cause::Unreachable, .. }) if was_silent => self.forget_connection(),
-            Err(error) if error.is_an_answer() => self.poll_refused(unit, request, &error),
-            Err(error) => self.device_failed(unit, &error, started),
-        }
-    }
-
-    /// A device of which nothing can be read has been connected to, and claimed if it compares epochs.
-    fn greeted(&mut self, unit: usize) {
-        self.turns.greeted(unit);
-        self.note(unit, |_| {});
-        self.shared.progressed.pass(&self.units[unit].name, |m| &mut m.first_reading_at, self.shared.clock.now());
-    }
-
-    /// A request of a poll is done; the last one of a poll may change the pace, and that of the first poll is a milestone.
-    fn poll_answered(&mut self, unit: usize, refused: bool) {
-        let Some(Paced { overrun, changed }) = self.turns.answered(unit, refused, now()) else { return };
-        let interval = self.turns.interval(unit);
-        self.note(unit, |device| {
-            device.overruns += u64::from(overrun);
-            device.poll_interval_effective = interval;
-        });
-        let name = &self.units[unit].name;
-        if changed.is_some() {
-            let declared = self.shared.spec.devices.get(name).map_or(interval, |device| device.poll);
-            tracing::info!(device = %name, ?interval, ?declared, "the interval between polls changed, by how long polls take");
-        }
-        self.shared.progressed.pass(name, |m| &mut m.first_reading_at, self.shared.clock.now());
-    }
-
-    /// The device answered, but with a refusal: that concerns this request only.
-    fn poll_refused(&mut self, unit: usize, request: usize, error: &DriverError) {
-        let Unit { tags, plan, .. } = &mut self.units[unit];
-        if matches!(error, DriverError::Refused { narrower_may_work: true, .. }) && plan.split(request, tags) {
-            self.turns.replanned(unit, turns_of(plan));
-        } else {
-            let mut board = self.shared.board.lock();
-            for slot in &plan.requests()[request].slots {
-                board.bad(unit, &slot.tag, error.reason());
-            }
-            drop(board);
-            self.poll_answered(unit, true);
-        }
-        self.failed(unit, error);
-    }
-
     /// The device gave no proper answer: nothing of it is known.
     pub(super) fn device_failed(&mut self, unit: usize, error: &DriverError, started: Instant) {
-        self.shared.board.lock().all_bad(unit, error.reason());
+        self.shared.board.lock().all_failed(unit, error);
         self.fenced(unit, error);
-        self.turns.failed(unit, started, now(), jitter());
+        self.turns.failed(unit, started, self.line_free_at(), jitter());
         if !self.driver.is_connected() {
             self.turns.link_lost(now());
         }

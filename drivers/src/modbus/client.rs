@@ -1,39 +1,54 @@
-//! The Modbus TCP driver: one connection of `tokio-modbus`, one request at a time.
+//! One connection of `tokio-modbus`, one request at a time, with the silences that its devices need.
 //!
 //! What the crate leaves to its caller, and what is done about it here:
 //! - After a request that was given up, its late answer would be taken for the next one's. The connection is dropped after
-//!   every time-out, transport error and protocol error; only a proper answer, an exception included, keeps it.
+//!   every time-out, transport error and protocol error; only a proper answer, an exception included, keeps it. A serial line outlives
+//!   connections, so there it is waited out, and what has come unasked is thrown away before each request.
 //! - Its typed calls (`read_coils`, ...) assert in debug builds that a device answers with as many cells as were asked
 //!   for, so a wrong device could panic us. The untyped call is used and the answer is checked here.
 //! - It waits for as many bytes as a header says, and sends whenever it likes. [`Transport`] ends the connection at a header that cannot
 //!   be one, and holds a write back until it may leave.
-//! - It reports a closed connection with whatever error the thread saw last. [`lost`] gives it its proper name.
+//! - It reports a closed connection with whatever error the thread saw last. [`failed`] gives it its proper name.
 //!
 //! It knows nothing of tags, schedules and values.
 
-use super::Exception;
 use super::transport::{Line, Outlet, Transport};
-use crate::cells::Cells;
+use super::{Cells, Exception, Framing, Manners, Span};
 use crate::departure::Departure;
-use crate::driver::{Driver, DriverError, Obstacle, Target, WriteError};
+use crate::driver::DriverError;
 use crate::link::Link;
-use crate::plan::Span;
-use labkeeper_model::site::{Register, Table};
-use std::borrow::Cow;
+use labkeeper_model::BadReason;
+use labkeeper_model::site::Table;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use tokio::time::timeout;
-use tokio_modbus::client::{Client, Context, tcp};
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_modbus::client::{Client as _, Context, rtu, tcp};
 use tokio_modbus::slave::{Slave, SlaveContext};
-use tokio_modbus::{Request, Response};
+use tokio_modbus::{Error, ProtocolError, Request, Response};
+
+/// Whom a request is for, and how long its answer may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// The unit behind the connection.
+    pub unit_id: u8,
+    /// Longest time from handing over the request to having the whole answer.
+    pub timeout: Duration,
+}
+
+/// Says what a request is for; called only when somebody has to be told.
+pub(super) type What<'w> = &'w (dyn Fn() -> String + Sync);
 
 /// A connection to one address.
-pub struct ModbusTcp {
+pub struct Client {
     link: Link,
+    manners: Manners,
     connection: Option<Connection>,
+    /// No request before this.
+    quiet_until: Instant,
 }
 
 struct Connection {
@@ -42,82 +57,61 @@ struct Connection {
     line: Line,
 }
 
-impl ModbusTcp {
-    /// A driver that talks over such a link. It connects when it is told to.
+impl Client {
+    /// A client that talks over such a link. It connects when it is told to.
     #[must_use]
-    pub const fn new(link: Link) -> Self {
-        Self { link, connection: None }
+    pub fn new(link: Link, manners: impl Into<Manners>) -> Self {
+        Self { link, manners: manners.into(), connection: None, quiet_until: Instant::now() }
     }
 
-    /// Does one request; `departure` is of a write. The connection survives only if there was a proper answer, an exception included, or
-    /// nothing was sent because the guard said no: then the answer is `None`.
-    async fn call(
-        &mut self,
-        target: Target,
-        request: Request<'_>,
-        departure: Option<&Arc<Departure>>,
-        what: &str,
-    ) -> Result<Option<Result<Response, Exception>>, DriverError> {
-        let peer = self.link.peer();
-        let Some(mut connection) = self.connection.take() else {
-            return Err(DriverError::unreachable(format!("{what}: not connected to {peer}")));
-        };
-        connection.context.set_slave(Slave(target.unit_id));
-        connection.outlet.put(departure.cloned());
-        let called = {
-            let mut call = pin!(connection.context.call(request));
-            let answer = poll_fn(|cx| {
-                let polled = call.as_mut().poll(cx);
-                // The crate takes the frame for sent, and would wait for an answer that cannot come.
-                if departure.is_some_and(|write| write.refusal().is_some()) { Poll::Ready(None) } else { polled.map(Some) }
-            });
-            timeout(target.timeout, answer).await
-        };
-        let answer = match called {
-            Err(_) => return Err(DriverError::timeout(format!("{what}: no answer from {peer} within {:?}", target.timeout))),
-            Ok(Some(Err(error))) => return Err(failed(what, peer, &error)),
-            Ok(Some(Ok(answer))) => Some(answer),
-            Ok(None) => None,
-        };
-        connection.outlet.put(None);
-        self.connection = Some(connection);
-        Ok(answer.map(|answer| answer.map_err(|code| Exception::from_code(code.into()))))
-    }
-
-    /// Ends the connection because of what came on it.
-    fn distrust(&mut self, what: &str) -> DriverError {
-        self.connection = None;
-        DriverError::protocol(format!("{what}: the answer from {} is not the one that was asked for", self.link.peer()))
-    }
-}
-
-impl Driver for ModbusTcp {
-    async fn connect(&mut self) -> Result<(), DriverError> {
+    /// Opens the connection, closing an earlier one.
+    ///
+    /// # Errors
+    /// As [`Link::open`].
+    pub async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
         let (line, outlet) = (Line::new(self.link.open().await?), Outlet::default());
-        let context = tcp::attach(Transport::new(line.clone(), outlet.clone()));
+        let transport = Transport::new(line.clone(), outlet.clone(), self.manners.framing);
+        let context = match self.manners.framing {
+            Framing::Tcp => tcp::attach(transport),
+            Framing::Rtu => rtu::attach(transport),
+        };
         self.connection = Some(Connection { context, outlet, line });
+        self.keep_quiet(self.manners.after_connect);
         Ok(())
     }
 
-    fn is_connected(&self) -> bool {
+    /// Whether there is a connection on which a request makes sense.
+    #[must_use]
+    pub const fn is_connected(&self) -> bool {
         self.connection.is_some()
     }
 
-    fn has_hung_up(&self) -> bool {
+    /// Whether the other end has closed it. Does not wait.
+    #[must_use]
+    pub fn has_hung_up(&self) -> bool {
         self.connection.as_ref().is_some_and(|connection| connection.line.has_ended())
     }
 
-    async fn read(&mut self, target: Target, span: Span) -> Result<Cells, DriverError> {
+    /// Drops the connection, with everything that has not reached the device yet.
+    pub fn close(&mut self) {
+        self.connection = None;
+    }
+
+    /// Reads cells; `Ok` has exactly as many as the span.
+    ///
+    /// # Errors
+    /// [`DriverError`], by what to do next.
+    pub async fn read(&mut self, target: Target, span: Span) -> Result<Cells, DriverError> {
         let (address, count) = (span.first.address, span.count);
-        let what = format!("read {} of unit {}, {count} from there", span.first, target.unit_id);
+        let what = || format!("read {} of unit {}, {count} from there", span.first, target.unit_id);
         let request = match span.first.table {
             Table::Coil => Request::ReadCoils(address, count),
             Table::Discrete => Request::ReadDiscreteInputs(address, count),
             Table::Input => Request::ReadInputRegisters(address, count),
             Table::Holding => Request::ReadHoldingRegisters(address, count),
         };
-        let response = self.call(target, request, None, &what).await?.transpose().map_err(|exception| exception.into_error(&what))?;
+        let response = self.call(target, request, None, &what).await?.transpose().map_err(|exception| exception.into_error(&what()))?;
         let count = usize::from(count);
         match (span.first.table, response) {
             // Bits come in whole bytes; those beyond the ones that were asked for mean nothing.
@@ -136,72 +130,119 @@ impl Driver for ModbusTcp {
         }
     }
 
-    async fn write(&mut self, target: Target, first: Register, cells: Cells, departure: &Arc<Departure>) -> Result<(), WriteError> {
-        let what = format!("write {first} of unit {}", target.unit_id);
-        let Some(request) = write_request(first, cells) else {
-            let error = DriverError::permanent(format!("{what}: the value does not fit the table"));
-            return Err(WriteError::NotSent(Obstacle::Driver(error)));
-        };
-        let asked = request.clone();
-        let error = match self.call(target, request, Some(departure), &what).await {
-            Ok(Some(Ok(response))) if is_confirmed(&asked, &response) => return Ok(()),
-            // Accepted, and still being worked on: reading it back tells when it is done.
-            Ok(Some(Err(Exception::Acknowledge))) => return Ok(()),
-            Ok(Some(Ok(_))) => self.distrust(&what),
-            Ok(Some(Err(exception))) => exception.into_error(&what),
-            Ok(None) => return Err(WriteError::NotSent(Obstacle::Guard(departure.refusal().unwrap_or_default().to_owned()))),
-            Err(error) => error,
-        };
-        Err(if departure.has_left() { WriteError::after_sending(error) } else { WriteError::NotSent(Obstacle::Driver(error)) })
+    /// When the next request may leave.
+    pub(super) fn quiet_until(&self) -> std::time::Instant {
+        self.quiet_until.into_std()
     }
 
-    fn close(&mut self) {
-        self.connection = None;
+    /// No request for so long from now on.
+    pub(super) fn keep_quiet(&mut self, time: Duration) {
+        self.quiet_until = self.quiet_until.max(Instant::now() + time);
+    }
+
+    /// Does one request; `departure` is of a write. The connection survives only if there was a proper answer, an exception included, or
+    /// nothing was sent because the guard said no: then the answer is `None`.
+    pub(super) async fn call(
+        &mut self,
+        target: Target,
+        request: Request<'_>,
+        departure: Option<&Arc<Departure>>,
+        what: What<'_>,
+    ) -> Result<Option<Result<Response, Exception>>, DriverError> {
+        let Some(mut connection) = self.connection.take() else {
+            return Err(DriverError::unreachable(format!("{}: not connected to {}", what(), self.link.peer())));
+        };
+        if self.quiet_until > Instant::now() {
+            sleep_until(self.quiet_until).await;
+        }
+        if self.manners.framing == Framing::Rtu || self.manners.loose_transaction {
+            connection.line.discard();
+        }
+        let asked = Instant::now();
+        let answer = match timeout(target.timeout, connection.exchange(target.unit_id, request, departure)).await {
+            Ok(None) => Ok(None),
+            Ok(Some(Ok(answer))) => Ok(Some(answer)),
+            Ok(Some(Err(Error::Protocol(ProtocolError::HeaderMismatch { result, .. })))) => {
+                self.overlook(&connection.outlet, what).map(|()| Some(result.map_err(|refusal| refusal.exception)))
+            }
+            Ok(Some(Err(error))) => Err(failed(&what(), self.link.peer(), &error)),
+            Err(_) => Err(self.timed_out(connection.outlet.heard(), target.timeout, what)),
+        };
+        self.keep_quiet(self.manners.pause);
+        let answer = answer.inspect_err(|error| {
+            if self.manners.framing == Framing::Rtu || error.reason() == BadReason::Timeout {
+                self.quiet_until = self.quiet_until.max(asked + self.manners.after_timeout);
+            }
+        })?;
+        connection.outlet.put(None);
+        self.connection = Some(connection);
+        Ok(answer.map(|answer| answer.map_err(|code| Exception::from_code(code.into()))))
+    }
+
+    /// Ends the connection because of what came on it.
+    pub(super) fn distrust(&mut self, what: What<'_>) -> DriverError {
+        self.close();
+        // The right one may still come.
+        self.keep_quiet(self.manners.after_timeout);
+        DriverError::protocol(format!("{}: the answer from {} is not the one that was asked for", what(), self.link.peer()))
+    }
+
+    /// Lets an answer pass that has other numbers than its request, if the address is declared to do that.
+    fn overlook(&self, outlet: &Outlet, what: What<'_>) -> Result<(), DriverError> {
+        // A frame of RTU has no number but its unit.
+        let (transaction, unit) =
+            outlet.headers().map_or((false, true), |(out, back)| (out.transaction != back.transaction, out.unit != back.unit));
+        let (other, loose) = match (transaction, unit) {
+            (true, false) if self.manners.loose_transaction => return Ok(()),
+            (false, true) if self.manners.loose_unit => return Ok(()),
+            (true, true) if self.manners.loose_transaction && self.manners.loose_unit => return Ok(()),
+            (true, false) => ("transaction number", r#""transaction""#),
+            (false, true) => ("unit", r#""unit""#),
+            _ => ("transaction number and unit", r#""transaction", "unit""#),
+        };
+        let (what, peer) = (what(), self.link.peer());
+        Err(DriverError::protocol(format!(
+            "{what}: {peer} answers with another {other}; if it always does, declare modbus.loose = [{loose}]"
+        )))
+    }
+
+    fn timed_out(&self, heard: usize, timeout: Duration, what: What<'_>) -> DriverError {
+        let (what, peer) = (what(), self.link.peer());
+        if heard > 0 && self.manners.framing == Framing::Rtu {
+            let remedy = "check baud rate, parity and wiring, and that the timeout is long enough";
+            return DriverError::protocol(format!("{what}: what {peer} sent is no whole frame with a right checksum; {remedy}"));
+        }
+        DriverError::timeout(format!("{what}: no answer from {peer} within {timeout:?}"))
     }
 }
 
-/// The request that writes these cells: functions 5 and 6 for one cell, which every device has, 15 and 16 for several, which take effect
-/// together.
-fn write_request(first: Register, cells: Cells) -> Option<Request<'static>> {
-    let address = first.address;
-    Some(match (first.table, cells) {
-        (Table::Coil, Cells::Bits(bits)) => match bits[..] {
-            [] => return None,
-            [bit] => Request::WriteSingleCoil(address, bit),
-            _ => Request::WriteMultipleCoils(address, Cow::Owned(bits)),
-        },
-        (Table::Holding, Cells::Words(words)) => match words[..] {
-            [] => return None,
-            [word] => Request::WriteSingleRegister(address, word),
-            _ => Request::WriteMultipleRegisters(address, Cow::Owned(words)),
-        },
-        _ => return None,
-    })
-}
-
-/// Whether an answer confirms a write: it names the cells that were written. A single cell's value in it is what the device has made of it; one
-/// that has put a setpoint within bounds of its own says so here, and has taken it.
-fn is_confirmed(request: &Request<'_>, response: &Response) -> bool {
-    match (request, response) {
-        (Request::WriteSingleCoil(address, _), Response::WriteSingleCoil(at, _))
-        | (Request::WriteSingleRegister(address, _), Response::WriteSingleRegister(at, _)) => address == at,
-        (Request::WriteMultipleCoils(address, bits), Response::WriteMultipleCoils(at, count)) => {
-            address == at && bits.len() == usize::from(*count)
-        }
-        (Request::WriteMultipleRegisters(address, words), Response::WriteMultipleRegisters(at, count)) => {
-            address == at && words.len() == usize::from(*count)
-        }
-        _ => false,
+impl Connection {
+    /// A request and its answer; `None` if it was not let out.
+    async fn exchange(
+        &mut self,
+        unit: u8,
+        request: Request<'_>,
+        departure: Option<&Arc<Departure>>,
+    ) -> Option<tokio_modbus::Result<Response>> {
+        self.context.set_slave(Slave(unit));
+        self.outlet.put(departure.cloned());
+        let mut call = pin!(self.context.call(request));
+        let answer = poll_fn(|cx| {
+            let polled = call.as_mut().poll(cx);
+            // The crate takes the frame for sent, and would wait for an answer that cannot come.
+            if departure.is_some_and(|write| write.refusal().is_some()) { Poll::Ready(None) } else { polled.map(Some) }
+        });
+        answer.await
     }
 }
 
 /// Why a request came to no answer.
-fn failed(what: &str, address: &str, error: &tokio_modbus::Error) -> DriverError {
+fn failed(what: &str, address: &str, error: &Error) -> DriverError {
     match error {
-        tokio_modbus::Error::Protocol(error) => DriverError::protocol(format!("{what}: {address} answered nonsense: {error}")),
+        Error::Protocol(error) => DriverError::protocol(format!("{what}: {address} answered nonsense: {error}")),
         // The decoder's kinds: a bad value, a size that is not allowed, a frame that ends in the middle of a field. The
         // operating system's errors can have the same kinds, but they have a number.
-        tokio_modbus::Error::Transport(error) => match error.kind() {
+        Error::Transport(error) => match error.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput | io::ErrorKind::UnexpectedEof if error.raw_os_error().is_none() => {
                 DriverError::protocol(format!("{what}: {address} answered nonsense: {error}"))
             }
@@ -215,45 +256,4 @@ fn lost(what: &str, address: &str, error: &io::Error) -> DriverError {
     let reset = matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionAborted);
     let how = if reset { "broke" } else { "closed" };
     DriverError::unreachable(format!("{what}: {address} {how} the connection"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(table: Table) -> Register {
-        Register { table, address: 7 }
-    }
-
-    #[test]
-    fn one_cell_is_written_with_the_single_functions_and_several_with_the_multiple_ones() {
-        let function = |table, cells| write_request(at(table), cells).map(|request| request.function_code().value());
-        assert_eq!(function(Table::Coil, Cells::Bits(vec![true])), Some(5));
-        assert_eq!(function(Table::Holding, Cells::Words(vec![1])), Some(6));
-        assert_eq!(function(Table::Coil, Cells::Bits(vec![true, false])), Some(15));
-        assert_eq!(function(Table::Holding, Cells::Words(vec![1, 2])), Some(16));
-    }
-
-    #[test]
-    fn a_write_is_confirmed_by_its_cells_whatever_the_device_made_of_the_value() {
-        let one = write_request(at(Table::Holding), Cells::Words(vec![500])).unwrap();
-        assert!(is_confirmed(&one, &Response::WriteSingleRegister(7, 500)));
-        assert!(is_confirmed(&one, &Response::WriteSingleRegister(7, 100)), "its own limit");
-        assert!(!is_confirmed(&one, &Response::WriteSingleRegister(8, 500)), "another register");
-        let two = write_request(at(Table::Holding), Cells::Words(vec![1, 2])).unwrap();
-        assert!(is_confirmed(&two, &Response::WriteMultipleRegisters(7, 2)));
-        assert!(!is_confirmed(&two, &Response::WriteMultipleRegisters(7, 1)), "a part of it");
-    }
-
-    #[test]
-    fn what_cannot_be_written_makes_no_request() {
-        for (table, cells) in [
-            (Table::Input, Cells::Words(vec![1])),
-            (Table::Discrete, Cells::Bits(vec![true])),
-            (Table::Coil, Cells::Words(vec![1])),
-            (Table::Holding, Cells::Words(vec![])),
-        ] {
-            assert_eq!(write_request(at(table), cells), None);
-        }
-    }
 }

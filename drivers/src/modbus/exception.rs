@@ -90,15 +90,17 @@ impl Exception {
     /// What it means for the caller; `request` says what was asked for, in words.
     ///
     /// A gateway's exceptions are not the device's word: 11 is a time-out seen by somebody else, and a write may have
-    /// reached the device before it. 5 promises an outcome that no answer will tell, which is a time-out too.
+    /// reached the device before it. 5 to a reading is "not yet". Too many cells are 3 by the standard, and 2 or 4 by many devices.
     #[must_use]
     pub fn into_error(self, request: &str) -> DriverError {
         let message = format!("{request}: {self}");
         match self {
-            Self::ServerDeviceBusy => DriverError::Transient { cause: Cause::Busy, message },
-            Self::Acknowledge | Self::GatewayTargetFailedToRespond => DriverError::timeout(message),
+            Self::Acknowledge | Self::ServerDeviceBusy => DriverError::Transient { cause: Cause::Busy, message },
+            Self::GatewayTargetFailedToRespond => DriverError::timeout(message),
             Self::GatewayPathUnavailable => DriverError::unreachable(message),
-            Self::IllegalDataAddress => DriverError::Refused { narrower_may_work: true, message },
+            Self::IllegalDataAddress | Self::IllegalDataValue | Self::ServerDeviceFailure => {
+                DriverError::Refused { narrower_may_work: true, message }
+            }
             _ => DriverError::Refused { narrower_may_work: false, message },
         }
     }
@@ -130,8 +132,9 @@ mod tests {
     #[test]
     fn an_exception_says_what_to_do_next() {
         let error = |code| Exception::from_code(code).into_error("read input:0");
-        assert!(matches!(error(2), DriverError::Refused { narrower_may_work: true, .. }));
-        assert!(matches!(error(3), DriverError::Refused { narrower_may_work: false, .. }));
+        assert!((2..=4).all(|code| matches!(error(code), DriverError::Refused { narrower_may_work: true, .. })));
+        assert!(error(5).is_an_answer(), "it spoils no other tag");
+        assert!(matches!(error(1), DriverError::Refused { narrower_may_work: false, .. }));
         assert!(matches!(error(6), DriverError::Transient { cause: Cause::Busy, .. }));
         assert!(matches!(error(10), DriverError::Transient { cause: Cause::Unreachable, .. }));
         assert!(matches!(error(11), DriverError::Transient { cause: Cause::Timeout, .. }));

@@ -1,16 +1,30 @@
-//! Modbus over TCP.
+//! Modbus, over TCP and as RTU.
 //!
-//! `register.rs` gives cells a meaning, `exception.rs` names what devices refuse with, `mbap.rs` checks frame headers;
-//! those three are pure. `transport.rs` is what lies between the socket and the `tokio-modbus` crate, `client.rs` the driver on top.
+//! ```text
+//!   driver.rs ──┬── plan.rs: tags -> few requests      coding.rs, register.rs, cells.rs: cells <-> values      fence.rs      (pure)
+//!               └── write.rs: which functions ── client.rs: one request ── transport.rs: between socket and `tokio-modbus`
+//!                                                manners.rs, exception.rs   mbap.rs                                          (pure)
+//! ```
 //!
-//! Sources: MODBUS Application Protocol Specification V1.1b3 (the protocol data unit) and MODBUS Messaging on TCP/IP
-//! Implementation Guide V1.0b (the header before it).
+//! Sources: MODBUS Application Protocol Specification V1.1b3 (the protocol data unit), MODBUS Messaging on TCP/IP
+//! Implementation Guide V1.0b (the header before it) and MODBUS over Serial Line V1.02 (RTU).
 
-pub mod client;
+mod cells;
+mod client;
+mod coding;
+mod driver;
 pub mod exception;
+pub mod fence;
+mod manners;
 pub mod mbap;
+pub mod plan;
 pub mod register;
 mod transport;
+mod write;
 
-pub use client::ModbusTcp;
+pub use cells::Cells;
+pub use client::{Client, Target};
+pub use driver::Modbus;
 pub use exception::Exception;
+pub use manners::{Framing, Manners};
+pub use plan::Span;

@@ -4,17 +4,16 @@
 //!   cells ──(word order)──► bytes ──(type)──► raw value ──(x scale + offset)──► value in the tag's unit
 //! ```
 //!
-//! - Bytes within a register are always high first. `word_order` says which register of a number comes first; it does
+//! - Bytes within a register are high first here. `word_order` says which register of a number comes first; it does
 //!   not apply to texts.
-//! - Without scale and offset integers stay integers, to the last of 64 bits. With them, everything is a real number.
-//! - A scale of one n-th (0.1, 0.01, 0.25) divides by n: raw 3 with scale 0.1 reads 0.3 and not 0.30000000000000004.
 //! - A single-precision number is widened by its shortest decimal form: a device's 20.1 reads 20.1 and not
 //!   20.100000381469727, so what was set and what is read back compare equal.
 //!
-//! It knows nothing of requests or devices.
+//! It knows nothing of tags, requests or devices.
 
-use crate::cells::Cells;
-use labkeeper_model::site::{TagSpec, UnfitValue, ValueType, WordOrder};
+use super::Cells;
+use crate::scale::Scale;
+use labkeeper_model::site::{UnfitValue, ValueType, WordOrder};
 use labkeeper_model::{BadReason, Value};
 
 /// How a tag's cells are to be read.
@@ -24,14 +23,12 @@ pub struct Layout {
     pub value_type: ValueType,
     /// Which register of a number comes first.
     pub word_order: WordOrder,
-    /// value = raw x scale + offset. Never zero.
-    pub scale: f64,
-    /// value = raw x scale + offset.
-    pub offset: f64,
+    /// From the raw value to the tag's unit.
+    pub scale: Scale,
 }
 
 /// Why cells are no value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum NoValue {
     /// Fewer cells than the type has, or bits for words.
     #[error("the answer has other cells than were asked for")]
@@ -42,6 +39,18 @@ pub enum NoValue {
     /// A text that is not UTF-8.
     #[error("the text is not UTF-8")]
     NotText,
+    /// One of the tag's `invalid` codes.
+    #[error("the device says {0}, which stands for no value; look at the sensor")]
+    Invalid(f64),
+    /// A power of ten that no quantity has.
+    #[error("the device gives {0} as its exponent, which stands for none")]
+    Exponent(i16),
+    /// A digit above 9.
+    #[error("{0:#x} has a digit above 9; look at the tag's type")]
+    NotDecimal(u64),
+    /// A real number that is not whole.
+    #[error("{0:e} is no sum of flags; look at the tag's word_order")]
+    NoFlags(f64),
 }
 
 impl NoValue {
@@ -49,42 +58,14 @@ impl NoValue {
     #[must_use]
     pub const fn reason(self) -> BadReason {
         match self {
-            Self::Cells | Self::NotText => BadReason::Protocol,
+            Self::Cells | Self::NotText | Self::NotDecimal(_) | Self::NoFlags(_) => BadReason::Protocol,
+            Self::Invalid(_) | Self::Exponent(_) => BadReason::NoValue,
             Self::NotFinite => BadReason::DeviceError,
         }
     }
 }
 
-/// The value of a tag whose cells begin at `offset`.
-///
-/// # Errors
-/// [`NoValue`] if the cells are not of the tag's type.
-pub fn decode(tag: &TagSpec, cells: &Cells, offset: usize) -> Result<Value, NoValue> {
-    Layout::of(tag).decode(cells, offset)
-}
-
-/// The cells that hold a value.
-///
-/// # Errors
-/// [`UnfitValue`] if the tag does not accept the value, or its registers cannot hold it.
-pub fn encode(tag: &TagSpec, value: &Value) -> Result<Cells, UnfitValue> {
-    let accepted = tag.accept(value)?;
-    if tag.register.table.is_bits() {
-        return match accepted {
-            Value::Bool(bit) => Ok(Cells::Bits(vec![bit])),
-            other => Err(UnfitValue::WrongType { wanted: ValueType::Bool, got: other.kind() }),
-        };
-    }
-    Layout::of(tag).encode(&accepted).map(Cells::Words)
-}
-
 impl Layout {
-    /// The layout of a tag.
-    #[must_use]
-    pub const fn of(tag: &TagSpec) -> Self {
-        Self { value_type: tag.value_type, word_order: tag.word_order, scale: tag.scale, offset: tag.offset }
-    }
-
     /// The value whose cells begin at `offset`.
     ///
     /// # Errors
@@ -95,7 +76,7 @@ impl Layout {
             return bit.map(Value::Bool).ok_or(NoValue::Cells);
         }
         let words = cells.words(offset, usize::from(self.value_type.cells())).ok_or(NoValue::Cells)?;
-        self.scaled(raw(self.value_type, self.word_order, words)?)
+        self.scale.apply(self.raw(words)?).ok_or(NoValue::NotFinite)
     }
 
     /// The registers that hold a value.
@@ -107,8 +88,8 @@ impl Layout {
         let bytes = match (self.value_type, value) {
             (ValueType::Bool, Value::Bool(bit)) => return Ok(vec![u16::from(*bit)]),
             (ValueType::Text(len), Value::Text(text)) => return text_words(text, len),
-            (kind, Value::I64(v)) if kind.is_integer() && self.is_unscaled() => self.integer(i128::from(*v))?,
-            (kind, Value::U64(v)) if kind.is_integer() && self.is_unscaled() => self.integer(i128::from(*v))?,
+            (kind, Value::I64(v)) if kind.is_integer() && self.scale.is_none() => self.integer(i128::from(*v))?,
+            (kind, Value::U64(v)) if kind.is_integer() && self.scale.is_none() => self.integer(i128::from(*v))?,
             (kind, _) if kind.is_number() => self.number(value.as_f64().ok_or(wrong_type)?)?,
             _ => return Err(wrong_type),
         };
@@ -119,33 +100,12 @@ impl Layout {
         Ok(words)
     }
 
-    fn is_unscaled(&self) -> bool {
-        self.scale == 1.0 && self.offset == 0.0
-    }
-
-    fn scaled(&self, raw: Value) -> Result<Value, NoValue> {
-        let Some(number) = raw.as_f64() else { return Ok(raw) };
-        let scaled = match divisor(self.scale) {
-            _ if self.is_unscaled() => number,
-            Some(n) => number / n + self.offset,
-            None => number * self.scale + self.offset,
-        };
-        match raw {
-            _ if !scaled.is_finite() => Err(NoValue::NotFinite),
-            Value::I64(_) | Value::U64(_) if self.is_unscaled() => Ok(raw),
-            _ => Ok(Value::F64(scaled)),
-        }
-    }
-
     /// A real number as big-endian bytes of the type.
     fn number(&self, value: f64) -> Result<Vec<u8>, UnfitValue> {
         if !value.is_finite() {
             return Err(UnfitValue::NotFinite);
         }
-        let raw = match divisor(self.scale) {
-            Some(n) => (value - self.offset) * n,
-            None => (value - self.offset) / self.scale,
-        };
+        let raw = self.scale.raw(value);
         match self.value_type {
             // The conversion rounds to the nearest; beyond the largest single it gives infinity, which is caught here.
             ValueType::F32 if (raw as f32).is_finite() => Ok((raw as f32).to_be_bytes().to_vec()),
@@ -158,11 +118,16 @@ impl Layout {
 
     /// A raw integer as big-endian bytes of the type.
     fn integer(&self, raw: i128) -> Result<Vec<u8>, UnfitValue> {
+        let raw = match self.value_type {
+            ValueType::Bcd16 | ValueType::Bcd32 if !(0..100_000_000).contains(&raw) => return Err(self.out_of_range()),
+            ValueType::Bcd16 | ValueType::Bcd32 => (0..8).map(|place| (raw / 10_i128.pow(place) % 10) << (4 * place)).sum(),
+            _ => raw,
+        };
         match self.value_type {
             ValueType::I16 => i16::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
-            ValueType::U16 => u16::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
+            ValueType::U16 | ValueType::Bcd16 => u16::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
             ValueType::I32 => i32::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
-            ValueType::U32 => u32::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
+            ValueType::U32 | ValueType::Bcd32 => u32::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
             ValueType::I64 => i64::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
             _ => u64::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
         }
@@ -171,43 +136,47 @@ impl Layout {
 
     fn out_of_range(&self) -> UnfitValue {
         let (low, high) = self.value_type.raw_range().unwrap_or((f64::MIN, f64::MAX));
-        let (a, b) = (low * self.scale + self.offset, high * self.scale + self.offset);
+        self.beyond(low, high)
+    }
+
+    /// What is said of a value whose raw number is not between these.
+    pub(super) fn beyond(&self, low: f64, high: f64) -> UnfitValue {
+        let (a, b) = (self.scale.value(low), self.scale.value(high));
         UnfitValue::OutOfRange { min: a.min(b), max: a.max(b) }
     }
+
+    /// The raw value of words that are as many as the type has.
+    pub(super) fn raw(&self, words: &[u16]) -> Result<Value, NoValue> {
+        if let ValueType::Text(len) = self.value_type {
+            return text(words, usize::from(len));
+        }
+        let mut bits = 0u64;
+        let mut shift_in = |word: &u16| bits = bits << 16 | u64::from(*word);
+        match self.word_order {
+            WordOrder::Big => words.iter().for_each(&mut shift_in),
+            WordOrder::Little => words.iter().rev().for_each(&mut shift_in),
+        }
+        Ok(match self.value_type {
+            ValueType::Bool => Value::Bool(bits != 0),
+            ValueType::I16 => Value::I64(i64::from(bits as u16 as i16)),
+            ValueType::I32 => Value::I64(i64::from(bits as u32 as i32)),
+            ValueType::I64 => Value::I64(bits as i64),
+            ValueType::U16 | ValueType::U32 | ValueType::U64 => Value::U64(bits),
+            ValueType::Bcd16 | ValueType::Bcd32 => Value::U64(decimal(bits).ok_or(NoValue::NotDecimal(bits))?),
+            ValueType::F32 => Value::F64(widen(f32::from_bits(bits as u32))),
+            ValueType::F64 | ValueType::Text(_) => Value::F64(f64::from_bits(bits)),
+        })
+    }
 }
 
-/// The whole n of a scale that is exactly one n-th.
-fn divisor(scale: f64) -> Option<f64> {
-    let n = (1.0 / scale).round();
-    // Up to 2^53 every whole number is exact.
-    (n.abs() >= 2.0 && n.abs() <= 9_007_199_254_740_992.0 && 1.0 / n == scale).then_some(n)
-}
-
-/// The raw value of words that are as many as the type has.
-fn raw(value_type: ValueType, order: WordOrder, words: &[u16]) -> Result<Value, NoValue> {
-    if let ValueType::Text(len) = value_type {
-        return text(words, usize::from(len));
-    }
-    let mut bits = 0u64;
-    let mut shift_in = |word: &u16| bits = bits << 16 | u64::from(*word);
-    match order {
-        WordOrder::Big => words.iter().for_each(&mut shift_in),
-        WordOrder::Little => words.iter().rev().for_each(&mut shift_in),
-    }
-    Ok(match value_type {
-        ValueType::Bool => Value::Bool(bits != 0),
-        ValueType::I16 => Value::I64(i64::from(bits as u16 as i16)),
-        ValueType::I32 => Value::I64(i64::from(bits as u32 as i32)),
-        ValueType::I64 => Value::I64(bits as i64),
-        ValueType::U16 | ValueType::U32 | ValueType::U64 => Value::U64(bits),
-        ValueType::F32 => Value::F64(widen(f32::from_bits(bits as u32))),
-        ValueType::F64 | ValueType::Text(_) => Value::F64(f64::from_bits(bits)),
-    })
+/// The number whose eight decimal digits take four bits each.
+fn decimal(bits: u64) -> Option<u64> {
+    (0..8).rev().map(|place| bits >> (4 * place) & 0xf).try_fold(0, |number, digit| (digit <= 9).then_some(number * 10 + digit))
 }
 
 /// A single-precision number by its shortest decimal form.
 fn widen(single: f32) -> f64 {
-    single.to_string().parse().unwrap_or_else(|_| f64::from(single))
+    ryu::Buffer::new().format(single).parse().unwrap_or_else(|_| f64::from(single))
 }
 
 /// Bytes up to the first zero, at most `len`.

@@ -1,36 +1,14 @@
 //! Known bytes for each type and order, and round trips for all of them.
 
 use super::*;
-use labkeeper_model::site::{Access, Register, Table, Takeover};
 use proptest::prelude::*;
 
 fn layout(value_type: ValueType, word_order: WordOrder, scale: f64, offset: f64) -> Layout {
-    Layout { value_type, word_order, scale, offset }
+    Layout { value_type, word_order, scale: Scale::new(scale, offset) }
 }
 
 fn plain(value_type: ValueType, word_order: WordOrder) -> Layout {
     layout(value_type, word_order, 1.0, 0.0)
-}
-
-fn tag(table: Table, value_type: ValueType, scale: f64) -> TagSpec {
-    TagSpec {
-        description: String::new(),
-        register: Register { table, address: 0 },
-        value_type,
-        word_order: WordOrder::Big,
-        access: Access::ReadWrite,
-        unit: String::new(),
-        scale,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
-        takeover: Takeover::Adopt,
-        safe: None,
-        dangerous: false,
-        alarms: vec![],
-        ..TagSpec::default()
-    }
 }
 
 /// Both directions, against words written down by hand.
@@ -95,14 +73,6 @@ fn cells_that_are_no_value_say_why() {
     assert_eq!(plain(ValueType::Bool, WordOrder::Big).decode(&Cells::Bits(vec![false, true]), 1), Ok(Value::Bool(true)));
 }
 
-#[test]
-fn a_tag_writes_bits_to_coils_and_words_to_registers_and_keeps_its_limits() {
-    assert_eq!(encode(&tag(Table::Coil, ValueType::Bool, 1.0), &Value::Bool(true)), Ok(Cells::Bits(vec![true])));
-    assert_eq!(encode(&tag(Table::Holding, ValueType::Bool, 1.0), &Value::Bool(true)), Ok(Cells::Words(vec![1])));
-    assert_eq!(encode(&tag(Table::Holding, ValueType::U16, 0.1), &Value::F64(1.5)), Ok(Cells::Words(vec![15])));
-    assert_eq!(encode(&tag(Table::Holding, ValueType::U16, 1.0), &Value::F64(1.5)), Err(UnfitValue::NotWhole));
-}
-
 fn any_layout() -> impl Strategy<Value = Layout> {
     let kind = prop_oneof![
         Just(ValueType::I16),
@@ -111,6 +81,8 @@ fn any_layout() -> impl Strategy<Value = Layout> {
         Just(ValueType::U32),
         Just(ValueType::I64),
         Just(ValueType::U64),
+        Just(ValueType::Bcd16),
+        Just(ValueType::Bcd32),
         Just(ValueType::F32),
         Just(ValueType::F64)
     ];
@@ -125,7 +97,7 @@ proptest! {
         let words = &words[..usize::from(layout.value_type.cells())];
         // Not finite is refused in the test of its own above.
         let Ok(value) = layout.decode(&Cells::Words(words.to_vec()), 0) else { return Ok(()) };
-        let wide = layout.value_type.cells() == 4 && !(layout.scale == 1.0 && layout.offset == 0.0);
+        let wide = layout.value_type.cells() == 4 && !layout.scale.is_none();
         match layout.encode(&value) {
             Ok(back) if !wide && layout.value_type != ValueType::F32 => prop_assert_eq!(back, words),
             // A real number of 64 bits cannot carry a scaled value of 64 bits to the last bit, nor a scaled single's sign of zero:
@@ -134,7 +106,7 @@ proptest! {
                 let again = layout.decode(&Cells::Words(back), 0).unwrap().as_f64().unwrap();
                 let first = value.as_f64().unwrap();
                 let relative = if layout.value_type == ValueType::F32 { 1e-6 } else { 1e-12 };
-                prop_assert!((again - first).abs() <= relative * first.abs().max(layout.offset.abs()).max(1e-300), "{first} came back as {again}");
+                prop_assert!((again - first).abs() <= relative * first.abs().max(layout.scale.value(0.0).abs()).max(1e-300), "{first} came back as {again}");
             }
             // At the very ends of the range, rounding may step over; never elsewhere.
             Err(UnfitValue::OutOfRange { min, max }) => {

@@ -4,25 +4,16 @@
 //! would look like a slow device for as long as the time-out is. The connection ends at the first header that cannot be one, which
 //! also bounds what a peer can make us buffer to one frame of 260 bytes.
 //!
-//! Out: while a [`Departure`] is at the outlet, the next frame is its write.
-//!
-//! ```text
-//!            not writable                     would block (the kernel changed its mind)
-//!           ┌────────────┐                  ┌───────────────────────────────┐
-//!   frame ──┴► writable? ┴─ yes ─► guard? ──┴ yes ─► try_write ─► whole ────┴─► waiting for the answer
-//!                                    │                   └─────► a part ───────► an error: the connection ends
-//!                                    └─ no ─► nothing is sent
-//! ```
-//!
-//! From the guard's answer to the system call there is no await, no allocation and no other task.
+//! Out: while a [`Departure`] is at the outlet, the next frame is its write, and leaves as [`crate::socket`] has it.
 //!
 //! It knows nothing of functions and values.
 
-use super::mbap::Follower;
+use super::Framing;
+use super::mbap::{Follower, HEADER_LEN, Header};
 use crate::departure::Departure;
+use crate::socket::{self, Socket};
 use parking_lot::Mutex;
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
+use rustix::net::{RecvFlags, recv};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -30,65 +21,48 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A socket that can be asked whether it takes something, without giving it anything yet.
-pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {
-    /// Waits until it takes something.
-    fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
-    /// Gives it bytes without waiting. Returns how many it took; an error means none.
-    fn try_send(&self, bytes: &[u8]) -> io::Result<usize>;
-}
+/// Most bytes that are thrown away before a request, and most that may come for one: sixteen of the longest frames. More is a flood.
+const STRAY_MAX: usize = 4_096;
 
-/// A socket that the driver can still look at while the crate has it.
+/// A socket that the client can still look at while the crate has it.
 #[derive(Clone, Debug)]
-pub(super) struct Line(Arc<TcpStream>);
+pub(super) struct Line(Arc<Mutex<TcpStream>>);
 
 impl Line {
     pub(super) fn new(stream: TcpStream) -> Self {
-        Self(Arc::new(stream))
+        Self(Arc::new(Mutex::new(stream)))
     }
 
-    /// Whether the other end has closed it, or has said something that nobody asked for. Takes nothing from it, and does not wait.
     pub(super) fn has_ended(&self) -> bool {
-        recv(&*self.0, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT).err() != Some(Errno::AGAIN)
+        socket::has_ended(&*self.0.lock())
+    }
+
+    /// Throws away what has come unasked.
+    pub(super) fn discard(&self) {
+        // A connection that has ended says so again to the request.
+        let _ = recv(&*self.0.lock(), &mut [0; STRAY_MAX], RecvFlags::DONTWAIT);
     }
 }
 
 impl Socket for Line {
     fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.poll_write_ready(cx)
+        self.0.lock().poll_writable(cx)
     }
 
     fn try_send(&self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
+        self.0.lock().try_send(bytes)
     }
-}
-
-/// Whether a call is to wait until the socket is ready again.
-fn is_to_wait(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
 impl AsyncRead for Line {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        loop {
-            ready!(self.0.poll_read_ready(cx))?;
-            match self.0.try_read_buf(buf) {
-                Err(error) if is_to_wait(&error) => {}
-                read => return Poll::Ready(read.map(drop)),
-            }
-        }
+        Pin::new(&mut *self.0.lock()).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Line {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        loop {
-            ready!(self.0.poll_write_ready(cx))?;
-            match self.0.try_write(bytes) {
-                Err(error) if is_to_wait(&error) => {}
-                written => return Poll::Ready(written),
-            }
-        }
+        Pin::new(&mut *self.0.lock()).poll_write(cx, bytes)
     }
 
     /// A socket keeps nothing back.
@@ -96,23 +70,40 @@ impl AsyncWrite for Line {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(shutdown(&*self.0, Shutdown::Write).map_err(io::Error::from))
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.0.lock()).poll_shutdown(cx)
     }
 }
 
-/// Where the driver puts the write whose frame comes next.
+/// Where the client puts the write whose frame comes next, and finds what has passed since.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outlet(Arc<Mutex<Option<Arc<Departure>>>>);
+pub(super) struct Outlet(Arc<Mutex<Exchange>>);
+
+#[derive(Debug, Default)]
+struct Exchange {
+    departure: Option<Arc<Departure>>,
+    /// The header of the request, where frames have one.
+    out: Option<Header>,
+    /// The first bytes that came back.
+    back: [u8; HEADER_LEN],
+    heard: usize,
+}
 
 impl Outlet {
     /// The next frames are this write's, until it is replaced; of none, they are let through.
     pub(super) fn put(&self, departure: Option<Arc<Departure>>) {
-        *self.0.lock() = departure;
+        *self.0.lock() = Exchange { departure, ..Exchange::default() };
     }
 
-    fn next(&self) -> Option<Arc<Departure>> {
-        self.0.lock().clone()
+    /// How many bytes have come.
+    pub(super) fn heard(&self) -> usize {
+        self.0.lock().heard
+    }
+
+    /// The headers of the request and of its answer, where frames have any.
+    pub(super) fn headers(&self) -> Option<(Header, Header)> {
+        let exchange = self.0.lock();
+        exchange.out.zip(Header::parse(&exchange.back))
     }
 }
 
@@ -120,48 +111,42 @@ impl Outlet {
 #[derive(Debug)]
 pub(super) struct Transport<S> {
     socket: S,
-    follower: Follower,
+    /// Of frames with headers.
+    follower: Option<Follower>,
     outlet: Outlet,
 }
 
 impl<S> Transport<S> {
     /// Checks what comes from `socket`, from the start of a frame on.
-    pub(super) fn new(socket: S, outlet: Outlet) -> Self {
-        Self { socket, follower: Follower::default(), outlet }
+    pub(super) fn new(socket: S, outlet: Outlet, framing: Framing) -> Self {
+        Self { socket, follower: (framing == Framing::Tcp).then(Follower::default), outlet }
     }
 }
 
-impl<S: Socket> AsyncRead for Transport<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Transport<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        let polled = Pin::new(&mut self.socket).poll_read(cx, buf);
-        if matches!(polled, Poll::Ready(Ok(()))) && !self.follower.follow(&buf.filled()[before..]) {
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, "not a Modbus TCP header")));
+        ready!(Pin::new(&mut self.socket).poll_read(cx, buf))?;
+        let (came, invalid) = (&buf.filled()[before..], |why| Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why))));
+        if self.follower.as_mut().is_some_and(|follower| !follower.follow(came)) {
+            return invalid("not a Modbus TCP header");
         }
-        polled
+        let Exchange { back, heard, .. } = &mut *self.outlet.0.lock();
+        back.iter_mut().skip(*heard).zip(came).for_each(|(kept, byte)| *kept = *byte);
+        *heard += came.len();
+        if *heard > STRAY_MAX { invalid("more bytes than any answer has") } else { Poll::Ready(Ok(())) }
     }
 }
 
-impl<S: Socket> AsyncWrite for Transport<S> {
+impl<S: Socket + AsyncWrite + Unpin> AsyncWrite for Transport<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, frame: &[u8]) -> Poll<io::Result<usize>> {
-        let Some(departure) = self.outlet.next() else { return Pin::new(&mut self.socket).poll_write(cx, frame) };
-        loop {
-            ready!(self.socket.poll_writable(cx))?;
-            if !departure.ask() {
-                // The crate keeps a frame until the transport takes it, and would send it later: so it is taken, and goes nowhere.
-                return Poll::Ready(Ok(frame.len()));
-            }
-            match self.socket.try_send(frame) {
-                Ok(sent) => {
-                    departure.left();
-                    let whole = sent == frame.len();
-                    return Poll::Ready(if whole { Ok(sent) } else { Err(io::Error::other("the socket took a part of the frame")) });
-                }
-                // Its readiness is cleared by that, so the next question waits.
-                Err(error) if is_to_wait(&error) => {}
-                Err(error) => return Poll::Ready(Err(error)),
-            }
-        }
+        let mut exchange = self.outlet.0.lock();
+        exchange.out = exchange.out.or_else(|| self.follower.as_ref().and(frame.first_chunk()).and_then(Header::parse));
+        let departure = exchange.departure.clone();
+        drop(exchange);
+        let Some(departure) = departure else { return Pin::new(&mut self.socket).poll_write(cx, frame) };
+        // The crate keeps a frame until the transport takes it, and would send it later: so a refused one is taken, and goes nowhere.
+        socket::poll_send(&self.socket, cx, frame, &departure).map_ok(|_| frame.len())
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -105,7 +105,7 @@ fn yes() -> Arc<Mutex<bool>> {
 fn transport(fake: &Fake, departure: &Arc<Departure>) -> Transport<Fake> {
     let outlet = Outlet::default();
     outlet.put(Some(Arc::clone(departure)));
-    Transport::new(fake.clone(), outlet)
+    Transport::new(fake.clone(), outlet, Framing::Tcp)
 }
 
 fn poll_write(transport: &mut Transport<Fake>, frame: &[u8]) -> Poll<io::Result<usize>> {
@@ -179,7 +179,7 @@ fn a_refused_frame_is_not_sent_with_the_next_request_either() {
     let fake = Fake::writable([]);
     let write = guarded(&fake, &Arc::new(Mutex::new(false)));
     let outlet = Outlet::default();
-    let mut context = tcp::attach(Transport::new(fake.clone(), outlet.clone()));
+    let mut context = tcp::attach(Transport::new(fake.clone(), outlet.clone(), Framing::Tcp));
     outlet.put(Some(write));
     assert!(context.call(Request::WriteSingleRegister(0, 7)).now_or_never().is_none());
     outlet.put(None);

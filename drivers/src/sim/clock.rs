@@ -10,7 +10,7 @@
 
 use super::image::Image;
 use super::model::Model;
-use crate::cells::Cells;
+use crate::modbus::Cells;
 use crate::modbus::Exception;
 use labkeeper_model::Timestamp;
 use labkeeper_model::site::{Register, Table};

@@ -7,7 +7,8 @@ use super::fence::{Fence, FenceMode, Kind};
 use super::image::{Field, Image};
 use super::model::{Model, model};
 use super::plant::PlantError;
-use crate::cells::Cells;
+use super::quirk::Quirks;
+use crate::modbus::Cells;
 use crate::modbus::Exception;
 use labkeeper_model::site::{DeviceSpec, Fencing, Register, ValueType};
 use labkeeper_model::{Epoch, Name, Timestamp, Value};
@@ -15,6 +16,9 @@ use labkeeper_model::{Epoch, Name, Timestamp, Value};
 /// A device, its memory, and what is wrong with it.
 pub(super) struct Device {
     pub(super) name: Name,
+    pub(super) quirks: Quirks,
+    /// How many requests to read have reached it.
+    pub(super) reads: u64,
     model: Box<dyn Model>,
     image: Image,
     fault: Option<Fault>,
@@ -36,7 +40,16 @@ impl Device {
             }
             _ => None,
         };
-        Ok(Self { name: name.clone(), model, image, fault: None, frozen: None, fence })
+        Ok(Self { name: name.clone(), quirks: Quirks::default(), reads: 0, model, image, fault: None, frozen: None, fence })
+    }
+
+    /// Takes on the quirks of a declaration.
+    pub(super) fn take_on(&mut self, name: &Name, quirks: &[String], now: Timestamp) -> Result<(), PlantError> {
+        for quirk in quirks {
+            self.quirks.add(quirk).ok_or_else(|| PlantError::UnknownQuirk { device: name.clone(), quirk: quirk.clone() })?;
+        }
+        self.inject(self.quirks.fault, now);
+        Ok(())
     }
 
     /// The fault that it has.

@@ -13,9 +13,9 @@
 //!
 //! It knows nothing of connections but what they hold.
 
-use crate::cells::Cells;
-use crate::fence;
+use crate::modbus::Cells;
 use crate::modbus::Exception;
+use crate::modbus::fence;
 use labkeeper_model::Epoch;
 use labkeeper_model::site::{Register, Table};
 

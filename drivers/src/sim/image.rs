@@ -2,9 +2,10 @@
 //!
 //! It knows nothing of physics, frames or sockets.
 
-use crate::cells::Cells;
+use crate::modbus::Cells;
 use crate::modbus::Exception;
 use crate::modbus::register::Layout;
+use crate::scale::Scale;
 use labkeeper_model::Value;
 use labkeeper_model::site::{Register, Table, ValueType, WordOrder};
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ impl Field {
     /// A quantity without scale, most significant register first.
     #[must_use]
     pub const fn new(table: Table, address: u16, value_type: ValueType) -> Self {
-        let layout = Layout { value_type, word_order: WordOrder::Big, scale: 1.0, offset: 0.0 };
+        let layout = Layout { value_type, word_order: WordOrder::Big, scale: Scale::new(1.0, 0.0) };
         Self { first: Register { table, address }, layout }
     }
 
@@ -42,7 +43,7 @@ impl Field {
     /// The same with value = raw x `scale`.
     #[must_use]
     pub const fn scaled(mut self, scale: f64) -> Self {
-        self.layout.scale = scale;
+        self.layout.scale = Scale::new(scale, 0.0);
         self
     }
 }

@@ -1,4 +1,4 @@
-//! The simulated plant: devices with real physics behind real Modbus TCP servers, shipped in the product.
+//! The simulated plant: devices with real physics behind real Modbus servers, shipped in the product.
 //!
 //! ```text
 //!   plant.rs ─── starts, stops, ticks ──► device.rs: image + model + fault + fence, write_log.rs
@@ -14,7 +14,8 @@
 //! The servers have their own small codec instead of `tokio-modbus`'s, because that one panics on some malformed requests
 //! (a "write multiple coils" with more coils than bytes), and because faults need bytes that no codec would send.
 //!
-//! It knows nothing of tags: a device is its registers, and a site file declares what they mean.
+//! It knows nothing of tags: a device is its registers, and a site file declares what they mean. Only `instrument/`, which speaks
+//! lines, is made from its tags.
 
 pub mod bank;
 pub mod chiller;
@@ -22,13 +23,16 @@ pub mod clock;
 mod device;
 pub mod fault;
 mod fence;
+mod frame;
 pub mod furnace;
 pub mod image;
+mod instrument;
 pub mod model;
 mod pdu;
 mod physics;
 pub mod plant;
 pub mod plc;
+pub mod quirk;
 mod server;
 mod units;
 pub mod vacuum;

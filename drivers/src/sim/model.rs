@@ -9,7 +9,7 @@ use super::furnace::Furnace;
 use super::image::Image;
 use super::plc::Plc;
 use super::vacuum::VacuumStand;
-use crate::cells::Cells;
+use crate::modbus::Cells;
 use crate::modbus::Exception;
 use labkeeper_model::Timestamp;
 use labkeeper_model::site::Register;

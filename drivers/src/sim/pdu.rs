@@ -1,12 +1,12 @@
-//! Requests and answers as bytes, from the device's side: Modbus V1.1b3, sections 6.1 to 6.6, 6.11, 6.12 and 7.
+//! Requests and answers as bytes, from the device's side: Modbus V1.1b3, sections 6.1 to 6.6, 6.11, 6.12, 6.16 and 7.
 //!
 //! Reading is total: whatever the bytes, the result is a request or the exception that answers it.
 //!
 //! It knows nothing of connections, units and the frame's header.
 
-use crate::cells::Cells;
+use crate::modbus::Cells;
 use crate::modbus::Exception;
-use crate::plan::cells_max;
+use crate::modbus::plan::cells_max;
 use labkeeper_model::site::{Register, Table};
 
 /// Most coils and registers of one write (6.11 and 6.12).
@@ -18,6 +18,7 @@ const WRITE_WORDS_MAX: u16 = 123;
 pub(super) enum Request {
     Read { function: u8, first: Register, count: u16 },
     Write { function: u8, first: Register, cells: Cells },
+    Mask { first: Register, and: u16, or: u16 },
 }
 
 /// An answer that says no.
@@ -37,7 +38,7 @@ impl Request {
         let table = match function {
             1 | 5 | 15 => Table::Coil,
             2 => Table::Discrete,
-            3 | 6 | 16 => Table::Holding,
+            3 | 6 | 16 | 22 => Table::Holding,
             4 => Table::Input,
             _ => return Err(refused(Exception::IllegalFunction)),
         };
@@ -47,6 +48,7 @@ impl Request {
         match function {
             1..=4 => read(function, first, second, rest),
             5 | 6 => write_one(function, first, second, rest),
+            22 => rest.try_into().ok().map(|or| Self::Mask { first, and: second, or: u16::from_be_bytes(or) }),
             _ => write_several(function, first, second, rest),
         }
         .ok_or(refused(Exception::IllegalDataValue))

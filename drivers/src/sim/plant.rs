@@ -5,15 +5,17 @@
 use super::device::Device;
 use super::fault::Fault;
 use super::fence::FenceMode;
+use super::instrument::{Instrument, Rack};
 use super::model::MODELS;
-use super::server::{SecondConnection, Server};
+use super::quirk::QUIRKS;
+use super::server::{Behind, SecondConnection, Server};
 use super::units::Units;
 use super::write_log::{WriteLog, WriteRecord};
-use crate::cells::Cells;
 use crate::clock::{Clock as _, SystemClock};
-use crate::modbus::Exception;
+use crate::modbus::Cells;
+use crate::modbus::{Exception, Framing};
 use labkeeper_model::Name;
-use labkeeper_model::site::{DeviceSpec, Fencing, Register};
+use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, Register};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -70,8 +72,16 @@ pub enum PlantError {
         /// What it names.
         model: String,
     },
-    /// Two devices at one address have the same unit.
-    #[error("{device} and {other} are both unit {unit} at {address}")]
+    /// A device's `quirk` names none.
+    #[error("{device}: there is no quirk {quirk:?}; there is {QUIRKS}")]
+    UnknownQuirk {
+        /// The device.
+        device: Name,
+        /// What it names.
+        quirk: String,
+    },
+    /// Two devices are parts of one unit, and name different models.
+    #[error("{device} and {other} are both unit {unit} at {address}, and simulate different things")]
     SameUnit {
         /// One device.
         device: Name,
@@ -82,6 +92,9 @@ pub enum PlantError {
         /// Their address.
         address: String,
     },
+    /// An instrument that speaks lines names a model or a quirk.
+    #[error("{0}: `simulate` and `quirk` are for Modbus devices; a simulated instrument is what its tags declare")]
+    NoModel(Name),
     /// An address cannot be listened at.
     #[error("cannot listen at {address}: {source}")]
     Listen {
@@ -98,6 +111,7 @@ pub enum PlantError {
 /// A running plant. Dropping it stops it too, but [`Plant::stop`] waits until its ports are free.
 pub struct Plant {
     devices: BTreeMap<Name, Arc<Mutex<Device>>>,
+    instruments: BTreeMap<Name, Arc<Mutex<Instrument>>>,
     addresses: BTreeMap<Name, SocketAddr>,
     log: Arc<WriteLog>,
     /// Changes when a fault begins or ends.
@@ -107,7 +121,7 @@ pub struct Plant {
 }
 
 impl Plant {
-    /// Starts the devices: those that share an address share a server, with different units.
+    /// Starts the devices: those that share an address share a server, and those that share a unit too are one device.
     ///
     /// # Errors
     /// [`PlantError`]; nothing runs then.
@@ -115,6 +129,7 @@ impl Plant {
         let log = Arc::new(WriteLog::open(options.write_log.as_deref()).map_err(PlantError::WriteLog)?);
         let mut plant = Self {
             devices: BTreeMap::new(),
+            instruments: BTreeMap::new(),
             addresses: BTreeMap::new(),
             log: Arc::clone(&log),
             faults: watch::Sender::new(()),
@@ -122,23 +137,26 @@ impl Plant {
             tasks: TaskTracker::new(),
         };
         let mut servers: BTreeMap<&str, Units> = BTreeMap::new();
-        for (name, spec) in devices {
-            let device = Arc::new(Mutex::new(Device::new(name, spec, options.fence)?));
-            plant.devices.insert(name.clone(), Arc::clone(&device));
-            let units = servers.entry(&spec.address).or_insert_with(|| Units::new(Arc::clone(&log)));
-            if let Some(other) = units.add(spec.unit_id, device) {
-                let other = other.lock().name.clone();
+        for (name, spec) in devices.iter().filter(|(_, spec)| spec.driver.is_modbus()) {
+            let units = servers.entry(&spec.address).or_insert_with(|| Units::new(Arc::clone(&log), Framing::of(spec.driver)));
+            let device = units.add(spec.unit_id, Device::new(name, spec, options.fence)?);
+            let other = device.lock().name.clone();
+            if devices[&other].simulate != spec.simulate {
                 return Err(PlantError::SameUnit { device: name.clone(), other, unit: spec.unit_id, address: spec.address.clone() });
             }
+            device.lock().take_on(name, &spec.quirks, SystemClock.now())?;
+            plant.devices.insert(name.clone(), device);
         }
-        for (address, units) in servers {
+        let racks = plant.racks(devices)?.into_iter().map(|(address, rack)| (address, Behind::Rack(rack)));
+        let servers: Vec<_> = servers.into_iter().map(|(address, units)| (address, Behind::Units(units))).chain(racks).collect();
+        for (address, behind) in servers {
             let listener = listen(address, options.bind).await?;
             let local = listener.local_addr().map_err(|source| PlantError::Listen { address: address.to_owned(), source })?;
             let here = devices.iter().filter(|(_, spec)| spec.address == address);
             let is_single = here.clone().any(|(_, spec)| spec.fencing == Fencing::SingleConnection);
             plant.addresses.extend(here.map(|(name, _)| (name.clone(), local)));
             let server = Server {
-                units: Arc::new(units),
+                behind: Arc::new(behind),
                 single: is_single.then_some(options.second_connection),
                 faults: plant.faults.subscribe(),
                 cancel: plant.cancel.clone(),
@@ -146,9 +164,25 @@ impl Plant {
             };
             plant.tasks.spawn(server.serve(listener));
         }
-        let all = plant.devices.values().cloned().collect();
+        let all =
+            plant.devices.iter().filter(|(name, device)| device.lock().name == **name).map(|(_, device)| Arc::clone(device)).collect();
         plant.tasks.spawn(plant.cancel.clone().run_until_cancelled_owned(advance(all, options.tick)));
         Ok(plant)
+    }
+
+    /// Switches the instruments on that speak lines.
+    fn racks<'a>(&mut self, devices: &'a BTreeMap<Name, DeviceSpec>) -> Result<BTreeMap<&'a str, Rack>, PlantError> {
+        let mut racks = BTreeMap::new();
+        for (name, spec) in devices.iter().filter(|(_, spec)| matches!(spec.driver, DriverKind::Scpi | DriverKind::Line)) {
+            if spec.simulate.is_some() || !spec.quirks.is_empty() {
+                return Err(PlantError::NoModel(name.clone()));
+            }
+            let instrument = Arc::new(Mutex::new(Instrument::new(name, spec)));
+            self.instruments.insert(name.clone(), Arc::clone(&instrument));
+            let empty = || Rack { instruments: vec![], log: Arc::clone(&self.log) };
+            racks.entry(spec.address.as_str()).or_insert_with(empty).instruments.push(instrument);
+        }
+        Ok(racks)
     }
 
     /// Where a device's server listens.
@@ -159,11 +193,15 @@ impl Plant {
 
     /// The devices by name.
     pub fn devices(&self) -> impl Iterator<Item = &Name> {
-        self.devices.keys()
+        self.addresses.keys()
     }
 
     /// Makes a fault begin, or all faults end. `false` if there is no such device.
     pub fn inject(&self, device: &str, fault: Option<Fault>) -> bool {
+        if let Some(instrument) = self.instruments.get(device) {
+            instrument.lock().fault = fault;
+            return true;
+        }
         let Some(device) = self.devices.get(device) else { return false };
         device.lock().inject(fault, SystemClock.now());
         self.faults.send_replace(());
@@ -173,7 +211,13 @@ impl Plant {
     /// The fault of a device, if it has one.
     #[must_use]
     pub fn fault(&self, device: &str) -> Option<Fault> {
-        self.devices.get(device)?.lock().fault()
+        self.instruments.get(device).map_or_else(|| self.devices.get(device)?.lock().fault(), |instrument| instrument.lock().fault)
+    }
+
+    /// How many requests to read have reached a Modbus device.
+    #[must_use]
+    pub fn reads(&self, device: &str) -> u64 {
+        self.devices.get(device).map_or(0, |device| device.lock().reads)
     }
 
     /// The writes that have arrived, oldest first: the last 100,000 of them.

@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn what_is_no_number_is_refused_and_not_counted() {
         let (mut plc, mut image) = (Plc::default(), Plc::default().image());
-        image.set(SET_VALUES[1].first, &crate::cells::Cells::Words(vec![0x7fc0, 0]));
+        image.set(SET_VALUES[1].first, &crate::modbus::Cells::Words(vec![0x7fc0, 0]));
         assert_eq!(plc.adopt(&image), Err(Exception::IllegalDataValue));
         assert_eq!(plc.writes, 0);
     }

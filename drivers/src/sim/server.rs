@@ -2,13 +2,13 @@
 //!
 //! It knows nothing of devices; what a request means is decided by [`Units::handle`].
 
+use super::frame;
+use super::instrument::Rack;
 use super::units::{Master, Reaction, Units};
-use crate::modbus::mbap::{HEADER_LEN, Header, PDU_LEN_MAX};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -37,9 +37,15 @@ pub enum SecondConnection {
     IsRefused,
 }
 
+/// What answers at an address.
+pub(super) enum Behind {
+    Units(Units),
+    Rack(Rack),
+}
+
 /// One listening device, or several behind one address.
 pub(super) struct Server {
-    pub(super) units: Arc<Units>,
+    pub(super) behind: Arc<Behind>,
     /// Whether it serves one connection only, and which.
     pub(super) single: Option<SecondConnection>,
     /// Changes when a fault begins or ends.
@@ -87,10 +93,13 @@ impl Server {
     }
 
     fn start(&self, stream: TcpStream, peer: SocketAddr, slot: OwnedSemaphorePermit) -> Served {
-        let (units, faults, cancel) = (Arc::clone(&self.units), self.faults.clone(), self.cancel.child_token());
+        let (behind, faults, cancel) = (Arc::clone(&self.behind), self.faults.clone(), self.cancel.child_token());
         let cancelled = cancel.clone();
         let task = self.tasks.spawn(async move {
-            let ended = cancelled.run_until_cancelled(connection(stream, peer, &units, faults)).await;
+            let ended = match &*behind {
+                Behind::Units(units) => cancelled.run_until_cancelled(connection(stream, peer, units, faults)).await,
+                Behind::Rack(rack) => cancelled.run_until_cancelled(rack.serve(stream, peer)).await,
+            };
             tracing::debug!(%peer, ?ended, "connection ended");
             drop(slot);
         });
@@ -109,24 +118,15 @@ async fn connection(mut stream: TcpStream, peer: SocketAddr, units: &Units, faul
 }
 
 async fn answer_requests(mut reader: ReadHalf<'_>, writer: &WriteHalf<'_>, mut master: Master, units: &Units) -> io::Result<()> {
-    let mut header = [0; HEADER_LEN];
-    let mut body = [0; PDU_LEN_MAX];
     loop {
-        match tokio::time::timeout(units.patience(), reader.read_exact(&mut header)).await {
-            Ok(read) => read?,
-            Err(_) => return Ok(()),
-        };
-        let Some(header) = Header::parse(&header) else { return Ok(()) };
-        let pdu = &mut body[..header.pdu_len];
-        reader.read_exact(pdu).await?;
-        match units.handle(header.unit, pdu, &mut master) {
+        let Ok(request) = tokio::time::timeout(units.patience(), frame::read(&mut reader, units.framing)).await else { return Ok(()) };
+        let (mut header, pdu) = request?;
+        match units.handle(&mut header, &pdu, &mut master) {
             Reaction::Answer { pdu, after } => {
                 if !after.is_zero() {
                     tokio::time::sleep(after).await;
                 }
-                let mut frame = Header { pdu_len: pdu.len(), ..header }.to_bytes().to_vec();
-                frame.extend(pdu);
-                send(writer, &frame).await?;
+                send(writer, &frame::around(&pdu, header, units.framing)).await?;
             }
             Reaction::Silence => {}
             Reaction::Garbage => send(writer, GARBAGE).await?,

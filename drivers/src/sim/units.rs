@@ -8,34 +8,39 @@ use super::fault::Fault;
 use super::fence::Kind;
 use super::pdu::{Refusal, Request, read_answer, refusal_answer, write_answer};
 use super::write_log::{WriteLog, WriteOutcome, WriteRecord};
-use crate::cells::Cells;
 use crate::clock::{Clock, SystemClock};
-use crate::modbus::Exception;
+use crate::modbus::Cells;
+use crate::modbus::mbap::Header;
+use crate::modbus::{Exception, Framing};
 use labkeeper_model::Epoch;
 use labkeeper_model::site::Register;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The devices behind one address.
 pub(super) struct Units {
     devices: BTreeMap<u8, Arc<Mutex<Device>>>,
     log: Arc<WriteLog>,
+    pub(super) framing: Framing,
+    /// Until when no request is heard, on whichever connection it comes.
+    deaf_until: Mutex<Option<Instant>>,
 }
 
 /// The other end of a connection, and the epochs with which it has claimed devices, by unit.
 #[derive(Clone, Debug)]
 pub(super) struct Master {
     peer: SocketAddr,
+    since: Instant,
     claims: BTreeMap<u8, Epoch>,
 }
 
 impl Master {
     /// One that has claimed nothing.
-    pub(super) const fn new(peer: SocketAddr) -> Self {
-        Self { peer, claims: BTreeMap::new() }
+    pub(super) fn new(peer: SocketAddr) -> Self {
+        Self { peer, since: Instant::now(), claims: BTreeMap::new() }
     }
 }
 
@@ -58,17 +63,19 @@ struct Write {
     function: u8,
     first: Register,
     cells: Cells,
+    /// What it meets.
+    fault: Option<Fault>,
 }
 
 impl Units {
     /// No devices yet.
-    pub(super) const fn new(log: Arc<WriteLog>) -> Self {
-        Self { devices: BTreeMap::new(), log }
+    pub(super) const fn new(log: Arc<WriteLog>, framing: Framing) -> Self {
+        Self { devices: BTreeMap::new(), log, framing, deaf_until: Mutex::new(None) }
     }
 
-    /// Adds a device. Returns the one that had its unit before.
-    pub(super) fn add(&mut self, unit: u8, device: Arc<Mutex<Device>>) -> Option<Arc<Mutex<Device>>> {
-        self.devices.insert(unit, device)
+    /// Adds a device, unless its unit has one. Returns the one that it has now.
+    pub(super) fn add(&mut self, unit: u8, device: Device) -> Arc<Mutex<Device>> {
+        Arc::clone(self.devices.entry(unit).or_insert_with(|| Arc::new(Mutex::new(device))))
     }
 
     /// Whether one of them sends what nobody asked for.
@@ -85,26 +92,53 @@ impl Units {
         self.devices.values().filter_map(patience).min().unwrap_or(Duration::MAX)
     }
 
-    /// What to do with a request. A write is logged here, in the order in which the device takes it.
-    pub(super) fn handle(&self, unit: u8, pdu: &[u8], master: &mut Master) -> Reaction {
-        let Some(device) = self.devices.get(&unit) else {
-            // As a gateway answers for a unit that nobody has.
-            let function = pdu.first().copied().unwrap_or(0);
-            return answer(refusal_answer(Refusal { function, exception: Exception::GatewayTargetFailedToRespond }));
+    /// What to do with a request; its header becomes that of the answer.
+    pub(super) fn handle(&self, header: &mut Header, pdu: &[u8], master: &mut Master) -> Reaction {
+        let function = pdu.first().copied().unwrap_or(0);
+        let Some(device) = self.devices.get(&header.unit) else {
+            // As a gateway answers for a unit that nobody has; on a serial line nobody does.
+            let refusal = refusal_answer(Refusal { function, exception: Exception::GatewayTargetFailedToRespond });
+            return if self.framing == Framing::Rtu { Reaction::Silence } else { answer(refusal) };
         };
-        let mut device = device.lock();
-        match Request::parse(pdu) {
-            Err(refusal) => answer(refusal_answer(refusal)),
-            Ok(Request::Read { function, first, count }) => {
-                react(device.fault(), function, || device.read(SystemClock.now(), first, count).map(|cells| read_answer(function, &cells)))
-            }
-            Ok(Request::Write { function, first, cells }) => self.write(&mut device, Write { unit, function, first, cells }, master),
+        let (mut device, mut deaf_until, now) = (device.lock(), self.deaf_until.lock(), Instant::now());
+        if Some(now) < *deaf_until || now < master.since + device.quirks.after_connect {
+            return Reaction::Silence;
         }
+        let reaction = self.serve(&mut device, header.unit, pdu, master).unwrap_or_else(|refusal| answer(refusal_answer(refusal)));
+        let quirks = &device.quirks;
+        *deaf_until = Some(now + if reaction == Reaction::Silence { quirks.after_timeout } else { quirks.pause });
+        if quirks.own_transaction {
+            header.transaction = !header.transaction;
+        }
+        if quirks.own_unit {
+            header.unit = !header.unit;
+        }
+        reaction
     }
 
-    fn write(&self, device: &mut Device, write: Write, master: &mut Master) -> Reaction {
-        let Write { unit, function, first, cells } = write;
-        let (fault, held) = (device.fault(), master.claims.get(&unit).copied());
+    fn serve(&self, device: &mut Device, unit: u8, pdu: &[u8], master: &mut Master) -> Result<Reaction, Refusal> {
+        let (request, function) = (Request::parse(pdu)?, pdu[0]);
+        let fault = device.quirks.objection(function, &request).or(device.fault());
+        let (first, cells) = match request {
+            Request::Read { first, count, .. } => {
+                device.reads += 1;
+                return Ok(react(fault, function, || {
+                    device.read(SystemClock.now(), first, count).map(|cells| read_answer(function, &cells))
+                }));
+            }
+            Request::Write { first, cells, .. } => (first, cells),
+            Request::Mask { first, and, or } => match device.peek(SystemClock.now(), first, 1) {
+                Some(Cells::Words(held)) => (first, Cells::Words(held.iter().map(|word| word & and | or & !and).collect())),
+                _ => return Err(Refusal { function, exception: Exception::IllegalDataAddress }),
+            },
+        };
+        Ok(self.write(device, Write { unit, function, first, cells, fault }, pdu, master))
+    }
+
+    /// A write is logged here, in the order in which the device takes it.
+    fn write(&self, device: &mut Device, write: Write, pdu: &[u8], master: &mut Master) -> Reaction {
+        let Write { unit, function, first, cells, fault } = write;
+        let held = master.claims.get(&unit).copied();
         let claimed = match device.kind(first, &cells) {
             Ok(Kind::Claim(epoch)) => Some(epoch),
             _ => None,
@@ -117,7 +151,11 @@ impl Units {
             if let Some(epoch) = written? {
                 master.claims.insert(unit, epoch);
             }
-            Ok(write_answer(function, first, &taken))
+            match function {
+                _ if device.quirks.acknowledges => Err(Exception::Acknowledge),
+                22 => Ok(pdu.to_vec()),
+                _ => Ok(write_answer(function, first, &taken)),
+            }
         });
         if let (WriteOutcome::Ignored, Some(Fault::Exception { .. })) = (outcome, fault) {
             outcome = WriteOutcome::Refused;
@@ -135,6 +173,7 @@ impl Units {
             epoch: claimed.or(held),
             claim: claimed.is_some(),
             time_boot_ns: SystemClock.boot_ns(),
+            line: None,
         });
         reaction
     }

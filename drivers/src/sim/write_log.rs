@@ -3,7 +3,7 @@
 //! Tests read it to see who wrote what: two owners that drive one device, a write after a lease ended, a write that should
 //! never have been sent. So a write is logged before it is answered, whether it was carried out or not.
 
-use crate::cells::Cells;
+use crate::modbus::Cells;
 use labkeeper_model::Epoch;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -38,7 +38,7 @@ pub struct WriteRecord {
     pub device: String,
     /// The device's unit identifier.
     pub unit: u8,
-    /// Modbus function: 5, 6, 15 or 16.
+    /// Modbus function: 5, 6, 15, 16 or 22.
     pub function: u8,
     /// `coil` or `holding`.
     pub table: String,
@@ -54,6 +54,9 @@ pub struct WriteRecord {
     pub claim: bool,
     /// When it was decided, in nanoseconds of the boot clock of the machine that runs the plant.
     pub time_boot_ns: u64,
+    /// Of an instrument that speaks lines, the line; function, table, address and values are zero or empty then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<String>,
 }
 
 /// The log: in memory, and in a file if there is one.
@@ -118,6 +121,7 @@ mod tests {
             epoch: (address == 1).then_some(7),
             claim: false,
             time_boot_ns: 2,
+            line: None,
         };
         let records = [record(1, Cells::Words(vec![7, 8])), record(2, Cells::Bits(vec![true]))];
         for record in &records {

@@ -43,7 +43,7 @@ async fn bus() -> Bus {
     let script = Script::new(Duration::from_millis(100));
     let drivers = script.clone();
     let (sink, readings) = Readings::new();
-    let (bus, factory) = BusHandle::open_with(move || drivers.driver(), spec, BusOptions::default(), sink, Arc::new(Still));
+    let (bus, factory) = BusHandle::open_with(move |spec| drivers.driver(spec), spec, BusOptions::default(), sink, Arc::new(Still));
     let cancel = CancellationToken::new();
     let task = tokio::spawn(factory.task(Arc::new(|| ())).run(cancel.clone()));
     advance(READY_MS + 10).await;

@@ -1,10 +1,11 @@
 //! Noise on a Modbus port, in both directions: nothing panics, and what is well goes on. Seeds are printed on failure.
 
-use crate::support::{bank, tag};
+use crate::support::{bank, name, part, tag};
+use labkeeper_drivers::driver::Order;
 use labkeeper_drivers::link::Link;
-use labkeeper_drivers::modbus::ModbusTcp;
-use labkeeper_drivers::plan::Span;
-use labkeeper_drivers::{Cells, Departure, Driver, SystemClock, Target};
+use labkeeper_drivers::modbus::{Client, Framing, Modbus, Span, Target};
+use labkeeper_drivers::{Departure, Driver, SystemClock, buses};
+use labkeeper_model::Value;
 use labkeeper_model::site::{Register, Table, ValueType};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -66,7 +67,7 @@ async fn noise_to_the_plant() {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut stream = TcpStream::connect(address).await.unwrap();
         for _ in 0..rng.random_range(1..5) {
-            let function = [1, 2, 3, 4, 5, 6, 15, 16, 23, 43][rng.random_range(0..10)];
+            let function = [1, 2, 3, 4, 5, 6, 15, 16, 22, 23, 43][rng.random_range(0..11)];
             let bytes = noise(&mut rng, [0, 1], 1, function);
             // The plant closes the connection at the first header that cannot be one.
             if stream.write_all(&bytes).await.is_err() {
@@ -104,21 +105,24 @@ async fn noise_from_a_device() {
     let address = listener.local_addr().unwrap();
     let device = tokio::spawn(noisy_device(listener));
     let link = Link { address: address.to_string(), source: None, write_timeout: Duration::from_secs(5), gate: None };
-    let mut driver = ModbusTcp::new(link);
+    let bits = [("a", tag("coil:0", ValueType::Bool)), ("b", tag("holding:0", ValueType::Bool)), ("c", part("holding:1", 3, false))];
+    let spec = buses([(name("d"), crate::support::device(&link.address, 1, "bank", &bits))].into_iter()).remove(0);
+    let (mut writer, mut driver) = (Modbus::new(&spec, link.clone()), Client::new(link, Framing::Tcp));
     let target = Target { unit_id: 1, timeout: Duration::from_secs(5) };
     let mut rng = StdRng::seed_from_u64(7);
     let (mut answers, mut failures) = (0, 0);
     for _ in 0..2_000 {
-        driver.connect().await.unwrap();
         let table = [Table::Coil, Table::Discrete, Table::Input, Table::Holding][rng.random_range(0..4)];
         let first = Register { table, address: rng.random() };
         let count = rng.random_range(1..=if table.is_bits() { 2_000 } else { 125 });
         if table.is_writable() && rng.random_ratio(1, 3) {
-            let cells = if table.is_bits() { Cells::Bits(vec![true; 3]) } else { Cells::Words(vec![7]) };
+            let order = Order { device: 0, tag: rng.random_range(0..3), value: Value::Bool(true), id: String::new() };
+            writer.connect().await.unwrap();
             let departure = Arc::new(Departure::new(Box::new(|| Ok(())), Arc::new(SystemClock)));
-            let _ = driver.write(target, first, cells, &departure).await;
+            let _ = writer.write(&order, &departure).await;
             continue;
         }
+        driver.connect().await.unwrap();
         match driver.read(target, Span { first, count }).await {
             Ok(cells) => {
                 assert_eq!(cells.len(), usize::from(count), "an answer has as many cells as were asked for");

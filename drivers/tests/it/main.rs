@@ -7,15 +7,21 @@
     reason = "helpers state expectations by panicking and print seeds, as tests do"
 )]
 
+mod broker;
 mod commands;
+mod every_driver;
 mod faults;
 mod fencing;
 mod fuzz;
 mod isolation;
 mod leaving;
+mod lines;
+mod mqtt;
 mod pace;
+mod quirks;
 mod restart;
 mod rig;
+mod rtu;
 mod scripted;
 mod shared;
 mod support;

@@ -4,8 +4,8 @@ use crate::scripted::Script;
 use crate::support::{Readings, device, name, tag};
 use labkeeper_drivers::bus::Progress;
 use labkeeper_drivers::{BusFactory, BusHandle, BusOptions, SystemClock, WriteError, Written, buses};
-use labkeeper_model::Value;
 use labkeeper_model::site::{DeviceSpec, ValueType};
+use labkeeper_model::{Name, Value};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -15,8 +15,7 @@ pub(crate) struct Rig {
     pub(crate) bus: BusHandle,
     pub(crate) factory: BusFactory,
     pub(crate) script: Script,
-    /// Where samples go; nobody looks at them.
-    _readings: Readings,
+    pub(crate) readings: Readings,
 }
 
 pub(crate) async fn advance(ms: u64) {
@@ -30,12 +29,17 @@ pub(crate) fn rig(units: &[(&str, u8)], poll_ms: u64, timeout_ms: u64, options: 
         timeout: Duration::from_millis(timeout_ms),
         ..device("scripted:1", unit, "bank", &[("a", tag("holding:0", ValueType::U16))])
     };
-    let spec = buses(units.iter().map(|(unit_name, unit)| (name(unit_name), of(*unit)))).remove(0);
+    rig_of(units.iter().map(|(unit_name, unit)| (name(unit_name), of(*unit))), options)
+}
+
+/// Any devices at one address; a request takes 10 ms.
+pub(crate) fn rig_of(devices: impl IntoIterator<Item = (Name, DeviceSpec)>, options: BusOptions) -> Rig {
+    let spec = buses(devices.into_iter()).remove(0);
     let script = Script::new(Duration::from_millis(10));
     let drivers = script.clone();
     let (sink, readings) = Readings::new();
-    let (bus, factory) = BusHandle::open_with(move || drivers.driver(), spec, options, sink, Arc::new(SystemClock));
-    Rig { bus, factory, script, _readings: readings }
+    let (bus, factory) = BusHandle::open_with(move |spec| drivers.driver(spec), spec, options, sink, Arc::new(SystemClock));
+    Rig { bus, factory, script, readings }
 }
 
 impl Rig {

@@ -1,8 +1,9 @@
 //! A driver that does what a test says, and writes down when it did it.
 
-use labkeeper_drivers::plan::Span;
-use labkeeper_drivers::{Cells, Departure, Driver, DriverError, Obstacle, Target, WriteError};
-use labkeeper_model::site::Register;
+use labkeeper_drivers::driver::{News, Order, Reading, Request};
+use labkeeper_drivers::{BusSpec, Delivery, Departure, Driver, DriverError, Obstacle, WriteError};
+use labkeeper_model::Value;
+use labkeeper_model::site::DeviceSpec;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -28,6 +29,8 @@ struct Inner {
     moods: BTreeMap<u8, Mood>,
     latency: Duration,
     full: Duration,
+    refused: Option<usize>,
+    news: Vec<News>,
 }
 
 /// What drivers of one script share with the test: what they are to do, and what they did, with the milliseconds since the script began.
@@ -54,6 +57,16 @@ impl Script {
         self.inner.lock().unwrap().full = full;
     }
 
+    /// The tag of this number cannot be read.
+    pub(crate) fn refuse(&self, tag: Option<usize>) {
+        self.inner.lock().unwrap().refused = tag;
+    }
+
+    /// The driver has this when it is asked for news next.
+    pub(crate) fn push(&self, news: Option<News>) {
+        self.inner.lock().unwrap().news.extend(news);
+    }
+
     fn full(&self) -> Duration {
         self.inner.lock().unwrap().full
     }
@@ -62,8 +75,8 @@ impl Script {
         self.inner.lock().unwrap().latency
     }
 
-    pub(crate) fn driver(&self) -> Scripted {
-        Scripted { script: self.clone(), connected: false }
+    pub(crate) fn driver(&self, spec: &BusSpec) -> Scripted {
+        Scripted { script: self.clone(), devices: spec.devices.values().cloned().collect(), connected: false }
     }
 
     pub(crate) fn set(&self, unit: u8, mood: Mood) {
@@ -88,11 +101,18 @@ impl Script {
 
 pub(crate) struct Scripted {
     script: Script,
+    devices: Vec<DeviceSpec>,
     connected: bool,
 }
 
 impl Scripted {
-    async fn request(&mut self, target: Target) -> Result<(), DriverError> {
+    fn note(&self, verb: &str, device: usize, tag: usize) {
+        let device = &self.devices[device];
+        self.script.note(format!("{verb} {} of {}", device.tags.values().nth(tag).unwrap().source, device.unit_id));
+    }
+
+    async fn request(&mut self, device: usize) -> Result<(), DriverError> {
+        let target = &self.devices[device];
         let mood = self.script.inner.lock().unwrap().moods.get(&target.unit_id).copied().unwrap_or_default();
         match mood {
             Mood::Well => tokio::time::sleep(self.script.latency()).await,
@@ -109,6 +129,13 @@ impl Scripted {
 }
 
 impl Driver for Scripted {
+    type Question = ();
+
+    fn plan(&self, device: usize, tags: &[usize]) -> Vec<Request<()>> {
+        let is_asked = |tag: &&usize| self.devices[device].tags.values().nth(**tag).unwrap().source.topic().is_none();
+        tags.iter().filter(is_asked).map(|tag| Request { question: (), tags: vec![*tag] }).collect()
+    }
+
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.script.note("connect");
         tokio::time::sleep(self.script.latency()).await;
@@ -124,20 +151,28 @@ impl Driver for Scripted {
         false
     }
 
-    async fn read(&mut self, target: Target, span: Span) -> Result<Cells, DriverError> {
-        self.script.note(format!("read {} of {}", span.first, target.unit_id));
-        self.request(target).await?;
-        Ok(Cells::Words(vec![0; usize::from(span.count)]))
+    async fn read(&mut self, device: usize, request: &Request<()>) -> Result<Vec<Reading>, DriverError> {
+        self.note("read", device, request.tags[0]);
+        self.request(device).await?;
+        if self.script.inner.lock().unwrap().refused == Some(request.tags[0]) {
+            return Err(DriverError::Refused { narrower_may_work: true, message: "no such address".into() });
+        }
+        Ok(vec![Reading::Value(Value::U64(0))])
     }
 
-    async fn write(&mut self, target: Target, first: Register, _: Cells, departure: &Arc<Departure>) -> Result<(), WriteError> {
+    async fn pushed(&mut self) -> Result<Vec<News>, DriverError> {
+        let news = std::mem::take(&mut self.script.inner.lock().unwrap().news);
+        if news.is_empty() { std::future::pending().await } else { Ok(news) }
+    }
+
+    async fn write(&mut self, order: &Order, departure: &Arc<Departure>) -> Result<Delivery, WriteError> {
         tokio::time::sleep(self.script.full()).await;
         if !departure.ask() {
             return Err(WriteError::NotSent(Obstacle::Guard(departure.refusal().unwrap().to_owned())));
         }
-        self.script.note(format!("write {first} of {}", target.unit_id));
+        self.note("write", order.device, order.tag);
         departure.left();
-        self.request(target).await.map_err(WriteError::after_sending)
+        self.request(order.device).await.map(|()| Delivery::Confirmed).map_err(WriteError::after_sending)
     }
 
     fn close(&mut self) {

@@ -2,7 +2,9 @@
 
 use labkeeper_drivers::sim::{Bind, Fault, Plant, PlantOptions};
 use labkeeper_drivers::{BusHandle, BusOptions, BusSpec, Milestones, Sink, SystemClock, buses};
-use labkeeper_model::site::{Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, TagSpec, Takeover, ValueType, WordOrder};
+use labkeeper_model::site::{
+    Access, Bits, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, RegisterSource, TagSpec, Takeover, ValueType,
+};
 use labkeeper_model::{BadReason, Name, Quality, Sample, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +25,8 @@ pub(crate) fn tag(register: &str, value_type: ValueType) -> TagSpec {
     let register = Register::parse(register).unwrap();
     TagSpec {
         description: String::new(),
-        register,
+        source: register.into(),
         value_type,
-        word_order: WordOrder::Big,
         access: if register.table.is_writable() { Access::ReadWrite } else { Access::Read },
         unit: String::new(),
         scale: 1.0,
@@ -39,6 +40,13 @@ pub(crate) fn tag(register: &str, value_type: ValueType) -> TagSpec {
         alarms: vec![],
         ..TagSpec::default()
     }
+}
+
+/// One bit of a register.
+pub(crate) fn part(register: &str, bit: u8, read_modify_write: bool) -> TagSpec {
+    let bits = Some(Bits { first: bit, count: 1, of: ValueType::U16 });
+    let source = RegisterSource { bits, read_modify_write, ..RegisterSource::at(Register::parse(register).unwrap()) };
+    TagSpec { source: source.into(), ..tag(register, ValueType::Bool) }
 }
 
 /// A device polled every 20 ms, with a time-out that no loaded machine runs into.

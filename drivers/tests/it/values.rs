@@ -2,8 +2,12 @@
 
 use crate::support::{bank, name, tag};
 use labkeeper_drivers::Cells;
-use labkeeper_model::site::{Access, Register, TagSpec, ValueType, WordOrder};
+use labkeeper_model::site::{Access, Register, RegisterSource, TagSpec, ValueType, WordOrder};
 use labkeeper_model::{Quality, Value};
+
+fn ordered(word_order: WordOrder, tag: TagSpec) -> TagSpec {
+    TagSpec { source: RegisterSource { word_order, ..*tag.source.register().unwrap() }.into(), ..tag }
+}
 
 /// Tags by name with a value for each: holding registers, and their mirror among the input registers.
 fn words() -> Vec<(String, TagSpec, Value)> {
@@ -26,7 +30,7 @@ fn words() -> Vec<(String, TagSpec, Value)> {
     let mut tags = vec![];
     for (value_type, scale, value) in values {
         for word_order in [WordOrder::Big, WordOrder::Little] {
-            let spec = TagSpec { word_order, scale, ..tag(&format!("holding:{address}"), value_type) };
+            let spec = ordered(word_order, TagSpec { scale, ..tag(&format!("holding:{address}"), value_type) });
             tags.push((format!("t{address}"), spec, value.clone()));
             // Some neighbours touch and some do not.
             address += value_type.cells() + address % 3;
@@ -39,8 +43,9 @@ fn words() -> Vec<(String, TagSpec, Value)> {
 async fn what_is_written_is_read_back_and_polled_in_every_type_and_order() {
     let written = words();
     let mirror = |tag: &TagSpec| {
-        let register = Register { table: labkeeper_model::site::Table::Input, ..tag.register };
-        TagSpec { register, access: Access::Read, ..tag.clone() }
+        let mut source = *tag.source.register().unwrap();
+        source.first.table = labkeeper_model::site::Table::Input;
+        TagSpec { source: source.into(), access: Access::Read, ..tag.clone() }
     };
     let mirrored: Vec<(String, TagSpec)> = written.iter().map(|(n, spec, _)| (format!("in-{n}"), mirror(spec))).collect();
     let mut tags: Vec<(&str, TagSpec)> = written.iter().map(|(n, spec, _)| (n.as_str(), spec.clone())).collect();
@@ -75,7 +80,7 @@ async fn bits_go_through_coils_and_discrete_inputs() {
 
 #[tokio::test]
 async fn the_plant_sees_the_words_that_the_specification_demands() {
-    let little = TagSpec { word_order: WordOrder::Little, ..tag("holding:2", ValueType::F32) };
+    let little = ordered(WordOrder::Little, tag("holding:2", ValueType::F32));
     let lab = bank(&[("big", tag("holding:0", ValueType::F32)), ("little", little), ("one", tag("holding:4", ValueType::U16))]).await;
     for tag in ["big", "little"] {
         lab.set("bank", tag, Value::F64(1.0)).await.unwrap();

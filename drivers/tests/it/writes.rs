@@ -36,8 +36,10 @@ async fn write_under(fault: Fault) -> (WriteError, WriteOutcome) {
     lab.inject("bank", Some(fault));
     // A poll may meet the fault first; then the device is in its back-off, but not yet given up.
     let error = lab.set("bank", "a", Value::U64(7)).await.unwrap_err();
-    let [write] = lab.plant.writes().try_into().expect("one write");
-    (error, write.outcome)
+    let writes = lab.plant.writes();
+    let functions: &[u8] = if fault == (Fault::Exception { code: 1 }) { &[6, 16] } else { &[6] };
+    assert_eq!(writes.iter().map(|write| write.function).collect::<Vec<_>>(), functions, "only an unknown function is followed by another");
+    (error, writes[writes.len() - 1].outcome)
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ pub(super) struct SimArgs {
 pub(super) async fn run(args: SimArgs) -> Result<(), CliError> {
     parent::end_with(&args.parent)?;
     labkeeper_host::init_logging();
-    let file = SiteFile::load(&args.site)?;
+    let file = super::site::load(&args.site)?;
     // The control port first: whoever gets an answer there knows that the devices are up soon, or why not.
     let control = match args.control {
         Some(address) => Some(TcpListener::bind(address).await.map_err(|error| port_unavailable(&address.to_string(), &error))?),
@@ -72,7 +72,7 @@ fn port_unavailable(address: &str, error: &std::io::Error) -> CliError {
 fn refused(error: &PlantError) -> CliError {
     match error {
         PlantError::Listen { address, source } => port_unavailable(address, source),
-        PlantError::UnknownModel { .. } | PlantError::SameUnit { .. } => {
+        PlantError::UnknownModel { .. } | PlantError::UnknownQuirk { .. } | PlantError::SameUnit { .. } | PlantError::NoModel(_) => {
             CliError::usage(ErrorCode::SiteInvalid, error.to_string(), "correct the site file")
         }
         PlantError::WriteLog(_) => CliError::failed(ErrorCode::DataDirUnusable, error.to_string()),
@@ -89,7 +89,7 @@ fn announce(output: Output, file: &SiteFile, plant: &Plant) -> Result<(), CliErr
     }
     let rows: Vec<Vec<String>> = devices
         .map(|(name, spec, address)| {
-            let model = spec.simulate.clone().unwrap_or_else(|| "bank".to_owned());
+            let model = spec.simulate.clone().unwrap_or_else(|| if spec.driver.is_modbus() { "bank" } else { "instrument" }.to_owned());
             vec![name.as_str().to_owned(), model, address.to_string(), format!("unit {}", spec.unit_id)]
         })
         .collect();

@@ -43,11 +43,12 @@ impl Detector {
         let verify = device.tags.get(tag).and_then(|tag| tag.verify.as_ref());
         let readback = verify.filter(|_| matches!(spec.kind, AlarmKind::Discrepancy { .. })).map(|verify| &verify.readback);
         let path = |tag: &Name| TagPath::new(&device.segment, device_name, tag);
+        let poll = device.tags.get(readback.unwrap_or(tag)).map_or(device.poll, |source| device.poll_of(source));
         Self {
             tag: path(tag),
             source: path(readback.unwrap_or(tag)),
             judge: Judge::new(spec, recorded.level, condition),
-            watcher: Watcher::new(patience(device.poll), now.moment),
+            watcher: Watcher::new(patience(poll), now.moment),
             suppression: Suppression::new(spec.suppress_when.as_deref().and_then(parse), patience(device.poll), now.moment),
             speech: Speech::new(recorded),
         }

@@ -26,7 +26,7 @@
 use labkeeper_machine::command::CommandReport;
 use labkeeper_machine::state::CommandRecord;
 use labkeeper_model::site::{TagSpec, Verify};
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Sample, Timestamp, Value};
+use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, UncertainReason, Value};
 use std::time::Duration;
 
 /// Pause before a write or a first reading is tried again: ten tries within a second; the bus has its own back-off.
@@ -173,10 +173,10 @@ impl Job {
     fn handle_reading(&mut self, reading: Result<Sample, String>, now: Timestamp) -> Next {
         let tolerance = self.verification.as_ref().map_or(0.0, |v| v.tolerance);
         let got = match reading {
-            Ok(sample) if sample.value.as_ref().is_some_and(|value| value.within(&self.wanted, tolerance)) => {
+            Ok(sample) if present(&sample).is_some_and(|value| value.within(&self.wanted, tolerance)) => {
                 return self.end(CommandState::Verified, sample.time, None);
             }
-            Ok(sample) => sample.value.map_or_else(|| sample.quality.to_string(), |value| value.to_string()),
+            Ok(sample) => present(&sample).map_or_else(|| sample.quality.to_string(), Value::to_string),
             Err(error) => {
                 self.last_error.clone_from(&error);
                 // Nothing is written to a device that cannot be read.
@@ -274,6 +274,12 @@ impl Job {
     fn report(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
         self.reports.push(CommandReport { id: self.id, epoch: self.epoch, state, time, error, mark: None });
     }
+}
+
+/// What the device holds now. A bad or stale sample has a value of earlier, which proves nothing about a write.
+#[must_use]
+pub fn present(sample: &Sample) -> Option<&Value> {
+    sample.value.as_ref().filter(|_| matches!(sample.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)))
 }
 
 /// Whether a wait goes on that ends at `until` and lasts `at_most`. A clock that is set back meanwhile does not prolong it.

@@ -1,5 +1,5 @@
 use super::*;
-use labkeeper_model::{Name, Quality, TagPath};
+use labkeeper_model::{BadReason, Name, TagPath};
 
 const DEADLINE: Timestamp = Timestamp::from_millis(10_000);
 
@@ -248,4 +248,14 @@ fn what_a_ramp_has_written_is_only_verified() {
     assert_eq!(elsewhere.handle(reads(5.0, 52_000), ms(52_000)), Next::End, "and never written again, however late it is");
     assert_eq!(states(&mut elsewhere), [CommandState::VerifyFailed]);
     assert_eq!(begin(None).start(ms(50_000)), Next::End);
+}
+
+#[test]
+fn a_value_of_earlier_verifies_nothing() {
+    for quality in [Quality::Uncertain(UncertainReason::Stale), Quality::Bad(BadReason::NoValue)] {
+        let mut job = Job::of_written(&record(CommandState::Written), Value::F64(20.0), verify(), 3, ms(0));
+        let earlier = Event::Read(Ok(Sample { time: ms(2_000), value: Some(Value::F64(20.0)), quality }));
+        assert_eq!(job.handle(earlier, ms(2_000)), Next::End);
+        assert_eq!(job.take_reports()[0].error, Some((ErrorCode::VerifyFailed, format!("wanted 20, got {quality}"))));
+    }
 }

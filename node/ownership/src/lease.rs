@@ -23,6 +23,8 @@
 //! - **An own opening is no shortcut.** Opening ends the node's earlier session at once and grants anew in the same entry, so it is sent
 //!   only when nothing of the earlier session can be in flight: `guard` after the lease ran out or was called over, `T_io` after the
 //!   process's start, since the process before it may have died in the middle of a write.
+//! - **Slow devices lengthen both.** No write to one begins in the lease's last `effect`, and an opening waits by as much longer as the
+//!   site's longest `effect` is than `T_io`.
 //! - **A late opening is void.** A proposal without an answer may be committed much later, and would end the session that is held by then.
 //!   So an opening names the newest session that its sender knew (`after`), and the machine refuses it if there is a newer one.
 //! - **Numbers are never used again.** An answer to another session's renewal, or to one that a newer answer has outdated, finds no number
@@ -31,6 +33,7 @@
 //! Knows nothing of segments and devices: whoever drives asks [`Lease::may_write`] immediately before each write.
 
 use crate::Moment;
+use crate::effect::Effects;
 use labkeeper_machine::Command;
 use labkeeper_model::{LeaseTerms, NodeId, SessionId, Timestamp};
 use std::collections::BTreeMap;
@@ -67,6 +70,8 @@ pub struct Lease {
     terms: LeaseTerms,
     /// The longest time for which a write that was sent can still take effect.
     t_io: Duration,
+    /// The same where devices say that it is longer.
+    effects: Effects,
     /// The newest session of this node that it has heard of.
     known: SessionId,
     /// The number of the last renewal, over all sessions of this process.
@@ -108,7 +113,7 @@ impl Lease {
     #[must_use]
     pub fn new(node: NodeId, terms: LeaseTerms, t_io: Duration, now: Moment) -> Self {
         let state = State::Closed { open_at: now.saturating_add(t_io) };
-        Self { node, terms, t_io, known: 0, last_seq: 0, state }
+        Self { node, terms, t_io, effects: Effects::default(), known: 0, last_seq: 0, state }
     }
 
     /// Its terms, which are declared when a session is opened.
@@ -145,7 +150,7 @@ impl Lease {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
         match &self.state {
-            State::Closed { open_at } => Some((*open_at, "open a session")),
+            State::Closed { open_at } => Some((open_at.saturating_add(self.slower_by()), "open a session")),
             State::Opening { sent } => Some((sent.saturating_add(self.terms.lease), "the opening has no answer")),
             State::Over { why } => Some((Moment::default(), why)),
             State::Ended => None,
@@ -160,9 +165,10 @@ impl Lease {
     /// Takes that a time has come; to be called until there is nothing to do.
     #[must_use]
     pub fn handle_timeout(&mut self, now: Moment) -> Option<Action> {
+        let slower_by = self.slower_by();
         match &mut self.state {
             State::Opening { sent } if now >= sent.saturating_add(self.terms.lease) => Some(self.open(now)),
-            State::Closed { open_at } if now >= *open_at => Some(self.open(now)),
+            State::Closed { open_at } if now >= open_at.saturating_add(slower_by) => Some(self.open(now)),
             State::Over { why } => {
                 let why = *why;
                 self.state = State::Closed { open_at: now.saturating_add(self.terms.guard) };
@@ -221,12 +227,12 @@ impl Lease {
 
     /// Takes that the renewal of that number was committed while the session stood.
     pub fn handle_renewed(&mut self, seq: u64, now: Moment) {
-        let (lease, t_io) = (self.terms.lease, self.t_io);
+        let (lease, last_call) = (self.terms.lease, self.last_call());
         let State::Held(held) = &mut self.state else { return };
         let Some(sent) = held.sent.remove(&seq) else { return };
         held.sent.retain(|_, older| *older > sent);
         held.valid_until = held.valid_until.max(sent.saturating_add(lease));
-        held.has_warned &= now >= held.valid_until.saturating_sub(t_io * 2);
+        held.has_warned &= now >= held.valid_until.saturating_sub(last_call);
     }
 
     /// Takes that the renewal of that number was refused because its session is over.
@@ -243,6 +249,11 @@ impl Lease {
         if self.held().is_some_and(|held| newest > held.session || (newest == held.session && !is_alive)) {
             self.state = State::Over { why: "the replicated state has ended the session" };
         }
+    }
+
+    /// Takes what the site's devices declare.
+    pub fn handle_effects(&mut self, effects: Effects) {
+        self.effects = effects;
     }
 
     /// Closes the lease for good: a planned stop, after every connection to a device was closed. Gives the session to end, if one is held.
@@ -263,7 +274,15 @@ impl Lease {
 
     /// From when on there is time for one more write and its answer, and not for two.
     fn safe_at(&self, held: &Held) -> Moment {
-        held.valid_until.saturating_sub(self.t_io * 2)
+        held.valid_until.saturating_sub(self.last_call())
+    }
+
+    fn last_call(&self) -> Duration {
+        self.t_io.saturating_add(self.t_io.max(self.effects.going_safe))
+    }
+
+    fn slower_by(&self) -> Duration {
+        self.effects.any.saturating_sub(self.t_io)
     }
 
     fn open(&mut self, now: Moment) -> Action {

@@ -217,3 +217,15 @@ fn nodes_renew_together_and_never_later_than_declared() {
         assert_eq!((before + offset) % 290, 0, "on the beat, whatever the boot clock says");
     }
 }
+
+#[test]
+fn a_slow_device_is_waited_out_before_an_opening_and_gets_its_safe_values_while_it_may() {
+    let effects = Effects { any: Duration::from_millis(800), going_safe: Duration::from_millis(500) };
+    let (mut new, mut held) = (lease(), held());
+    new.handle_effects(effects);
+    assert_eq!((new.poll_timeout(), actions(&mut new, 799)), (Some((at(800), "open a session")), vec![]));
+    assert_eq!(actions(&mut new, 800), [Action::Open { after: 0 }]);
+    held.handle_effects(effects);
+    // The lease ends at 2,500 ms, and writes to that device at 2,000 ms.
+    assert_eq!([1_799, 1_800].map(|ms| actions(&mut held, ms).contains(&Action::GoSafe)), [false, true]);
+}

@@ -24,6 +24,7 @@
 pub mod action;
 pub mod approach;
 pub mod duty;
+pub mod effect;
 pub mod expiry;
 pub mod interlock;
 pub mod job;

@@ -75,7 +75,7 @@ impl Recording {
         let mut numbers = 0..;
         let ours = || site.tags().filter(|(path, ..)| path.segment() == segment);
         let inlet = |(number, (path, device, tag)): (u32, (TagPath, &DeviceSpec, &TagSpec))| {
-            let rule = Mutex::new(tag.record.map(|record| Rule::new(record, device.poll)));
+            let rule = Mutex::new(tag.record.map(|record| Rule::new(record, device.poll_of(tag))));
             (path, Arc::new(Inlet { number, rule, buffer: buffer.clone() }))
         };
         let inlets = Arc::new(numbers.by_ref().zip(ours().filter(|(.., tag)| tag.access.is_readable())).map(inlet).collect());
@@ -105,7 +105,7 @@ impl Recording {
         if Arc::ptr_eq(&before, site) {
             return;
         }
-        let record = |site: &SiteSpec, path: &TagPath| site.tag(path).and_then(|(device, tag)| Some((tag.record?, device.poll)));
+        let record = |site: &SiteSpec, path: &TagPath| site.tag(path).and_then(|(device, tag)| Some((tag.record?, device.poll_of(tag))));
         for (path, inlet) in self.inlets.iter().filter(|(path, _)| record(&before, path) != record(site, path)) {
             *inlet.rule.lock() = record(site, path).map(|(record, poll)| Rule::new(record, poll));
         }
@@ -126,7 +126,7 @@ impl Recording {
     fn say_tags(&self, site: &SiteSpec) {
         let head = |number: u32, series: Series| {
             let (device, tag) = site.tag(&series.tag)?;
-            let every = within(&tag.record?, device.poll).as_millis();
+            let every = within(&tag.record?, device.poll_of(tag)).as_millis();
             // A setpoint is told when it changes.
             let every_ms = if series.is_setpoint { 0 } else { u32::try_from(every).unwrap_or(u32::MAX) };
             Some(TagHead { number, tag: series.name(), unit: tag.unit.clone(), kind: tag.value_type.to_string(), every_ms })

@@ -6,7 +6,7 @@ use labkeeper_proto::v1::value::Kind;
 use labkeeper_proto::v1::{self, CommandState, Quality};
 use labkeeper_tests::client::{quality, setpoint, value};
 use labkeeper_tests::ports::Port;
-use labkeeper_tests::{Client, Cluster, Lab, wait};
+use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Step, Who, wait};
 use std::time::Duration;
 
 /// A supply with a setpoint of one register, which is written by the function whose answer names the value; polled so rarely that it closes the
@@ -127,4 +127,36 @@ async fn a_connection_that_was_closed_while_idle_is_nothing_that_anybody_notices
     let failed: Vec<&str> = figures.lines().filter(|line| line.starts_with("labkeeper_bus_requests_failed{")).collect();
     assert!(!failed.is_empty() && failed.iter().all(|line| line.ends_with(" 0")), "{failed:?}");
     cluster.finish()
+}
+
+/// A slow PLC with a watchdog, and a tag that is read so seldom that it would be stale by the device's own interval.
+#[tokio::test]
+async fn a_heartbeat_passes_from_a_frozen_owner_to_the_next_and_a_seldom_read_tag_stays_good() -> anyhow::Result<()> {
+    let tags = r#"life = { register = "holding:0", type = "u16", access = "rw" }
+hours = { register = "input:9", type = "u16", poll = "10m" }
+"#;
+    let lab = Lab::empty().homes_return_after("off").segment("cryo", "lab-a").device("cryo", "plc", "bank", tags)?;
+    let keys = "heartbeat = { tag = \"life\", every = \"100ms\" }\neffect = \"500ms\"\nfence = { register = \"holding:100\" }";
+    let (mut cluster, mut nemesis) = (Cluster::with_lab(3, lab.device_key("plc", keys)).await?, Nemesis::default());
+    let (owner, epoch) = cluster.tenure("cryo").await?;
+    beats(&cluster, epoch, 3).await?;
+    nemesis.take(&mut cluster, &[Step::Freeze(Who::Node(owner))]).await?;
+    beats(&cluster, epoch + 1, 1).await?;
+    nemesis.take(&mut cluster, &[Step::Thaw]).await?;
+    let counts = beats(&cluster, epoch + 1, 30).await?;
+    assert!(counts.is_sorted(), "the next owner began anew, or the frozen one came late: {counts:?}");
+    let (successor, _) = cluster.tenure("cryo").await?;
+    assert_eq!(quality(&cluster.nodes[successor].client.reading("cryo/plc/hours").await?), Quality::Good);
+    cluster.finish()
+}
+
+/// All heartbeats that the PLC has taken, once so many of them have come under this epoch or a later one.
+async fn beats(cluster: &Cluster, epoch: u64, many: usize) -> anyhow::Result<Vec<u16>> {
+    wait::until(&format!("{many} heartbeats from epoch {epoch} on"), 2 * wait::SOON, || async {
+        let mut beats = cluster.plant.writes_to("plc", "holding", 0).await?;
+        beats.retain(|beat| beat.outcome == "applied");
+        ensure!(beats.iter().filter(|beat| beat.epoch >= Some(epoch)).count() >= many, "the last is {:?}", beats.last());
+        Ok(beats.into_iter().flat_map(|beat| beat.values).collect())
+    })
+    .await
 }

@@ -1,15 +1,18 @@
 //! A device that somebody else made (pymodbus): every value type, in both word orders, in every table, is read as the other
-//! side encodes it, and what we write the other side decodes as what we meant.
+//! side encodes it, and what we write the other side decodes as what we meant: over TCP, and as RTU through the gate's serial port.
 
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::value::Kind;
 use labkeeper_proto::v1::{CommandState, WaitLevel};
 use labkeeper_tests::client::{setpoint, value};
 use labkeeper_tests::lab::Lab;
+use labkeeper_tests::outage::until_controlled;
 use labkeeper_tests::ports::Port;
+use labkeeper_tests::process::Process;
 use labkeeper_tests::pymodbus::{Place, Pymodbus};
-use labkeeper_tests::{Cluster, wait};
+use labkeeper_tests::{Cluster, Nemesis, Step, Who, wait};
 use serde_json::{Value, json};
+use std::time::Instant;
 
 /// A type, its cells, a value to find at the device, and one to write to it: extremes, signs, and bytes that differ, so that
 /// a swapped word cannot go unseen.
@@ -25,6 +28,10 @@ fn types() -> Vec<(&'static str, u16, Value, Value)> {
         ("f64", 4, json!(-1.234_567_890_123_456_7e-300), json!(9.876_543_210_987_654e250)),
     ]
 }
+
+/// A tag that is written with function 22, and its register.
+const BIT: &str = r#"bit = { register = "holding:1000.3", type = "bool", access = "rw" }"#;
+const WORD: Place = Place { table: "holding", address: 1000, cells: 1, kind: "u16", word_order: "big" };
 
 struct Case {
     tag: String,
@@ -58,7 +65,7 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-fn site(cases: &[Case], device: &Port) -> Lab {
+fn site(cases: &[Case], driver: &str, device: &Port) -> Lab {
     let tags: String = cases
         .iter()
         .map(|Case { tag, place: Place { table, address, kind, word_order, .. }, .. }| {
@@ -69,7 +76,7 @@ fn site(cases: &[Case], device: &Port) -> Lab {
         })
         .collect();
     Lab::empty().segment("cryo", "lab-a").text(&format!(
-        "\n[devices.foreign]\nsegment = \"cryo\"\ndriver = \"modbus-tcp\"\naddress = \"{}\"\npoll = \"50ms\"\n\n[devices.foreign.tags]\n{tags}",
+        "\n[devices.foreign]\nsegment = \"cryo\"\ndriver = \"{driver}\"\naddress = \"{}\"\npoll = \"50ms\"\n\n[devices.foreign.tags]\n{tags}{BIT}\n",
         device.address()
     ))
 }
@@ -113,17 +120,47 @@ fn json_of(kind: Kind) -> Value {
 async fn every_type_in_every_order_and_table_is_read_and_written_as_a_foreign_device_means_it() -> anyhow::Result<()> {
     let (cases, port) = (cases(), Port::reserve()?);
     let mut device = Pymodbus::start(port.address()).await?;
-    for case in &cases {
+    exchange(1, &site(&cases, "modbus-tcp", &port), &cases, &mut device).await?.finish()
+}
+
+#[tokio::test]
+async fn the_same_as_rtu_through_a_serial_gate_whose_line_passes_from_a_frozen_owner_and_back() -> anyhow::Result<()> {
+    let (cases, port, dir) = (cases(), Port::reserve()?, tempfile::TempDir::with_prefix("labkeeper-test-gate-")?);
+    let (mut device, serial) = Pymodbus::start_serial().await?;
+    let (listen, state) = (port.address().to_string(), dir.path().join("gate.state").display().to_string());
+    let args = ["gate", "--listen", &listen, "--serial", &serial, "--line", "115200,8N1", "--state", &state];
+    let mut gate = Process::labkeeper("gate", &args, &dir.path().join("gate.log"))?;
+    let lab = site(&cases, "modbus-rtu", &port).homes_return_after("1s").device_key("foreign", &format!("fence = {{ gate = {listen:?} }}"));
+    let mut cluster = exchange(3, &lab, &cases, &mut device).await?;
+
+    let case = cases.iter().find(|case| case.tag == "holding_u32_big").context("a counter")?;
+    let (tag, (owner, epoch), mut nemesis) = (format!("cryo/foreign/{}", case.tag), cluster.tenure("cryo").await?, Nemesis::default());
+    nemesis.take(&mut cluster, &[Step::Freeze(Who::Node(owner))]).await?;
+    until_controlled(&cluster.clients_but(owner), &tag, 2, Instant::now()).await?;
+    let cut = format!("epoch={epoch} node={}: cut", cluster.nodes[owner].name);
+    ensure!(gate.log().contains(&cut), "no {cut:?} in\n{}", gate.log_tail(20));
+    nemesis.take(&mut cluster, &[Step::Thaw]).await?;
+    cluster.at_home().await?;
+    assert_eq!(device.held(&case.place).await?, 2);
+    until_controlled(&cluster.clients(), &tag, 3, Instant::now()).await?;
+    assert_eq!(device.held(&case.place).await?, 3);
+    gate.must_run()?;
+    cluster.finish()
+}
+
+/// Has so many nodes read and write all cases.
+async fn exchange(nodes: usize, lab: &Lab, cases: &[Case], device: &mut Pymodbus) -> anyhow::Result<Cluster> {
+    for case in cases {
         device.hold(&case.place, &case.found).await?;
     }
     // Our own simulator must stay off the port: the site is applied after the plant has started with an empty one.
-    let mut cluster = Cluster::uninitialised(1, Lab::empty()).await?;
+    let mut cluster = Cluster::uninitialised(nodes, Lab::empty()).await?;
     cluster.found().await?;
-    std::fs::write(cluster.site_file(), site(&cases, &port).site_toml())?;
+    std::fs::write(cluster.site_file(), lab.site_toml())?;
     cluster.apply().await?;
 
     let client = &cluster.nodes[0].client;
-    for case in &cases {
+    for case in cases {
         wait::until(&format!("{} to read {}", case.tag, case.found), wait::SOON, || async {
             let reading = client.reading(&format!("cryo/foreign/{}", case.tag)).await?;
             ensure!(value(&reading).is_some_and(|seen| same(case.place.kind, &json_of(seen), &case.found)), "{reading:?}");
@@ -139,10 +176,14 @@ async fn every_type_in_every_order_and_table_is_read_and_written_as_a_foreign_de
         let held = device.held(&case.place).await?;
         assert!(same(case.place.kind, &held, &case.written), "{}: the device holds {held}", case.tag);
     }
+    device.hold(&WORD, &json!(0xa501)).await?;
+    let mut bit = setpoint("cryo/foreign/bit", Kind::Boolean(true));
+    bit.wait = WaitLevel::Verified.into();
+    assert_eq!((cluster.set(0, bit).await?.state(), device.held(&WORD).await?), (CommandState::Verified, json!(0xa509)));
     // Writing one tag left its neighbours alone.
     for case in cases.iter().filter(|case| !is_writable(case.place.table)) {
         let held = device.held(&case.place).await?;
         assert!(same(case.place.kind, &held, &case.found), "{}: the device holds {held}", case.tag);
     }
-    cluster.finish()
+    Ok(cluster)
 }

@@ -232,7 +232,7 @@ fn declared(machine: &Machine, globs: &[Selector]) -> Vec<Declared> {
     let site = machine.site();
     let declare = |path: TagPath, device: &DeviceSpec, tag: &TagSpec| Declared {
         reading: wire::bare_reading(machine, &path, device, tag),
-        poll: device.poll,
+        poll: device.poll_of(tag),
         is_readable: tag.access.is_readable(),
         path,
     };

@@ -9,6 +9,7 @@ use labkeeper_host::clock;
 use labkeeper_machine::command::CommandReport;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Epoch, LeaseTerms, Name, NodeId};
+use labkeeper_ownership::effect;
 use labkeeper_raft::Cluster;
 use labkeeper_recorder::{Recorder, Recording};
 use std::net::IpAddr;
@@ -34,6 +35,8 @@ pub struct OwnerContext {
     pub source: Option<IpAddr>,
     /// The longest time for which a write that was sent can still take effect.
     pub write_timeout: Duration,
+    /// How it enters MQTT brokers.
+    pub mqtt: labkeeper_drivers::mqtt::Access,
     /// Where samples go.
     pub latest: Arc<Latest>,
     /// Where they are kept.
@@ -49,6 +52,12 @@ pub struct OwnerContext {
 }
 
 impl OwnerContext {
+    /// How long after its connection was reset a write to any device of the site may still act.
+    #[must_use]
+    pub fn in_flight(&self) -> Duration {
+        self.write_timeout.max(self.cluster.read(|machine| effect::longest(machine.site().devices.values())))
+    }
+
     /// Begins to record a segment. `why` says for people how this node came to read it.
     #[must_use]
     pub fn record(&self, segment: &str, epoch: Epoch, why: &str, site: &Arc<SiteSpec>) -> Recording {

@@ -59,7 +59,7 @@ fn action(segment: &Segment, record: &CommandRecord, device: &DeviceSpec, tag: &
     let probe = tag.action.as_ref().and_then(|action| action.probe.clone());
     let readback = tag.verify.as_ref().map(|verify| verify.readback.clone());
     // A frame without an answer may still take effect for as long as a write can be under way, or as the device may take to answer.
-    let settle = segment.context.write_timeout.max(device.timeout);
+    let settle = segment.context.write_timeout.max(device.timeout).max(device.effect.unwrap_or_default());
     let means = Means { has_probe: probe.is_some(), verification: tag.verify.clone(), settle };
     let action = Action::new(record, wanted, record.mark.clone(), means, segment.epoch, clock::now());
     action_runner::Errand { action, probe, readback }

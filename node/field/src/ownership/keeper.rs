@@ -239,7 +239,7 @@ impl Keeper {
         self.let_go(&segment).await?;
         if !has_finished && !self.released.contains_key(&(segment.clone(), epoch)) {
             // A frame that left right before its connection was reset may still take effect; the successor begins with the release.
-            sleep(self.context.write_timeout).await;
+            sleep(self.context.in_flight()).await;
         }
         let again = self.released.get(&(segment.clone(), epoch)).is_none_or(|at| at.elapsed() >= RELEASE_AGAIN);
         if again {
@@ -257,7 +257,7 @@ impl Keeper {
             return;
         }
         self.confirmed = Some(Instant::now());
-        let (cluster, me, in_flight) = (self.context.cluster.clone(), self.context.me, self.context.write_timeout);
+        let (cluster, me, in_flight) = (self.context.cluster.clone(), self.context.me, self.context.in_flight());
         tokio::spawn(async move {
             // A frame that left right before its connection was reset may still take effect; the next owner begins with this entry.
             sleep(in_flight).await;

@@ -7,9 +7,9 @@ use super::segment::{Buses, open_buses};
 use crate::telemetry::fresh::Fresh;
 use crate::telemetry::intake::Intake;
 use crate::telemetry::sink::Listeners;
-use labkeeper_drivers::bus::Permit;
+use labkeeper_drivers::bus::{BusSpec, Permit};
 use labkeeper_history::record::READ_ON;
-use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
+use labkeeper_model::site::{DeviceSpec, Fencing, LineOptions, SiteSpec};
 use labkeeper_model::{Epoch, Name};
 use labkeeper_recorder::Recording;
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ impl Reader {
         let (fresh, intake) = (Fresh::new(&site, name), Intake::new(std::iter::empty()));
         let recording = context.record(name, epoch, READ_ON, &site);
         let listeners = Listeners { fresh: &fresh, intake: &intake, recording: &recording };
-        let may_not = |_: &str| -> Permit { Arc::new(|| Err("this node may only read".into())) };
+        let may_not = |_: &BusSpec| -> Permit { Arc::new(|| Err("this node may only read".into())) };
         let buses = open_buses(context, (epoch, 0), readable(&site, name), listeners, may_not);
         Self { epoch, site, buses, _recording: recording }
     }
@@ -44,10 +44,10 @@ impl Reader {
 fn readable(site: &SiteSpec, segment: &str) -> Vec<(Name, DeviceSpec)> {
     let ours = || site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment);
     let left_alone: BTreeSet<&str> =
-        ours().filter(|(_, device)| !device.fencing.bears_others()).map(|(_, device)| device.address.as_str()).collect();
+        ours().filter(|(_, device)| !device.bears_others()).map(|(_, device)| device.address.as_str()).collect();
     let unclaimed = |device: &DeviceSpec| match device.fencing {
         Fencing::DeviceToken { .. } => DeviceSpec { fencing: Fencing::LeaseOnly, ..device.clone() },
-        _ => device.clone(),
+        _ => DeviceSpec { line: LineOptions { lock: None, ..device.line.clone() }, ..device.clone() },
     };
     ours()
         .filter(|(_, device)| !left_alone.contains(device.address.as_str()))

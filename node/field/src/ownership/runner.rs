@@ -10,16 +10,19 @@
 
 use super::segment::Segment;
 use labkeeper_drivers::bus::BusHandle;
-use labkeeper_drivers::driver::{Cause, DriverError, Obstacle, WriteError};
+use labkeeper_drivers::driver::{Cause, Delivery, DriverError, Obstacle, WriteError};
 use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::command::CommandReport;
 use labkeeper_machine::state::CommandRecord;
 use labkeeper_model::{ErrorCode, Name, Timestamp, Value};
-use labkeeper_ownership::job::{Event, Job, Next};
+use labkeeper_ownership::job::{Event, Job, Next, present};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
+
+/// How often is looked whether a forwarded value shows. Such a device pushes its values, so it is asked nothing.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// One command on its way to its device.
 pub struct Runner {
@@ -59,7 +62,7 @@ impl Runner {
                 }
                 Next::Write(pause) => {
                     rest(pause).await;
-                    self.write(job.wanted().clone(), Some(self.record.deadline)).await
+                    self.send(job.wanted().clone(), Some(self.record.deadline), |_, _| true).await.unwrap_or_else(unconfirmed)
                 }
             };
             next = job.handle(event, clock::now());
@@ -90,23 +93,51 @@ impl Runner {
         deadline: Option<Timestamp>,
         is_right: impl Fn(&Machine, &CommandRecord) -> bool + Send + 'static,
     ) -> Event {
+        match self.send(value.clone(), deadline, is_right).await {
+            Some(event) => event,
+            None => self.shown(&value).await.map_or_else(unconfirmed, Event::Written),
+        }
+    }
+
+    /// When the device showed a value that was only forwarded to it, if it does within its verify time: that is its confirmation.
+    async fn shown(&self, value: &Value) -> Option<Timestamp> {
+        let verify = self.segment.site.tag(&self.record.tag)?.1.verification(&self.tag, value)?;
+        let look = async {
+            loop {
+                match self.handle.read(&self.device, &verify.readback).await {
+                    Ok(sample) if present(&sample).is_some_and(|shown| shown.within(value, verify.tolerance)) => return sample.time,
+                    _ => sleep(LOOK_EVERY).await,
+                }
+            }
+        };
+        timeout(verify.timeout, look).await.ok()
+    }
+
+    /// What came of one write; `None` if somebody between has taken it, and the device has said nothing.
+    async fn send(
+        &self,
+        value: Value,
+        deadline: Option<Timestamp>,
+        is_right: impl Fn(&Machine, &CommandRecord) -> bool + Send + 'static,
+    ) -> Option<Event> {
         match self.segment.guardian.why_not(&self.record.tag, &value) {
-            Some(bar) if bar.is_known => return Event::Refused(ErrorCode::InterlockTripped, bar.why),
+            Some(bar) if bar.is_known => return Some(Event::Refused(ErrorCode::InterlockTripped, bar.why)),
             // Right after a takeover nothing is known yet: the command waits.
-            Some(bar) => return Event::NotSent(bar.why),
+            Some(bar) => return Some(Event::NotSent(bar.why)),
             None => {}
         }
         let guard = self.guard(deadline, value.clone(), is_right);
-        match self.handle.write(&self.device, &self.tag, value, guard).await {
+        Some(match self.handle.write(&self.device, &self.tag, value, guard).await {
+            Ok(written) if written.delivery == Delivery::Forwarded => return None,
             Ok(written) => Event::Written(written.at),
-            Err(WriteError::NotSent(Obstacle::Driver(DriverError::Permanent { message }))) => {
+            Err(WriteError::NotSent(Obstacle::Unfit(message) | Obstacle::Driver(DriverError::Permanent { message }))) => {
                 Event::Refused(ErrorCode::WriteFailed, message)
             }
             Err(WriteError::Refused(DriverError::Transient { cause: Cause::Busy, message })) => Event::Busy(message),
             Err(WriteError::Refused(error)) => Event::Refused(ErrorCode::WriteFailed, error.to_string()),
             Err(WriteError::MayHaveReached(error)) => Event::MayHaveReached(error.to_string()),
             Err(error) => Event::NotSent(error.to_string()),
-        }
+        })
     }
 
     /// Whether the command is still this node's to carry out.
@@ -137,6 +168,10 @@ impl Runner {
             if may_drive(&segment, &record, &is_right) { Ok(()) } else { Err("it is not this node's to write".into()) }
         }
     }
+}
+
+fn unconfirmed() -> Event {
+    Event::MayHaveReached("it was forwarded, and the device has not shown it".into())
 }
 
 /// Pauses; not at all for no time, which tokio's timer rounds up to the next millisecond: as long as a write takes.

@@ -15,6 +15,7 @@ use labkeeper_machine::Command;
 use labkeeper_machine::state::Cause;
 use labkeeper_model::site::{DeviceSpec, InterlockSpec, OnLeaseLoss, Priority, SiteSpec};
 use labkeeper_model::{Epoch, Name, Sample, SessionId, TagPath, Value};
+use labkeeper_ownership::effect;
 use labkeeper_ownership::interlock::of_segment;
 use labkeeper_ownership::reach::Share;
 use labkeeper_recorder::Recording;
@@ -60,11 +61,12 @@ pub(super) fn open_buses(
     (epoch, session): (Epoch, SessionId),
     devices: Vec<(Name, DeviceSpec)>,
     listeners: Listeners<'_>,
-    permit: impl Fn(&str) -> Permit,
+    permit: impl Fn(&BusSpec) -> Permit,
 ) -> Buses {
     let open = |spec: BusSpec| {
         let OwnerContext { source, write_timeout, .. } = *context;
-        let options = BusOptions { node: context.name.to_string(), epoch, session, source, write_timeout, permit: permit(&spec.address) };
+        let (node, mqtt) = (context.name.to_string(), context.mqtt.clone());
+        let options = BusOptions { node, mqtt, epoch, session, source, write_timeout, permit: permit(&spec) };
         let sink = BusSink::new(&spec, context.latest.clone(), listeners, context.me, context.taken.clone());
         (spec.address.clone(), BusHandle::open(spec, options, Arc::new(sink), Arc::new(NodeClock)))
     };
@@ -80,10 +82,11 @@ impl Segment {
         let fresh = Arc::new(Fresh::new(&site, &name));
         let intake = Intake::new(fresh.tags().cloned());
         let recording = context.record(&name, epoch, why(&context, &name, epoch), &site);
-        let permit = |bus: &str| -> Permit {
-            let (tenure, cluster, bus) = (context.tenure.clone(), context.cluster.clone(), bus.to_owned());
+        let permit = |bus: &BusSpec| -> Permit {
+            let effect = effect::longest(bus.devices.values());
+            let (tenure, cluster, bus) = (context.tenure.clone(), context.cluster.clone(), bus.address.clone());
             Arc::new(move || {
-                tenure.may_write(session)?;
+                tenure.may_write(session, effect)?;
                 let is_departing = cluster.read(|machine| machine.is_departing(&bus, session));
                 if is_departing { Err("its former owner has not let go of it yet".into()) } else { Ok(()) }
             })

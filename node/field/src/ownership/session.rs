@@ -8,11 +8,14 @@ use super::tenure::Tenure;
 use labkeeper_host::clock;
 use labkeeper_machine::Command;
 use labkeeper_machine::reply::Reply;
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, LeaseTerms, LogIndex, NodeId, SessionId};
 use labkeeper_ownership::Moment;
+use labkeeper_ownership::effect::Effects;
 use labkeeper_ownership::lease::{Action, Lease};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -55,7 +58,7 @@ pub async fn run(context: SessionContext, actor: Context) -> Result<(), ChildErr
     let (answers, mut queue) = mpsc::channel(ANSWERS_MAX);
     let lease = Lease::new(context.me, context.terms, context.write_timeout, clock::boot());
     let mut news = context.cluster.news();
-    let mut session = Session { context, lease, answers, answered: 0 };
+    let mut session = Session { context, lease, answers, answered: 0, site: Arc::default() };
     actor.ready();
     loop {
         actor.progress();
@@ -79,11 +82,18 @@ struct Session {
     answers: mpsc::Sender<Answer>,
     /// The entry of the last opening or renewal that was answered.
     answered: LogIndex,
+    /// The declaration whose effects the lease knows.
+    site: Arc<SiteSpec>,
 }
 
 impl Session {
-    /// Takes what this node's replica says about its own newest session.
+    /// Takes what this node's replica says about the site's devices and its own newest session.
     fn look(&mut self) {
+        let site = self.context.cluster.read(|machine| machine.site().clone());
+        if !Arc::ptr_eq(&site, &self.site) {
+            self.lease.handle_effects(Effects::of(&site));
+            self.site = site;
+        }
         let me = self.context.me;
         let newest = self.context.cluster.read(|machine| machine.session(me).map(|session| (session.id, session.alive)));
         if let Some((id, is_alive)) = newest {
@@ -198,7 +208,7 @@ impl Session {
         self.context.tenure.idle().await;
         let Some(session) = session else { return };
         // A frame that left right before its connection was reset may still take effect; the successor begins with this entry.
-        sleep(self.context.write_timeout).await;
+        sleep(self.context.write_timeout.max(Effects::of(&self.site).any)).await;
         let command = Command::EndSession { node: self.context.me, session };
         let ended = timeout(END_MAX, self.context.cluster.propose(command, Instant::now() + END_MAX)).await;
         if matches!(ended, Ok(Ok(_))) {

@@ -51,16 +51,18 @@ impl Default for Tenure {
 
 impl Tenure {
     /// Whether a write may begin at this very moment under that session. To be asked right before sending, with nothing awaited in
-    /// between.
+    /// between. `effect`: how long the write may still act, if that is longer than the node's own bound.
     ///
     /// # Errors
     /// Why not, in words.
-    pub fn may_write(&self, session: SessionId) -> Result<(), String> {
+    pub fn may_write(&self, session: SessionId, effect: Duration) -> Result<(), String> {
         let held = *self.held.lock();
         match held {
             None => Err("this node's lease has ended".into()),
             Some(held) if held.session != session => Err("this node's session is another one".into()),
-            Some(held) if clock::boot() >= held.write_until => Err("this node's lease is about to end, and is not renewed".into()),
+            Some(held) if clock::boot() >= held.write_until.min(held.valid_until.saturating_sub(effect)) => {
+                Err("this node's lease is about to end, and is not renewed".into())
+            }
             Some(_) => Ok(()),
         }
     }
@@ -110,5 +112,18 @@ impl Tenure {
         let mut driving = self.driving.subscribe();
         // The sender lives as long as this handle.
         let _ = driving.wait_for(Option::is_none).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_write_begins_that_could_act_after_the_lease() {
+        let (tenure, minute) = (Tenure::default(), Duration::from_secs(60));
+        let until = clock::boot().saturating_add(minute);
+        *tenure.held.lock() = Some(Held { session: 7, write_until: until, valid_until: until });
+        assert_eq!([minute / 2, minute].map(|effect| tenure.may_write(7, effect).is_ok()), [true, false]);
     }
 }

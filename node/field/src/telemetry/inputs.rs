@@ -53,7 +53,7 @@ impl Inputs for TagInputs {
             let (sample, age) = if let Some(fresh) = self.fresh.tag(tag) {
                 let reading = fresh.lock().last.clone();
                 let age = reading.as_ref().map_or(Duration::MAX, |reading| clock::boot().saturating_since(reading.at));
-                (judge(reading.map(|reading| reading.sample), age, device.poll), age)
+                (judge(reading.map(|reading| reading.sample), age, device.poll_of(spec)), age)
             } else {
                 let (now, is_heard) = (clock::now(), |node| self.peers.is_heard(node));
                 let sample = Readings { machine, latest: &self.latest, is_heard: &is_heard, now }.sample(tag, device);

@@ -49,12 +49,19 @@ pub fn quality(measured: Option<&Measured>, at: Circumstances) -> Quality {
         return Quality::Bad(BadReason::Quarantined);
     }
     match measured {
-        Some(Measured { origin, sample }) if *origin == owner => {
+        Some(Measured { origin, sample, .. }) if *origin == owner => {
             let is_old = at.now.saturating_since(sample.time) > stale_after(at.poll);
             if sample.quality == Quality::Good && is_old { Quality::Uncertain(UncertainReason::Stale) } else { sample.quality }
         }
         _ => Quality::Bad(BadReason::NotYetRead),
     }
+}
+
+/// Why a sample is shown with this quality, in the words of the device or its driver. Empty if the quality is not the one that was measured:
+/// what a device last said does not explain an owner's silence.
+#[must_use]
+pub fn why(measured: Option<&Measured>, shown: Quality) -> &str {
+    measured.filter(|measured| measured.sample.quality == shown).and_then(|measured| measured.why.as_deref()).unwrap_or_default()
 }
 
 /// Everything that readings are made from.
@@ -73,10 +80,16 @@ impl Readings<'_> {
     /// A tag's latest sample as it should be shown.
     #[must_use]
     pub fn sample(&self, path: &TagPath, device: &DeviceSpec) -> Sample {
-        judge(self.latest.get(path), self.circumstances(path, device.poll))
+        judge(self.latest.get(path), self.circumstances(path, device.tags.get(path.tag()).map_or(device.poll, |tag| device.poll_of(tag))))
     }
 
-    /// What the samples of all tags of a device are judged by, whichever of them is named.
+    /// Why a tag is shown with this quality: see [`why`].
+    #[must_use]
+    pub fn why(&self, path: &TagPath, shown: Quality) -> String {
+        if shown == Quality::Good { String::new() } else { why(self.latest.get(path).as_ref(), shown).to_owned() }
+    }
+
+    /// What the samples of the tags of one device and interval are judged by, whichever of them is named.
     #[must_use]
     pub fn circumstances(&self, path: &TagPath, poll: Duration) -> Circumstances {
         let owner = self.machine.ownership(path.segment()).owner;
@@ -99,7 +112,7 @@ mod tests {
 
     fn measured(age_ms: i64) -> Option<Measured> {
         let sample = Sample { time: Timestamp::from_millis(100_000 - age_ms), value: Some(Value::I64(7)), quality: Quality::Good };
-        Some(Measured { origin: 1, sample })
+        Some(Measured { origin: 1, sample, why: None })
     }
 
     #[test]

@@ -12,11 +12,11 @@
 //!                                             └─────► refused: something else is wrong with it
 //! ```
 //!
-//! It knows nothing of connections, and a driver knows nothing of it: a claim is a write of two registers like any other.
+//! It knows nothing of connections: a claim is a write of two registers like any other.
 
-use crate::cells::Cells;
+use super::Cells;
+use super::plan::Span;
 use crate::driver::DriverError;
-use crate::plan::Span;
 use labkeeper_model::Epoch;
 use labkeeper_model::site::Register;
 

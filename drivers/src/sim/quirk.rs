@@ -1,0 +1,97 @@
+//! Where a simulated Modbus device departs from the standard, for as long as it runs: its `quirk` in the site file.
+//!
+//! | quirk | the device |
+//! |---|---|
+//! | `registers_max:32`, `bits_max:64` | refuses to read more, with exception 3 |
+//! | `missing:holding:7` | refuses to read a range with that cell, with exception 2 |
+//! | `write:single`, `write:multiple`, `no_mask` | has only functions 5 and 6; only 15 and 16; not 22 |
+//! | `mute` | says nothing instead of those refusals |
+//! | `busy:2` | answers each write with exception 6 so often before it takes it |
+//! | `acknowledge` | takes writes, and answers with exception 5 |
+//! | `pause:20`, `after_connect:500` | does not hear a request within so many milliseconds of the last one; of the connection |
+//! | `after_timeout:800` | is behind a gateway that waits so long for a silent unit, and hears nothing meanwhile |
+//! | `loose:transaction`, `loose:unit` | answers with a number of its own |
+//! | any [`Fault`], like `hang_up:500` | has it from the start |
+
+use super::fault::Fault;
+use super::pdu::Request;
+use crate::modbus::Exception;
+use labkeeper_model::site::Register;
+use std::time::Duration;
+
+/// All of them, for whoever has named another.
+pub(super) const QUIRKS: &str = "registers_max:N, bits_max:N, missing:TABLE:ADDRESS, write:single, write:multiple, no_mask, mute, busy:N, \
+    acknowledge, pause:MS, after_connect:MS, after_timeout:MS, loose:transaction, loose:unit, and every fault, like hang_up:MS";
+
+/// The quirks of one device.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Quirks {
+    registers_max: Option<u16>,
+    bits_max: Option<u16>,
+    missing: Vec<Register>,
+    /// The functions that it does not have.
+    lacks: Vec<u8>,
+    busy: u32,
+    /// How often it has been busy since it took a write.
+    was_busy: u32,
+    is_mute: bool,
+    pub(super) acknowledges: bool,
+    pub(super) pause: Duration,
+    pub(super) after_connect: Duration,
+    pub(super) after_timeout: Duration,
+    pub(super) own_transaction: bool,
+    pub(super) own_unit: bool,
+    pub(super) fault: Option<Fault>,
+}
+
+impl Quirks {
+    /// Adds one; `None` if there is no such quirk.
+    pub(super) fn add(&mut self, quirk: &str) -> Option<()> {
+        let quirk = quirk.strip_suffix("ms").unwrap_or(quirk);
+        let time = |ms: &str| ms.parse::<u32>().ok().map(|ms| Duration::from_millis(ms.into()));
+        match quirk.split_once(':').unwrap_or((quirk, "")) {
+            ("registers_max", most) => self.registers_max = Some(most.parse().ok()?),
+            ("bits_max", most) => self.bits_max = Some(most.parse().ok()?),
+            ("missing", cell) => self.missing.push(Register::parse(cell)?),
+            ("write", "single") => self.lacks.extend([15, 16, 22]),
+            ("write", "multiple") => self.lacks.extend([5, 6, 22]),
+            ("no_mask", "") => self.lacks.push(22),
+            ("mute", "") => self.is_mute = true,
+            ("busy", times) => self.busy = times.parse().ok()?,
+            ("acknowledge", "") => self.acknowledges = true,
+            ("pause", ms) => self.pause = time(ms)?,
+            ("after_connect", ms) => self.after_connect = time(ms)?,
+            ("after_timeout", ms) => self.after_timeout = time(ms)?,
+            ("loose", "transaction") => self.own_transaction = true,
+            ("loose", "unit") => self.own_unit = true,
+            _ => self.fault = Some(quirk.parse().ok()?),
+        }
+        Some(())
+    }
+
+    /// What the device has against a request, as the fault that this one request meets.
+    pub(super) fn objection(&mut self, function: u8, request: &Request) -> Option<Fault> {
+        let exception = match *request {
+            _ if self.lacks.contains(&function) => Exception::IllegalFunction,
+            Request::Read { first, count, .. } => self.unreadable(first, count)?,
+            _ if self.was_busy < self.busy => {
+                self.was_busy += 1;
+                Exception::ServerDeviceBusy
+            }
+            _ => {
+                self.was_busy = 0;
+                return None;
+            }
+        };
+        Some(if self.is_mute { Fault::NoAnswer } else { Fault::Exception { code: exception.code() } })
+    }
+
+    fn unreadable(&self, first: Register, count: u16) -> Option<Exception> {
+        let most = if first.table.is_bits() { self.bits_max } else { self.registers_max };
+        if most.is_some_and(|most| count > most) {
+            return Some(Exception::IllegalDataValue);
+        }
+        let is_asked = |cell: &Register| cell.table == first.table && cell.address.checked_sub(first.address).is_some_and(|at| at < count);
+        self.missing.iter().any(is_asked).then_some(Exception::IllegalDataAddress)
+    }
+}

@@ -1,0 +1,104 @@
+//! Modbus RTU: frames without numbers, on a line that outlives its connections.
+
+use crate::support::{Bus, device, lab, loopback, name, part, plant, tag};
+use labkeeper_drivers::sim::{Fault, WriteOutcome};
+use labkeeper_drivers::{BusOptions, Obstacle, WriteError, buses};
+use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, Register, TagSpec, ValueType};
+use labkeeper_model::{BadReason, Value};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio::time::Instant;
+
+/// Unit 1 is asked for holding register 0; it holds 1; it holds 2.
+const QUESTION: [u8; 8] = [1, 3, 0, 0, 0, 1, 0x84, 0x0a];
+const ONE: [u8; 7] = [1, 3, 2, 0, 1, 0x79, 0x84];
+const TWO: [u8; 7] = [1, 3, 2, 0, 2, 0x39, 0x85];
+
+fn rtu(address: &str, tags: &[(&str, TagSpec)]) -> DeviceSpec {
+    DeviceSpec { driver: DriverKind::ModbusRtu, timeout: Duration::from_secs(1), ..device(address, 1, "bank", tags) }
+}
+
+fn plain(address: &str) -> DeviceSpec {
+    rtu(address, &[("a", tag("holding:0", ValueType::U16))])
+}
+
+#[tokio::test]
+async fn every_function_goes_over_the_line_with_a_pause_between_frames() {
+    let all = [
+        ("coil", tag("coil:0", ValueType::Bool), Value::Bool(true)),
+        ("word", tag("holding:0", ValueType::I16), Value::I64(-2)),
+        ("real", tag("holding:1", ValueType::F32), Value::F64(20.1)),
+        ("bit", part("holding:3", 9, false), Value::Bool(true)),
+        ("longest", tag("holding:10", ValueType::Text(246)), Value::Text("x".repeat(246))),
+    ];
+    let tags = all.clone().map(|(name, tag, _)| (name, tag));
+    let lab = lab(&[("d", DeviceSpec { quirks: vec!["pause:10".into()], ..rtu("127.0.0.1:1", &tags) })]).await;
+    for (tag, _, value) in all {
+        lab.set("d", tag, value.clone()).await.unwrap();
+        assert_eq!(lab.get("d", tag).await.value, Some(value));
+    }
+    assert_eq!(lab.bus.stats().errors().total(), 0);
+}
+
+#[tokio::test]
+async fn noise_is_told_from_silence() {
+    let mut lab = lab(&[("d", plain("127.0.0.1:1"))]).await;
+    lab.inject("d", Some(Fault::Garbage));
+    lab.readings.wait_bad("a", BadReason::Protocol).await;
+    let words = lab.bus.stats().devices["d"].last_error.clone().unwrap();
+    assert!(words.contains("baud rate"), "{words}");
+    lab.inject("d", None);
+    lab.readings.wait_good("a").await;
+}
+
+#[tokio::test]
+async fn an_answer_to_the_former_owner_or_to_a_request_that_was_given_up_is_nobodys_value() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let spec = buses([(name("d"), plain(&listener.local_addr().unwrap().to_string()))].into_iter()).remove(0);
+    let mut bus = Bus::start(spec, BusOptions::default());
+    let mut question = [0; 8];
+
+    let (mut first, _) = listener.accept().await.unwrap();
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    first.write_all(&ONE).await.unwrap();
+    first.read_exact(&mut question).await.unwrap();
+    let asked = Instant::now();
+    assert_eq!(question, QUESTION);
+    assert_eq!(bus.readings.next().await.sample.value, None, "its own request has no answer");
+
+    let (mut second, _) = listener.accept().await.unwrap();
+    second.read_exact(&mut question).await.unwrap();
+    assert!(asked.elapsed() > Duration::from_millis(1_500), "the late answer could still have come");
+    second.write_all(&TWO).await.unwrap();
+    assert_eq!(bus.readings.wait_good("a").await.value, Some(Value::U64(2)));
+}
+
+#[tokio::test]
+async fn a_write_whose_right_ends_during_the_pause_is_not_sent() {
+    let mut device = DeviceSpec { poll: Duration::from_secs(3_600), ..plain("127.0.0.1:1") };
+    device.modbus.pause = Some(Duration::from_secs(1));
+    let lab = lab(&[("d", device)]).await;
+    let ends = Instant::now() + Duration::from_millis(50);
+    let lease = move || if Instant::now() < ends { Ok(()) } else { Err("the lease has ended".to_owned()) };
+    let late = lab.bus.write(&name("d"), &name("a"), Value::U64(1), lease).await;
+    assert_eq!(late, Err(WriteError::NotSent(Obstacle::Guard("the lease has ended".into()))));
+    assert_eq!((lab.get("d", "a").await.value, lab.plant.writes()), (Some(Value::U64(0)), vec![]));
+}
+
+#[tokio::test]
+async fn an_owner_that_has_not_noticed_its_successor_is_refused_by_the_unit() {
+    let fencing = Fencing::DeviceToken { register: Register::parse("holding:100").unwrap() };
+    let (plant, spec) = plant(&[("d", DeviceSpec { fencing, ..plain("127.0.0.1:1") })], loopback()).await;
+    let owner = async |epoch| {
+        let owner = Bus::start(spec.clone(), BusOptions { epoch, ..BusOptions::default() });
+        owner.pass(|device| device.first_reading_at.is_some()).await;
+        owner
+    };
+    let (frozen, successor) = (owner(1).await, owner(2).await);
+    successor.bus.write(&name("d"), &name("a"), Value::U64(2), || Ok(())).await.unwrap();
+    assert!(matches!(frozen.bus.write(&name("d"), &name("a"), Value::U64(1), || Ok(())).await, Err(WriteError::Refused(_))));
+    frozen.pass(|device| device.fenced_at.is_some()).await;
+    let applied = plant.writes().into_iter().filter(|write| !write.claim && write.outcome == WriteOutcome::Applied);
+    assert_eq!(applied.map(|write| write.epoch).collect::<Vec<_>>(), [Some(2)]);
+}

@@ -1,0 +1,54 @@
+//! How long a write that has left may still act, where devices say that it is longer than the node's own `write_timeout`.
+//!
+//! Behind a gate that time costs nothing of the lease: the gate puts every frame of an earlier owner before the next owner's first.
+
+use labkeeper_model::site::{DeviceSpec, Fencing, OnLeaseLoss, SiteSpec};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The longest `effect` of these devices that only a lease covers; zero if they declare none.
+#[must_use]
+pub fn longest<'d>(devices: impl Iterator<Item = &'d DeviceSpec>) -> Duration {
+    devices.filter(|device| !matches!(device.fencing, Fencing::Gate { .. })).filter_map(|device| device.effect).max().unwrap_or_default()
+}
+
+/// What a site's devices ask of every lease: any node may own them next, or may have until it died.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Effects {
+    /// The longest of all.
+    pub any: Duration,
+    /// The longest at an address where safe values are written before a lease ends.
+    pub going_safe: Duration,
+}
+
+impl Effects {
+    /// Those of a site.
+    #[must_use]
+    pub fn of(site: &SiteSpec) -> Self {
+        let devices = site.devices.values();
+        let safe: BTreeSet<_> =
+            devices.clone().filter(|device| device.on_lease_loss == OnLeaseLoss::Safe).map(|device| &device.address).collect();
+        Self { any: longest(devices.clone()), going_safe: longest(devices.filter(|device| safe.contains(&device.address))) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::Name;
+
+    #[test]
+    fn a_gate_spares_the_lease_and_a_neighbour_on_the_line_does_not() {
+        let ms = Duration::from_millis;
+        let at = |address: &str, effect| DeviceSpec { address: address.into(), effect: Some(ms(effect)), ..DeviceSpec::default() };
+        let devices = [
+            ("gated", DeviceSpec { fencing: Fencing::Gate { address: "g:1".into() }, ..at("a:1", 5_000) }),
+            ("slow", at("b:1", 800)),
+            ("heater", DeviceSpec { on_lease_loss: OnLeaseLoss::Safe, ..at("c:1", 300) }),
+            ("neighbour", at("c:1", 400)),
+        ];
+        let site =
+            SiteSpec { devices: devices.map(|(name, device)| (Name::new(name).expect("a name"), device)).into(), ..SiteSpec::default() };
+        assert_eq!(Effects::of(&site), Effects { any: ms(800), going_safe: ms(400) });
+    }
+}
