@@ -6,6 +6,7 @@
 
 mod alarm;
 mod command;
+mod driver;
 mod error;
 mod fencing;
 mod interlock;

@@ -15,7 +15,7 @@ use labkeeper_machine::{
 };
 use labkeeper_model::site::{
     Access, AlarmKind, AlarmSpec, DeviceSpec, DriverKind, Fencing, Guidance, Levels, Limits, OnLeaseLoss, Priority, Problem, Register,
-    SegmentSpec, Severity, SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
+    RegisterSource, SegmentSpec, Severity, SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
 };
 use labkeeper_model::{CommandId, CommandState, ErrorCode, LeaseTerms, Name, TagPath, Timestamp, Value};
 use labkeeper_raft::Identity;
@@ -63,9 +63,9 @@ fn site() -> SiteSpec {
     };
     let tag = TagSpec {
         description: "outlet".into(),
-        register: Register::parse("holding:10").expect("a register"),
+        source: RegisterSource { word_order: WordOrder::Little, ..RegisterSource::at(Register::parse("holding:10").expect("a register")) }
+            .into(),
         value_type: ValueType::F32,
-        word_order: WordOrder::Little,
         access: Access::ReadWrite,
         unit: "degC".into(),
         scale: 0.1,

@@ -131,7 +131,7 @@ fn of_people() -> Vec<Named> {
 fn site() -> SiteSpec {
     let at = |table: Table, address: u16, tag: TagSpec| {
         let mut tag = TagSpec { access: Access::ReadWrite, ..tag };
-        tag.register = Register { table, address };
+        tag.source = Register { table, address }.into();
         tag
     };
     let kind = AlarmKind::Levels(Levels { hi: Some(30.0), ..Levels::default() });

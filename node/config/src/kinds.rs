@@ -2,7 +2,7 @@
 //!
 //! It knows nothing of files, keys and lines; [`super::source`] adds those.
 
-use labkeeper_model::Name;
+use labkeeper_model::{Name, Value};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use toml::de::DeValue;
@@ -61,6 +61,7 @@ pub(super) fn number(value: &DeValue<'_>) -> Result<f64, Wrong> {
     let parsed = match value {
         DeValue::Float(float) => float.as_str().parse().ok(),
         DeValue::Integer(integer) if integer.radix() == 10 => integer.as_str().parse().ok(),
+        DeValue::Integer(integer) => u64::from_str_radix(integer.as_str(), integer.radix()).ok().and_then(|bits| Value::U64(bits).as_f64()),
         _ => None,
     };
     parsed.ok_or_else(|| Wrong::kind("a number", value))
@@ -80,6 +81,12 @@ pub(super) fn whole(range: RangeInclusive<i64>) -> impl Fn(&DeValue<'_>) -> Resu
             Wrong::new(format!("{integer} is not between {from} and {to}"), format!("give a whole number from {from} to {to}"))
         })
     }
+}
+
+/// A whole number in a range of a narrower type.
+pub(super) fn small<T: Copy + Into<i64> + TryFrom<i64>>(range: RangeInclusive<T>) -> impl Fn(&DeValue<'_>) -> Result<T, Wrong> {
+    let (from, to) = range.into_inner();
+    move |value| whole(from.into()..=to.into())(value).map(|within| T::try_from(within).unwrap_or(to))
 }
 
 /// A duration in whole milliseconds, which is what travels between nodes: `"100ms"`, `"1.5s"`, `"1m 30s"`.

@@ -40,6 +40,10 @@ pub struct NodeConfig {
     pub postgres_password_file: Option<PathBuf>,
     /// The file with the password, or the token, for the NATS server. The same holds for it.
     pub nats_password_file: Option<PathBuf>,
+    /// The file with the password for MQTT brokers. The same holds for it.
+    pub mqtt_password_file: Option<PathBuf>,
+    /// The file with the certificates by which MQTT brokers are trusted, in place of the machine's. The same holds for it.
+    pub mqtt_ca_file: Option<PathBuf>,
     /// How fast it notices and how long its rights last.
     pub timing: Timing,
     /// What it keeps of the past.
@@ -61,6 +65,8 @@ impl NodeConfig {
             config.mail_password_file = config.mail_password_file.map(|file| folder.join(file));
             config.postgres_password_file = config.postgres_password_file.map(|file| folder.join(file));
             config.nats_password_file = config.nats_password_file.map(|file| folder.join(file));
+            config.mqtt_password_file = config.mqtt_password_file.map(|file| folder.join(file));
+            config.mqtt_ca_file = config.mqtt_ca_file.map(|file| folder.join(file));
             config.history.dir = folder.join(&config.history.dir);
         }
         Ok(config)
@@ -95,6 +101,8 @@ fn read(source: &Source<'_>) -> Option<NodeConfig> {
     let mail_password_file = node.as_ref().and_then(|t| t.get("mail_password_file", file_path));
     let postgres_password_file = node.as_ref().and_then(|t| t.get("postgres_password_file", file_path));
     let nats_password_file = node.as_ref().and_then(|t| t.get("nats_password_file", file_path));
+    let mqtt_password_file = node.as_ref().and_then(|t| t.get("mqtt_password_file", file_path));
+    let mqtt_ca_file = node.as_ref().and_then(|t| t.get("mqtt_ca_file", file_path));
     let grpc = listen.as_ref().and_then(|t| listen_address(t, "grpc", "\"0.0.0.0:7600\""));
     let http = listen.as_ref().and_then(|t| listen_address(t, "http", "\"0.0.0.0:7680\""));
     if let (Some(listen), Some(address)) = (&listen, http.filter(|_| grpc == http)) {
@@ -122,6 +130,8 @@ fn read(source: &Source<'_>) -> Option<NodeConfig> {
         mail_password_file,
         postgres_password_file,
         nats_password_file,
+        mqtt_password_file,
+        mqtt_ca_file,
         timing,
         history,
     })

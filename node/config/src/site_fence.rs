@@ -8,7 +8,7 @@
 //! ```
 
 use super::kinds::{self, Wrong};
-use super::site_tag::register;
+use super::site_source::register;
 use super::source::Table;
 use labkeeper_model::Value;
 use labkeeper_model::site::{Fencing, OnLeaseLoss};
@@ -21,10 +21,9 @@ pub(super) const ON_LEASE_LOSS: &[(OnLeaseLoss, &str)] =
 const REMEDY: &str =
     "write \"lease_only\", \"single_connection\", \"device_lock\", { register = \"holding:100\" } or { gate = \"host:port\" }";
 
-/// A device's `fence`. Unusable ones are remembered, and count as the default.
-pub(super) fn fence(device: &Table<'_>) -> Fencing {
-    let fencing = if device.holds_table("fence") { device.table("fence").and_then(fence_table) } else { device.get("fence", fence_word) };
-    fencing.unwrap_or_default()
+/// A device's `fence`. Unusable ones are remembered, and count as left out.
+pub(super) fn fence(device: &Table<'_>) -> Option<Fencing> {
+    if device.holds_table("fence") { device.table("fence").and_then(fence_table) } else { device.get("fence", fence_word) }
 }
 
 fn fence_word(value: &DeValue<'_>) -> Result<Fencing, Wrong> {

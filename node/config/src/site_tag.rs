@@ -4,29 +4,31 @@
 
 use super::kinds::{self, Wrong};
 use super::source::Table;
-use super::{site_alarm, site_fence};
-use labkeeper_model::site::{Access, ActionSpec, FormerName, Limits, Recording, Register, TagSpec, Takeover, ValueType, Verify, WordOrder};
+use super::{site_alarm, site_fence, site_source};
+use labkeeper_model::Value;
+use labkeeper_model::site::{
+    Access, ActionSpec, AlarmKind, DriverKind, FormerName, Invalid, Labels, Limits, Recording, TagSpec, Takeover, ValueType, Verify,
+};
 use std::time::Duration;
 use toml::de::DeValue;
 
 pub(super) const ACCESS: &[(Access, &str)] = &[(Access::Read, "r"), (Access::ReadWrite, "rw"), (Access::Write, "w")];
-pub(super) const WORD_ORDER: &[(WordOrder, &str)] = &[(WordOrder::Big, "big"), (WordOrder::Little, "little")];
 pub(super) const TAKEOVER: &[(Takeover, &str)] =
     &[(Takeover::Adopt, "adopt"), (Takeover::Reassert, "reassert"), (Takeover::Safe, "safe"), (Takeover::Hold, "hold")];
 
 /// Reads a tag's table. `None` if it lacks what nobody can guess; then the reason is among the findings.
-pub(super) fn read(table: Table<'_>) -> Option<TagSpec> {
-    let register = table.need("register", "\"holding:10\"", register);
+pub(super) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> Option<TagSpec> {
+    let source = site_source::read(&table, driver, base);
+    let has_exponent = table.holds_table("scale") && driver.is_none_or(DriverKind::is_modbus);
     let value_type = table.need("type", "\"f32\"", value_type);
-    let spec = TagSpec {
+    let mut spec = TagSpec {
         description: table.get("description", kinds::text).unwrap_or_default(),
         // Stand-ins while the other keys are read; a tag that lacks either is given up below.
-        register: register.unwrap_or(Register { table: labkeeper_model::site::Table::Input, address: 0 }),
+        source: source.clone().unwrap_or_else(|| TagSpec::default().source),
         value_type: value_type.unwrap_or(ValueType::U16),
-        word_order: table.get("word_order", kinds::word(WORD_ORDER)).unwrap_or_default(),
         access: table.get("access", kinds::word(ACCESS)).unwrap_or_default(),
         unit: table.get("unit", kinds::text).unwrap_or_default(),
-        scale: table.get("scale", kinds::number).unwrap_or(1.0),
+        scale: if has_exponent { 1.0 } else { table.get("scale", kinds::number).unwrap_or(1.0) },
         offset: table.get("offset", kinds::number).unwrap_or(0.0),
         deadband: table.get("deadband", kinds::number).unwrap_or(0.0),
         limits: table.table("limits").and_then(limits),
@@ -40,25 +42,62 @@ pub(super) fn read(table: Table<'_>) -> Option<TagSpec> {
         ramp_per_s: table.get("ramp", kinds::number),
         record: record(&table),
         was: table.get("was", kinds::list(former_name)).unwrap_or_default(),
+        poll: table.get("poll", kinds::duration),
+        labels: table.get("labels", labels).unwrap_or_default(),
+        valid: table.table("valid").and_then(limits),
+        invalid: table.get("invalid", invalid).unwrap_or_default(),
     };
     table.finish();
-    register.and(value_type).map(|_| spec)
+    codes_for_labels(&mut spec);
+    source.and(value_type).map(|_| spec)
 }
 
-pub(super) fn register(value: &DeValue<'_>) -> Result<Register, Wrong> {
-    let text = kinds::text(value)?;
-    Register::parse(&text).ok_or_else(|| {
-        Wrong::new(
-            format!("{text:?} is not a register"),
-            "write coil, discrete, input or holding with a zero-based address, like \"holding:10\"",
-        )
-    })
+/// A label is a way to write its code, so that nobody behind the file compares a number with a word.
+fn codes_for_labels(tag: &mut TagSpec) {
+    let alarms =
+        tag.alarms.iter_mut().filter_map(|alarm| if let AlarmKind::Equals { value } = &mut alarm.kind { Some(value) } else { None });
+    for value in alarms.chain(&mut tag.safe) {
+        if let Value::Text(word) = value
+            && let Some(code) = tag.labels.code(word)
+        {
+            *value = Value::I64(code);
+        }
+    }
 }
 
-fn value_type(value: &DeValue<'_>) -> Result<ValueType, Wrong> {
+/// `labels = { 0 = "off", 0x10 = "fault" }`.
+fn labels(value: &DeValue<'_>) -> Result<Labels, Wrong> {
+    const REMEDY: &str = "write it like { 0 = \"off\", 1 = \"on\" }";
+    let table = value.as_table().ok_or_else(|| Wrong { remedy: REMEDY.to_owned(), ..Wrong::kind("a table", value) })?;
+    let mut labels = Labels::default();
+    for (key, word) in table {
+        let code = code(key.get_ref()).ok_or_else(|| Wrong::new(format!("{:?} is no whole number", key.get_ref()), REMEDY))?;
+        if labels.0.insert(code, kinds::text(word.get_ref())?).is_some() {
+            return Err(Wrong::new(format!("{code} is there twice"), "keep one of them"));
+        }
+    }
+    Ok(labels)
+}
+
+/// A whole number, decimal or hexadecimal.
+pub(super) fn code(text: &str) -> Option<i64> {
+    text.strip_prefix("0x").map_or_else(|| text.parse(), |digits| i64::from_str_radix(digits, 16)).ok()
+}
+
+/// `invalid = true`, or the codes: `invalid = [0x7FFF]`.
+fn invalid(value: &DeValue<'_>) -> Result<Invalid, Wrong> {
+    if let Some(flag) = value.as_bool() {
+        return Ok(if flag { Invalid::OfType } else { Invalid::Never });
+    }
+    let codes = kinds::list(kinds::number)(value).map(Invalid::Codes);
+    codes.map_err(|wrong| Wrong { remedy: "write it like [0x7FFF], or true".to_owned(), ..wrong })
+}
+
+pub(super) fn value_type(value: &DeValue<'_>) -> Result<ValueType, Wrong> {
     let text = kinds::text(value)?;
     ValueType::parse(&text).ok_or_else(|| {
-        let known = format!("bool, i16, u16, i32, u32, i64, u64, f32, f64 or string(1) to string({})", ValueType::TEXT_LEN_MAX);
+        let known =
+            format!("bool, i16, u16, i32, u32, i64, u64, f32, f64, bcd16, bcd32 or string(1) to string({})", ValueType::TEXT_LEN_MAX);
         Wrong::new(format!("there is no type {text:?}"), format!("choose one of {known}"))
     })
 }

@@ -4,12 +4,12 @@
 //! declaration; a test holds the two together.
 
 use super::site_fence::ON_LEASE_LOSS;
-use super::site_tag::{ACCESS, TAKEOVER, WORD_ORDER};
-use super::{toml_alarm, toml_guard};
+use super::site_tag::{ACCESS, TAKEOVER};
+use super::{toml_alarm, toml_driver, toml_guard};
 use humantime::format_duration;
 use labkeeper_model as model;
 use labkeeper_model::Name;
-use labkeeper_model::site::{ActionSpec, DeviceSpec, Fencing, FormerName, Recording, SiteSpec, TagSpec};
+use labkeeper_model::site::{ActionSpec, DeviceSpec, Fencing, FormerName, Invalid, Recording, SiteSpec, TagSpec};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, Value, value};
@@ -50,9 +50,10 @@ pub fn to_toml(site: &SiteSpec) -> String {
     if let Some(mail) = &site.mail {
         document["mail"] = Item::Table(toml_guard::mail(mail));
     }
-    let sinks = named(&site.sinks, toml_guard::sink);
-    if !sinks.is_empty() {
-        document["sinks"] = Item::Table(sinks);
+    for (key, table) in [("sinks", named(&site.sinks, toml_guard::sink)), ("publish", named(&site.publish, toml_driver::publish))] {
+        if !table.is_empty() {
+            document[key] = Item::Table(table);
+        }
     }
     document.to_string()
 }
@@ -81,8 +82,9 @@ fn device_table(device: &DeviceSpec) -> Table {
     table["unit_id"] = value(i64::from(device.unit_id));
     table["poll"] = value(duration(device.poll));
     table["timeout"] = value(duration(device.timeout));
+    set_duration(&mut table, "effect", device.effect);
     match &device.fencing {
-        Fencing::LeaseOnly => {}
+        usual if *usual == device.driver.fencing_default(&device.line) => {}
         Fencing::DeviceToken { register } => table["fence"] = value(InlineTable::from_iter([("register", register.to_string())])),
         Fencing::Gate { address } => table["fence"] = value(InlineTable::from_iter([("gate", address.as_str())])),
         word => table["fence"] = value(word.as_str()),
@@ -90,14 +92,19 @@ fn device_table(device: &DeviceSpec) -> Table {
     if let Some(watchdog) = device.watchdog {
         table["watchdog"] = value(duration(watchdog));
     }
+    if let Some(beat) = &device.heartbeat {
+        table["heartbeat"] = value(InlineTable::from_iter([("tag", beat.tag.to_string()), ("every", duration(beat.every))]));
+    }
     set_word(&mut table, "on_lease_loss", device.on_lease_loss, ON_LEASE_LOSS);
     if let Some(model) = &device.simulate {
         table["simulate"] = value(model.as_str());
     }
+    toml_driver::set_list(&mut table, "quirk", &device.quirks);
     if device.exclusive {
         table["exclusive"] = value(true);
     }
     toml_guard::set_priority(&mut table, "comm_priority", device.comm_priority);
+    toml_driver::set_options(&mut table, device);
     let mut tags = group();
     for (name, tag) in &device.tags {
         tags[name.as_str()] = Item::Table(tag_table(tag));
@@ -112,9 +119,11 @@ fn device_table(device: &DeviceSpec) -> Table {
 pub(super) fn tag_table(tag: &TagSpec) -> Table {
     let mut table = Table::new();
     set_text(&mut table, "description", &tag.description);
-    table["register"] = value(tag.register.to_string());
+    toml_driver::set_source(&mut table, &tag.source);
     table["type"] = value(tag.value_type.to_string());
-    set_word(&mut table, "word_order", tag.word_order, WORD_ORDER);
+    if let Some(source) = tag.source.register() {
+        toml_driver::set_layout(&mut table, source);
+    }
     set_word(&mut table, "access", tag.access, ACCESS);
     set_text(&mut table, "unit", &tag.unit);
     for (key, number, default) in [("scale", tag.scale, 1.0), ("offset", tag.offset, 0.0), ("deadband", tag.deadband, 0.0)] {
@@ -122,6 +131,8 @@ pub(super) fn tag_table(tag: &TagSpec) -> Table {
             table[key] = value(number);
         }
     }
+    set_duration(&mut table, "poll", tag.poll);
+    set_meanings(&mut table, tag);
     if let Some(limits) = tag.limits {
         table["limits"] = value(InlineTable::from_iter([("min", limits.min), ("max", limits.max)]));
     }
@@ -167,6 +178,21 @@ pub(super) fn tag_table(tag: &TagSpec) -> Table {
     table
 }
 
+fn set_meanings(table: &mut Table, tag: &TagSpec) {
+    if !tag.labels.is_empty() {
+        table["labels"] = value(tag.labels.0.iter().map(|(code, word)| (code.to_string(), word)).collect::<InlineTable>());
+    }
+    if let Some(valid) = tag.valid {
+        table["valid"] = value(InlineTable::from_iter([("min", valid.min), ("max", valid.max)]));
+    }
+    let plain = |code: &f64| code.to_string().parse::<i64>().map_or_else(|_| Value::from(*code), Value::from);
+    match &tag.invalid {
+        Invalid::Never => {}
+        Invalid::OfType => table["invalid"] = value(true),
+        Invalid::Codes(codes) => toml_driver::set_list(table, "invalid", codes.iter().map(plain)),
+    }
+}
+
 fn former_name(former: &FormerName) -> Value {
     let tag = former.tag.to_string();
     match former.factor {
@@ -194,7 +220,7 @@ pub(super) fn set_text(table: &mut Table, key: &str, text: &str) {
 }
 
 /// Sets a key to the word of a meaning, unless it is the default.
-fn set_word<T: Copy + PartialEq + Default>(table: &mut Table, key: &str, meaning: T, words: &[(T, &'static str)]) {
+pub(super) fn set_word<T: Copy + PartialEq + Default>(table: &mut Table, key: &str, meaning: T, words: &[(T, &'static str)]) {
     if meaning != T::default() {
         table[key] = value(word(meaning, words));
     }

@@ -156,7 +156,7 @@ fn every_word_survives_being_printed() {
             let takeover = if access.is_writable() { takeover } else { &TAKEOVER[0].0 };
             let safe = tag.safe.clone().filter(|_| access.is_writable());
             let mut variant = TagSpec { takeover: *takeover, access: *access, verify: None, safe, dangerous: false, ..plain.clone() };
-            variant.register.address = u16::try_from(200 + 10 * i + 2 * j).expect("a small number");
+            variant.source = model::site::Register::parse(&format!("holding:{}", 200 + 10 * i + 2 * j)).expect("a register").into();
             device.tags.insert(Name::new(&format!("t{i}{j}")).expect("a name"), variant);
         }
     }

@@ -63,6 +63,11 @@ impl<'t> Source<'t> {
         Table { source: self, entries: &self.root, path: String::new(), at: 0, asked: RefCell::default() }
     }
 
+    /// The keys of the whole file, to be rearranged before they are read.
+    pub(super) const fn entries_mut(&mut self) -> &mut DeTable<'t> {
+        &mut self.root
+    }
+
     /// Whether anything found so far refuses the file.
     pub(super) fn has_errors(&self) -> bool {
         self.findings.borrow().iter().any(Finding::is_error)
@@ -162,6 +167,30 @@ impl<'s> Table<'s> {
         self.asked.borrow_mut().push(key);
         let (at, value) = entry(self.entries, key)?;
         self.child(at, self.key(key), value)
+    }
+
+    /// What `read` makes of the table under a key, if there is one; keys that it does not ask for are unknown.
+    pub(super) fn within<T>(&self, key: &'static str, read: impl FnOnce(&Table<'s>) -> Option<T>) -> Option<T> {
+        let table = self.table(key)?;
+        let read = read(&table);
+        table.finish();
+        read
+    }
+
+    /// The table under a key, without a complaint if it is none: that is left to whoever reads it.
+    pub(super) fn peek(&self, key: &str) -> Option<Table<'s>> {
+        let (name, value) = self.entries.get_key_value(key).filter(|(_, value)| value.get_ref().is_table())?;
+        self.child(name.span().start, self.key(key), value.get_ref())
+    }
+
+    /// All tables in this one, likewise.
+    pub(super) fn peek_all(&self) -> Vec<(&'s str, Table<'s>)> {
+        self.entries.keys().filter_map(|key| Some((key.get_ref().as_ref(), self.peek(key.get_ref())?))).collect()
+    }
+
+    /// Counts keys as known that somebody else has read.
+    pub(super) fn know(&self, keys: &[&'static str]) {
+        self.asked.borrow_mut().extend(keys);
     }
 
     /// The tables under a key, each with the name that a person gave it.

@@ -1,7 +1,7 @@
 use super::*;
 use labkeeper_machine::{Command, Level, NodeInfo, SetpointRequest, Stamp};
 use labkeeper_model::site::{
-    Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType, WordOrder,
+    Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
 };
 use labkeeper_model::{CommandId, LeaseTerms, Name, TagPath, Timestamp, Value};
 
@@ -74,9 +74,8 @@ fn open(machine: &mut Machine, node: NodeId) {
 fn site() -> SiteSpec {
     let tag = |takeover| TagSpec {
         description: String::new(),
-        register: Register { table: Table::Holding, address: 0 },
+        source: Register { table: Table::Holding, address: 0 }.into(),
         value_type: ValueType::F64,
-        word_order: WordOrder::Big,
         access: Access::ReadWrite,
         unit: String::new(),
         scale: 1.0,
@@ -91,7 +90,7 @@ fn site() -> SiteSpec {
         ..TagSpec::default()
     };
     use labkeeper_model::site::Takeover::{Adopt, Hold};
-    let held = TagSpec { register: Register { table: Table::Holding, address: 4 }, ..tag(Hold) };
+    let held = TagSpec { source: Register { table: Table::Holding, address: 4 }.into(), ..tag(Hold) };
     let chiller = DeviceSpec {
         segment: name("cryo"),
         description: String::new(),

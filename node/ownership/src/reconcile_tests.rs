@@ -1,5 +1,5 @@
 use super::*;
-use labkeeper_model::site::{Access, Register, Table, ValueType, WordOrder};
+use labkeeper_model::site::{Access, Register, Table, ValueType};
 use labkeeper_model::{BadReason, CommandId, Timestamp};
 
 const DESIRED: f64 = 20.0;
@@ -12,9 +12,8 @@ fn name() -> Name {
 fn tag(takeover: Takeover) -> TagSpec {
     TagSpec {
         description: String::new(),
-        register: Register { table: Table::Holding, address: 0 },
+        source: Register { table: Table::Holding, address: 0 }.into(),
         value_type: ValueType::F64,
-        word_order: WordOrder::Big,
         access: Access::ReadWrite,
         unit: "degC".into(),
         scale: 1.0,

@@ -3,6 +3,7 @@
 use crate::flaw::Flaw;
 use crate::node::{Comparison, Function, Kind, Node, Operator};
 use crate::unit::{Mismatch, Unit};
+use labkeeper_model::site::Labels;
 use labkeeper_model::{Name, TagPath};
 use std::fmt;
 
@@ -12,6 +13,10 @@ pub trait Scope {
     fn tag(&self, tag: &TagPath) -> Option<Type>;
     /// The text of a named condition; `None` if there is none.
     fn condition(&self, name: &Name) -> Option<&str>;
+    /// The words for a tag's codes; `None` if it has none.
+    fn labels(&self, _tag: &TagPath) -> Option<&Labels> {
+        None
+    }
 }
 
 /// What an expression comes to.

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `segment/device/tag` | the tag's value, with its unit and quality |
 //! | `25`, `25 degC`, `1.5e-3 mbar`, `3 [any text]` | a number, with a unit or without |
-//! | `true`, `false`, `"text"`, `'text'` | a constant |
+//! | `true`, `false`, `"text"`, `'text'` | a constant; a text that is compared with a tag with labels is one of them |
 //! | `condition NAME` | the named condition of the site |
 //! | `+ - * /`, `abs(x)`, `min(x, y, ..)`, `max(x, y, ..)` | arithmetic |
 //! | `< <= > >= == !=`, `between(x, low, high)` | comparison; `between` includes both ends, `=` is `==` |

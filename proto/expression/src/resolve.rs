@@ -1,10 +1,11 @@
-//! Puts named conditions into an expression, so that what is evaluated is one tree of a bounded size.
+//! Puts named conditions and the codes of labels into an expression, so that what is evaluated is one tree of a bounded size.
 
 use crate::check::Scope;
 use crate::flaw::Flaw;
 use crate::node::{Kind, Node};
 use crate::parse::{self, NODES_MAX};
-use labkeeper_model::Name;
+use crate::unit::Unit;
+use labkeeper_model::{Name, Value};
 
 /// Most parts with all conditions put in: five full texts; an evaluation stays below a millisecond.
 pub const RESOLVED_NODES_MAX: usize = 5 * NODES_MAX;
@@ -36,7 +37,7 @@ impl Resolver<'_> {
             Kind::All(members) => Kind::All(self.each(members)?),
             Kind::Any(members) => Kind::Any(self.each(members)?),
             Kind::Call(function, members) => Kind::Call(*function, self.each(members)?),
-            Kind::Compare(left, how, right) => Kind::Compare(self.boxed(left)?, *how, self.boxed(right)?),
+            Kind::Compare(left, how, right) => Kind::Compare(self.side(left, right)?, *how, self.side(right, left)?),
             Kind::Chain(first, rest) => {
                 let first = self.boxed(first)?;
                 let rest = rest.iter().map(|(operator, member)| Ok((*operator, self.node(member)?))).collect::<Result<_, Flaw>>()?;
@@ -49,6 +50,16 @@ impl Resolver<'_> {
 
     fn boxed(&mut self, node: &Node) -> Result<Box<Node>, Flaw> {
         self.node(node).map(Box::new)
+    }
+
+    /// One side of a comparison: a text opposite a tag with labels stands for its code.
+    fn side(&mut self, side: &Node, opposite: &Node) -> Result<Box<Node>, Flaw> {
+        let (Kind::Text(word), Kind::Tag(tag)) = (&side.kind, &opposite.kind) else { return self.boxed(side) };
+        let Some(labels) = self.scope.labels(tag) else { return self.boxed(side) };
+        let code = labels.code(word).and_then(|code| Value::I64(code).as_f64());
+        let code =
+            code.ok_or_else(|| Flaw::new(side.at, format!("{tag} has no label {word:?}"), "write one of its labels, or the code"))?;
+        Ok(Box::new(Node { at: side.at, kind: Kind::Number(code, Unit::ANY) }))
     }
 
     fn each(&mut self, nodes: &[Node]) -> Result<Vec<Node>, Flaw> {

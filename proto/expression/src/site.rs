@@ -3,7 +3,7 @@
 use crate::check::{Scope, Type};
 use crate::unit::Unit;
 use crate::{Expression, Flaw};
-use labkeeper_model::site::{AlarmKind, AlarmSpec, Problem, Severity, SiteSpec, ValueType};
+use labkeeper_model::site::{AlarmKind, AlarmSpec, Labels, Problem, Severity, SiteSpec, ValueType};
 use labkeeper_model::{Name, TagPath};
 
 impl Scope for SiteSpec {
@@ -14,6 +14,10 @@ impl Scope for SiteSpec {
             ValueType::Text(_) => Type::Text,
             _ => Type::Number(Unit::new(&spec.unit)),
         })
+    }
+
+    fn labels(&self, tag: &TagPath) -> Option<&Labels> {
+        Self::tag(self, tag).map(|(_, spec)| &spec.labels).filter(|labels| !labels.is_empty())
     }
 
     fn condition(&self, name: &Name) -> Option<&str> {

@@ -1,8 +1,10 @@
 //! The expressions of a whole site are found wherever they stand, and told with the key they stand at.
 
-use labkeeper_expression::check_site;
+use labkeeper_expression::{Expression, check_site};
 use labkeeper_model::Name;
-use labkeeper_model::site::{AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, InterlockSpec, SegmentSpec, SiteSpec, TagSpec, ValueType};
+use labkeeper_model::site::{
+    AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, InterlockSpec, Labels, SegmentSpec, SiteSpec, TagSpec, ValueType,
+};
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -60,4 +62,14 @@ fn a_circle_of_conditions_is_an_error_of_the_site() {
     let found = check_site(&site);
     assert_eq!(found.iter().map(|problem| problem.path.join(".")).collect::<Vec<_>>(), ["conditions.a.expr", "conditions.b.expr"]);
     assert!(found[0].what.contains("a -> b -> a") || found[0].what.contains("b -> a -> b"), "{}", found[0].what);
+}
+
+#[test]
+fn a_label_stands_for_its_code() {
+    let mut site = site();
+    let mode = TagSpec { labels: Labels([(4, "fault".to_owned())].into()), ..TagSpec::default() };
+    site.devices.get_mut("tank").expect("it").tags.insert(name("mode"), mode);
+    let read = |text| Expression::condition(text, &site).map_err(|flaw| flaw.what);
+    assert_eq!(read("cryo/tank/mode != 'fault'").expect("a label"), read("cryo/tank/mode != 4").expect("a code"));
+    assert_eq!(read("'falt' == cryo/tank/mode"), Err("cryo/tank/mode has no label \"falt\"".to_owned()));
 }

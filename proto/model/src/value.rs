@@ -112,6 +112,8 @@ pub enum BadReason {
     OwnerUnreachable,
     /// The owner leaves the device alone: its driver failed too often.
     Quarantined,
+    /// The device answers, and says that it has no value: its sensor is missing or broken.
+    NoValue,
 }
 
 impl Quality {
@@ -131,6 +133,7 @@ impl Quality {
             Self::Bad(BadReason::NotOwned) => "bad:not_owned",
             Self::Bad(BadReason::OwnerUnreachable) => "bad:owner_unreachable",
             Self::Bad(BadReason::Quarantined) => "bad:quarantined",
+            Self::Bad(BadReason::NoValue) => "bad:no_value",
         }
     }
 }

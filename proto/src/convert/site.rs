@@ -8,7 +8,9 @@ use super::interlock::{group_to_wire, names};
 use super::{ConvertError, fencing, name, unknown_number};
 use crate::v1;
 use labkeeper_model::Name;
-use labkeeper_model::site::{DeviceSpec, DriverKind, Priority, SegmentSpec, SinkSpec, SiteSpec, TagSpec};
+use labkeeper_model::site::{
+    DeviceSpec, DriverKind, Heartbeat, ModbusOptions, MqttOptions, Priority, SegmentSpec, SinkSpec, SiteSpec, TagSpec,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -31,6 +33,7 @@ impl From<&SiteSpec> for v1::Site {
             routes: site.routes.iter().map(|(name, route)| (name.to_string(), route.into())).collect(),
             mail: site.mail.as_deref().map(Into::into),
             sinks: site.sinks.iter().map(|(name, sink)| (name.to_string(), sink.into())).collect(),
+            publish: site.publish.iter().map(|(name, publish)| (name.to_string(), publish.into())).collect(),
         }
     }
 }
@@ -57,6 +60,7 @@ impl TryFrom<v1::Site> for SiteSpec {
             routes: named("routes", site.routes)?,
             mail: site.mail.map(|mail| Box::new(mail.into())),
             sinks: named("sinks", site.sinks)?,
+            publish: named("publish", site.publish)?,
         })
     }
 }
@@ -139,6 +143,16 @@ impl From<&DeviceSpec> for v1::Device {
             tags: device.tags.iter().map(|(name, tag)| (name.to_string(), tag.into())).collect(),
             exclusive: device.exclusive,
             comm_priority: comm_priority(device.comm_priority),
+            effect_ms: device.effect.map(millis),
+            max_age_ms: device.max_age.map(millis),
+            heartbeat: device
+                .heartbeat
+                .as_ref()
+                .map(|beat| v1::DeviceHeartbeat { tag: beat.tag.to_string(), every_ms: millis(beat.every) }),
+            modbus: (device.modbus != ModbusOptions::default()).then(|| (&device.modbus).into()),
+            line: (device.line != device.driver.line_default()).then(|| (&device.line).into()),
+            mqtt: (device.mqtt != MqttOptions::default()).then(|| (&device.mqtt).into()),
+            quirks: device.quirks.clone(),
         }
     }
 }
@@ -170,6 +184,17 @@ impl TryFrom<v1::Device> for DeviceSpec {
                 "" => Priority::default(),
                 text => priority("comm_priority", text)?,
             },
+            effect: device.effect_ms.map(Duration::from_millis),
+            max_age: device.max_age_ms.map(Duration::from_millis),
+            heartbeat: device.heartbeat.as_ref().map(heartbeat).transpose()?,
+            modbus: ModbusOptions::try_from(device.modbus.unwrap_or_default()).map_err(|e| e.within("modbus"))?,
+            line: device.line.map_or_else(|| driver.line_default(), Into::into),
+            mqtt: device.mqtt.unwrap_or_default().into(),
+            quirks: device.quirks,
         })
     }
+}
+
+fn heartbeat(wire: &v1::DeviceHeartbeat) -> Result<Heartbeat, ConvertError> {
+    Ok(Heartbeat { tag: name("heartbeat.tag", &wire.tag)?, every: Duration::from_millis(wire.every_ms) })
 }

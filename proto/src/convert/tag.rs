@@ -1,11 +1,11 @@
 //! The declaration of one tag. An enum that is not given has the default that a site file has for it.
 
 use super::site::{millis, name_opt, text_or_none};
-use super::{ConvertError, name, unknown_number, value_opt};
+use super::{ConvertError, driver, name, unknown_number, value_opt};
 use crate::v1;
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmSpec, FormerName, Limits, Recording, Register, TagSpec, Takeover, ValueType, Verify, WordOrder,
+    Access, ActionSpec, AlarmSpec, FormerName, Invalid, Labels, Limits, Recording, TagSpec, Takeover, Verify, WordOrder,
 };
 use std::time::Duration;
 
@@ -13,9 +13,7 @@ impl From<&TagSpec> for v1::Tag {
     fn from(tag: &TagSpec) -> Self {
         Self {
             description: tag.description.clone(),
-            register: tag.register.to_string(),
             r#type: tag.value_type.to_string(),
-            word_order: v1::WordOrder::from(tag.word_order).into(),
             access: v1::Access::from(tag.access).into(),
             unit: tag.unit.clone(),
             scale: tag.scale,
@@ -32,6 +30,15 @@ impl From<&TagSpec> for v1::Tag {
             ramp_per_s: tag.ramp_per_s,
             record: recording_to_wire(tag.record),
             was: tag.was.iter().map(|former| v1::FormerName { tag: former.tag.to_string(), factor: former.factor }).collect(),
+            poll_ms: tag.poll.map(millis),
+            labels: tag.labels.0.clone(),
+            valid: tag.valid.map(Into::into),
+            invalid: match &tag.invalid {
+                Invalid::Never => None,
+                Invalid::OfType => Some(v1::InvalidCodes::default()),
+                Invalid::Codes(codes) => Some(v1::InvalidCodes { codes: codes.clone() }),
+            },
+            ..driver::source_to_wire(&tag.source)
         }
     }
 }
@@ -39,14 +46,12 @@ impl From<&TagSpec> for v1::Tag {
 impl TryFrom<v1::Tag> for TagSpec {
     type Error = ConvertError;
     fn try_from(tag: v1::Tag) -> Result<Self, ConvertError> {
-        let register = Register::parse(&tag.register).ok_or_else(|| ConvertError::new("register", not_a(&tag.register, "register")))?;
-        let value_type = ValueType::parse(&tag.r#type).ok_or_else(|| ConvertError::new("type", not_a(&tag.r#type, "type")))?;
+        let (source, value_type) = (driver::source(&tag)?, driver::value_type("type", &tag.r#type)?);
         let alarms = tag.alarms.into_iter().enumerate();
         Ok(Self {
             description: tag.description,
-            register,
+            source,
             value_type,
-            word_order: v1::WordOrder::try_from(tag.word_order).map_err(|_| unknown_number("word_order", tag.word_order))?.into(),
             access: v1::Access::try_from(tag.access).map_err(|_| unknown_number("access", tag.access))?.into(),
             unit: tag.unit,
             scale: tag.scale,
@@ -66,6 +71,14 @@ impl TryFrom<v1::Tag> for TagSpec {
             ramp_per_s: tag.ramp_per_s,
             record: tag.record.map_or_else(|| Some(Recording::default()), recording),
             was: tag.was.into_iter().map(former_name).collect::<Result<_, _>>()?,
+            poll: tag.poll_ms.map(Duration::from_millis),
+            labels: Labels(tag.labels),
+            valid: tag.valid.map(Into::into),
+            invalid: match tag.invalid {
+                None => Invalid::Never,
+                Some(invalid) if invalid.codes.is_empty() => Invalid::OfType,
+                Some(invalid) => Invalid::Codes(invalid.codes),
+            },
         })
     }
 }
@@ -86,10 +99,6 @@ fn recording(wire: v1::Recording) -> Option<Recording> {
 fn former_name(wire: v1::FormerName) -> Result<FormerName, ConvertError> {
     let tag = TagPath::parse(&wire.tag).map_err(|why| ConvertError::new("was", format!("{:?}: {why}", wire.tag)))?;
     Ok(FormerName { tag, factor: wire.factor })
-}
-
-fn not_a(text: &str, kind: &str) -> String {
-    format!("{text:?} is not a {kind}")
 }
 
 impl From<Access> for v1::Access {

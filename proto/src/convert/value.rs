@@ -55,6 +55,7 @@ impl From<Quality> for v1::Quality {
             Quality::Bad(BadReason::NotOwned) => Self::BadNotOwned,
             Quality::Bad(BadReason::OwnerUnreachable) => Self::BadOwnerUnreachable,
             Quality::Bad(BadReason::Quarantined) => Self::BadQuarantined,
+            Quality::Bad(BadReason::NoValue) => Self::BadNoValue,
         }
     }
 }
@@ -76,6 +77,7 @@ impl TryFrom<v1::Quality> for Quality {
             v1::Quality::BadNotOwned => Self::Bad(BadReason::NotOwned),
             v1::Quality::BadOwnerUnreachable => Self::Bad(BadReason::OwnerUnreachable),
             v1::Quality::BadQuarantined => Self::Bad(BadReason::Quarantined),
+            v1::Quality::BadNoValue => Self::Bad(BadReason::NoValue),
         })
     }
 }

@@ -2,8 +2,8 @@
 
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmClass, AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, DriverKind, Fencing, FormerName, Guidance,
-    InterlockSpec, Levels, Limits, MailSpec, OnLeaseLoss, Priority, Recording, Register, RouteSpec, SegmentSpec, SinkSpec, SiteSpec, Stage,
-    TagSpec, Takeover, ValueType, Verify, WordOrder,
+    InterlockSpec, Levels, Limits, MailSpec, OnLeaseLoss, Priority, Recording, Register, RegisterSource, RouteSpec, SegmentSpec, SinkSpec,
+    SiteSpec, Stage, TagSpec, Takeover, ValueType, Verify, WordOrder,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use labkeeper_proto::convert::ConvertError;
@@ -19,9 +19,9 @@ fn name_of(text: &str) -> Name {
 fn tag(register: &str, value_type: &str) -> TagSpec {
     TagSpec {
         description: "outlet".into(),
-        register: Register::parse(register).expect("a register"),
+        source: RegisterSource { word_order: WordOrder::Little, ..RegisterSource::at(Register::parse(register).expect("a register")) }
+            .into(),
         value_type: ValueType::parse(value_type).expect("a type"),
-        word_order: WordOrder::Little,
         access: Access::ReadWrite,
         unit: "degC".into(),
         scale: 0.1,
@@ -229,7 +229,10 @@ fn what_has_its_default_is_left_out() {
 fn enums_that_are_not_given_have_the_defaults_of_a_site_file() {
     let wire = v1::Tag { word_order: 0, access: 0, takeover: 0, ..v1::Tag::from(&tag("holding:0", "u16")) };
     let tag = TagSpec::try_from(wire).expect("a tag");
-    assert_eq!((tag.word_order, tag.access, tag.takeover), (WordOrder::Big, Access::Read, Takeover::Adopt));
+    assert_eq!(
+        (tag.source.register().expect("a register").word_order, tag.access, tag.takeover),
+        (WordOrder::Big, Access::Read, Takeover::Adopt)
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use labkeeper_proto::convert::ConvertError;
 use labkeeper_proto::v1;
 use prost::Message as _;
 
-const QUALITIES: [Quality; 12] = [
+const QUALITIES: [Quality; 13] = [
     Quality::Good,
     Quality::Uncertain(UncertainReason::Stale),
     Quality::Uncertain(UncertainReason::OutOfRange),
@@ -18,6 +18,7 @@ const QUALITIES: [Quality; 12] = [
     Quality::Bad(BadReason::NotOwned),
     Quality::Bad(BadReason::OwnerUnreachable),
     Quality::Bad(BadReason::Quarantined),
+    Quality::Bad(BadReason::NoValue),
 ];
 
 fn over_the_wire(value: &Value) -> Value {

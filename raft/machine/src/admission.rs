@@ -49,7 +49,7 @@ impl Machine {
 fn unfit_in_words(tag: &TagPath, spec: &TagSpec, value: &Value, unfit: &UnfitValue) -> Objection {
     let code = match unfit {
         UnfitValue::ReadOnly => ErrorCode::ReadOnlyTag,
-        UnfitValue::WrongType { .. } | UnfitValue::NotWhole => ErrorCode::WrongType,
+        UnfitValue::WrongType { .. } | UnfitValue::NotWhole | UnfitValue::NoLabel { .. } | UnfitValue::EndsLine => ErrorCode::WrongType,
         UnfitValue::NotFinite => ErrorCode::NotFinite,
         UnfitValue::OutOfLimits { .. } => ErrorCode::OutOfLimits,
         UnfitValue::OutOfRange { .. } | UnfitValue::TooLong { .. } => ErrorCode::OutOfRange,

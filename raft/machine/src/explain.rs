@@ -130,7 +130,7 @@ impl Machine {
 
 fn explain_limits(tag: &TagPath, spec: &TagSpec) -> Vec<Reason> {
     let limits = spec.limits.map(|limits| format!("{tag} takes {} to {}", limits.min, limits.max));
-    let safe = spec.safe.as_ref().map(|safe| format!("the safe value {} may be set at any time", text::value(safe)));
+    let safe = spec.safe.as_ref().map(|safe| format!("the safe value {} may be set at any time", text::value_of(Some(spec), safe)));
     let with_unit = |message: String| Reason::tells("limits", text::with_unit(&message, &spec.unit));
     limits.map(with_unit).into_iter().chain(safe.map(|message| Reason::tells("limits", message))).collect()
 }

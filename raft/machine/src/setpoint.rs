@@ -150,9 +150,10 @@ impl Machine {
     }
 
     fn change_in_words(&self, tag: &TagPath, older: Option<&Setpoint>, accepted: &Value) -> String {
-        let unit = self.site.tag(tag).map_or("", |(_, spec)| spec.unit.as_str());
-        let before = older.map_or("unset".to_owned(), |older| text::value(&older.value));
-        text::with_unit(&format!("{before} -> {}", text::value(accepted)), unit)
+        let spec = self.site.tag(tag).map(|(_, spec)| spec);
+        let unit = spec.map_or("", |spec| spec.unit.as_str());
+        let before = older.map_or("unset".to_owned(), |older| text::value_of(spec, &older.value));
+        text::with_unit(&format!("{before} -> {}", text::value_of(spec, accepted)), unit)
     }
 }
 

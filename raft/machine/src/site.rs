@@ -9,8 +9,8 @@ use crate::ownership::Leaving;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::Cause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
-use crate::{Machine, diff};
-use labkeeper_model::site::{Problem, Severity, SiteSpec, ValueType, check};
+use crate::{Level, Machine, diff};
+use labkeeper_model::site::{Problem, Severity, SiteSpec, Units, ValueType, check_with};
 use labkeeper_model::{CommandState, ErrorCode, Name, TagPath};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ impl Machine {
     /// What putting a declaration in force would do. Changes nothing.
     #[must_use]
     pub fn plan_site(&self, site: &SiteSpec) -> SitePlan {
-        SitePlan { changes: diff(&self.site, site), problems: findings(site) }
+        SitePlan { changes: diff(&self.site, site), problems: findings(site, self.level()) }
     }
 
     pub(crate) fn apply_site(
@@ -49,7 +49,7 @@ impl Machine {
             let message = format!("version {} of the site is in force, not {expected}", self.site_version);
             return Err(Rejection::new(ErrorCode::SiteConflict, message));
         }
-        check_site(&site)?;
+        check_site(&site, self.level())?;
         if site == *self.site {
             return Ok(Reply::SiteVersion(self.site_version));
         }
@@ -144,8 +144,8 @@ fn moves(old: &SiteSpec, new: &SiteSpec) -> BTreeSet<(Name, Name)> {
     kept.filter(|(from, to)| from != to).map(|(from, to)| (from.clone(), to.clone())).collect()
 }
 
-fn check_site(site: &SiteSpec) -> Result<(), Rejection> {
-    let problems = findings(site);
+fn check_site(site: &SiteSpec, level: Level) -> Result<(), Rejection> {
+    let problems = findings(site, level);
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Error).count();
     let first = problems.iter().find(|problem| problem.severity == Severity::Error);
     match first {
@@ -159,7 +159,7 @@ fn check_site(site: &SiteSpec) -> Result<(), Rejection> {
 
 /// Everything that is wrong with a declaration. Texts without bytes, or of more than a request can fetch, are found first and
 /// alone: no site file can name them, and the other checks count registers.
-fn findings(site: &SiteSpec) -> Vec<Problem> {
+fn findings(site: &SiteSpec, level: Level) -> Vec<Problem> {
     let unnamable = |kind| matches!(kind, ValueType::Text(len) if len == 0 || len > ValueType::TEXT_LEN_MAX);
     let problems: Vec<Problem> = site
         .tags()
@@ -171,5 +171,6 @@ fn findings(site: &SiteSpec) -> Vec<Problem> {
             remedy: format!("give a length from 1 to {}", ValueType::TEXT_LEN_MAX),
         })
         .collect();
-    if problems.is_empty() { check(site).into_iter().chain(labkeeper_expression::check_site(site)).collect() } else { problems }
+    let units = if level >= Level::Two { Units::Shared } else { Units::Alone };
+    if problems.is_empty() { check_with(site, units).into_iter().chain(labkeeper_expression::check_site(site)).collect() } else { problems }
 }

@@ -8,6 +8,8 @@
 //!
 //! Knows nothing of files: keys are those of a site file, values are as a person writes them there.
 
+#[path = "site_diff_drivers.rs"]
+mod drivers;
 #[path = "site_diff_guards.rs"]
 mod guards;
 
@@ -15,7 +17,6 @@ use crate::text::{duration, quoted, value};
 use labkeeper_model::Name;
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmKind, AlarmSpec, DeviceSpec, FormerName, OnLeaseLoss, Recording, SegmentSpec, SiteSpec, TagSpec, Takeover,
-    WordOrder,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -41,6 +42,7 @@ pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
         (None, None) => {}
     }
     diff_named("sinks", &old.sinks, &new.sinks, &mut lines, guards::sink);
+    diff_named("publish", &old.publish, &new.publish, &mut lines, drivers::publish);
     lines
 }
 
@@ -57,11 +59,13 @@ fn diff_named<T: PartialEq>(
 
 fn diff_devices(path: &str, old: &DeviceSpec, new: &DeviceSpec, lines: &mut Vec<String>) {
     diff_fields(path, &device_fields(old), &device_fields(new), lines);
+    diff_fields(path, &drivers::device(old), &drivers::device(new), lines);
     diff_maps(&format!("{path}.tags"), &old.tags, &new.tags, lines, diff_tags);
 }
 
 fn diff_tags(path: &str, old: &TagSpec, new: &TagSpec, lines: &mut Vec<String>) {
     diff_fields(path, &tag_fields(old), &tag_fields(new), lines);
+    diff_fields(path, &drivers::tag(old), &drivers::tag(new), lines);
     diff_maps(&format!("{path}.alarms"), &alarms(old), &alarms(new), lines, |path, old, new, lines| {
         diff_fields(path, &alarm_fields(old), &alarm_fields(new), lines);
     });
@@ -126,9 +130,9 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
     let verify = tag.verify.as_ref().map(|v| format!("{} within {} in {}", v.readback, v.tolerance, duration(v.timeout)));
     vec![
         ("description", quoted(&tag.description)),
-        ("register", tag.register.to_string()),
+        ("register", or_none(tag.source.register())),
         ("type", tag.value_type.to_string()),
-        ("word_order", word_order(tag.word_order).to_owned()),
+        ("word_order", or_none(tag.source.register().map(|source| drivers::order(source.word_order)))),
         ("access", access(tag.access).to_owned()),
         ("unit", quoted(&tag.unit)),
         ("scale", tag.scale.to_string()),
@@ -206,13 +210,6 @@ fn alarm_limit(kind: &AlarmKind) -> String {
 
 fn or_none(value: Option<impl Display>) -> String {
     value.map_or_else(|| "none".to_owned(), |value| value.to_string())
-}
-
-fn word_order(order: WordOrder) -> &'static str {
-    match order {
-        WordOrder::Big => "big",
-        WordOrder::Little => "little",
-    }
 }
 
 fn access(access: Access) -> &'static str {

@@ -4,7 +4,7 @@ use super::{Field, duration, or_none, quoted};
 use labkeeper_model::Name;
 use labkeeper_model::site::{AlarmClass, ConditionSpec, InterlockSpec, MailSpec, RouteSpec, SinkSpec};
 
-fn list<T: ToString>(things: &[T]) -> String {
+pub(super) fn list<T: ToString>(things: &[T]) -> String {
     or_none((!things.is_empty()).then(|| things.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")))
 }
 

@@ -1,5 +1,7 @@
 use super::*;
-use labkeeper_model::site::{DriverKind, Fencing, Guidance, Levels, Limits, OnLeaseLoss, Priority, Register, Table, ValueType, Verify};
+use labkeeper_model::site::{
+    DriverKind, Fencing, Guidance, Levels, Limits, OnLeaseLoss, Priority, Register, RegisterSource, Table, ValueType, Verify, WordOrder,
+};
 use labkeeper_model::{TagPath, Value};
 use std::time::Duration;
 
@@ -10,9 +12,8 @@ fn name(text: &str) -> Name {
 fn tag() -> TagSpec {
     TagSpec {
         description: String::new(),
-        register: Register { table: Table::Holding, address: 10 },
+        source: Register { table: Table::Holding, address: 10 }.into(),
         value_type: ValueType::F32,
-        word_order: WordOrder::Big,
         access: Access::ReadWrite,
         unit: "degC".into(),
         scale: 1.0,
@@ -119,9 +120,11 @@ fn no_field_of_a_device_or_tag_is_forgotten() {
         ("on_lease_loss: hold -> stop_polling", |d, _| d.on_lease_loss = OnLeaseLoss::StopPolling),
         ("simulate: none -> \"chiller\"", |d, _| d.simulate = Some("chiller".into())),
         ("tags.setpoint.description: \"\" -> \"t\"", |_, t| t.description = "t".into()),
-        ("tags.setpoint.register: holding:10 -> coil:11", |_, t| t.register = Register { table: Table::Coil, address: 11 }),
+        ("tags.setpoint.register: holding:10 -> coil:11", |_, t| t.source = Register { table: Table::Coil, address: 11 }.into()),
         ("tags.setpoint.type: f32 -> string(3)", |_, t| t.value_type = ValueType::Text(3)),
-        ("tags.setpoint.word_order: big -> little", |_, t| t.word_order = WordOrder::Little),
+        ("tags.setpoint.word_order: big -> little", |_, t| {
+            t.source = RegisterSource { word_order: WordOrder::Little, ..*t.source.register().expect("a register") }.into();
+        }),
         ("tags.setpoint.access: rw -> w", |_, t| t.access = Access::Write),
         ("tags.setpoint.unit: \"degC\" -> \"K\"", |_, t| t.unit = "K".into()),
         ("tags.setpoint.scale: 1 -> 0.1", |_, t| t.scale = 0.1),
@@ -135,6 +138,11 @@ fn no_field_of_a_device_or_tag_is_forgotten() {
         ("tags.setpoint.safe: none -> 20.5", |_, t| t.safe = Some(Value::F64(20.5))),
         ("tags.setpoint.safe: none -> \"off\"", |_, t| t.safe = Some(Value::Text("off".into()))),
         ("tags.setpoint.dangerous: false -> true", |_, t| t.dangerous = true),
+        ("effect: none -> 1s", |d, _| d.effect = Some(Duration::from_secs(1))),
+        ("modbus.loose: none -> unit", |d, _| d.modbus.loose_unit = true),
+        ("line.start: none -> \"SYST:REM\"", |d, _| d.line.start.push("SYST:REM".into())),
+        ("tls: false -> true", |d, _| d.mqtt.login.tls = true),
+        ("tags.setpoint.labels: none -> 0=\"off\"", |_, t| t.labels.0 = [(0, "off".into())].into()),
         ("exclusive: false -> true", |d, _| d.exclusive = true),
         ("comm_priority: medium -> high", |d, _| d.comm_priority = Priority::High),
         ("tags.setpoint.action: none -> true", |_, t| t.action = Some(ActionSpec::default())),

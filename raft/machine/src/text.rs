@@ -5,6 +5,7 @@
 //! between two versions of the program, so quoting is spelled out here.
 
 use crate::reply::Rejection;
+use labkeeper_model::site::TagSpec;
 use labkeeper_model::{ErrorCode, Timestamp, Value};
 use std::fmt::Write;
 use std::time::Duration;
@@ -63,6 +64,11 @@ pub(crate) fn value(value: &Value) -> String {
         Value::Text(text) => quoted(text),
         number => number.to_string(),
     }
+}
+
+/// A value of a tag as people read it: its label, where it has one.
+pub(crate) fn value_of(tag: Option<&TagSpec>, of: &Value) -> String {
+    tag.and_then(|tag| tag.labels.word(of)).map_or_else(|| value(of), str::to_owned)
 }
 
 /// A value with its unit, if it has one.

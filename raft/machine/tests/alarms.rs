@@ -3,7 +3,7 @@
 use labkeeper_alarm::{Quality, Transition, Word};
 use labkeeper_machine::state::Session;
 use labkeeper_machine::{AlarmCommand, Command, ConditionWord, Level, Machine, NodeInfo, Reply, Stamp};
-use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, Levels, RouteSpec, SegmentSpec, SiteSpec, TagSpec};
+use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, Levels, Register, RouteSpec, SegmentSpec, SiteSpec, TagSpec};
 use labkeeper_model::{AlarmId, Epoch, LeaseTerms, Name, NodeId, Timestamp};
 
 fn name(text: &str) -> Name {
@@ -36,9 +36,7 @@ fn site(alarms: usize) -> SiteSpec {
 }
 
 fn address(n: usize) -> TagSpec {
-    let mut tag = TagSpec::default();
-    tag.register.address = u16::try_from(n).expect("a small number");
-    tag
+    TagSpec { source: Register::parse(&format!("input:{n}")).expect("a register").into(), ..TagSpec::default() }
 }
 
 fn high(n: usize) -> AlarmId {

@@ -10,7 +10,6 @@ use labkeeper_machine::{
 };
 use labkeeper_model::site::{
     Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, RouteSpec, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
-    WordOrder,
 };
 use labkeeper_model::{CommandId, CommandState, ErrorCode, LeaseTerms, Name, Scope, TagPath, Timestamp, Value};
 use std::sync::Arc;
@@ -63,9 +62,8 @@ fn instance(text: &str) -> [u8; 16] {
 fn tag(value_type: ValueType, address: u16) -> TagSpec {
     TagSpec {
         description: String::new(),
-        register: Register { table: Table::Holding, address },
+        source: Register { table: Table::Holding, address }.into(),
         value_type,
-        word_order: WordOrder::Big,
         access: Access::ReadWrite,
         unit: String::new(),
         scale: 1.0,

@@ -2,7 +2,7 @@
 
 use labkeeper_machine::alarms::AlarmCommand;
 use labkeeper_machine::{Command, Level, Machine, NodeInfo, Rejection, Reply, Stamp};
-use labkeeper_model::site::{SegmentSpec, SiteSpec};
+use labkeeper_model::site::{DeviceSpec, SegmentSpec, SiteSpec};
 use labkeeper_model::{AlarmId, ErrorCode, LeaseTerms, Name, NodeId, Timestamp};
 
 /// Noon on 1 March 2026, in minutes since 2020.
@@ -100,10 +100,23 @@ fn a_node_speaks_of_its_history_from_level_two_on() {
         let session = lab.0.session(1).expect("a session").id;
         lab.apply(Command::Alarm(AlarmCommand::ReportSystem { node: 1, session, words })).map_err(|rejection| rejection.code)
     };
-    for kind in ["history-room", "not-recorded"] {
+    for kind in ["history-room", "not-recorded", "not-published"] {
         assert_eq!(speak(&mut Lab::founded(Level::One), kind), Err(ErrorCode::BadRequest));
         let mut lab = Lab::founded(Level::Two);
         assert_eq!(speak(&mut lab, kind), Ok(Reply::Done));
         assert!(lab.0.alarm(&AlarmId::system(&name(kind), &name("a"))).is_some_and(|alarm| alarm.told().active.is_some()));
     }
+}
+
+/// Version 0.1 refuses the same bytes, and may be applying the same log.
+#[test]
+fn devices_share_a_unit_from_the_second_level_on() {
+    let share = |level| {
+        let mut lab = Lab::founded(level);
+        let device = DeviceSpec { segment: name("cryo"), address: "plc:502".into(), ..DeviceSpec::default() };
+        let site = SiteSpec { devices: [(name("a"), device.clone()), (name("b"), device)].into(), ..SiteSpec::clone(lab.0.site()) };
+        let apply = Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() };
+        lab.apply(apply).map_err(|rejection| rejection.code)
+    };
+    assert_eq!([share(Level::One), share(Level::Two)], [Err(ErrorCode::SiteInvalid), Ok(Reply::SiteVersion(2))]);
 }

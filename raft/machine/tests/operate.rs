@@ -26,7 +26,7 @@ fn path(tag: &str) -> TagPath {
 
 fn site() -> SiteSpec {
     let tag = |address, action| TagSpec {
-        register: Register { table: Table::Coil, address },
+        source: Register { table: Table::Coil, address }.into(),
         value_type: ValueType::Bool,
         access: Access::ReadWrite,
         action,

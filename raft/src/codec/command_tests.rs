@@ -218,7 +218,7 @@ fn guarded() -> SiteSpec {
     let path = TagPath::parse("cryo/chiller-1/setpoint").expect("a path");
     let mut guarded = site();
     let tag = TagSpec {
-        register: Register { table: Table::Holding, address: 0 },
+        source: Register { table: Table::Holding, address: 0 }.into(),
         value_type: ValueType::F32,
         access: Access::ReadWrite,
         safe: Some(Value::F64(5.0)),
@@ -282,7 +282,7 @@ fn every_operate_command() -> Vec<Command> {
     let number = || Value::F64(20.5);
     let mut ramped = guarded();
     let tag = |address| TagSpec {
-        register: Register { table: Table::Holding, address },
+        source: Register { table: Table::Holding, address }.into(),
         value_type: ValueType::F32,
         access: Access::ReadWrite,
         ramp_per_s: Some(0.5),

@@ -119,9 +119,14 @@ impl Schema {
         Ok(field)
     }
 
-    /// An `Error` has its code as text: `LAB3005`.
+    /// An `Error` has its code as text, `LAB3005`; drivers and types are words, of which the first level has fewer.
     fn look_at_text(&self, record: usize, field: &Field, text: &[u8], need: &mut Need) -> Result<(), CodecError> {
-        if (self.records[record].name, field.name) != ("Error", "code") {
+        let by = (self.records[record].name, field.name);
+        let is_later = (by == ("Device", "driver") && text != b"modbus-tcp") || (by == ("Tag", "type") && text.starts_with(b"bcd"));
+        if is_later && need.level < Level::Two {
+            *need = Need { level: Level::Two, by };
+        }
+        if by != ("Error", "code") {
             return Ok(());
         }
         let number = std::str::from_utf8(text).ok().and_then(|text| text.strip_prefix("LAB")?.parse().ok());

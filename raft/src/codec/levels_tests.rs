@@ -2,7 +2,8 @@ use super::*;
 use crate::codec::command::{encode, tests::every_command};
 use crate::codec::snapshot;
 use labkeeper_machine::{Command, CommandReport, Dump, Machine, Stamp};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Timestamp};
+use labkeeper_model::site::{DeviceSpec, DriverKind, SiteSpec, TagSpec, ValueType};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Timestamp};
 use prost::Message as _;
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
@@ -94,6 +95,20 @@ fn a_command_needs_the_level_of_its_newest_part() {
     let reported = |code| needed(&encode(&Command::ReportCommands { node: 1, reports: vec![report(code)] })).map(|need| need.by);
     assert_eq!(reported(ErrorCode::WriteFailed), Ok(("", "")));
     assert_eq!(reported(ErrorCode::LevelNeeded), Ok((CODE, "level_needed")), "version 0.1 does not know the code");
+}
+
+#[test]
+fn a_word_that_the_first_level_lacks_needs_the_second() {
+    let by = |driver, value_type| {
+        let name = || Name::new("a").expect("a name");
+        let device = DeviceSpec { driver, tags: [(name(), TagSpec { value_type, ..TagSpec::default() })].into(), ..DeviceSpec::default() };
+        let site = SiteSpec { devices: [(name(), device)].into(), ..SiteSpec::default() };
+        needed(&encode(&Command::ApplySite { site, expected_version: None, actor: String::new(), reason: String::new() }))
+            .map(|need| need.by)
+    };
+    assert_eq!(by(DriverKind::ModbusTcp, ValueType::U16), Ok(("", "")));
+    assert_eq!(by(DriverKind::ModbusRtu, ValueType::U16), Ok(("Device", "driver")));
+    assert_eq!(by(DriverKind::ModbusTcp, ValueType::Bcd16), Ok(("Tag", "type")));
 }
 
 /// Protobuf drops it in silence; the log must not.

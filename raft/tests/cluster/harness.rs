@@ -2,7 +2,7 @@
 
 use labkeeper_machine::{Command, Level, NodeInfo, Reply, SetpointRequest};
 use labkeeper_model::site::{
-    Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, TagSpec, Takeover, ValueType, WordOrder,
+    Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, TagSpec, Takeover, ValueType,
 };
 use labkeeper_model::{CommandId, ErrorCode, Name, TagPath, Timestamp, Value};
 use labkeeper_proto::convert::uuid_text;
@@ -170,7 +170,7 @@ pub(crate) fn large_site(description: impl Fn() -> String) -> SiteSpec {
     let tag = device.tags.values().next().cloned().expect("a tag");
     for number in 0..1_400_u16 {
         let mut other = DeviceSpec { address: format!("127.0.0.1:{}", 1_000 + number), ..device.clone() };
-        let tag = TagSpec { description: description(), register: Register { address: 4, ..tag.register }, ..tag.clone() };
+        let tag = TagSpec { description: description(), source: Register::parse("holding:4").expect("a register").into(), ..tag.clone() };
         other.tags.insert(Name::new("described").expect("a name"), tag);
         site.devices.insert(Name::new(&format!("device-{number}")).expect("a name"), other);
     }
@@ -183,9 +183,8 @@ pub(crate) fn site() -> SiteSpec {
     let name = |text: &str| Name::new(text).expect("a name");
     let tag = TagSpec {
         description: String::new(),
-        register: Register::parse("holding:0").expect("a register"),
+        source: Register::parse("holding:0").expect("a register").into(),
         value_type: ValueType::F64,
-        word_order: WordOrder::Big,
         access: Access::ReadWrite,
         unit: "degC".into(),
         scale: 1.0,

@@ -3,7 +3,6 @@
 use labkeeper_machine::{Command, Level, NodeInfo, SetpointRequest};
 use labkeeper_model::site::{
     Access, ConditionSpec, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, TagSpec, Takeover, ValueType,
-    WordOrder,
 };
 use labkeeper_model::{CommandId, Name, TagPath, Timestamp, Value};
 use std::collections::BTreeMap;
@@ -30,9 +29,8 @@ pub(crate) fn admitting(n: u8) -> Command {
 pub(crate) fn applying(conditions: usize) -> Command {
     let tag = TagSpec {
         description: String::new(),
-        register: Register::parse("holding:0").expect("a register"),
+        source: Register::parse("holding:0").expect("a register").into(),
         value_type: ValueType::F64,
-        word_order: WordOrder::Big,
         access: Access::ReadWrite,
         unit: "degC".into(),
         scale: 1.0,

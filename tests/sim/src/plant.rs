@@ -5,7 +5,7 @@
 
 use labkeeper_machine::{Command, Level, Machine, NodeInfo, Stamp};
 use labkeeper_model::site::{
-    Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType, WordOrder,
+    Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
 };
 use labkeeper_model::{Name, NodeId, TagPath, Timestamp, Value};
 use std::collections::BTreeMap;
@@ -164,9 +164,8 @@ fn device(segment: usize, fencing: Fencing, on_lease_loss: OnLeaseLoss, tags: &[
 fn tag(address: u16, takeover: Takeover) -> TagSpec {
     TagSpec {
         description: String::new(),
-        register: Register { table: Table::Holding, address },
+        source: Register { table: Table::Holding, address }.into(),
         value_type: ValueType::F64,
-        word_order: WordOrder::Big,
         access: Access::ReadWrite,
         unit: String::new(),
         scale: 1.0,

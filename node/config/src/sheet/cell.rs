@@ -24,7 +24,7 @@ pub(super) enum Kind {
     Text,
     /// A name, a path, or one of a few words: none of them begins like a formula or has spaces around it.
     Word,
-    /// A real number.
+    /// A real number; for a scale also the table that names its exponent.
     Number,
     /// A time in seconds.
     Seconds,
@@ -34,6 +34,8 @@ pub(super) enum Kind {
     Value,
     /// `true`, or `probe:` and the tag that counts.
     Action,
+    /// A list, a table, or one of several kinds: as the site file has it.
+    Toml,
 }
 
 /// What stands before the decimals of a sheet's numbers.
@@ -73,6 +75,7 @@ pub(super) fn encode(kind: Kind, value: &Value) -> String {
             Ok(time) => time.as_secs_f64().to_string(),
             Err(_) => text.value().clone(),
         },
+        (Kind::Toml, other) => text_cell(other.to_string().trim()),
         (Kind::Text | Kind::Value, Value::String(text)) => text_cell(text.value()),
         (Kind::Action, Value::InlineTable(table)) => {
             format!("{PROBE}{}", table.get("probe").and_then(Value::as_str).unwrap_or_default())
@@ -81,7 +84,6 @@ pub(super) fn encode(kind: Kind, value: &Value) -> String {
         (_, Value::Integer(whole)) => whole.value().to_string(),
         (_, Value::Float(number)) => number.value().to_string(),
         (_, Value::Boolean(flag)) => flag.value().to_string(),
-        // No other kind of value is under any of the columns.
         (_, other) => other.to_string(),
     }
 }
@@ -96,6 +98,8 @@ pub(super) fn decode(kind: Kind, cell: &str, value_type: ValueType, decimals: De
     match kind {
         Kind::Text => Ok(Some(unescape(cell).into())),
         Kind::Word => Ok(Some(word.into())),
+        Kind::Toml => toml(word).map(Some),
+        Kind::Number if word.starts_with('{') => toml(word).map(Some),
         Kind::Number => number(word, decimals).map(|number| Some(number.into())),
         Kind::Seconds => seconds(word, decimals).map(|time| Some(duration(time).into())),
         Kind::Flag => flag(word).map(|flag| flag.then(|| true.into())),
@@ -105,6 +109,12 @@ pub(super) fn decode(kind: Kind, cell: &str, value_type: ValueType, decimals: De
             None => flag(word).map(|flag| flag.then(|| true.into())),
         },
     }
+}
+
+fn toml(word: &str) -> Result<Value, Wrong> {
+    let remedy = "write it as the site file has it, like { 0 = \"off\" }, [0x7FFF], 2 or \"^OK\"";
+    let value = unescape(word).parse().or_else(|_| flag(word).map(Value::from));
+    value.map_err(|_| Wrong::new(format!("{word:?} is no value of a site file"), remedy))
 }
 
 /// Lines of a cell end as the spreadsheet's system ends them; those of a site file end in a line feed.

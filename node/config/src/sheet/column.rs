@@ -3,7 +3,7 @@
 //! `in_unit` is the tag's own engineering unit, which the column `unit` shows. Heads are a promise: sheets are kept, and taken back later.
 
 use super::Sheet;
-use super::cell::Kind::{self, Action, Flag, Number, Seconds, Text, Value, Word};
+use super::cell::Kind::{self, Action, Flag, Number, Seconds, Text, Toml, Value, Word};
 
 /// The tag that a row is about, `segment/device/tag`.
 pub(super) const TAG: &str = "tag";
@@ -84,6 +84,25 @@ const TAGS: &[Column] = &[
     key("action", &["action"], Action),
     key("select_s", &["select"], Seconds),
     key("ramp_in_unit_per_s", &["ramp"], Number),
+    key("poll_s", &["poll"], Seconds),
+    key("code_labels", &["labels"], Toml),
+    key("valid_min_in_unit", &["valid", "min"], Number),
+    key("valid_max_in_unit", &["valid", "max"], Number),
+    key("invalid_counts", &["invalid"], Toml),
+    key("byte_order", &["byte_order"], Word),
+    key("bits_of", &["of"], Word),
+    key("read_modify_write", &["read_modify_write"], Flag),
+    key("line_ask", &["ask"], Text),
+    key("line_write", &["write"], Text),
+    key("line_field", &["field"], Toml),
+    key("line_parse", &["parse"], Text),
+    key("line_example", &["example"], Text),
+    key("mqtt_topic", &["topic"], Text),
+    key("mqtt_json", &["json"], Text),
+    key("mqtt_time", &["time"], Text),
+    key("mqtt_publish", &["publish"], Text),
+    key("mqtt_payload", &["payload"], Text),
+    key("write_reply", &["reply"], Toml),
 ];
 
 impl Sheet {

@@ -8,12 +8,12 @@ use super::column::{Column, REMOVE, TAG, UNIT};
 use super::complaints::Complaints;
 use super::export::cells;
 use super::read::{Row, rows};
-use super::{Sheet, document};
+use super::{Sheet, document, inherited};
 use crate::kinds::Wrong;
 use crate::{ConfigError, SiteFile, site_toml, toml_alarm};
 use labkeeper_model::ErrorCode;
-use labkeeper_model::site::{SiteSpec, TagSpec, ValueType};
-use toml_edit::{DocumentMut, InlineTable, Table, Value};
+use labkeeper_model::site::{DriverKind, SiteSpec, TagSpec, ValueType};
+use toml_edit::{Array, DocumentMut, InlineTable, Value};
 
 /// What became of a site file.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,17 +31,31 @@ pub struct Imported {
 /// # Errors
 /// [`ConfigError`]: the site file is refused as it is, or `sheet_invalid` with every cell that cannot be taken over.
 pub fn import((text, file): (&str, &str), sheet: Sheet, (bytes, sheet_file): (&[u8], &str)) -> Result<Imported, ConfigError> {
-    let before = SiteFile::parse(text, file)?.site;
-    let document: DocumentMut =
-        text.parse().map_err(|error: toml_edit::TomlError| ConfigError::unreadable(ErrorCode::SiteUnreadable, file, error.message()))?;
+    let (before, document) = opened(text, file)?;
     let mut complaints = Complaints::new(sheet_file);
     let rows = rows(bytes, sheet, &mut complaints);
-    let mut merge = Merge { sheet, site: &before, document, decimals: decimals(sheet, &rows), complaints };
+    merge((before, document, file), sheet, &rows, (complaints, sheet_file))
+}
+
+/// What a site file declares, and how it is written.
+pub(super) fn opened(text: &str, file: &str) -> Result<(SiteSpec, DocumentMut), ConfigError> {
+    let unreadable = |error: toml_edit::TomlError| ConfigError::unreadable(ErrorCode::SiteUnreadable, file, error.message());
+    Ok((SiteFile::parse(text, file)?.site, text.parse().map_err(unreadable)?))
+}
+
+/// Takes rows into a site file, unless something is wrong with them, or was before.
+pub(super) fn merge(
+    (before, document, file): (SiteSpec, DocumentMut, &str),
+    sheet: Sheet,
+    rows: &[Row],
+    (complaints, sheet_file): (Complaints, &str),
+) -> Result<Imported, ConfigError> {
+    let mut merge = Merge { sheet, site: &before, document, decimals: decimals(sheet, rows), complaints };
     rows.iter().for_each(|row| merge.take(row));
     let Merge { mut document, complaints, .. } = merge;
     let mut warnings = complaints.finish()?;
     let text = document.to_string();
-    let mut after = SiteFile::parse(&text, file).map_err(|error| at_cells(error, sheet, &rows, &mut document, sheet_file))?;
+    let mut after = SiteFile::parse(&text, file).map_err(|error| at_cells(error, sheet, rows, &mut document, sheet_file))?;
     warnings.append(&mut after.warnings);
     after.warnings = warnings;
     Ok(Imported { text, before, after })
@@ -71,9 +85,7 @@ impl Merge<'_> {
             None => {
                 let old = cells(self.sheet.columns(), &site_toml::tag_table(spec));
                 let changes = self.changes(row, &old, spec.value_type, false);
-                if let Some(table) = document::tag(&mut self.document, &row.tag) {
-                    changes.into_iter().for_each(|(column, value)| document::set(table, column.path, value));
-                }
+                self.change_tag(row, changes);
             }
             Some(alarm) => self.take_alarm(row, alarm.as_str(), spec),
         }
@@ -90,16 +102,52 @@ impl Merge<'_> {
             let what = format!("the site has no device {}/{}", tag.segment(), tag.device());
             return wrong(what, "declare it in the site file first, or correct the name");
         }
-        if ["register", "type"].iter().any(|needed| row.cell(needed).is_none_or(|cell| cell.trim().is_empty())) {
-            let what = format!("the site has no tag {tag}, and a new one needs a register and a type");
+        let sources: &[&str] = match device.map(|device| device.driver) {
+            Some(DriverKind::Scpi | DriverKind::Line) => &["line_ask", "line_write"],
+            Some(DriverKind::Mqtt) => &["mqtt_topic", "mqtt_publish"],
+            _ => &["register"],
+        };
+        let is_empty = |head: &&str| row.cell(head).is_none_or(|cell| cell.trim().is_empty());
+        if sources.iter().all(is_empty) || is_empty(&"type") {
+            let what = format!("the site has no tag {tag}, and a new one needs a {} and a type", sources.join(" or "));
             return wrong(what, "correct the name, or fill in both columns");
         }
         let nothing = vec![String::new(); self.sheet.columns().len()];
         // The type of its safe value is in the row.
         let changes = self.changes(row, &nothing, ValueType::F64, false);
-        let mut table = Table::new();
-        changes.into_iter().for_each(|(column, value)| document::set(&mut table, column.path, value));
-        document::add_tag(&mut self.document, tag, table);
+        self.change_tag(row, changes);
+    }
+
+    /// Writes keys of a tag under its device.
+    fn change_tag(&mut self, row: &Row, changes: Vec<Change>) {
+        let base = inherited::base(&self.document, row.tag.device());
+        for (column, mut value) in changes {
+            if value.is_none() && inherited::said(&self.document, &row.tag, column.path).is_some() {
+                let wrong = Wrong::new("comes from the device's profile, and cannot be left out", "give it a value, or change the profile");
+                self.complaints.error(row.number, column.head, wrong);
+            }
+            if let (["register" | "scale"], Some(value)) = (column.path, &mut value)
+                && let Err(wrong) = inherited::take_base_off(value, base)
+            {
+                self.complaints.error(row.number, column.head, wrong);
+            }
+            let Some(table) = inherited::own_tag(&mut self.document, &row.tag) else { return };
+            // A sheet has the bit behind its register.
+            if column.path == ["register"] {
+                table.remove("bit");
+            }
+            document::set(table, column.path, value);
+        }
+    }
+
+    fn remove_alarm(&mut self, row: &Row, name: &str) {
+        let is_inherited = inherited::said(&self.document, &row.tag, &["alarms"]).is_some();
+        let Some(table) = inherited::own_alarms(&mut self.document, &row.tag) else { return };
+        document::remove(table, name);
+        // Without a list of its own the tag would have the profile's again.
+        if is_inherited {
+            table.entry("alarms").or_insert(toml_edit::value(Array::new()));
+        }
     }
 
     fn take_alarm(&mut self, row: &Row, name: &str, spec: &TagSpec) {
@@ -114,8 +162,8 @@ impl Merge<'_> {
         };
         let known = spec.alarms.iter().find(|alarm| alarm.name.as_str() == name);
         if is_removed {
-            return match document::tag(&mut self.document, &row.tag).filter(|_| known.is_some()) {
-                Some(table) => document::remove(table, name),
+            return match known {
+                Some(_) => self.remove_alarm(row, name),
                 None => self.complaints.error(row.number, REMOVE, Wrong::new("there is no such alarm", "delete the row")),
             };
         }
@@ -125,7 +173,7 @@ impl Merge<'_> {
             self.changes(row, &nothing, spec.value_type, false)
                 .into_iter()
                 .for_each(|(column, value)| document::set(&mut alarm, column.path, value));
-            if let Some(table) = document::tag(&mut self.document, &row.tag) {
+            if let Some(table) = inherited::own_alarms(&mut self.document, &row.tag) {
                 document::add(table, alarm);
             }
             return;
@@ -134,7 +182,9 @@ impl Merge<'_> {
         let written = document::tag(&mut self.document, &row.tag).and_then(|tag| document::alarm(tag, name)?.get("type")?.as_str());
         let is_spelled_otherwise = written != Some(known.kind.word());
         let changes = self.changes(row, &old, spec.value_type, is_spelled_otherwise);
-        if let Some(table) = document::tag(&mut self.document, &row.tag).and_then(|tag| document::alarm(tag, name)) {
+        if !changes.is_empty()
+            && let Some(table) = inherited::own_alarms(&mut self.document, &row.tag).and_then(|tag| document::alarm(tag, name))
+        {
             changes.into_iter().for_each(|(column, value)| document::set(table, column.path, value));
         }
     }

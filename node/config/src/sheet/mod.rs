@@ -18,10 +18,13 @@ mod document;
 mod export;
 pub(crate) mod grid;
 mod import;
+mod inherited;
+mod manual;
 pub(crate) mod read;
 
 pub use export::export;
 pub use import::{Imported, import};
+pub use manual::{Columns, Manual, Numbering, import_registers};
 
 /// Which declarations a sheet has, one in each row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,9 +3,14 @@
 //! Each finding names the key it is about, so that whoever read the declaration from a file can point at a line.
 
 mod alarm;
+mod driver;
 mod fencing;
 mod findings;
 mod guard;
+mod line;
+mod meaning;
+mod modbus;
+mod mqtt;
 mod notify;
 mod sink;
 mod tag;
@@ -13,9 +18,8 @@ mod tag;
 pub use fencing::ELECTION_DEFAULT;
 use findings::Findings;
 
-use super::{DeviceSpec, SiteSpec, Table};
+use super::{DeviceSpec, SiteSpec};
 use crate::Name;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -58,9 +62,24 @@ const DEVICES_MAX: usize = 10_000;
 /// Most tags of a site: ten times what the design promises; a snapshot of that many stays under 50 MB.
 const TAGS_MAX: usize = 100_000;
 
+/// Whether several devices may be one unit at one address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Units {
+    /// They may not: the rule of a site's first level, which all its nodes apply alike.
+    Alone,
+    /// They may, if they are of one segment and write nothing twice.
+    Shared,
+}
+
 /// Everything that is wrong with a declaration, errors and warnings, in the order of its keys.
 #[must_use]
 pub fn check(site: &SiteSpec) -> Vec<Problem> {
+    check_with(site, Units::Shared)
+}
+
+/// As [`check`], under one rule for units or the other.
+#[must_use]
+pub fn check_with(site: &SiteSpec, units: Units) -> Vec<Problem> {
     let mut found = Findings::default();
     found.text("site", "name", &site.name);
     if let Some(failback) = site.failback.filter(|f| *f < FAILBACK_MIN || *f > INTERVAL_MAX) {
@@ -83,9 +102,10 @@ pub fn check(site: &SiteSpec) -> Vec<Problem> {
         });
     }
     for (name, device) in &site.devices {
-        found.within(&["devices", name.as_str()], |f| check_device(f, site, device));
+        found.within(&["devices", name.as_str()], |f| check_device(f, site, name, device));
     }
-    check_endpoints(&mut found, site);
+    driver::check_endpoints(&mut found, site, units);
+    mqtt::check_site(&mut found, site);
     guard::check(&mut found, site);
     notify::check(&mut found, site);
     sink::check(&mut found, site);
@@ -96,18 +116,7 @@ pub fn check(site: &SiteSpec) -> Vec<Problem> {
     found.into_problems()
 }
 
-/// Two declarations of one unit would drive it twice, by two nodes even, if they lie in two segments.
-fn check_endpoints(found: &mut Findings, site: &SiteSpec) {
-    let mut taken: BTreeMap<(&str, u8), &Name> = BTreeMap::new();
-    for (name, device) in &site.devices {
-        if let Some(other) = taken.insert((&device.address, device.unit_id), name) {
-            let what = format!("unit {} at {} is {other} already", device.unit_id, device.address);
-            found.error(&["devices", name.as_str(), "address"], what, "put all its tags under one device, or correct address or unit_id");
-        }
-    }
-}
-
-fn check_device(found: &mut Findings, site: &SiteSpec, device: &DeviceSpec) {
+fn check_device(found: &mut Findings, site: &SiteSpec, name: &Name, device: &DeviceSpec) {
     if !site.segments.contains_key(&device.segment) {
         found.error(
             &["segment"],
@@ -136,40 +145,8 @@ fn check_device(found: &mut Findings, site: &SiteSpec, device: &DeviceSpec) {
     for (name, tag) in &device.tags {
         found.within(&["tags", name.as_str()], |f| tag::check(f, site, device, name, tag));
     }
-    check_overlaps(found, device);
+    driver::check_device(found, site, name, device);
     fencing::check(found, device);
-}
-
-/// Two tags may share all of their registers (two views of one value) but not part of them.
-fn check_overlaps(found: &mut Findings, device: &DeviceSpec) {
-    let mut spans: Vec<(Table, u32, u32, &Name)> = device
-        .tags
-        .iter()
-        .map(|(name, tag)| {
-            let from = u32::from(tag.register.address);
-            (tag.register.table, from, from + u32::from(tag.value_type.cells()), name)
-        })
-        .collect();
-    spans.sort_unstable();
-    // The span that reaches farthest so far: a long one may overlap several behind it.
-    let mut farthest: Option<(Table, u32, u32, &Name)> = None;
-    for span in spans {
-        let (table, from, to, name) = span;
-        match farthest.filter(|(t, _, end, _)| *t == table && from < *end) {
-            Some((_, f, t, other)) if f == from && t == to => {
-                if [name, other].iter().all(|n| device.tags.get(n.as_str()).is_some_and(|t| t.access.is_writable())) {
-                    let what = format!("{}:{from} is also written by {other}", table.as_str());
-                    found.error(&["tags", name.as_str(), "register"], what, "let one tag write it and make the other read-only");
-                }
-            }
-            Some((_, f, t, other)) => {
-                let what = format!("{}:{from} overlaps {other}, which takes {f} to {}", table.as_str(), t - 1);
-                found.error(&["tags", name.as_str(), "register"], what, "correct the address or the type of one of them");
-                farthest = farthest.filter(|(_, _, end, _)| *end >= to).or(Some(span));
-            }
-            None => farthest = Some(span),
-        }
-    }
 }
 
 fn is_host_port(address: &str) -> bool {

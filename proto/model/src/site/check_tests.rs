@@ -1,7 +1,7 @@
 use super::*;
 use crate::site::{
     Access, AlarmKind, AlarmSpec, DriverKind, Fencing, Guidance, Levels, Limits, OnLeaseLoss, Priority, Register, SegmentSpec, TagSpec,
-    Takeover, ValueType, Verify, WordOrder,
+    Takeover, ValueType, Verify,
 };
 
 pub(super) fn name(text: &str) -> Name {
@@ -11,9 +11,8 @@ pub(super) fn name(text: &str) -> Name {
 pub(super) fn tag(register: &str, value_type: &str) -> TagSpec {
     TagSpec {
         description: String::new(),
-        register: Register::parse(register).expect("a register"),
+        source: Register::parse(register).expect("a register").into(),
         value_type: ValueType::parse(value_type).expect("a type"),
-        word_order: WordOrder::Big,
         access: Access::Read,
         unit: String::new(),
         scale: 1.0,
@@ -124,12 +123,16 @@ fn an_alarm_limit_lies_within_the_tags_limits() {
 }
 
 #[test]
-fn a_unit_is_declared_once() {
+fn a_unit_is_shared_only_within_a_segment_and_not_at_the_first_level() {
     let mut site = site_with(&[]);
     let twin = site.devices["chiller-1"].clone();
     site.devices.insert(name("chiller-2"), DeviceSpec { unit_id: 2, ..twin.clone() });
     assert_eq!(errors(&site), [""; 0], "two units behind one gateway");
-    site.devices.insert(name("chiller-3"), twin);
+    site.devices.insert(name("chiller-3"), twin.clone());
+    assert_eq!(errors(&site), [""; 0]);
+    assert_eq!(check_with(&site, Units::Alone)[0].what, "unit 1 at 10.1.0.40:502 is chiller-1 already");
+    site.segments.insert(name("hall"), SegmentSpec::default());
+    site.devices.insert(name("chiller-3"), DeviceSpec { segment: name("hall"), ..twin });
     assert_eq!(errors(&site), ["devices.chiller-3.address"]);
 }
 

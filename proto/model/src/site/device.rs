@@ -1,6 +1,6 @@
 //! One instrument or PLC.
 
-use super::{Fencing, Priority, TagSpec};
+use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, TagSpec};
 use crate::Name;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,22 +10,74 @@ use std::time::Duration;
 pub enum DriverKind {
     /// Modbus over TCP.
     ModbusTcp,
+    /// Modbus RTU, through a serial server or a gate with a serial port.
+    ModbusRtu,
+    /// Lines of text, with SCPI's habits.
+    Scpi,
+    /// Lines of text.
+    Line,
+    /// Messages of an MQTT broker.
+    Mqtt,
 }
 
 impl DriverKind {
+    /// All that this version has.
+    pub const ALL: [Self; 5] = [Self::ModbusTcp, Self::ModbusRtu, Self::Scpi, Self::Line, Self::Mqtt];
+
     /// The word in a site file.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::ModbusTcp => "modbus-tcp",
+            Self::ModbusRtu => "modbus-rtu",
+            Self::Scpi => "scpi",
+            Self::Line => "line",
+            Self::Mqtt => "mqtt",
         }
     }
 
     /// The driver of that name, if this version has it.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        (text == Self::ModbusTcp.as_str()).then_some(Self::ModbusTcp)
+        Self::ALL.into_iter().find(|driver| driver.as_str() == text)
     }
+
+    /// Whether its tags are registers.
+    #[must_use]
+    pub const fn is_modbus(self) -> bool {
+        matches!(self, Self::ModbusTcp | Self::ModbusRtu)
+    }
+
+    /// Whether its tags are lines of text.
+    #[must_use]
+    pub const fn is_line(self) -> bool {
+        matches!(self, Self::Scpi | Self::Line)
+    }
+
+    /// How lines are spoken where a site file says nothing.
+    #[must_use]
+    pub fn line_default(self) -> LineOptions {
+        if self == Self::Scpi { LineOptions::scpi() } else { LineOptions::default() }
+    }
+
+    /// What protects a device where a site file says nothing. A broker ends the earlier of two connections with one client id.
+    #[must_use]
+    pub fn fencing_default(self, line: &LineOptions) -> Fencing {
+        match self {
+            Self::Mqtt => Fencing::SingleConnection,
+            _ if line.lock.is_some() => Fencing::DeviceLock,
+            _ => Fencing::LeaseOnly,
+        }
+    }
+}
+
+/// A sign of life for a device's watchdog: counted up by the owner under its lease, outside the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Heartbeat {
+    /// A writable tag of the device: a whole number without scale and limits, or a `bool`, which changes each time.
+    pub tag: Name,
+    /// How often.
+    pub every: Duration,
 }
 
 /// What an owner does with a device when it has lost its lease, while it may still write.
@@ -49,11 +101,11 @@ pub struct DeviceSpec {
     pub description: String,
     /// How to talk to it.
     pub driver: DriverKind,
-    /// Where it is: `host:port` for Modbus TCP.
+    /// Where it is: the `host:port` of itself, its gateway or its broker.
     pub address: String,
-    /// Modbus unit identifier, 0 to 255.
+    /// Which of the devices at its address it is: a Modbus unit identifier, or the `{unit}` of lines and messages.
     pub unit_id: u8,
-    /// How often its tags are read.
+    /// How often its tags are read, unless they say otherwise.
     pub poll: Duration,
     /// How long to wait for one answer.
     pub timeout: Duration,
@@ -71,6 +123,20 @@ pub struct DeviceSpec {
     pub exclusive: bool,
     /// How urgent it is that it does not answer.
     pub comm_priority: Priority,
+    /// How long a frame that has left may still act; `None`: the node's `write_timeout`.
+    pub effect: Option<Duration>,
+    /// After how long without a message what it has pushed is stale; `None`: never, while it is connected.
+    pub max_age: Option<Duration>,
+    /// The sign of life that it wants from its owner.
+    pub heartbeat: Option<Heartbeat>,
+    /// Of a Modbus device; the default for every other.
+    pub modbus: ModbusOptions,
+    /// Of an instrument that speaks lines; the default for every other.
+    pub line: LineOptions,
+    /// Of a device behind a broker; the default for every other.
+    pub mqtt: MqttOptions,
+    /// How `labkeeper sim` lets it misbehave, like `registers_max:32`; nothing else looks at this.
+    pub quirks: Vec<String>,
 }
 
 impl Default for DeviceSpec {
@@ -91,6 +157,13 @@ impl Default for DeviceSpec {
             tags: BTreeMap::new(),
             exclusive: false,
             comm_priority: Priority::default(),
+            effect: None,
+            max_age: None,
+            heartbeat: None,
+            modbus: ModbusOptions::default(),
+            line: LineOptions::default(),
+            mqtt: MqttOptions::default(),
+            quirks: vec![],
         }
     }
 }
@@ -100,4 +173,21 @@ impl DeviceSpec {
     pub const POLL_DEFAULT: Duration = Duration::from_millis(500);
     /// Answer time-out where a site file names none: ten times a slow serial gateway's usual 100 ms.
     pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
+
+    /// Whether another node's connection leaves the owner's alone. At a broker it has a client id of its own; on a serial line
+    /// without a gate, answers have nothing that says whose they are.
+    #[must_use]
+    pub fn bears_others(&self) -> bool {
+        match self.driver {
+            DriverKind::Mqtt => true,
+            DriverKind::ModbusRtu => matches!(self.fencing, Fencing::Gate { .. }),
+            DriverKind::ModbusTcp | DriverKind::Scpi | DriverKind::Line => self.fencing.bears_others(),
+        }
+    }
+
+    /// How often one of its tags is read.
+    #[must_use]
+    pub fn poll_of(&self, tag: &TagSpec) -> Duration {
+        tag.poll.unwrap_or(self.poll)
+    }
 }

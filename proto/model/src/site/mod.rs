@@ -3,31 +3,43 @@
 //! These are declarations only: nothing here connects, polls or decides. [`check`] says what is wrong with one;
 //! a declaration with an error is refused as a whole and changes nothing.
 
+mod accept;
 mod alarm;
 mod check;
 mod device;
 mod fencing;
 mod interlock;
+mod line;
+mod meaning;
+mod modbus;
+mod mqtt;
 mod notify;
 mod register;
 mod sink;
+mod source;
 mod tag;
 mod takeover_time;
 mod template;
 
+pub use accept::UnfitValue;
 pub use alarm::{AlarmClass, AlarmKind, AlarmSpec, Guidance, Levels, Priority};
-pub use check::{ELECTION_DEFAULT, Problem, Severity, check};
-pub use device::{DeviceSpec, DriverKind, OnLeaseLoss};
+pub use check::{ELECTION_DEFAULT, Problem, Severity, Units, check, check_with};
+pub use device::{DeviceSpec, DriverKind, Heartbeat, OnLeaseLoss};
 pub use fencing::{Fencing, Rung};
 pub use interlock::{ConditionSpec, InterlockSpec, Stage};
+pub use line::{Exchange, LineOptions, Question};
+pub use meaning::{Invalid, Labels};
+pub use modbus::{Bits, ModbusOptions, RegisterSource, WriteFunctions};
+pub use mqtt::{Login, MqttOptions, Online, PublishSpec, Reply, Topic};
 pub use notify::{MailSpec, RouteSpec};
 pub use register::{Register, Table, ValueType, WordOrder};
 pub use sink::SinkSpec;
-pub use tag::{Access, ActionSpec, FormerName, Limits, Recording, TagSpec, Takeover, UnfitValue, Verify};
+pub use source::Source;
+pub use tag::{Access, ActionSpec, FormerName, Limits, Recording, TagSpec, Takeover, Verify};
 pub use takeover_time::TakeoverTime;
 pub use template::Template;
 
-use crate::{Name, TagPath};
+use crate::{Name, TagPath, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -56,6 +68,8 @@ pub struct SiteSpec {
     pub mail: Option<Box<MailSpec>>,
     /// Where its history goes besides.
     pub sinks: BTreeMap<Name, SinkSpec>,
+    /// Brokers that are told its tags.
+    pub publish: BTreeMap<Name, PublishSpec>,
 }
 
 /// A lab area's network segment: the unit that is owned by exactly one node at a time.
@@ -82,6 +96,7 @@ impl Default for SiteSpec {
             routes: BTreeMap::new(),
             mail: None,
             sinks: BTreeMap::new(),
+            publish: BTreeMap::new(),
         }
     }
 }
@@ -97,6 +112,12 @@ impl SiteSpec {
         let (segment, device, tag) = path.parts();
         let device = self.devices.get(device).filter(|device| device.segment.as_str() == segment)?;
         Some((device, device.tags.get(tag)?))
+    }
+
+    /// The word that a tag has for a value.
+    #[must_use]
+    pub fn label(&self, path: &TagPath, value: &Value) -> Option<&str> {
+        self.tag(path)?.1.labels.word(value)
     }
 
     /// Every tag with its declaration, ordered by device and tag name.

@@ -53,7 +53,7 @@ pub struct Register {
 }
 
 impl Register {
-    /// Parses `coil:0`, `discrete:0`, `input:0` or `holding:0`.
+    /// Parses `coil:0`, `discrete:0`, `input:0` or `holding:0`; the address may be hexadecimal: `input:0x0100`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (table, address) = text.split_once(':')?;
@@ -64,8 +64,9 @@ impl Register {
             "holding" => Table::Holding,
             _ => return None,
         };
-        let digits = !address.is_empty() && address.bytes().all(|b| b.is_ascii_digit());
-        Some(Self { table, address: digits.then(|| address.parse().ok()).flatten()? })
+        let (digits, radix) = address.strip_prefix("0x").map_or((address, 10), |digits| (digits, 16));
+        let address = u16::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+'))?;
+        Some(Self { table, address })
     }
 }
 
@@ -96,6 +97,10 @@ pub enum ValueType {
     F32,
     /// IEEE 754 double precision, four registers.
     F64,
+    /// Four decimal digits of four bits each, one register.
+    Bcd16,
+    /// Eight decimal digits of four bits each, two registers.
+    Bcd32,
     /// Bytes, two to a register, high byte first, padded with zeros. The number is its length in bytes.
     Text(u16),
 }
@@ -104,7 +109,7 @@ impl ValueType {
     /// Longest text in bytes: what one read request can fetch, 125 registers of two bytes.
     pub const TEXT_LEN_MAX: u16 = 250;
 
-    /// Parses the word in a site file: `bool i16 u16 i32 u32 i64 u64 f32 f64 string(N)`.
+    /// Parses the word in a site file: `bool i16 u16 i32 u32 i64 u64 f32 f64 bcd16 bcd32 string(N)`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Some(match text {
@@ -117,6 +122,8 @@ impl ValueType {
             "u64" => Self::U64,
             "f32" => Self::F32,
             "f64" => Self::F64,
+            "bcd16" => Self::Bcd16,
+            "bcd32" => Self::Bcd32,
             _ => {
                 let n: u16 = text.strip_prefix("string(")?.strip_suffix(')')?.parse().ok()?;
                 (1..=Self::TEXT_LEN_MAX).contains(&n).then_some(Self::Text(n))?
@@ -128,8 +135,8 @@ impl ValueType {
     #[must_use]
     pub const fn cells(self) -> u16 {
         match self {
-            Self::Bool | Self::I16 | Self::U16 => 1,
-            Self::I32 | Self::U32 | Self::F32 => 2,
+            Self::Bool | Self::I16 | Self::U16 | Self::Bcd16 => 1,
+            Self::I32 | Self::U32 | Self::F32 | Self::Bcd32 => 2,
             Self::I64 | Self::U64 | Self::F64 => 4,
             Self::Text(n) => n.div_ceil(2),
         }
@@ -138,7 +145,7 @@ impl ValueType {
     /// Whether it is a whole number.
     #[must_use]
     pub const fn is_integer(self) -> bool {
-        matches!(self, Self::I16 | Self::U16 | Self::I32 | Self::U32 | Self::I64 | Self::U64)
+        matches!(self, Self::I16 | Self::U16 | Self::I32 | Self::U32 | Self::I64 | Self::U64 | Self::Bcd16 | Self::Bcd32)
     }
 
     /// Whether it is a number of any kind.
@@ -160,6 +167,8 @@ impl ValueType {
             Self::U64 => (0.0, u64::MAX as f64),
             Self::F32 => (f64::from(f32::MIN), f64::from(f32::MAX)),
             Self::F64 => (f64::MIN, f64::MAX),
+            Self::Bcd16 => (0.0, 9_999.0),
+            Self::Bcd32 => (0.0, 99_999_999.0),
             Self::Bool | Self::Text(_) => return None,
         })
     }
@@ -177,19 +186,21 @@ impl fmt::Display for ValueType {
             Self::U64 => "u64",
             Self::F32 => "f32",
             Self::F64 => "f64",
+            Self::Bcd16 => "bcd16",
+            Self::Bcd32 => "bcd32",
             Self::Text(n) => return write!(f, "string({n})"),
         };
         f.write_str(word)
     }
 }
 
-/// Which register of a value of several registers comes first. Bytes within a register are always high first.
+/// Which register of a value of several registers comes first, or which byte of a register.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WordOrder {
-    /// Most significant register first.
+    /// Most significant first.
     #[default]
     Big,
-    /// Least significant register first.
+    /// Least significant first.
     Little,
 }
 
@@ -209,7 +220,7 @@ mod tests {
 
     #[test]
     fn types_parse_and_print() {
-        for word in ["bool", "i16", "u16", "i32", "u32", "i64", "u64", "f32", "f64", "string(12)"] {
+        for word in ["bool", "i16", "u16", "i32", "u32", "i64", "u64", "f32", "f64", "bcd16", "bcd32", "string(12)"] {
             assert_eq!(ValueType::parse(word).expect(word).to_string(), word);
         }
         assert_eq!(ValueType::parse("string(0)"), None);

@@ -22,7 +22,7 @@ pub struct TakeoverTime {
     pub election: Duration,
     /// Until the leader may give the segment to another node.
     pub lease: Duration,
-    /// Until the new owner is connected and has a reading: the device's time-out for each.
+    /// Until the new owner is connected and has a reading: the device's time-out for each, and the silence that it wants between.
     pub connect: Duration,
 }
 
@@ -30,7 +30,10 @@ impl TakeoverTime {
     /// Of a device, under the terms of its owner's session and with the longest election that the nodes' timing allows.
     #[must_use]
     pub fn of(device: &DeviceSpec, terms: &LeaseTerms, election: Duration) -> Self {
-        Self { poll: device.poll, election, lease: terms.leader_waits(), connect: device.timeout.saturating_mul(2) }
+        let connect = device.timeout.saturating_mul(2).saturating_add(device.modbus.after_connect);
+        // A watchdog that wants a heartbeat is not fed by polls.
+        let poll = device.heartbeat.as_ref().map_or(device.poll, |beat| beat.every);
+        Self { poll, election, lease: terms.leader_waits(), connect }
     }
 
     /// All parts together.

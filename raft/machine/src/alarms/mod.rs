@@ -225,8 +225,9 @@ impl Machine {
     /// What an alarm says to somebody who is told: what it is, the reading, and what is declared that should be done about it.
     fn alarm_in_words(&self, id: &AlarmId, alarm: &Alarm, text: &str, advises: bool) -> String {
         let declared = self.declared_alarm(id);
-        let unit = declared.as_ref().map_or("", |declared| declared.tag.unit.as_str());
-        let value = alarm.value.as_ref().map(|value| crate::text::with_unit(&crate::text::value(value), unit));
+        let tag = declared.as_ref().map(|declared| declared.tag);
+        let unit = tag.map_or("", |tag| tag.unit.as_str());
+        let value = alarm.value.as_ref().map(|value| crate::text::with_unit(&crate::text::value_of(tag, value), unit));
         let action = declared.map(|declared| declared.spec.guidance.action.clone()).filter(|action| advises && !action.is_empty());
         let parts = [Some(id.to_string()), value, Some(text.to_owned()).filter(|text| !text.is_empty()), action];
         cut(parts.into_iter().flatten().collect::<Vec<_>>().join(": "), MESSAGE_LEN_MAX)

@@ -10,6 +10,7 @@
 //! | `system/clock/NODE`, `system/disk/NODE` | the node says so of itself |
 //! | `system/states/NODE` | the node finds that states differ, and no majority has one; from level 2 on |
 //! | `system/history-room/NODE`, `system/not-recorded/NODE` | the node says so of its history; from level 2 on |
+//! | `system/not-published/NODE` | the node says that a broker does not take its tags; from level 2 on |
 //!
 //! Others (interlocks, notices) are raised by the part of the state that knows of them.
 
@@ -42,7 +43,7 @@ const STATES: &str = "states";
 /// Nothing of what is measured is kept.
 const NOT_RECORDED: &str = "not-recorded";
 /// What it may say from level 2 on.
-const OF_NODES_LATER: [&str; 3] = [STATES, NOT_RECORDED, "history-room"];
+const OF_NODES_LATER: [&str; 4] = [STATES, NOT_RECORDED, "history-room", "not-published"];
 
 /// The kind of a system alarm; empty for any other.
 fn kind(id: &AlarmId) -> &str {

@@ -123,7 +123,7 @@ impl Machine {
     /// Which interlock keeps a tag from being driven, why, and what may be set nevertheless.
     pub(crate) fn blocked_in_words(&self, name: &Name, tag: &TagPath, standing: &Standing<'_>) -> String {
         let spec = self.site.tag(tag).map(|(_, spec)| spec);
-        let safe = spec.and_then(|spec| Some(text::with_unit(&text::value(spec.safe.as_ref()?), &spec.unit)));
+        let safe = spec.and_then(|spec| Some(text::with_unit(&text::value_of(Some(spec), spec.safe.as_ref()?), &spec.unit)));
         let but = safe.map_or_else(String::new, |safe| format!(", except to {safe}"));
         let (stage, why) = (standing.spec.stage.as_str(), standing.requirement_in_words());
         format!("the {stage} {name} keeps {tag} from being driven{but}: {why}")

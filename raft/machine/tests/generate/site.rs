@@ -2,7 +2,7 @@
 
 use labkeeper_model::site::{
     Access, AlarmClass, AlarmKind, AlarmSpec, DeviceSpec, DriverKind, Fencing, InterlockSpec, Levels, Limits, OnLeaseLoss, Register,
-    RouteSpec, SegmentSpec, SiteSpec, Stage, Table, TagSpec, Takeover, ValueType, WordOrder,
+    RouteSpec, SegmentSpec, SiteSpec, Stage, Table, TagSpec, Takeover, ValueType,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use proptest::collection::vec;
@@ -68,8 +68,9 @@ fn failback() -> BoxedStrategy<Option<Duration>> {
 }
 
 fn device(unit_id: u8, tags: Vec<Option<TagSpec>>) -> DeviceSpec {
-    let place =
-        |(n, tag): (u16, TagSpec)| (name(&format!("t{n}")), TagSpec { register: Register { address: n * 8, ..tag.register }, ..tag });
+    let place = |(n, tag): (u16, TagSpec)| {
+        (name(&format!("t{n}")), TagSpec { source: Register { table: Table::Holding, address: n * 8 }.into(), ..tag })
+    };
     DeviceSpec {
         segment: name("cryo"),
         description: String::new(),
@@ -96,9 +97,8 @@ fn tag() -> BoxedStrategy<TagSpec> {
     (kind, access, any::<bool>(), policy, prop::bool::weighted(0.2))
         .prop_map(|(value_type, access, limited, takeover, dangerous)| TagSpec {
             description: String::new(),
-            register: Register { table: Table::Holding, address: 0 },
+            source: Register { table: Table::Holding, address: 0 }.into(),
             value_type,
-            word_order: WordOrder::Big,
             access,
             unit: "degC".into(),
             scale: 1.0,
@@ -144,8 +144,8 @@ fn unsound() -> BoxedStrategy<SiteSpec> {
         |site| tags(site, |tag| tag.value_type = ValueType::Text(u16::MAX)),
         |site| tags(site, |tag| tag.scale = f64::NAN),
         |site| tags(site, |tag| tag.limits = Some(Limits { min: f64::INFINITY, max: f64::NAN })),
-        |site| tags(site, |tag| tag.register.address = u16::MAX),
-        |site| tags(site, |tag| tag.register.address = 0),
+        |site| tags(site, |tag| tag.source = Register { table: Table::Holding, address: u16::MAX }.into()),
+        |site| tags(site, |tag| tag.source = Register { table: Table::Holding, address: 0 }.into()),
     ];
     (sane(), prop::sample::select(absurd))
         .prop_map(|(mut site, change)| {

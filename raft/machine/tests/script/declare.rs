@@ -17,7 +17,7 @@ use super::words::Words;
 use super::{alarms, notices};
 use labkeeper_model::site::{
     Access, ActionSpec, DeviceSpec, DriverKind, Fencing, InterlockSpec, Limits, OnLeaseLoss, Register, SegmentSpec, SiteSpec, Stage, Table,
-    TagSpec, Takeover, ValueType, Verify, WordOrder,
+    TagSpec, Takeover, ValueType, Verify,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use std::collections::BTreeMap;
@@ -98,9 +98,8 @@ fn tag_spec(words: &Words, address: u16) -> Result<TagSpec, String> {
     let verify = |readback: Name| Verify { readback, tolerance: 0.05, timeout: Duration::from_secs(2) };
     Ok(TagSpec {
         description: String::new(),
-        register: Register { table: if value_type == ValueType::Bool { Table::Coil } else { Table::Holding }, address },
+        source: Register { table: if value_type == ValueType::Bool { Table::Coil } else { Table::Holding }, address }.into(),
         value_type,
-        word_order: WordOrder::Big,
         access,
         unit: words.key("unit").unwrap_or("").into(),
         scale: words.key("scale").map_or(Ok(1.0), number)?,

@@ -82,7 +82,7 @@ fn a_discrepancy_is_about_what_is_written_and_needs_no_number() {
         let mut site = site_of(value_type, discrepancy());
         if value_type == "bool" {
             let valve = site.devices.get_mut("chiller-1").and_then(|device| device.tags.get_mut("t")).expect("the tag");
-            valve.register = crate::site::Register::parse("coil:0").expect("a register");
+            valve.source = crate::site::Register::parse("coil:0").expect("a register").into();
         }
         assert_eq!(errors(&site), NOTHING, "{value_type}");
     }

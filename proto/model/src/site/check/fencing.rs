@@ -2,7 +2,7 @@
 //!
 //! The watchdog is held against the default timing of nodes: a declaration is checked without any node, and each node may have its own.
 
-use super::{Findings, INTERVAL_MAX, is_host_port};
+use super::{Findings, INTERVAL_MAX, is_host_port, modbus};
 use crate::site::{DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, Rung, SiteSpec, Table, TakeoverTime};
 use crate::{LeaseTerms, Name};
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ const FENCE_CELLS: u16 = 2;
 pub(super) fn check(found: &mut Findings, device: &DeviceSpec) {
     match &device.fencing {
         Fencing::LeaseOnly | Fencing::SingleConnection => {}
-        Fencing::DeviceLock => check_lock(found, device.driver),
+        Fencing::DeviceLock => check_lock(found, device),
         Fencing::DeviceToken { register } => check_register(found, device, *register),
         Fencing::Gate { address } => check_gate(found, device, address),
     }
@@ -34,17 +34,20 @@ pub(super) fn check(found: &mut Findings, device: &DeviceSpec) {
     }
 }
 
-fn check_lock(found: &mut Findings, driver: DriverKind) {
-    match driver {
-        DriverKind::ModbusTcp => found.error(
-            &["fence"],
-            format!("{} has no locks", driver.as_str()),
-            "use a fence register, a gate, \"single_connection\" or \"lease_only\"",
-        ),
+fn check_lock(found: &mut Findings, device: &DeviceSpec) {
+    if !device.driver.is_line() {
+        let remedy = "use a fence register, a gate, \"single_connection\" or \"lease_only\"";
+        found.error(&["fence"], format!("{} has no locks", device.driver.as_str()), remedy);
+    } else if device.line.lock.is_none() {
+        let remedy = "add line.lock = { take = \"SYST:LOCK:REQ?\", won = \"^1\" }";
+        found.error(&["fence"], "nothing says how the lock is taken".into(), remedy);
     }
 }
 
 fn check_register(found: &mut Findings, device: &DeviceSpec, register: Register) {
+    if !device.driver.is_modbus() {
+        return found.error(&["fence", "register"], format!("{} has no registers", device.driver.as_str()), "put a gate before it");
+    }
     if register.table != Table::Holding {
         let what = format!("{register} cannot be written as two registers");
         found.error(&["fence", "register"], what, "use two holding registers, like \"holding:100\"");
@@ -54,9 +57,8 @@ fn check_register(found: &mut Findings, device: &DeviceSpec, register: Register)
     if to > u32::from(u16::MAX) + 1 {
         found.error(&["fence", "register"], format!("{register} with {FENCE_CELLS} registers ends beyond 65535"), "correct the address");
     }
-    for (name, tag) in device.tags.iter().filter(|(_, tag)| tag.register.table == Table::Holding) {
-        let first = u32::from(tag.register.address);
-        let end = first + u32::from(tag.value_type.cells());
+    for (name, tag, source) in modbus::registers(device).filter(|(_, _, source)| source.first.table == Table::Holding) {
+        let (first, end) = modbus::span(tag, source);
         if first < to && from < end {
             let what = format!("{register} takes {from} to {}, and {name} takes {first} to {}", to - 1, end - 1);
             found.error(&["fence", "register"], what, "give the fence two registers of its own");
@@ -64,10 +66,11 @@ fn check_register(found: &mut Findings, device: &DeviceSpec, register: Register)
     }
 }
 
+/// What speaks over a serial port may have no address but its gate's.
 fn check_gate(found: &mut Findings, device: &DeviceSpec, address: &str) {
     if !is_host_port(address) {
         found.error(&["fence", "gate"], format!("{address:?} is not host:port"), "write it like \"10.1.0.9:7502\"");
-    } else if *address == device.address {
+    } else if *address == device.address && matches!(device.driver, DriverKind::ModbusTcp | DriverKind::Mqtt) {
         let what = format!("{address} is the device itself");
         found.error(&["fence", "gate"], what, "name the gate's own address; address stays the device's");
     }
@@ -107,10 +110,12 @@ fn check_dangers(found: &mut Findings, device: &DeviceSpec) {
 
 /// Devices with one address share one connection, so they must agree on whom that connection goes to.
 pub(super) fn check_shared(found: &mut Findings, site: &SiteSpec) {
-    let mut connections: BTreeMap<&str, (&Name, &DeviceSpec)> = BTreeMap::new();
+    let mut connections = BTreeMap::new();
     let mut gates: BTreeMap<&str, (&Name, &DeviceSpec)> = BTreeMap::new();
     for (name, device) in &site.devices {
-        let (other, first) = *connections.entry(&device.address).or_insert((name, device));
+        // A broker has a connection for each segment.
+        let segment = (device.driver == DriverKind::Mqtt).then_some(&device.segment);
+        let (other, first) = *connections.entry((&device.address, segment)).or_insert((name, device));
         if of_connection(&first.fencing) != of_connection(&device.fencing) {
             let what = format!("{} at the same address is declared as {}, and this as {}", other, first.fencing, device.fencing);
             found.error(&["devices", name.as_str(), "fence"], what, "they share one connection: declare the same for both");
@@ -120,6 +125,9 @@ pub(super) fn check_shared(found: &mut Findings, site: &SiteSpec) {
             if first.address != device.address {
                 let what = format!("{address} is the gate of {other} at {}", first.address);
                 found.error(&["devices", name.as_str(), "fence", "gate"], what, "a gate serves one address: run another one");
+            } else if segment.is_some_and(|segment| *segment != first.segment) {
+                let what = format!("{address} is the gate of {other} in {}", first.segment);
+                found.error(&["devices", name.as_str(), "fence", "gate"], what, "a gate serves one segment: run another one");
             }
         }
     }

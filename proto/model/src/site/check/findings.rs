@@ -1,6 +1,8 @@
 //! What has been found so far while a declaration is walked through, each with the key that it is about.
 
 use super::{Problem, Severity};
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 /// Longest description, unit and guidance, in bytes: a paragraph.
 const TEXT_LEN_MAX: usize = 2_000;
@@ -45,6 +47,28 @@ impl Findings {
     pub(super) fn text(&mut self, key: &str, below: &str, text: &str) {
         if text.len() > TEXT_LEN_MAX {
             self.error(&[key, below], format!("{} bytes are more than {TEXT_LEN_MAX}", text.len()), "shorten the text");
+        }
+    }
+
+    /// Checks a time, if it is given.
+    pub(super) fn time(&mut self, keys: &[&str], time: Option<Duration>, range: RangeInclusive<Duration>) {
+        if let Some(time) = time.filter(|time| !range.contains(time)) {
+            self.error(keys, format!("{time:?} is not between {:?} and {:?}", range.start(), range.end()), "choose a time in that range");
+        }
+    }
+
+    /// Checks the keys by which a tag is read, or written, each with whether it is given: the first is needed if that is done, and
+    /// none is of use if it is not.
+    pub(super) fn keys_for(&mut self, (done, is_done): (&str, bool), keys: &[(&str, bool)], example: &str) {
+        match keys {
+            [(key, false), ..] if is_done => {
+                self.error(&[key], format!("is missing, and the tag is {done}"), &format!("add {key} = {example}, or correct access"));
+            }
+            _ => {
+                if let Some((key, _)) = keys.iter().find(|(_, is_given)| *is_given && !is_done) {
+                    self.error(&[key], format!("the tag is never {done}"), "set access = \"rw\", or remove the key");
+                }
+            }
         }
     }
 

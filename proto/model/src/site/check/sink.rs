@@ -63,12 +63,17 @@ fn check_sink(found: &mut Findings, name: &str, sink: &SinkSpec) {
             check_stream(found, name, sink);
         }
     }
-    for glob in &sink.tags {
+    check_globs(found, &sink.tags);
+}
+
+/// What is wrong with a choice of tags.
+pub(super) fn check_globs(found: &mut Findings, globs: &[String]) {
+    for glob in globs {
         if let Err(why) = Selector::parse(glob) {
             found.error(&["tags"], format!("{glob:?}: {why}"), "write it like \"cryo/*/temperature\", or leave the key out for all");
         }
     }
-    found.repeated("tags", &sink.tags);
+    found.repeated("tags", globs);
 }
 
 fn check_url(found: &mut Findings, kind: &Kind, url: &str) {

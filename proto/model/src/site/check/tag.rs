@@ -1,9 +1,9 @@
-//! What is wrong with one tag: its registers, numbers, verification, safe value and alarms.
+//! What is wrong with one tag: its source, numbers, verification, safe value and alarms.
 //!
 //! What must fit between tags is the device's matter.
 
-use super::{Findings, INTERVAL_MAX, alarm, guard};
-use crate::site::{DeviceSpec, SiteSpec, Table, TagSpec, Takeover, ValueType, Verify};
+use super::{Findings, INTERVAL_MAX, POLL_MIN, alarm, driver, guard, meaning};
+use crate::site::{DeviceSpec, SiteSpec, TagSpec, Takeover, Verify};
 use crate::{Name, Value};
 use std::time::Duration;
 
@@ -14,8 +14,10 @@ const RECORD_EVERY_MIN: Duration = Duration::from_secs(1);
 pub(super) fn check(found: &mut Findings, site: &SiteSpec, device: &DeviceSpec, name: &Name, tag: &TagSpec) {
     found.text("description", "", &tag.description);
     found.text("unit", "", &tag.unit);
-    check_register(found, tag);
+    driver::check_source(found, device, tag);
     check_numbers(found, tag);
+    meaning::check(found, tag);
+    found.time(&["poll"], tag.poll, POLL_MIN..=INTERVAL_MAX);
     if let Some(verify) = &tag.verify {
         check_verify(found, device, tag, verify);
     }
@@ -78,31 +80,6 @@ fn check_safe(found: &mut Findings, tag: &TagSpec) {
     }
     if tag.dangerous && !tag.access.is_writable() {
         found.warning(&["dangerous"], "the tag is never written, so nothing is held".into(), "put it on the tag that is written");
-    }
-}
-
-fn check_register(found: &mut Findings, tag: &TagSpec) {
-    let (table, cells) = (tag.register.table, tag.value_type.cells());
-    if table.is_bits() && tag.value_type != ValueType::Bool {
-        found.error(
-            &["type"],
-            format!("a {} is one bit and cannot hold {}", table.as_str(), tag.value_type),
-            "use type = \"bool\", or an input or holding register",
-        );
-    }
-    if cells == 0 {
-        found.error(&["type"], format!("{} holds nothing", tag.value_type), "use string(1) to string(250)");
-    }
-    if tag.register.address.checked_add(cells.saturating_sub(1)).is_none() {
-        found.error(&["register"], format!("{} with {cells} registers ends beyond 65535", tag.register), "correct the address or the type");
-    }
-    if tag.access.is_writable() && !table.is_writable() {
-        let writable = if table == Table::Discrete { "coil" } else { "holding" };
-        found.error(
-            &["access"],
-            format!("the {} table cannot be written", table.as_str()),
-            &format!("use a {writable} register, or access = \"r\""),
-        );
     }
 }
 

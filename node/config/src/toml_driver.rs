@@ -1,0 +1,143 @@
+//! What a declaration says for drivers, written out as in `site.toml`: the options of devices, the sources of tags, and brokers.
+
+use super::site_device::WRITE;
+use super::site_source::WORD_ORDER;
+use super::site_toml::{set_duration, set_word};
+use labkeeper_model::site::{
+    DeviceSpec, LineOptions, Login, ModbusOptions, PublishSpec, Question, RegisterSource, Source, Topic, ValueType,
+};
+use toml_edit::{Array, InlineTable, Item, Table, Value, value};
+
+/// Adds the options of a device's driver.
+pub(super) fn set_options(table: &mut Table, device: &DeviceSpec) {
+    set_duration(table, "max_age", device.max_age);
+    set_login(table, &device.mqtt.login);
+    if let Some(online) = &device.mqtt.online {
+        table["online"] = value(InlineTable::from_iter([("topic", &online.topic), ("is", &online.is)]));
+    }
+    for (key, options) in [("modbus", modbus(&device.modbus)), ("line", line(&device.line, &device.driver.line_default()))] {
+        if !options.is_empty() {
+            table[key] = Item::Table(options);
+        }
+    }
+}
+
+fn modbus(options: &ModbusOptions) -> Table {
+    let (mut table, usual) = (Table::new(), ModbusOptions::default());
+    for (key, given, usual) in [
+        ("registers_max", options.registers_max, usual.registers_max),
+        ("bits_max", options.bits_max, usual.bits_max),
+        ("gap", options.gap, usual.gap),
+    ] {
+        if given != usual {
+            table[key] = value(i64::from(given));
+        }
+    }
+    set_word(&mut table, "write", options.write, WRITE);
+    set_duration(&mut table, "pause", options.pause);
+    set_duration(&mut table, "after_connect", Some(options.after_connect).filter(|time| !time.is_zero()));
+    set_duration(&mut table, "after_timeout", options.after_timeout);
+    set_list(
+        &mut table,
+        "loose",
+        options.loose_transaction.then_some("transaction").into_iter().chain(options.loose_unit.then_some("unit")),
+    );
+    table
+}
+
+fn line(options: &LineOptions, usual: &LineOptions) -> Table {
+    let mut table = Table::new();
+    if options.send_end != options.receive_end {
+        table["ends"] = value(InlineTable::from_iter([("send", escaped(&options.send_end)), ("receive", escaped(&options.receive_end))]));
+    } else if options.send_end != usual.send_end {
+        table["ends"] = value(escaped(&options.send_end));
+    }
+    for ([key, ask, expect], given, usual) in [
+        (["identify", "ask", "expect"], &options.identify, &usual.identify),
+        (["errors", "ask", "none"], &options.errors, &usual.errors),
+        (["lock", "take", "won"], &options.lock, &usual.lock),
+    ] {
+        match given {
+            _ if given == usual => {}
+            None => table[key] = value(false),
+            Some(exchange) => table[key] = value(InlineTable::from_iter([(ask, &exchange.ask), (expect, &exchange.expect)])),
+        }
+    }
+    set_duration(&mut table, "settle", Some(options.settle).filter(|time| !time.is_zero()));
+    set_list(&mut table, "start", &options.start);
+    set_texts(&mut table, &[("reply", &options.reply), ("select", &options.select)]);
+    table
+}
+
+/// A terminator as `"\r\n"`: as a real line break nobody would see it, and an editor could change it. Where Rust's escapes are not TOML's,
+/// the library's own way stays.
+fn escaped(end: &str) -> Value {
+    format!("{end:?}").parse().unwrap_or_else(|_| end.into())
+}
+
+/// Adds where a tag comes from.
+pub(super) fn set_source(table: &mut Table, source: &Source) {
+    match source {
+        Source::Register(source) => table["register"] = value(source.to_string()),
+        Source::Question(question) => {
+            let Question { ask, write, field, parse, reply, example } = &**question;
+            set_texts(table, &[("ask", ask), ("write", write), ("parse", parse), ("reply", reply), ("example", example)]);
+            if let Some(field) = field {
+                table["field"] = value(i64::from(*field));
+            }
+        }
+        Source::Topic(topic) => {
+            let Topic { topic, json, time, publish, payload, reply } = &**topic;
+            set_texts(table, &[("topic", topic), ("json", json), ("time", time), ("publish", publish), ("payload", payload)]);
+            if let Some(reply) = reply {
+                let keys = std::iter::once(("topic", &reply.topic)).chain(reply.json.iter().map(|json| ("json", json)));
+                table["reply"] = value(keys.collect::<InlineTable>());
+            }
+        }
+    }
+}
+
+/// Adds how a value lies in its registers.
+pub(super) fn set_layout(table: &mut Table, source: &RegisterSource) {
+    if let Some(bits) = source.bits.filter(|bits| bits.of != ValueType::U16) {
+        table["of"] = value(bits.of.to_string());
+    }
+    set_word(table, "word_order", source.word_order, WORD_ORDER);
+    set_word(table, "byte_order", source.byte_order, WORD_ORDER);
+    if let Some(exponent) = source.exponent {
+        table["scale"] = value(InlineTable::from_iter([("exponent", exponent.to_string())]));
+    }
+    if source.read_modify_write {
+        table["read_modify_write"] = value(true);
+    }
+}
+
+pub(super) fn publish(publish: &PublishSpec) -> Table {
+    let mut table = Table::from_iter([("mqtt", publish.mqtt.as_str()), ("prefix", publish.prefix.as_str())]);
+    set_list(&mut table, "tags", &publish.tags);
+    set_login(&mut table, &publish.login);
+    table
+}
+
+fn set_login(table: &mut Table, login: &Login) {
+    set_texts(table, &[("user", &login.user)]);
+    if login.tls {
+        table["tls"] = value(true);
+    }
+}
+
+fn set_texts(table: &mut Table, texts: &[(&str, &Option<String>)]) {
+    for (key, text) in texts {
+        if let Some(text) = text {
+            table[key] = value(text);
+        }
+    }
+}
+
+/// Sets a key to a list, unless it is empty.
+pub(super) fn set_list(table: &mut Table, key: &str, things: impl IntoIterator<Item = impl Into<Value>>) {
+    let list: Array = things.into_iter().collect();
+    if !list.is_empty() {
+        table[key] = value(list);
+    }
+}

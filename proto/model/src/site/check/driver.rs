@@ -1,0 +1,143 @@
+//! Whether what is said of a device fits its driver, and whether devices at one address can share it.
+
+use super::{Findings, INTERVAL_MAX, POLL_MIN, Units, line, modbus, mqtt};
+use crate::site::{
+    DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions, SiteSpec, Source, TagSpec, ValueType,
+};
+use crate::{LeaseTerms, Name, TagPath};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Longest silence of a device that tells only of changes: a week, as a door may stay shut over a holiday.
+const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// What is wrong with one device, apart from its single tags.
+pub(super) fn check_device(found: &mut Findings, site: &SiteSpec, name: &Name, device: &DeviceSpec) {
+    let driver = device.driver;
+    match driver {
+        DriverKind::ModbusTcp | DriverKind::ModbusRtu => modbus::check_device(found, device),
+        DriverKind::Scpi | DriverKind::Line => line::check_device(found, device),
+        DriverKind::Mqtt => mqtt::check_device(found, device),
+    }
+    for (key, is_foreign) in [
+        ("modbus", !driver.is_modbus() && device.modbus != ModbusOptions::default()),
+        ("line", !driver.is_line() && device.line != LineOptions::default()),
+        ("mqtt", driver != DriverKind::Mqtt && device.mqtt != MqttOptions::default()),
+        ("max_age", driver != DriverKind::Mqtt && device.max_age.is_some()),
+    ] {
+        if is_foreign {
+            found.error(&[key], format!("means nothing to the driver {}", driver.as_str()), "remove it");
+        }
+    }
+    found.time(&["max_age"], device.max_age, POLL_MIN..=AGE_MAX);
+    found.text("quirk", "", &device.quirks.join(" "));
+    check_effect(found, device);
+    if let Some(heartbeat) = &device.heartbeat {
+        check_heartbeat(found, site, (name, device), heartbeat);
+    }
+}
+
+/// What is wrong with where a tag comes from.
+pub(super) fn check_source(found: &mut Findings, device: &DeviceSpec, tag: &TagSpec) {
+    match &tag.source {
+        Source::Register(register) if device.driver.is_modbus() => return modbus::check_tag(found, device, tag, register),
+        Source::Question(question) if device.driver.is_line() => line::check_tag(found, device, tag, question),
+        Source::Topic(topic) if device.driver == DriverKind::Mqtt => mqtt::check_tag(found, tag, topic),
+        other => {
+            let remedy = "give register for Modbus, ask or write for lines, topic or publish for MQTT";
+            found.error(&[], format!("{other} means nothing to the driver {}", device.driver.as_str()), remedy);
+        }
+    }
+    if matches!(tag.value_type, ValueType::Bcd16 | ValueType::Bcd32) {
+        found.error(&["type"], format!("only registers hold {}", tag.value_type), "use u32");
+    }
+}
+
+/// No write begins in the last `effect` of a lease, and with one renewal lost a lease has `lease - 2 x renew` left.
+fn check_effect(found: &mut Findings, device: &DeviceSpec) {
+    let terms = LeaseTerms::default();
+    let longest = terms.lease - 2 * terms.renew;
+    match device.effect {
+        Some(effect) if effect > longest && !matches!(device.fencing, Fencing::Gate { .. }) => {
+            let what = format!("a write that may act after {effect:?} could outlast its owner's lease, which is sure for {longest:?}");
+            found.error(&["effect"], what, "put a gate before it");
+        }
+        effect => found.time(&["effect"], effect, Duration::from_millis(1)..=LeaseTerms::TIME_MAX),
+    }
+}
+
+fn check_heartbeat(found: &mut Findings, site: &SiteSpec, (name, device): (&Name, &DeviceSpec), heartbeat: &Heartbeat) {
+    found.time(&["heartbeat", "every"], Some(heartbeat.every), POLL_MIN..=INTERVAL_MAX);
+    if let Some(watchdog) = device.watchdog.filter(|watchdog| *watchdog <= heartbeat.every) {
+        found.error(&["heartbeat", "every"], format!("the watchdog trips after {watchdog:?}"), "beat several times within that");
+    }
+    let counts = |tag: &&TagSpec| {
+        let is_whole = tag.value_type == ValueType::Bool || tag.value_type.is_integer();
+        is_whole && tag.access.is_writable() && tag.is_unscaled() && tag.limits.is_none()
+    };
+    let Some(tag) = device.tags.get(&heartbeat.tag).filter(counts) else {
+        let what = format!("the device has no tag {:?} that is written and can count", heartbeat.tag.as_str());
+        return found.error(&["heartbeat", "tag"], what, "name a writable bool, or a whole number without scale and limits");
+    };
+    let path = TagPath::new(&device.segment, name, &heartbeat.tag);
+    let is_interlocked = site.interlocks.values().any(|interlock| interlock.tags.contains(&path));
+    if is_interlocked || tag.dangerous || tag.action.is_some() || tag.select.is_some() {
+        let what = format!("{} is guarded, and a heartbeat asks nobody", heartbeat.tag);
+        found.error(&["heartbeat", "tag"], what, "name a tag without interlock, dangerous, action and select");
+    }
+}
+
+/// Two declarations of one unit in two segments would have it driven by two nodes. A broker is no unit: it serves any number of segments.
+pub(super) fn check_endpoints(found: &mut Findings, site: &SiteSpec, sharing: Units) {
+    let mut units: BTreeMap<(&str, u8), Vec<(&Name, &DeviceSpec)>> = BTreeMap::new();
+    let mut connections = BTreeMap::new();
+    for (name, device) in &site.devices {
+        found.within(&["devices", name.as_str()], |found| {
+            check_connection(found, device, *connections.entry((&device.address, &device.segment)).or_insert((name, device)));
+            if device.driver != DriverKind::Mqtt {
+                let unit = units.entry((&device.address, device.unit_id)).or_default();
+                if let Some(other) = unit.last() {
+                    check_unit(found, device, *other, sharing);
+                }
+                unit.push((name, device));
+            }
+        });
+    }
+    if sharing == Units::Shared {
+        for unit in units.values() {
+            modbus::check_writers(found, unit);
+        }
+    }
+}
+
+fn check_connection(found: &mut Findings, device: &DeviceSpec, (name, other): (&Name, &DeviceSpec)) {
+    for (key, differs) in [
+        ("driver", other.driver != device.driver),
+        ("user", other.mqtt.login.user != device.mqtt.login.user),
+        ("tls", other.mqtt.login.tls != device.mqtt.login.tls),
+    ] {
+        if differs {
+            found.error(
+                &[key],
+                format!("is not that of {name} at the same address"),
+                "they share one connection: declare the same for both",
+            );
+        }
+    }
+}
+
+fn check_unit(found: &mut Findings, device: &DeviceSpec, (name, other): (&Name, &DeviceSpec), sharing: Units) {
+    let is_token = |device: &DeviceSpec| matches!(device.fencing, Fencing::DeviceToken { .. });
+    if sharing == Units::Alone || other.segment != device.segment {
+        let what = format!("unit {} at {} is {name} already", device.unit_id, device.address);
+        found.error(&["address"], what, "put all its tags under one device, or correct address or unit_id");
+        if other.segment == device.segment {
+            found.warning(&["address"], "devices share a unit from the site's level 2 on".into(), "say `labkeeper cluster level raise`");
+        }
+    } else if other.fencing != device.fencing && (is_token(other) || is_token(device)) {
+        found.error(&["fence"], format!("{name} is the same unit, and declared as {}", other.fencing), "declare the same for both");
+    } else if !device.tags.is_empty() && device.tags.values().map(|tag| &tag.source).eq(other.tags.values().map(|tag| &tag.source)) {
+        let what = format!("{name} is the same unit, with the same tags");
+        found.error(&["address"], what, "correct address, unit_id or base of one of them");
+    }
+}

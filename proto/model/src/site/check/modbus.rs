@@ -1,0 +1,204 @@
+//! What is wrong with registers: those of one tag, of one device, and of devices that share a unit.
+
+use super::Findings;
+use crate::Name;
+use crate::site::{Bits, DeviceSpec, DriverKind, ModbusOptions, Register, RegisterSource, Table, TagSpec, ValueType, WordOrder};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Longest silence that a device may ask for: the slowest known want two seconds, and everybody at the address waits with it.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// What is wrong with a device's options, and between its tags.
+pub(super) fn check_device(found: &mut Findings, device: &DeviceSpec) {
+    let options = &device.modbus;
+    if device.driver == DriverKind::ModbusRtu && device.unit_id == 0 {
+        found.error(&["unit_id"], "0 is a broadcast on a serial line, which has no answer".into(), "give the device's own, 1 to 247");
+    }
+    if device.driver == DriverKind::ModbusRtu && options.loose_transaction {
+        found.error(&["modbus", "loose"], "RTU has no transaction numbers".into(), "remove \"transaction\"");
+    }
+    for (key, given, range) in [
+        ("registers_max", options.registers_max, 1..=ModbusOptions::REGISTERS_MAX),
+        ("bits_max", options.bits_max, 1..=ModbusOptions::BITS_MAX),
+        ("gap", options.gap, 0..=ModbusOptions::BITS_MAX),
+    ] {
+        if !range.contains(&given) {
+            let what = format!("{given} is not between {} and {}", range.start(), range.end());
+            found.error(&["modbus", key], what, "choose a number in that range");
+        }
+    }
+    for (key, time) in [("pause", options.pause), ("after_connect", Some(options.after_connect)), ("after_timeout", options.after_timeout)]
+    {
+        found.time(&["modbus", key], time, Duration::ZERO..=SILENCE_MAX);
+    }
+    check_overlaps(found, device);
+}
+
+/// What is wrong with one tag's registers.
+pub(super) fn check_tag(found: &mut Findings, device: &DeviceSpec, tag: &TagSpec, source: &RegisterSource) {
+    let (table, cells) = (source.first.table, source.stored(tag.value_type).cells());
+    if table.is_bits() && tag.value_type != ValueType::Bool {
+        found.error(
+            &["type"],
+            format!("a {} is one bit and cannot hold {}", table.as_str(), tag.value_type),
+            "use type = \"bool\", or an input or holding register",
+        );
+    }
+    if cells == 0 {
+        found.error(&["type"], format!("{} holds nothing", tag.value_type), "use string(1) to string(250)");
+    }
+    if source.first.address.checked_add(cells.saturating_sub(1)).is_none() {
+        found.error(&["register"], format!("{} with {cells} registers ends beyond 65535", source.first), "correct the address or the type");
+    }
+    if tag.access.is_writable() && !table.is_writable() {
+        let writable = if table == Table::Discrete { "coil" } else { "holding" };
+        found.error(
+            &["access"],
+            format!("the {} table cannot be written", table.as_str()),
+            &format!("use a {writable} register, or access = \"r\""),
+        );
+    }
+    if cells > device.modbus.registers_max && device.modbus.registers_max > 0 {
+        let what = format!("it takes {cells} registers, and the device gives {} at once", device.modbus.registers_max);
+        found.error(&["type"], what, "declare it in parts, or correct registers_max");
+    }
+    if table.is_bits() && source.byte_order != WordOrder::Big {
+        found.error(&["byte_order"], format!("a {} has no bytes", table.as_str()), "remove byte_order");
+    }
+    if source.read_modify_write && !(source.bits.is_some() && tag.access.is_writable()) {
+        found.error(&["read_modify_write"], "the tag writes no bits of a register".into(), "remove read_modify_write");
+    }
+    if let Some(bits) = source.bits {
+        check_bits(found, tag, table, bits);
+    }
+    if let Some(exponent) = source.exponent {
+        check_exponent(found, device, tag, source, exponent);
+    }
+}
+
+/// How many bits a number has.
+const fn width(of: ValueType) -> Option<u16> {
+    match of {
+        ValueType::Bool | ValueType::Text(_) | ValueType::Bcd16 | ValueType::Bcd32 => None,
+        number => Some(number.cells() * 16),
+    }
+}
+
+fn check_bits(found: &mut Findings, tag: &TagSpec, table: Table, Bits { first, count, of }: Bits) {
+    if table.is_bits() {
+        return found.error(&["register"], format!("a {} is one bit already", table.as_str()), "give its address alone");
+    }
+    match width(of) {
+        None => found.error(&["of"], format!("a {of} has no bits to name"), "name a whole or a real number, like \"u32\""),
+        Some(width) if count == 0 || u16::from(first) + u16::from(count) > width => {
+            let remedy = "count from 0, or say what they are bits of, like of = \"u32\"";
+            found.error(&["register"], format!("a {of} has the bits 0 to {}", width - 1), remedy);
+        }
+        Some(_) => {}
+    }
+    let holds = match tag.value_type {
+        ValueType::Bool => 1,
+        unsigned @ (ValueType::U16 | ValueType::U32 | ValueType::U64) => unsigned.cells() * 16,
+        _ => 0,
+    };
+    if u16::from(count) > holds {
+        let remedy = "use bool for one bit, and u16, u32 or u64 for several";
+        found.error(&["type"], format!("{count} bit(s) are no {}", tag.value_type), remedy);
+    }
+    if tag.access.is_writable() && of != ValueType::U16 {
+        found.error(&["access"], format!("bits of a {of} cannot be written"), "name the bit within its own register, without of");
+    }
+}
+
+fn check_exponent(found: &mut Findings, device: &DeviceSpec, tag: &TagSpec, source: &RegisterSource, exponent: Register) {
+    let (from, to) = span(tag, source);
+    let at = u32::from(exponent.address);
+    let request = to.max(at + 1) - from.min(at);
+    if exponent.table != source.first.table || (from..to).contains(&at) || request > device.modbus.registers_max.into() {
+        let what = format!("{exponent} is not beside {} in one request of {} registers", source.first, device.modbus.registers_max);
+        found.error(&["scale", "exponent"], what, "name another register of the same table, near the value");
+    }
+    if tag.scale != 1.0 {
+        found.error(&["scale"], "there is a number and an exponent".into(), "keep one of them");
+    }
+    if tag.access.is_writable() {
+        let what = "the device could move the decimal point while a value is on its way".into();
+        found.error(&["access"], what, "write it through a second tag with a fixed scale");
+    }
+}
+
+/// The first address of a tag, and the one behind its last.
+pub(super) fn span(tag: &TagSpec, source: &RegisterSource) -> (u32, u32) {
+    let from = u32::from(source.first.address);
+    (from, from + u32::from(source.stored(tag.value_type).cells()))
+}
+
+/// The tags of a device that are registers.
+pub(super) fn registers(device: &DeviceSpec) -> impl Iterator<Item = (&Name, &TagSpec, &RegisterSource)> {
+    device.tags.iter().filter_map(|(name, tag)| Some((name, tag, tag.source.register()?)))
+}
+
+/// Two tags may share all of their registers (two views of one value) but not part of them. Bits may be read out of anything.
+fn check_overlaps(found: &mut Findings, device: &DeviceSpec) {
+    let mut spans: Vec<(Table, u32, u32, &Name)> = registers(device)
+        .filter(|(_, _, source)| source.bits.is_none())
+        .map(|(name, tag, source)| {
+            let (from, to) = span(tag, source);
+            (source.first.table, from, to, name)
+        })
+        .collect();
+    spans.sort_unstable();
+    // The span that reaches farthest so far: a long one may overlap several behind it.
+    let mut farthest: Option<(Table, u32, u32, &Name)> = None;
+    for span in spans {
+        let (table, from, to, name) = span;
+        match farthest.filter(|(t, _, end, _)| *t == table && from < *end) {
+            Some((_, f, t, other)) if f == from && t == to => {
+                if [name, other].iter().all(|n| device.tags.get(n.as_str()).is_some_and(|t| t.access.is_writable())) {
+                    let what = format!("{}:{from} is also written by {other}", table.as_str());
+                    found.error(&["tags", name.as_str(), "register"], what, "let one tag write it and make the other read-only");
+                }
+            }
+            Some((_, f, t, other)) => {
+                let what = format!("{}:{from} overlaps {other}, which takes {f} to {}", table.as_str(), t - 1);
+                found.error(&["tags", name.as_str(), "register"], what, "correct the address or the type of one of them");
+                farthest = farthest.filter(|(_, _, end, _)| *end >= to).or(Some(span));
+            }
+            None => farthest = Some(span),
+        }
+    }
+}
+
+/// One tag that writes into a cell.
+struct Writer<'s> {
+    device: &'s Name,
+    tag: &'s Name,
+    /// Which bits, as they travel; `None`: the whole cell.
+    mask: Option<u16>,
+}
+
+/// No bit of a unit has two writers, whichever of its devices they belong to. Whole cells within one device are told of as overlaps.
+pub(super) fn check_writers(found: &mut Findings, unit: &[(&Name, &DeviceSpec)]) {
+    let mut cells: BTreeMap<(Table, u32), Vec<Writer<'_>>> = BTreeMap::new();
+    for &(device, spec) in unit {
+        for (name, tag, source) in registers(spec).filter(|(_, tag, _)| tag.access.is_writable()) {
+            let mask = source.bits.and_then(|bits| u16::try_from(bits.mask()).ok());
+            let mask = if source.byte_order == WordOrder::Little { mask.map(u16::swap_bytes) } else { mask };
+            let (table, (from, to)) = (source.first.table, span(tag, source));
+            for address in from..to {
+                let writers = cells.entry((table, address)).or_default();
+                let Some(other) = writers.iter().find(|other| other.mask.zip(mask).is_none_or(|(a, b)| a & b != 0)) else {
+                    writers.push(Writer { device, tag: name, mask });
+                    continue;
+                };
+                if other.device != device || other.mask.or(mask).is_some() {
+                    let what = format!("{}:{address} is also written by {}/{}", table.as_str(), other.device, other.tag);
+                    let remedy = "let one tag write it, or correct register, base, unit_id or address";
+                    found.error(&["devices", device.as_str(), "tags", name.as_str(), "register"], what, remedy);
+                }
+                break;
+            }
+        }
+    }
+}

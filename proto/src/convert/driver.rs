@@ -1,0 +1,161 @@
+//! What a declaration says for one driver: a device's options, and the source of a tag.
+//!
+//! What has its default is left out, so that a plain Modbus device has the bytes that it has at the first level.
+
+use super::site::{millis, text_or_none};
+use super::{ConvertError, unknown_number};
+use crate::v1;
+use labkeeper_model::site::{
+    Bits, Exchange, LineOptions, Login, ModbusOptions, MqttOptions, Online, PublishSpec, Question, Register, RegisterSource, Reply, Source,
+    Topic, ValueType, WordOrder, WriteFunctions,
+};
+use std::time::Duration;
+
+/// A tag that has nothing but its source.
+pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
+    let nothing = v1::Tag::default();
+    match source {
+        Source::Register(source) => v1::Tag {
+            register: source.first.to_string(),
+            word_order: v1::WordOrder::from(source.word_order).into(),
+            byte_order: if source.byte_order == WordOrder::Big { v1::WordOrder::Unspecified } else { v1::WordOrder::Little }.into(),
+            bits: source.bits.map(|bits| v1::Bits { first: bits.first.into(), count: bits.count.into(), of: bits.of.to_string() }),
+            exponent: text_or_none(source.exponent.as_ref()),
+            read_modify_write: source.read_modify_write,
+            ..nothing
+        },
+        Source::Question(question) => {
+            let Question { ask, write, field, parse, reply, example } = (**question).clone();
+            v1::Tag { question: Some(v1::Question { ask, write, field: field.map(Into::into), parse, reply, example }), ..nothing }
+        }
+        Source::Topic(topic) => {
+            let Topic { topic, json, time, publish, payload, reply } = (**topic).clone();
+            let reply = reply.map(|Reply { topic, json }| v1::TopicReply { topic, json });
+            v1::Tag { topic: Some(v1::Topic { topic, json, time, publish, payload, reply }), ..nothing }
+        }
+    }
+}
+
+/// The one source that a tag has.
+pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
+    match (tag.question.clone(), tag.topic.clone()) {
+        (None, None) => register_source(tag).map(Into::into),
+        (Some(v1::Question { ask, write, field, parse, reply, example }), None) if tag.register.is_empty() => {
+            let field = field.map(|field| small("question.field", field)).transpose()?;
+            Ok(Question { ask, write, field, parse, reply, example }.into())
+        }
+        (None, Some(v1::Topic { topic, json, time, publish, payload, reply })) if tag.register.is_empty() => {
+            let reply = reply.map(|v1::TopicReply { topic, json }| Reply { topic, json });
+            Ok(Topic { topic, json, time, publish, payload, reply }.into())
+        }
+        _ => Err(ConvertError::new("register", "a tag has only one of register, question and topic")),
+    }
+}
+
+fn register_source(tag: &v1::Tag) -> Result<RegisterSource, ConvertError> {
+    let register = |field, text| Register::parse(text).ok_or_else(|| ConvertError::new(field, format!("{text:?} is not a register")));
+    let order = |field, number| v1::WordOrder::try_from(number).map(WordOrder::from).map_err(|_| unknown_number(field, number));
+    let bits = |bits: &v1::Bits| {
+        Ok(Bits { first: small("bits.first", bits.first)?, count: small("bits.count", bits.count)?, of: value_type("bits.of", &bits.of)? })
+    };
+    Ok(RegisterSource {
+        first: register("register", &tag.register)?,
+        word_order: order("word_order", tag.word_order)?,
+        byte_order: order("byte_order", tag.byte_order)?,
+        bits: tag.bits.as_ref().map(bits).transpose()?,
+        exponent: (!tag.exponent.is_empty()).then(|| register("exponent", &tag.exponent)).transpose()?,
+        read_modify_write: tag.read_modify_write,
+    })
+}
+
+pub(super) fn value_type(field: &str, text: &str) -> Result<ValueType, ConvertError> {
+    ValueType::parse(text).ok_or_else(|| ConvertError::new(field, format!("{text:?} is not a type")))
+}
+
+/// Protobuf has no numbers of less than 32 bits.
+fn small<T: TryFrom<u32>>(field: &str, number: u32) -> Result<T, ConvertError> {
+    number.try_into().map_err(|_| ConvertError::new(field, format!("{number} is too large")))
+}
+
+impl From<&ModbusOptions> for v1::ModbusOptions {
+    fn from(options: &ModbusOptions) -> Self {
+        Self {
+            registers_max: Some(options.registers_max.into()),
+            bits_max: Some(options.bits_max.into()),
+            gap: options.gap.into(),
+            write: options.write.as_str().to_owned(),
+            pause_ms: options.pause.map(millis),
+            after_connect_ms: millis(options.after_connect),
+            after_timeout_ms: options.after_timeout.map(millis),
+            loose_transaction: options.loose_transaction,
+            loose_unit: options.loose_unit,
+        }
+    }
+}
+
+impl TryFrom<v1::ModbusOptions> for ModbusOptions {
+    type Error = ConvertError;
+    fn try_from(options: v1::ModbusOptions) -> Result<Self, ConvertError> {
+        Ok(Self {
+            registers_max: options.registers_max.map_or(Ok(Self::REGISTERS_MAX), |most| small("registers_max", most))?,
+            bits_max: options.bits_max.map_or(Ok(Self::BITS_MAX), |most| small("bits_max", most))?,
+            gap: small("gap", options.gap)?,
+            write: match options.write.as_str() {
+                "" | "auto" => WriteFunctions::Auto,
+                "single" => WriteFunctions::Single,
+                "multiple" => WriteFunctions::Multiple,
+                other => return Err(ConvertError::new("write", format!("{other:?} is not auto, single or multiple"))),
+            },
+            pause: options.pause_ms.map(Duration::from_millis),
+            after_connect: Duration::from_millis(options.after_connect_ms),
+            after_timeout: options.after_timeout_ms.map(Duration::from_millis),
+            loose_transaction: options.loose_transaction,
+            loose_unit: options.loose_unit,
+        })
+    }
+}
+
+impl From<&LineOptions> for v1::LineOptions {
+    fn from(options: &LineOptions) -> Self {
+        let LineOptions { send_end, receive_end, identify, errors, lock, reply, settle, start, select } = options.clone();
+        let [identify, errors, lock] =
+            [identify, errors, lock].map(|one| one.map(|Exchange { ask, expect }| v1::LineExchange { ask, expect }));
+        Self { send_end, receive_end, identify, errors, lock, reply, settle_ms: millis(settle), start, select }
+    }
+}
+
+impl From<v1::LineOptions> for LineOptions {
+    fn from(options: v1::LineOptions) -> Self {
+        let v1::LineOptions { send_end, receive_end, identify, errors, lock, reply, settle_ms, start, select } = options;
+        let [identify, errors, lock] =
+            [identify, errors, lock].map(|one| one.map(|v1::LineExchange { ask, expect }| Exchange { ask, expect }));
+        Self { send_end, receive_end, identify, errors, lock, reply, settle: Duration::from_millis(settle_ms), start, select }
+    }
+}
+
+impl From<&MqttOptions> for v1::MqttOptions {
+    fn from(options: &MqttOptions) -> Self {
+        let MqttOptions { login: Login { user, tls }, online } = options.clone();
+        Self { user, tls, online: online.map(|Online { topic, is }| v1::MqttOnline { topic, is }) }
+    }
+}
+
+impl From<v1::MqttOptions> for MqttOptions {
+    fn from(v1::MqttOptions { user, tls, online }: v1::MqttOptions) -> Self {
+        Self { login: Login { user, tls }, online: online.map(|v1::MqttOnline { topic, is }| Online { topic, is }) }
+    }
+}
+
+impl From<&PublishSpec> for v1::Publish {
+    fn from(publish: &PublishSpec) -> Self {
+        let PublishSpec { mqtt, prefix, tags, login: Login { user, tls } } = publish.clone();
+        Self { mqtt, prefix, tags, user, tls }
+    }
+}
+
+impl TryFrom<v1::Publish> for PublishSpec {
+    type Error = ConvertError;
+    fn try_from(v1::Publish { mqtt, prefix, tags, user, tls }: v1::Publish) -> Result<Self, ConvertError> {
+        Ok(Self { mqtt, prefix, tags, login: Login { user, tls } })
+    }
+}
