@@ -8,6 +8,7 @@
 //!    │  LABKEEPER-GATE/1 segment=cryo epoch=42 node=lab-a\n ───────►│
 //!    │◄───────────────────────────────────────────────────── OK\n   │  forwards from here on
 //!    │                                          or  STALE epoch=43\n │  closes
+//!    │                                          or  DOWN why\n       │  closes: its serial port is gone
 //! ```
 //!
 //! It knows nothing of what the device speaks. The gate itself is a mode of the node's program.
@@ -18,8 +19,8 @@ use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Longest answer in bytes: `STALE epoch=`, 20 digits of a 64-bit number and the line's end are 33.
-const ANSWER_BYTES_MAX: usize = 64;
+/// Longest answer in bytes: `DOWN`, a port's path (those under `/dev/serial/by-id` have up to 150) and a sentence.
+const ANSWER_BYTES_MAX: usize = 512;
 
 /// How to get past a gate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,9 +37,10 @@ pub struct Pass {
 
 /// What a gate answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum Answer<'a> {
     Open,
     Stale { newest: Epoch },
+    Down(&'a str),
 }
 
 impl Pass {
@@ -62,6 +64,7 @@ impl Pass {
                 newest: Some(newest),
                 message: format!("the gate at {} serves epoch {newest}, and this is epoch {}", self.address, self.epoch),
             }),
+            Some(Answer::Down(why)) => Err(DriverError::unreachable(format!("the gate at {} says: {why}", self.address))),
             None => Err(DriverError::protocol(format!("{} does not answer like a gate", self.address))),
         }
     }
@@ -76,10 +79,13 @@ async fn read_line(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-fn parse(line: &[u8]) -> Option<Answer> {
+fn parse(line: &[u8]) -> Option<Answer<'_>> {
     let line = std::str::from_utf8(line).ok()?.strip_suffix('\n')?;
     if line == "OK" {
         return Some(Answer::Open);
+    }
+    if let Some(why) = line.strip_prefix("DOWN ") {
+        return Some(Answer::Down(why));
     }
     let newest = line.strip_prefix("STALE epoch=")?.parse().ok()?;
     Some(Answer::Stale { newest })
@@ -100,6 +106,7 @@ mod tests {
     fn answers_are_understood_and_anything_else_is_none() {
         assert_eq!(parse(b"OK\n"), Some(Answer::Open));
         assert_eq!(parse(b"STALE epoch=18446744073709551615\n"), Some(Answer::Stale { newest: Epoch::MAX }));
+        assert_eq!(parse(b"DOWN unplugged\n"), Some(Answer::Down("unplugged")));
         for bad in [&b"OK"[..], b"ok\n", b"OK \n", b"STALE\n", b"STALE epoch=\n", b"STALE epoch=-1\n", b"\xff\n", b"", b"HTTP/1.1 400\n"] {
             assert_eq!(parse(bad), None, "{bad:?}");
         }

@@ -1,10 +1,10 @@
 //! `labkeeper gate`: stand before one device and let only its segment's newest owner through, until told to stop.
 
 use super::error::CliError;
-use super::output::{Form, Output};
+use super::output::{Form, Output, note};
 use super::parent::{self, ParentArgs};
 use labkeeper_config::is_host_port;
-use labkeeper_gate::{Gate, GateOptions, MemoryError};
+use labkeeper_gate::{Gate, GateOptions, LineSettings, MemoryError, PortError};
 use labkeeper_model::ErrorCode;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -19,8 +19,14 @@ pub(super) struct GateArgs {
     #[arg(long, value_name = "HOST:PORT")]
     listen: SocketAddr,
     /// The device's own address
-    #[arg(long, value_name = "HOST:PORT")]
-    device: String,
+    #[arg(long, value_name = "HOST:PORT", required_unless_present = "serial", conflicts_with_all = ["serial", "line"])]
+    device: Option<String>,
+    /// The serial port that the device hangs on, best by its name under /dev/serial/by-id
+    #[arg(long, value_name = "PATH", requires = "line")]
+    serial: Option<PathBuf>,
+    /// The port's baud rate, data bits, parity and stop bits, like 9600,8E1; with a handshake 9600,8N1,rtscts or 9600,8N1,xonxoff
+    #[arg(long, value_name = "BAUD,8N1", requires = "serial")]
+    line: Option<LineSettings>,
     /// What the gate must not forget; one file for each gate
     #[arg(long, value_name = "FILE")]
     state: PathBuf,
@@ -38,19 +44,35 @@ pub(super) struct GateArgs {
 pub(super) async fn run(args: GateArgs) -> Result<(), CliError> {
     parent::end_with(&args.parent)?;
     labkeeper_host::init_logging();
-    if !is_host_port(&args.device) {
-        let message = format!("--device: {:?} is not host:port", args.device);
-        return Err(CliError::usage(ErrorCode::BadRequest, message, "write it like \"10.1.0.40:502\""));
+    let options = options(&args)?;
+    let device = options.device.to_string();
+    let gate = Gate::open(options, &args.state).map_err(|error| forgetful(&error))?;
+    match gate.take_port().await {
+        Ok(()) => {}
+        // A computer may come up before its adapter does.
+        Err(error @ PortError::Unplugged) => note(format!("--serial {device}: {error}; {}", error.remedy())),
+        Err(error) => return Err(CliError::failed_with(ErrorCode::PortUnavailable, format!("--serial {device}: {error}"), error.remedy())),
     }
-    let gate = Gate::open(GateOptions::new(&args.device), &args.state).map_err(|error| forgetful(&error))?;
     let listener = TcpListener::bind(args.listen).await.map_err(|error| unavailable(args.listen, &error))?;
     let listen = listener.local_addr().map_err(|error| unavailable(args.listen, &error))?;
-    announce(Output { json: args.json }, listen, &args.device)?;
+    announce(Output { json: args.json }, listen, &device)?;
     tokio::select! {
         () = Arc::new(gate).serve(listener) => {}
         () = labkeeper_host::told_to_stop() => {}
     }
     Ok(())
+}
+
+fn options(args: &GateArgs) -> Result<GateOptions, CliError> {
+    if let Some((path, settings)) = args.serial.as_ref().zip(args.line) {
+        return Ok(GateOptions::serial(path, settings));
+    }
+    let device = args.device.as_deref().unwrap_or_default();
+    if !is_host_port(device) {
+        let message = format!("--device: {device:?} is not host:port");
+        return Err(CliError::usage(ErrorCode::BadRequest, message, "write it like \"10.1.0.40:502\""));
+    }
+    Ok(GateOptions::new(device))
 }
 
 fn announce(output: Output, listen: SocketAddr, device: &str) -> Result<(), CliError> {

@@ -8,7 +8,7 @@
 //!              │ none within a second, or something else ───────────────────────────► BAD why, closed
 //!              ▼
 //!           newer: kept on disk ──► every earlier connection cut by a reset ──► device connected ──► OK ──► bytes, both ways
-//!                                                                                     └ not: closed without an answer
+//!                                                                                     └ not: closed; of a serial port, DOWN why
 //! ```
 //!
 //! Three things make the answer OK a promise. The epoch is on disk before, so that a gate that restarts still knows it. The earlier
@@ -22,8 +22,12 @@ mod claim;
 mod ledger;
 mod memory;
 mod pipe;
+mod serial;
 mod server;
+mod settings;
 mod turn;
 
 pub use memory::MemoryError;
-pub use server::{Gate, GateOptions};
+pub use serial::PortError;
+pub use server::{Device, Gate, GateOptions};
+pub use settings::LineSettings;

@@ -9,6 +9,16 @@ use tokio::net::TcpStream;
 /// One piece: more than any Modbus frame (260 bytes), so that a request is not torn apart. Two for each connection, of which there is one.
 const PIECE_BYTES: usize = 4096;
 
+/// What leads to a device: a connection, or a serial port.
+pub(super) trait Wire: Sync {
+    /// Waits for bytes; 0 when there will be no more.
+    fn receive(&self, piece: &mut [u8]) -> impl Future<Output = io::Result<usize>> + Send;
+    /// Waits until bytes may be sent.
+    fn room(&self) -> impl Future<Output = io::Result<()>> + Send;
+    /// Hands over as many bytes as the kernel takes without waiting.
+    fn try_send(&self, bytes: &[u8]) -> io::Result<usize>;
+}
+
 /// How a connection ended.
 #[derive(Debug)]
 pub(super) enum End {
@@ -29,7 +39,7 @@ impl From<io::Error> for End {
 }
 
 /// Carries bytes until one side ends.
-pub(super) async fn carry(node: &TcpStream, device: &TcpStream, turns: &Turns, turn: Turn) -> End {
+pub(super) async fn carry(node: &TcpStream, device: &impl Wire, turns: &Turns, turn: Turn) -> End {
     let ended = tokio::select! {
         ended = to_device(node, device, turns, turn) => ended,
         ended = to_node(device, node) => ended,
@@ -39,16 +49,16 @@ pub(super) async fn carry(node: &TcpStream, device: &TcpStream, turns: &Turns, t
     }
 }
 
-async fn to_device(node: &TcpStream, device: &TcpStream, turns: &Turns, turn: Turn) -> Result<End, End> {
+async fn to_device(node: &TcpStream, device: &impl Wire, turns: &Turns, turn: Turn) -> Result<End, End> {
     let mut piece = [0; PIECE_BYTES];
     loop {
-        let length = receive(node, &mut piece).await?;
+        let length = node.receive(&mut piece).await?;
         if length == 0 {
             return Ok(End::ByNode);
         }
         let mut rest = &piece[..length];
         while !rest.is_empty() {
-            device.writable().await?;
+            device.room().await?;
             match turns.try_send(turn, device, rest) {
                 Ok(sent) => rest = &rest[sent..],
                 Err(NotSent::TurnIsOver) => return Ok(End::TurnIsOver),
@@ -59,10 +69,10 @@ async fn to_device(node: &TcpStream, device: &TcpStream, turns: &Turns, turn: Tu
     }
 }
 
-async fn to_node(device: &TcpStream, node: &TcpStream) -> Result<End, End> {
+async fn to_node(device: &impl Wire, node: &TcpStream) -> Result<End, End> {
     let mut piece = [0; PIECE_BYTES];
     loop {
-        let length = receive(device, &mut piece).await?;
+        let length = device.receive(&mut piece).await?;
         if length == 0 {
             return Ok(End::ByDevice);
         }
@@ -78,13 +88,22 @@ async fn to_node(device: &TcpStream, node: &TcpStream) -> Result<End, End> {
     }
 }
 
-/// Waits for bytes; 0 when there will be no more.
-async fn receive(stream: &TcpStream, piece: &mut [u8]) -> io::Result<usize> {
-    loop {
-        stream.readable().await?;
-        match stream.try_read(piece) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            read => return read,
+impl Wire for TcpStream {
+    async fn receive(&self, piece: &mut [u8]) -> io::Result<usize> {
+        loop {
+            self.readable().await?;
+            match self.try_read(piece) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                read => return read,
+            }
         }
+    }
+
+    async fn room(&self) -> io::Result<()> {
+        self.writable().await
+    }
+
+    fn try_send(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.try_write(bytes)
     }
 }

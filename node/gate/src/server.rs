@@ -6,13 +6,15 @@
 use super::claim::{Claim, LINE_BYTES_MAX};
 use super::ledger::{Ledger, Verdict};
 use super::memory::{Memory, MemoryError};
-use super::pipe::{self, End};
+use super::pipe::{self, End, Wire};
+use super::serial::{Port, PortError};
+use super::settings::LineSettings;
 use super::turn::{Turn, Turns};
 use labkeeper_model::Epoch;
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tokio::sync::{Mutex, Semaphore, oneshot};
@@ -25,11 +27,29 @@ const WAITING_MAX: usize = 32;
 /// Pause after the kernel has refused a connection: it is out of files, and asking again at once would only burn time.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// What is behind a gate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Device {
+    /// A device at this `host:port`.
+    Tcp(String),
+    /// Whatever hangs on a serial port of this computer.
+    Serial(PathBuf, LineSettings),
+}
+
+impl fmt::Display for Device {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => f.write_str(address),
+            Self::Serial(path, _) => write!(f, "{}", path.display()),
+        }
+    }
+}
+
 /// Where a gate stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GateOptions {
-    /// The device's `host:port`.
-    pub device: String,
+    /// What is behind it.
+    pub device: Device,
     /// Longest time for a claim to arrive.
     pub claim_timeout: Duration,
     /// Longest time to connect to the device.
@@ -37,11 +57,22 @@ pub struct GateOptions {
 }
 
 impl GateOptions {
-    /// With the usual times: a node gives up after two seconds, and each of the two steps takes less than half of that or is in trouble.
+    /// Before the device at `host:port`.
     #[must_use]
     pub fn new(device: impl Into<String>) -> Self {
+        Self::before(Device::Tcp(device.into()))
+    }
+
+    /// Before a serial port.
+    #[must_use]
+    pub fn serial(path: impl Into<PathBuf>, settings: LineSettings) -> Self {
+        Self::before(Device::Serial(path.into(), settings))
+    }
+
+    /// With the usual times: a node gives up after two seconds, and each of the two steps takes less than half of that or is in trouble.
+    const fn before(device: Device) -> Self {
         let second = Duration::from_secs(1);
-        Self { device: device.into(), claim_timeout: second, connect_timeout: second }
+        Self { device, claim_timeout: second, connect_timeout: second }
     }
 }
 
@@ -51,6 +82,8 @@ pub struct Gate {
     options: GateOptions,
     turns: Turns,
     claims: Mutex<Claims>,
+    /// The serial port, open from one connection to the next: closing it drops DTR, at which some instruments restart.
+    port: Mutex<Option<Port>>,
 }
 
 /// What claims are decided by.
@@ -95,7 +128,18 @@ impl Gate {
             tracing::info!("remembered: {claim}");
         }
         let claims = Mutex::new(Claims { ledger, memory: Arc::new(memory), passed: None });
-        Ok(Self { options, turns: Turns::default(), claims })
+        Ok(Self { options, turns: Turns::default(), claims, port: Mutex::default() })
+    }
+
+    /// Takes the serial port, if it stands before one, ahead of the first claim.
+    ///
+    /// # Errors
+    /// [`PortError`]. The gate can serve all the same, and tries again at each claim.
+    pub async fn take_port(&self) -> Result<(), PortError> {
+        if let Device::Serial(path, settings) = &self.options.device {
+            Port::clear(&mut *self.port.lock().await, path, *settings).await?;
+        }
+        Ok(())
     }
 
     /// Serves until the future is dropped, which ends every connection.
@@ -193,14 +237,37 @@ impl Gate {
     }
 
     async fn connect_and_carry(&self, node: &TcpStream, turn: Turn) -> io::Result<End> {
-        let device = timeout(self.options.connect_timeout, connect(&self.options.device)).await??;
+        match &self.options.device {
+            Device::Tcp(address) => self.carry(node, &timeout(self.options.connect_timeout, connect(address)).await??, turn).await,
+            Device::Serial(path, settings) => self.carry_serial(node, path, *settings, turn).await,
+        }
+    }
+
+    /// A port that is gone is opened again at the next claim and not between, so at the pace of the nodes' back-off.
+    async fn carry_serial(&self, node: &TcpStream, path: &Path, settings: LineSettings, turn: Turn) -> io::Result<End> {
+        let mut held = self.port.lock().await;
+        let ended = match Port::clear(&mut held, path, settings).await {
+            Ok(port) => self.carry(node, port, turn).await?,
+            Err(error) => {
+                say(node, format!("DOWN {}: {error}; {}\n", path.display(), error.remedy()).as_bytes()).await?;
+                return Err(io::Error::other(error));
+            }
+        };
+        if matches!(ended, End::ByDevice) {
+            // While it is held, the kernel gives the adapter another number when it comes back.
+            *held = None;
+        }
+        Ok(ended)
+    }
+
+    async fn carry(&self, node: &TcpStream, device: &impl Wire, turn: Turn) -> io::Result<End> {
         // A claim that came meanwhile has taken the turn, and this connection must not hear that it has passed.
         if !self.turns.is(turn) {
             return Ok(End::TurnIsOver);
         }
         node.set_nodelay(true)?;
         say(node, b"OK\n").await?;
-        Ok(pipe::carry(node, &device, &self.turns, turn).await)
+        Ok(pipe::carry(node, device, &self.turns, turn).await)
     }
 }
 

@@ -4,9 +4,9 @@
 //! when [`Turns::next`] has returned, not one more byte of an earlier connection is handed over. The handing over does not block, so the
 //! lock is held for microseconds.
 
+use super::pipe::Wire;
 use parking_lot::Mutex;
 use std::io;
-use tokio::net::TcpStream;
 
 /// The connection whose turn it is, by the number that it got when it was let in.
 #[derive(Debug, Default)]
@@ -39,12 +39,12 @@ impl Turns {
     ///
     /// # Errors
     /// It is not, or the connection is broken, or would block.
-    pub(super) fn try_send(&self, turn: Turn, device: &TcpStream, bytes: &[u8]) -> Result<usize, NotSent> {
+    pub(super) fn try_send(&self, turn: Turn, device: &impl Wire, bytes: &[u8]) -> Result<usize, NotSent> {
         let newest = self.newest.lock();
         if *newest != turn.0 {
             return Err(NotSent::TurnIsOver);
         }
-        device.try_write(bytes).map_err(NotSent::Io)
+        device.try_send(bytes).map_err(NotSent::Io)
     }
 
     /// Whether it is still this connection's turn. It may be over right afterwards.
@@ -57,7 +57,7 @@ impl Turns {
 mod tests {
     use super::*;
     use tokio::io::AsyncReadExt as _;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     #[tokio::test]
     async fn only_the_newest_turn_sends() {

@@ -1,0 +1,104 @@
+//! How a serial line is set, in the words of manuals: `9600,8E1`. It knows nothing of ports.
+
+use rustix::termios::{ControlModes, InputModes};
+use std::str::FromStr;
+use std::time::Duration;
+
+/// From a teleprinter's to the fastest USB adapter's.
+const BAUD: std::ops::RangeInclusive<u32> = 50..=12_000_000;
+/// The silence that Modbus demands between frames above 19200 baud, where 3.5 characters would be less.
+const GAP_MIN: Duration = Duration::from_micros(1_750);
+
+/// Baud rate, the frame of a character, and the handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LineSettings {
+    pub(super) baud: u32,
+    /// Bits of one character, from the start bit to the last stop bit.
+    bits: u32,
+    pub(super) control: ControlModes,
+    pub(super) input: InputModes,
+}
+
+impl LineSettings {
+    /// The silence between two frames: 3.5 characters, which is 3.5 x 11 bits / 9600 baud = 4.0 ms.
+    pub(super) fn gap(self) -> Duration {
+        (Duration::from_millis(3_500) * self.bits / self.baud).max(GAP_MIN)
+    }
+}
+
+impl FromStr for LineSettings {
+    type Err = String;
+
+    /// `9600,8E1`; also as manuals have it, `9600 8-E-1` or `9600/8/e/1`.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = |what: &str| format!("{what}; write it like 9600,8E1 or 115200,8N1,rtscts");
+        let text = text.trim().to_ascii_lowercase();
+        let mut parts = text.split([',', ' ', '-', '/']);
+        let baud = parts.next().and_then(|baud| baud.parse().ok()).filter(|baud| BAUD.contains(baud));
+        let baud = baud.ok_or_else(|| wrong("the baud rate is a number from 50 to 12000000"))?;
+        let mut rest = parts.flat_map(str::chars);
+        let (data_bits, data) = match rest.next() {
+            Some('7') => (7, ControlModes::CS7),
+            Some('8') => (8, ControlModes::CS8),
+            _ => return Err(wrong("data bits are 7 or 8")),
+        };
+        let (parity_bits, parity, checked) = match rest.next() {
+            Some('n') => (0, ControlModes::empty(), InputModes::empty()),
+            Some('e') => (1, ControlModes::PARENB, InputModes::INPCK),
+            Some('o') => (1, ControlModes::PARENB | ControlModes::PARODD, InputModes::INPCK),
+            _ => return Err(wrong("the parity is N, E or O")),
+        };
+        let (stop_bits, stop) = match rest.next() {
+            Some('1') => (1, ControlModes::empty()),
+            Some('2') => (2, ControlModes::CSTOPB),
+            _ => return Err(wrong("stop bits are 1 or 2")),
+        };
+        let (wires, characters) = match rest.collect::<String>().as_str() {
+            "" => (ControlModes::empty(), InputModes::empty()),
+            "rtscts" => (ControlModes::CRTSCTS, InputModes::empty()),
+            "xonxoff" => (ControlModes::empty(), InputModes::IXON | InputModes::IXOFF),
+            _ => return Err(wrong("the handshake is rtscts, xonxoff or left out")),
+        };
+        Ok(Self { baud, bits: 1 + data_bits + parity_bits + stop_bits, control: data | parity | stop | wires, input: checked | characters })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(text: &str) -> LineSettings {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn settings_are_read_as_manuals_write_them() {
+        for text in ["9600 8-E-1", "9600/8/e/1", " 9600, 8, E, 1 "] {
+            assert_eq!(line(text), line("9600,8E1"), "{text}");
+        }
+        assert_eq!(line("9600,8E1").control, ControlModes::CS8 | ControlModes::PARENB);
+        let all = ControlModes::CS7 | ControlModes::PARENB | ControlModes::PARODD | ControlModes::CSTOPB | ControlModes::CRTSCTS;
+        assert_eq!(line("57600,7O2,RTS/CTS").control, all);
+        assert_eq!(line("300,8N1,xonxoff").input, InputModes::IXON | InputModes::IXOFF);
+    }
+
+    #[test]
+    fn what_is_wrong_is_named() {
+        let cases = [
+            ("", "baud"),
+            ("0,8N1", "baud"),
+            ("9600", "data"),
+            ("9600,8é1", "parity"),
+            ("9600,8N3", "stop"),
+            ("9600,8N1,dtr", "handshake"),
+        ];
+        for (text, part) in cases {
+            assert!(text.parse::<LineSettings>().unwrap_err().contains(part), "{text}");
+        }
+    }
+
+    #[test]
+    fn frames_are_three_and_a_half_characters_apart() {
+        assert_eq!(["9600,8E1", "19200,8E1", "38400,8E1"].map(|text| line(text).gap().as_micros()), [4_010, 2_005, 1_750]);
+    }
+}
