@@ -1,0 +1,196 @@
+//! What is said on one connection, and in which order.
+//!
+//! ```text
+//!   greeting:  silence? ─► select ─► identify ─► lock ─► old errors ─► start
+//!   question:  select ─► in step? ─► ask
+//!   write:     select ─► in step? ─► old errors ─► guard and line ─► reply ─► settle ─► errors
+//! ```
+//!
+//! To fall into step, `identify` is asked and whatever comes before its answer is dropped; without one, silence is waited for.
+//!
+//! It knows nothing of tags and values.
+
+use super::dialect::{Dialect, Test};
+use super::quoted;
+use super::talk::Talk;
+use crate::departure::Departure;
+use crate::driver::{Delivery, DriverError, Obstacle, WriteError};
+use regex::Regex;
+use tokio::time::{Instant, sleep};
+
+/// Most errors that are fetched in a row: one line causes two or three, and a `none` that never matches would go on for ever.
+pub(super) const ERRORS_MAX: usize = 10;
+
+/// One connection.
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) talk: Talk,
+    /// The line that selected the unit that listens.
+    selected: Option<String>,
+    /// Whether the next line that comes is the answer to the next question.
+    pub(super) is_in_step: bool,
+}
+
+/// The instrument works, and says no.
+pub(super) const fn refusal(message: String) -> DriverError {
+    DriverError::Refused { narrower_may_work: false, message }
+}
+
+/// The number of an error as SCPI writes it: `-113,"Undefined header"`.
+pub(super) fn error_number(error: &str) -> Option<i16> {
+    error.split_once(',')?.0.trim().parse().ok()
+}
+
+fn not_sent(error: DriverError) -> WriteError {
+    WriteError::NotSent(error.into())
+}
+
+impl Session {
+    /// Behind a new connection may be a serial line on which an earlier owner is still being answered.
+    pub(super) const fn new(talk: Talk) -> Self {
+        Self { talk, selected: None, is_in_step: false }
+    }
+
+    /// Makes sure that the device is the declared one. `is_owed` says that the connection before ended with an answer missing.
+    pub(super) async fn greet(&mut self, device: &Dialect, is_owed: bool) -> Result<(), DriverError> {
+        if device.identify.is_some() {
+            // What is owed may be an answer to `identify` itself.
+            if is_owed {
+                self.talk.await_silence(&device.manner).await?;
+            }
+            self.is_in_step = false;
+        }
+        self.turn_to(device).await
+    }
+
+    /// After this the device listens, and owes nothing.
+    async fn turn_to(&mut self, device: &Dialect) -> Result<(), DriverError> {
+        if let Some(select) = device.select.as_ref().filter(|_| self.selected != device.select) {
+            self.talk.say(&device.manner, select).await?;
+            self.selected = Some(select.clone());
+        }
+        match &device.identify {
+            _ if self.is_in_step => {}
+            Some(identify) => self.identify(device, identify).await?,
+            None => self.talk.await_silence(&device.manner).await?,
+        }
+        self.is_in_step = true;
+        Ok(())
+    }
+
+    async fn identify(&mut self, device: &Dialect, Test { ask, expect }: &Test) -> Result<(), DriverError> {
+        let deadline = Instant::now() + device.manner.timeout;
+        self.talk.say(&device.manner, ask).await?;
+        let mut answer = self.talk.hear(&device.manner, ask, deadline).await?;
+        while !expect.is_match(&answer) {
+            match self.talk.hear(&device.manner, ask, deadline).await {
+                Ok(next) if Instant::now() < deadline || expect.is_match(&next) => answer = next,
+                _ => {
+                    let what = format!("another instrument is there: `{ask}` is answered with {}, not `{expect}`", quoted(&answer));
+                    return Err(DriverError::permanent(format!("{what}; it is left alone until `address` or `identify` is corrected")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the instrument's lock.
+    pub(super) async fn lock(&mut self, device: &Dialect, Test { ask, expect }: &Test, departure: &Departure) -> Result<(), WriteError> {
+        self.turn_to(device).await.map_err(not_sent)?;
+        self.talk.command(&device.manner, ask, departure).await?;
+        let answer = self.reply_to(device, ask).await?;
+        if expect.is_match(&answer) {
+            return Ok(());
+        }
+        let what = format!("somebody else has the instrument's lock: `{ask}` is answered with {}", quoted(&answer));
+        Err(WriteError::Refused(refusal(format!("{what}; end that program, or the node that owned it before"))))
+    }
+
+    /// Sends the lines that set the instrument up. One that it refuses is a fault of the declaration: readings could mean something else.
+    pub(super) async fn start(&mut self, device: &Dialect, departure: &Departure) -> Result<(), DriverError> {
+        for line in &device.start {
+            self.write(device, line, device.reply.as_ref(), departure).await.map_err(|error| match error {
+                WriteError::Refused(error) => DriverError::permanent(format!("{error}; correct `start`")),
+                WriteError::MayHaveReached(error) | WriteError::NotSent(Obstacle::Driver(error)) => error,
+                WriteError::NotSent(obstacle) => DriverError::unreachable(format!("`{line}` of `start` may not be sent: {obstacle}")),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// One question.
+    pub(super) async fn ask(&mut self, device: &Dialect, question: &str) -> Result<String, DriverError> {
+        self.turn_to(device).await?;
+        self.talk.ask(&device.manner, question).await
+    }
+
+    /// One line that changes something, and what the instrument has to say about it.
+    pub(super) async fn write(
+        &mut self,
+        device: &Dialect,
+        line: &str,
+        reply: Option<&Regex>,
+        departure: &Departure,
+    ) -> Result<Delivery, WriteError> {
+        if let Some(last) = self.old_errors(device).await.map_err(not_sent)?.get(ERRORS_MAX - 1) {
+            let what = format!("the instrument still reports {} after {ERRORS_MAX} errors, so no write can be judged", quoted(last));
+            return Err(not_sent(refusal(format!("{what}; if that means no error, correct `errors.none`"))));
+        }
+        self.turn_to(device).await.map_err(not_sent)?;
+        self.talk.command(&device.manner, line, departure).await?;
+        let mut objections = vec![];
+        if let Some(confirms) = reply {
+            objections.extend(Some(self.reply_to(device, line).await?).filter(|answer| !confirms.is_match(answer)));
+            self.is_in_step = objections.is_empty();
+        }
+        if !device.settle.is_zero() {
+            sleep(device.settle).await;
+        }
+        objections.extend(self.errors(device).await.map_err(WriteError::MayHaveReached)?);
+        if !objections.is_empty() {
+            return Err(WriteError::Refused(refusal(format!(
+                "the instrument answers {} with {}",
+                quoted(line),
+                quoted(&objections.join("; "))
+            ))));
+        }
+        match &device.identify {
+            _ if reply.is_some() || device.errors.is_some() => {}
+            // An answer to the next line proves that this one has been taken in.
+            Some(identify) => self.identify(device, identify).await.map_err(WriteError::MayHaveReached)?,
+            None => return Ok(Delivery::Forwarded),
+        }
+        Ok(Delivery::Confirmed)
+    }
+
+    async fn reply_to(&mut self, device: &Dialect, line: &str) -> Result<String, WriteError> {
+        self.talk.hear(&device.manner, line, Instant::now() + device.manner.timeout).await.map_err(WriteError::MayHaveReached)
+    }
+
+    /// Fetches errors that are no command's fault: of the front panel, a poll, an earlier owner.
+    pub(super) async fn old_errors(&mut self, device: &Dialect) -> Result<Vec<String>, DriverError> {
+        let errors = self.errors(device).await?;
+        for error in &errors {
+            tracing::warn!(
+                address = self.talk.peer,
+                unit = device.unit_id,
+                error = quoted(error),
+                "an instrument had an error in its queue"
+            );
+        }
+        Ok(errors)
+    }
+
+    async fn errors(&mut self, device: &Dialect) -> Result<Vec<String>, DriverError> {
+        let mut errors = vec![];
+        while let Some(Test { ask, expect }) = device.errors.as_ref().filter(|_| errors.len() < ERRORS_MAX) {
+            match self.ask(device, ask).await? {
+                none if expect.is_match(&none) => break,
+                error => errors.push(error),
+            }
+        }
+        // What does not look like an error may have been a line too many.
+        self.is_in_step &= errors.iter().all(|error| error_number(error).is_some());
+        Ok(errors)
+    }
+}

@@ -1,0 +1,125 @@
+//! The instruments at one address, and a connection to them: lines in, answers out, as their faults allow.
+
+use super::{Instrument, Reaction};
+use crate::clock::{Clock as _, SystemClock};
+use crate::modbus::Cells;
+use crate::sim::fault::Fault;
+use crate::sim::write_log::{WriteLog, WriteOutcome, WriteRecord};
+use parking_lot::Mutex;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+/// Longest line that is taken in: a text has 250 bytes at most, and a command is a few words.
+const LINE_BYTES_MAX: usize = 4_096;
+
+/// One instrument, or several behind a gateway.
+pub(in crate::sim) struct Rack {
+    /// Never empty.
+    pub(in crate::sim) instruments: Vec<Arc<Mutex<Instrument>>>,
+    pub(in crate::sim) log: Arc<WriteLog>,
+}
+
+/// One connection. Its locks end with it.
+struct Caller<'a> {
+    rack: &'a Rack,
+    peer: SocketAddr,
+    /// The instrument that listens.
+    selected: usize,
+}
+
+impl Rack {
+    /// Serves one connection until it ends.
+    pub(in crate::sim) async fn serve(&self, stream: TcpStream, peer: SocketAddr) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        let (mut stream, mut caller) = (BufReader::new(stream), Caller { rack: self, peer, selected: 0 });
+        let manner = self.instruments[0].lock().dialect.manner.clone();
+        loop {
+            let idle_max = if let Some(Fault::HangUp { ms }) = caller.fault() { Duration::from_millis(ms) } else { Duration::MAX };
+            let line = timeout(idle_max, read_line(&mut stream, &manner.send_end)).await??;
+            let answer = match (caller.say(&line), caller.fault()) {
+                (_, Some(Fault::Disconnect)) => return Ok(()),
+                (None, _) | (_, Some(Fault::NoAnswer)) => continue,
+                (_, Some(Fault::Garbage)) => "\u{1b}~?".to_owned(),
+                (Some(answer), Some(Fault::Flood)) => format!("{answer}{}1234", manner.receive_end),
+                (Some(answer), Some(Fault::Slow { ms })) => {
+                    sleep(Duration::from_millis(ms)).await;
+                    answer
+                }
+                (Some(answer), _) => answer,
+            };
+            stream.write_all((answer + &manner.receive_end).as_bytes()).await?;
+        }
+    }
+}
+
+impl Caller<'_> {
+    fn fault(&self) -> Option<Fault> {
+        self.rack.instruments[self.selected].lock().fault
+    }
+
+    /// Says a line to those that listen; the first that knows it answers.
+    fn say(&mut self, line: &str) -> Option<String> {
+        let instruments = &self.rack.instruments;
+        if let Some(at) = instruments.iter().position(|instrument| instrument.lock().dialect.select.as_deref() == Some(line)) {
+            self.selected = at;
+            return None;
+        }
+        let select = instruments[self.selected].lock().dialect.select.clone();
+        for (at, instrument) in instruments.iter().enumerate() {
+            let mut instrument = instrument.lock();
+            if instrument.dialect.select == select
+                && let Some(Reaction { answer, write }) = instrument.hear(line, self.peer)
+            {
+                if let Some(outcome) = write {
+                    self.rack.log.append(self.record(&instrument, line, outcome));
+                }
+                self.selected = at;
+                return answer;
+            }
+        }
+        instruments[self.selected].lock().object("-113,\"Undefined header\"");
+        None
+    }
+
+    fn record(&self, instrument: &Instrument, line: &str, outcome: WriteOutcome) -> WriteRecord {
+        WriteRecord {
+            time_unix_ns: SystemClock.now().0,
+            peer: self.peer.to_string(),
+            device: instrument.name.to_string(),
+            unit: instrument.dialect.unit_id,
+            function: 0,
+            table: String::new(),
+            address: 0,
+            values: Cells::Words(vec![]),
+            outcome,
+            epoch: None,
+            claim: false,
+            time_boot_ns: SystemClock.boot_ns(),
+            line: Some(line.to_owned()),
+        }
+    }
+}
+
+impl Drop for Caller<'_> {
+    fn drop(&mut self) {
+        for instrument in &self.rack.instruments {
+            instrument.lock().locked_by.take_if(|holder| *holder == self.peer);
+        }
+    }
+}
+
+async fn read_line(stream: &mut BufReader<TcpStream>, end: &str) -> io::Result<String> {
+    let mut line = vec![];
+    while line.len() < LINE_BYTES_MAX {
+        line.push(stream.read_u8().await?);
+        if let Some(line) = line.strip_suffix(end.as_bytes()) {
+            return Ok(String::from_utf8_lossy(line).into_owned());
+        }
+    }
+    Err(io::Error::other("a line without an end"))
+}
