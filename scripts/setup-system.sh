@@ -5,6 +5,7 @@
 #   xz         (xz-utils)    what released versions stored
 #   postgres   (postgresql)  a database that gets the history
 #   nats-server              a stream that gets it
+#   mosquitto                an MQTT broker, and its clients
 #   chromium                 the browser test; tests/browser/setup.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -15,6 +16,8 @@ PATH=$PATH:/usr/sbin:/sbin command -v mkfs.ext4 >/dev/null || missing+=(e2fsprog
 command -v xz >/dev/null || missing+=(xz-utils)
 compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)
 PATH=$PATH:/usr/sbin command -v nats-server >/dev/null || missing+=(nats-server)
+PATH=$PATH:/usr/sbin command -v mosquitto >/dev/null || missing+=(mosquitto)
+command -v mosquitto_sub >/dev/null || missing+=(mosquitto-clients)
 if [ ${#missing[@]} -gt 0 ]; then
     if [ "$(id -u)" -ne 0 ]; then
         echo "missing: ${missing[*]}; install them (apt-get install ${missing[*]}) or run as root" >&2

@@ -1,0 +1,87 @@
+//! The message of a write. Pure.
+//!
+//! `{value}`, `{label}`, `{unit}` and `{id}` are replaced, and other braces stand for themselves. Where the template is JSON, a text stays
+//! one text whatever is in it: else whoever may set a display's line could add any key to the command.
+
+use crate::driver::Order;
+use crate::scale::Scale;
+use labkeeper_model::Value;
+use labkeeper_model::site::TagSpec;
+use serde_json::Value as Json;
+
+/// The template, filled in.
+pub(super) fn payload(template: &str, tag: &TagSpec, unit_id: u8, order: &Order) -> String {
+    let value = raw(tag, &order.value);
+    let label = tag.labels.word(&order.value).map_or_else(|| value.clone(), Json::from);
+    let fields = [("{value}", value), ("{label}", label), ("{unit}", unit_id.into()), ("{id}", order.id.as_str().into())];
+    let blank = fields.iter().fold(template.to_owned(), |text, (name, _)| text.replace(name, "1"));
+    let is_json = serde_json::from_str::<Json>(&blank).is_ok_and(|json| !json.is_number());
+
+    let (mut message, mut rest) = (String::new(), template);
+    let (mut in_quotes, mut is_escaped) = (false, false);
+    while let Some(character) = rest.chars().next() {
+        if let Some((name, field)) = fields.iter().find(|(name, _)| rest.starts_with(name)) {
+            let json = field.to_string();
+            message += match field {
+                Json::String(text) if !is_json => text,
+                Json::String(_) if in_quotes => &json[1..json.len() - 1],
+                _ => &json,
+            };
+            rest = &rest[name.len()..];
+        } else {
+            in_quotes ^= character == '"' && !is_escaped;
+            is_escaped = character == '\\' && !is_escaped;
+            message.push(character);
+            rest = &rest[character.len_utf8()..];
+        }
+    }
+    message
+}
+
+/// A value as the device counts it.
+fn raw(tag: &TagSpec, value: &Value) -> Json {
+    match value {
+        Value::Bool(value) => (*value).into(),
+        Value::I64(value) => (*value).into(),
+        Value::U64(value) => (*value).into(),
+        Value::Text(text) => text.as_str().into(),
+        Value::F64(value) => match Scale::of(tag).raw(*value) {
+            raw if !tag.value_type.is_integer() => raw.into(),
+            raw if raw < 0.0 => (raw.round() as i64).into(),
+            raw => (raw.round() as u64).into(),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::site::{Labels, ValueType};
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    fn filled(template: &str, tag: &TagSpec, value: Value) -> String {
+        payload(template, tag, 3, &Order { device: 0, tag: 0, value, id: "7-1".into() })
+    }
+
+    #[test]
+    fn a_value_is_sent_as_the_device_counts_or_calls_it() {
+        let tenths = TagSpec { value_type: ValueType::I16, scale: 0.1, ..TagSpec::default() };
+        assert_eq!(filled(r#"{"ch{unit}":{value},"id":"{id}"}"#, &tenths, Value::F64(-0.3)), r#"{"ch3":-3,"id":"7-1"}"#);
+        let switch = TagSpec { labels: Labels([(1, "ON".to_owned())].into()), ..TagSpec::default() };
+        assert_eq!([1, 2].map(|code| filled("{label} {x}", &switch, Value::U64(code))), ["ON {x}", "2 {x}"]);
+    }
+
+    #[test]
+    fn a_text_stays_one_text() {
+        let pieces = ["\"", "\\", "{id}", "\n", "}", ",\"heat\":1", "ä"];
+        for seed in 0..1_000 {
+            let mut chance = StdRng::seed_from_u64(seed);
+            let text: String = (0..chance.random_range(0..6)).map(|_| pieces[chance.random_range(0..pieces.len())]).collect();
+            let sent = |template| filled(template, &TagSpec::default(), Value::Text(text.clone()));
+            let json = serde_json::from_str::<Json>(&sent(r#"{"a\"":"<{value}>","b":{value}}"#)).ok();
+            assert_eq!(json, Some(serde_json::json!({ "a\"": format!("<{text}>"), "b": text })), "seed {seed}");
+            assert_eq!(sent("{value}"), text, "seed {seed}");
+        }
+    }
+}

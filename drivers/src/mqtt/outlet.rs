@@ -1,0 +1,88 @@
+//! A connection that only tells: retained messages, and one topic that says whether somebody still keeps them up to date.
+//!
+//! It knows nothing of what is told.
+
+use super::access::Access;
+use super::packet::{self, Life};
+use super::session::{SILENCE_MAX, Session, in_time};
+use crate::driver::DriverError;
+use crate::link::Link;
+use labkeeper_model::site::PublishSpec;
+use mqttbytes::QoS;
+use mqttbytes::v5::{LastWill, Packet};
+use std::time::Duration;
+
+/// The connection. However it ends, the broker then retains `offline` on its status topic. After an error it is to be dropped.
+pub struct Outlet {
+    session: Session,
+    broker: String,
+    status: String,
+}
+
+impl Outlet {
+    /// Connects, and throws out whoever had this role at the site: their `offline` comes before anything that is said here. `has_role` is
+    /// asked in the last moment before that.
+    ///
+    /// # Errors
+    /// The broker cannot be reached or entered, or the role is another's by now.
+    pub async fn open(
+        to: &PublishSpec,
+        access: &Access,
+        role: &str,
+        status: String,
+        has_role: impl Fn() -> bool,
+    ) -> Result<Self, DriverError> {
+        let link = Link { address: to.mqtt.clone(), source: None, write_timeout: SILENCE_MAX, gate: None };
+        let mut session = Session::open(&link, &to.login, access).await?;
+        if !has_role() {
+            return Err(DriverError::Fenced { newest: None, message: "another node publishes by now".into() });
+        }
+        session.enter(access.client_id(role), Some(LastWill::new(&status, "offline", QoS::AtLeastOnce, true))).await?;
+        Ok(Self { session, broker: link.address, status })
+    }
+
+    /// Has the broker retain payloads on topics; an empty one takes away what it had.
+    ///
+    /// # Errors
+    /// The connection has ended.
+    pub async fn retain(&mut self, messages: &[(String, String)]) -> Result<(), DriverError> {
+        // Some 40 kB at once: between them the broker is listened to, however thin the line is.
+        for some in messages.chunks(256) {
+            let frames: Vec<_> = some.iter().map(|(topic, payload)| packet::publish(None, topic, payload, Life::Retained)).collect();
+            self.session.send(&frames.concat()).await?;
+            self.rest(Duration::ZERO).await?;
+        }
+        Ok(())
+    }
+
+    /// Says `online`, and waits for the broker to take that.
+    ///
+    /// # Errors
+    /// It does not, or the connection has ended.
+    pub async fn announce(&mut self) -> Result<(), DriverError> {
+        let Self { session, broker, status } = self;
+        let id = session.next_id();
+        session.send(&packet::publish(Some(id), status, "online", Life::Retained)).await?;
+        in_time(broker, async {
+            loop {
+                if let Packet::PubAck(answer) = session.next().await? {
+                    return session.refusal(status, answer).map_or(Ok(()), Err);
+                }
+            }
+        })
+        .await
+    }
+
+    /// Lets time pass, and keeps the connection alive.
+    ///
+    /// # Errors
+    /// It has ended.
+    pub async fn rest(&mut self, time: Duration) -> Result<(), DriverError> {
+        let alive = async {
+            loop {
+                self.session.next().await?;
+            }
+        };
+        tokio::time::timeout(time, alive).await.unwrap_or(Ok(()))
+    }
+}

@@ -1,0 +1,177 @@
+//! The packets that a client sends, and what it makes of a broker's. Pure.
+//!
+//! The codec is `mqttbytes`. It cannot read a DISCONNECT without properties, nor the refusal of a broker that speaks 3.1.1: these two are
+//! looked at here first.
+
+use bytes::BytesMut;
+use mqttbytes::v5::{self, Packet};
+use mqttbytes::{Error, QoS};
+use std::time::Duration;
+
+/// Longest packet that is taken; the broker is told, and drops longer ones. A state with 10,000 values of 100 bytes fits.
+const BYTES_MAX: u32 = 1 << 20;
+/// What the broker is promised: it gives a silent client up, and tells its will, after one and a half times this.
+pub(super) const KEEP_ALIVE_S: u16 = 4;
+/// PINGREQ.
+pub(super) const PING: [u8; 2] = [0xC0, 0];
+/// Reason codes from this one on are failures.
+pub(super) const FAILURE: u8 = 0x80;
+/// The reason code of a message that nobody has subscribed to.
+pub(super) const NO_SUBSCRIBERS: u8 = 0x10;
+
+/// Takes a packet from the front of what has come; `None` while it is not whole.
+///
+/// # Errors
+/// Why the connection is over: the rest of a sentence that begins with the broker.
+pub(super) fn take(incoming: &mut BytesMut) -> Result<Option<Packet>, End> {
+    let garbled = |error| End::Garbled(format!("does not speak MQTT 5 ({error:?}); check the port, and whether it wants tls"));
+    let ended = |code, words| End::Said(format!("ended the connection: {}", reason(code, words)));
+    match incoming[..] {
+        [0xE0, 0, ..] => return Err(ended(0, None)),
+        [0xE0, 1, code, ..] => return Err(ended(code, None)),
+        [0x20, 2, _, _, ..] => return Err(End::Garbled("speaks MQTT 3 only; it takes one with MQTT 5, as mosquitto since 1.6".into())),
+        _ => {}
+    }
+    // Asked apart: `read` says the same of a whole packet whose properties are cut short, and has taken it by then.
+    if let Err(Error::InsufficientBytes(_)) = mqttbytes::check(incoming.iter(), BYTES_MAX as usize) {
+        return Ok(None);
+    }
+    match v5::read(incoming, BYTES_MAX as usize).map_err(garbled)? {
+        Packet::Disconnect(end) => Err(ended(end.reason_code as u8, end.properties.and_then(|all| all.reason_string))),
+        packet => Ok(Some(packet)),
+    }
+}
+
+/// Why nothing more can come.
+#[derive(Debug, PartialEq)]
+pub(super) enum End {
+    /// The broker says so.
+    Said(String),
+    /// What came is not the protocol.
+    Garbled(String),
+}
+
+/// A reason code for people, with the broker's own words if it has any.
+pub(super) fn reason(code: u8, words: Option<String>) -> String {
+    let meaning = match code {
+        0x00 => "no fault",
+        0x84 => "it does not speak MQTT 5",
+        0x85 => "it does not take the client id",
+        0x86 => "bad user name or password",
+        0x87 => "not authorized",
+        0x88 | 0x89 => "it is busy",
+        0x8A => "this client is banned",
+        0x8B => "it shuts down",
+        0x8D => "this node was silent for too long",
+        0x8E => "another node has connected under the same client id",
+        0x8F | 0x90 => "it does not take the topic",
+        0x95 => "the message is too large",
+        0x96 | 0x97 | 0x9F => "a quota is used up",
+        0x9A => "it retains no messages",
+        0x9B => "it does not take QoS 1",
+        0x9C | 0x9D => "another server is to be used",
+        _ => "see its log",
+    };
+    format!("{meaning} (reason {code:#04x}{})", words.map_or_else(String::new, |words| format!(", {words:?}")))
+}
+
+/// CONNECT, for a session that begins clean and ends with the connection.
+pub(super) fn connect(client_id: String, login: Option<v5::Login>, last_will: Option<v5::LastWill>) -> BytesMut {
+    let properties = Some(v5::ConnectProperties {
+        max_packet_size: Some(BYTES_MAX),
+        session_expiry_interval: None,
+        receive_maximum: None,
+        topic_alias_max: None,
+        request_response_info: None,
+        request_problem_info: None,
+        user_properties: vec![],
+        authentication_method: None,
+        authentication_data: None,
+    });
+    let connect =
+        v5::Connect { keep_alive: KEEP_ALIVE_S, clean_session: true, login, last_will, properties, ..v5::Connect::new(client_id) };
+    frame(|out| connect.write(out))
+}
+
+/// SUBSCRIBE at QoS 0: a session that ends with its connection gains nothing from acknowledgements. What this client publishes does not
+/// come back to it, and only what the broker had stored is marked as retained.
+pub(super) fn subscribe(id: u16, topics: &[String]) -> BytesMut {
+    let filter = |topic: &String| v5::SubscribeFilter {
+        path: topic.clone(),
+        qos: QoS::AtMostOnce,
+        nolocal: true,
+        preserve_retain: false,
+        retain_forward_rule: v5::RetainForwardRule::OnEverySubscribe,
+    };
+    frame(|out| v5::Subscribe { pkid: id, ..v5::Subscribe::new_many(topics.iter().map(filter)) }.write(out))
+}
+
+/// What a broker does with a message beside passing it on.
+#[derive(Clone, Copy)]
+pub(super) enum Life {
+    /// It keeps it for whoever subscribes later.
+    Retained,
+    /// It forgets it after this time, rounded up to seconds.
+    Expires(Duration),
+}
+
+/// PUBLISH: at QoS 1 under an id, which the broker acknowledges; without one at QoS 0.
+pub(super) fn publish(id: Option<u16>, topic: &str, payload: &str, life: Life) -> BytesMut {
+    let qos = if id.is_some() { QoS::AtLeastOnce } else { QoS::AtMostOnce };
+    let mut message = v5::Publish { pkid: id.unwrap_or(0), ..v5::Publish::new(topic, qos, payload) };
+    match life {
+        Life::Retained => message.retain = true,
+        Life::Expires(after) => {
+            message.properties = Some(v5::PublishProperties {
+                message_expiry_interval: Some(u32::try_from(after.as_millis().div_ceil(1_000)).unwrap_or(u32::MAX).max(1)),
+                payload_format_indicator: None,
+                topic_alias: None,
+                response_topic: None,
+                correlation_data: None,
+                user_properties: vec![],
+                subscription_identifiers: vec![],
+                content_type: None,
+            });
+        }
+    }
+    frame(|out| message.write(out))
+}
+
+fn frame(write: impl FnOnce(&mut BytesMut) -> Result<usize, Error>) -> BytesMut {
+    let mut frame = BytesMut::new();
+    write(&mut frame).expect("no id is 0, and declared texts are far from 256 MB");
+    frame
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    #[test]
+    fn short_farewells_and_older_brokers_are_understood() {
+        let end = |bytes: &[u8]| take(&mut bytes.into()).unwrap_err();
+        for taken_over in [&[0xE0, 1, 0x8E][..], &[0xE0, 2, 0x8E, 0]] {
+            assert!(matches!(end(taken_over), End::Said(words) if words.contains("same client id")));
+        }
+        assert!(matches!(end(&[0x20, 2, 0, 1]), End::Garbled(words) if words.contains("MQTT 3")));
+        assert!(matches!(end(&[0x30, 0xFF, 0xFF, 0xFF, 0x7F]), End::Garbled(_)), "256 MB are not waited for");
+    }
+
+    #[test]
+    fn whatever_comes_is_a_packet_an_end_or_left_untouched() {
+        for seed in 0..20_000 {
+            let mut chance = StdRng::seed_from_u64(seed);
+            // Small numbers are the lengths and the names of properties.
+            let mut bytes: Vec<u8> = (0..chance.random_range(2..24)).map(|_| chance.random::<u8>() >> chance.random_range(0..8)).collect();
+            (bytes[0], bytes[1]) = (chance.random(), chance.random_range(0..24));
+            let mut incoming = BytesMut::from(&bytes[..]);
+            match take(&mut incoming) {
+                Ok(None) => assert_eq!(incoming, bytes, "seed {seed}"),
+                Ok(Some(_)) => assert_eq!(incoming, bytes[2 + usize::from(bytes[1])..], "seed {seed}"),
+                Err(_) => {}
+            }
+        }
+    }
+}

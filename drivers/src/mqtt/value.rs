@@ -1,0 +1,124 @@
+//! What a message says of one tag. Pure.
+//!
+//! Devices are loose with types: a number may come in quotes, a switch as `ON`, a state as its label. What is not plainly a value of the
+//! tag's type is bad, with the message in the words.
+
+use crate::driver::Reading;
+use crate::scale::Scale;
+use labkeeper_model::site::{TagSpec, Topic, ValueType};
+use labkeeper_model::{BadReason, Timestamp, Value};
+use serde_json::Value as Json;
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::time::Duration;
+
+/// Characters of a message that are quoted: they leave room for the remedy on two lines.
+const QUOTED_MAX: usize = 80;
+/// How far a device's clock may be ahead before its times say nothing: what a quartz gains in a month.
+const AHEAD_MAX: Duration = Duration::from_secs(60);
+
+/// A message, parsed once however many tags it holds.
+pub(super) struct Message<'m> {
+    pub(super) topic: &'m str,
+    /// Whether the broker had it stored, since nobody knows when.
+    pub(super) is_retained: bool,
+    text: Cow<'m, str>,
+    json: OnceCell<Option<Json>>,
+}
+
+impl<'m> Message<'m> {
+    pub(super) fn new(topic: &'m str, payload: &'m [u8], is_retained: bool) -> Self {
+        Self { topic, is_retained, text: String::from_utf8_lossy(payload), json: OnceCell::new() }
+    }
+
+    /// Without what firmware leaves around it: a line's end, C's zero, a byte order mark.
+    pub(super) fn text(&self) -> &str {
+        self.text.trim_matches(|c: char| c.is_whitespace() || c == '\0' || c == '\u{feff}')
+    }
+
+    fn json(&self) -> Option<&Json> {
+        self.json.get_or_init(|| serde_json::from_str(self.text()).ok()).as_ref()
+    }
+
+    /// Whether it is JSON about other things.
+    pub(super) fn lacks(&self, pointer: &str) -> bool {
+        self.json().is_some_and(|json| json.pointer(pointer).is_none())
+    }
+
+    /// What a pointer leads to, or else the whole message: as a text, without JSON's quotes.
+    pub(super) fn part(&self, pointer: Option<&str>) -> Result<Cow<'_, str>, Reading> {
+        let Some(pointer) = pointer else { return Ok(self.json().and_then(Json::as_str).unwrap_or(self.text()).into()) };
+        match self.json().map(|json| json.pointer(pointer)) {
+            None if self.text().is_empty() => Err(self.bad(BadReason::NoValue, "", "which is no value; look at the device")),
+            None => Err(self.bad(BadReason::Protocol, self.text(), "which is no JSON; check the topic, or leave json out")),
+            Some(None) => Err(self.bad(BadReason::Protocol, self.text(), &format!("which has no {pointer}; check the pointer"))),
+            Some(Some(Json::Null)) => Err(self.bad(BadReason::NoValue, "null", &format!("at {pointer}; look at the sensor"))),
+            Some(Some(Json::String(text))) => Ok(text.into()),
+            Some(Some(other)) => Ok(other.to_string().into()),
+        }
+    }
+
+    /// What it says of a tag.
+    pub(super) fn reading(&self, tag: &TagSpec, source: &Topic, now: Timestamp) -> Reading {
+        let read = || {
+            let value = self.value(tag, &self.part(source.json.as_deref())?)?;
+            let time = source.time.as_deref().map(|pointer| self.time(pointer)).transpose()?;
+            Ok(match time.filter(|time| time.saturating_since(now) <= AHEAD_MAX) {
+                Some(time) => Reading::Dated(value, time.min(now)),
+                None if self.is_retained => Reading::Undated(value),
+                None => Reading::Value(value),
+            })
+        };
+        read().unwrap_or_else(|bad| bad)
+    }
+
+    fn value(&self, tag: &TagSpec, said: &str) -> Result<Value, Reading> {
+        let unfit = || self.bad(BadReason::Protocol, said, &format!("which is no {}; check the tag's type and json", tag.value_type));
+        let none = || self.bad(BadReason::NoValue, said, "which means no value; look at the sensor");
+        if let ValueType::Text(bytes_max) = tag.value_type {
+            return if said.len() <= usize::from(bytes_max) { Ok(Value::Text(said.to_owned())) } else { Err(unfit()) };
+        }
+        let word = tag.labels.code(said.trim()).map_or_else(|| said.trim().to_ascii_lowercase(), |code| code.to_string());
+        let raw = match (word.as_str(), tag.value_type) {
+            ("" | "null" | "none" | "nan" | "unknown" | "unavailable", _) => return Err(none()),
+            ("true" | "on" | "1", ValueType::Bool) => return Ok(Value::Bool(true)),
+            ("false" | "off" | "0", ValueType::Bool) => return Ok(Value::Bool(false)),
+            _ => word.parse().map(Value::I64).or_else(|_| word.parse().map(Value::U64)).or_else(|_| word.parse().map(Value::F64)),
+        };
+        let bare = TagSpec { value_type: tag.value_type, ..TagSpec::default() };
+        let raw = raw.ok().and_then(|raw| bare.fit(&raw).ok()).ok_or_else(unfit)?;
+        if raw.as_f64().is_some_and(|raw| tag.invalid.has(tag.value_type, raw)) {
+            return Err(none());
+        }
+        Scale::of(tag).apply(raw).ok_or_else(none)
+    }
+
+    fn time(&self, pointer: &str) -> Result<Timestamp, Reading> {
+        let said = self.part(Some(pointer))?;
+        let remedy = "which is no time with a zone, nor a count since 1970; have the device send one, or leave time out";
+        time(&said).ok_or_else(|| self.bad(BadReason::Protocol, &said, remedy))
+    }
+
+    fn bad(&self, reason: BadReason, said: &str, rest: &str) -> Reading {
+        Reading::Bad(reason, format!("{} says {}, {rest}", self.topic, quoted(said)))
+    }
+}
+
+/// The beginning of what a device said.
+pub(super) fn quoted(said: &str) -> String {
+    said.char_indices().nth(QUOTED_MAX).map_or_else(|| format!("'{said}'"), |(end, _)| format!("'{}…'", &said[..end]))
+}
+
+/// RFC 3339, or seconds, milli-, micro- or nanoseconds since 1970: only one of the four lies between 2001 and 2255.
+fn time(said: &str) -> Option<Timestamp> {
+    match said.parse::<f64>() {
+        Ok(count) => {
+            [1e9, 1e6, 1e3, 1.0].into_iter().map(|ns| count * ns).find(|ns| (1e18..9e18).contains(ns)).map(|ns| Timestamp(ns as i64))
+        }
+        Err(_) => said.parse::<jiff::Timestamp>().ok()?.as_nanosecond().try_into().ok().map(Timestamp),
+    }
+}
+
+#[cfg(test)]
+#[path = "value_tests.rs"]
+mod tests;
