@@ -121,9 +121,10 @@ chaos: build ## bad days by chance, at 20,000 samples a second: make chaos ROUND
 	@$(STEP) "build, optimised" cargo build --release -p labkeeper
 	@$(STEP) "chaos, $(ROUNDS) days" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_RATE=$(RATE) LABKEEPER_ROUNDS=$(ROUNDS) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- chaos:: --nocapture
 
-bench: ## setpoints per second and failover beside etcd, writes beside EPICS, a burst of alarms, live values to many beside NATS, a day beside VictoriaMetrics, InfluxDB and DuckDB, a week beside DuckDB, control with and without a history, supervision beside Erlang; rewrites docs/benchmarks.md
+bench: ## setpoints per second and failover beside etcd, writes beside EPICS, a burst of alarms, live values to many beside NATS, a day beside VictoriaMetrics, InfluxDB and DuckDB, a week beside DuckDB, control with and without a history, polling beside libmodbus and pymodbus, supervision beside Erlang; rewrites docs/benchmarks.md
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server
 	@$(STEP) "VictoriaMetrics" scripts/setup-server.sh victoria-metrics victoria-metrics
+	@$(STEP) "libmodbus" scripts/setup-libmodbus.sh
 	@$(STEP) "InfluxDB" scripts/setup-server.sh influxd influxdb
 	@$(STEP) "Erlang" scripts/setup-erlang.sh
 	@$(STEP) "EPICS" scripts/setup-epics.sh
@@ -136,6 +137,7 @@ bench: ## setpoints per second and failover beside etcd, writes beside EPICS, a 
 	@$(STEP) "alarms" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench alarms --write docs/benchmarks.md
 	@$(STEP) "history" target/release/labkeeper-bench history --write docs/benchmarks.md
 	@$(STEP) "recording" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench recording --write docs/benchmarks.md
+	@$(STEP) "polling" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench polling --write docs/benchmarks.md
 	@$(STEP) "supervision" target/release/labkeeper-bench supervision --write docs/benchmarks.md
 	@$(STEP) "day" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench day --write docs/benchmarks.md
 	@$(STEP) "fan-out" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench fanout --write docs/benchmarks.md

@@ -4,6 +4,7 @@
 //! that a dead leader costs, and a dead owner, `labkeeper-bench writes` one write with EPICS', `labkeeper-bench alarms` a burst of
 //! alarms, `labkeeper-bench fanout` live values to many with NATS and EPICS, `labkeeper-bench day` a day of samples with time series databases,
 //! `labkeeper-bench history` a question about a week with DuckDB's answer, `labkeeper-bench recording` control with and without a history,
+//! `labkeeper-bench polling` a poll with libmodbus' and pymodbus',
 //! `labkeeper-bench supervision` a supervised child with Erlang's. Figures are to be looked at; no test asserts them. Run them by `make bench`, which
 //! builds everything optimised first.
 
@@ -16,6 +17,7 @@ mod fanout;
 mod history;
 mod labkeeper;
 mod load;
+mod polling;
 mod recording;
 mod report;
 mod setpoints;
@@ -47,6 +49,11 @@ enum Arguments {
     History(History),
     /// What recording everything costs those who drive devices: commits, leases, takeovers
     Recording(Recording),
+    /// What a poll costs and how punctual it is, beside libmodbus and pymodbus
+    Polling(polling::Polling),
+    /// One contestant of `polling`, which runs it
+    #[command(hide = true)]
+    PollingBuses(polling::buses::Arguments),
     /// What a supervised child costs, and how soon it runs after a crash, beside Erlang/OTP
     Supervision(supervision::Supervision),
     /// One measurement of `supervision`, which runs it
@@ -195,6 +202,8 @@ async fn main() -> anyhow::Result<()> {
         Arguments::Day(arguments) => day::run(&arguments).await,
         Arguments::History(arguments) => history::run(&arguments).await,
         Arguments::Recording(arguments) => recording::run(&arguments).await,
+        Arguments::Polling(arguments) => polling::run(&arguments).await,
+        Arguments::PollingBuses(arguments) => polling::buses::run(&arguments).await,
         Arguments::Supervision(arguments) => supervision::run(&arguments).await,
         Arguments::SupervisionProbe(arguments) => supervision::probe::run(&arguments).await,
     }

@@ -1,0 +1,45 @@
+//! Labkeeper's buses and nothing else of a node, in a process of their own, so that its processor time is theirs.
+
+use super::TAGS;
+use labkeeper_drivers::{BusHandle, BusOptions, Sink, SystemClock, buses};
+use labkeeper_model::site::{DeviceSpec, Register, Table, TagSpec, ValueType};
+use labkeeper_model::{Name, Sample};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// What the peers are told too.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// 0 is as fast as it goes
+    interval_us: u64,
+    ports: Vec<u16>,
+}
+
+/// The samples of a device's last poll, where other threads could read them.
+#[derive(Default)]
+struct Latest(Mutex<VecDeque<Sample>>);
+
+impl Sink for Latest {
+    fn sample(&self, _: &Name, _: &Name, sample: Sample) {
+        let mut latest = self.0.lock().expect("nobody panics with it");
+        latest.truncate(usize::from(TAGS) - 1);
+        latest.push_front(sample);
+    }
+}
+
+/// Polls until the process is ended.
+pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
+    let mut device = DeviceSpec { poll: Duration::from_micros(arguments.interval_us.max(1)), ..DeviceSpec::default() };
+    for n in 0..TAGS {
+        let source = Register { table: Table::Holding, address: 2 * n }.into();
+        device.tags.insert(Name::new(&format!("t{n:02}"))?, TagSpec { source, value_type: ValueType::F32, ..TagSpec::default() });
+    }
+    let name = Name::new("device")?;
+    let devices = arguments.ports.iter().map(|port| (name.clone(), DeviceSpec { address: format!("127.0.0.1:{port}"), ..device.clone() }));
+    let start =
+        |bus| BusHandle::spawn(bus, BusOptions::default(), Arc::new(Latest::default()), Arc::new(SystemClock), CancellationToken::new()).1;
+    futures::future::try_join_all(buses(devices).into_iter().map(start)).await?;
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! What a poll costs and how punctual it is, beside a loop in C on libmodbus and one in Python on pymodbus.
+
+pub(crate) mod buses;
+mod devices;
+
+use anyhow::{Context as _, ensure};
+use devices::{Devices, Score};
+use labkeeper_tests::process::Process;
+use labkeeper_tests::repo::root;
+use labkeeper_tests::{Cluster, Lab, machine, page};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Real numbers of a device, in 100 registers.
+const TAGS: u16 = 50;
+/// As fast as it goes, and 10 Hz.
+const INTERVALS: [Duration; 2] = [Duration::ZERO, Duration::from_millis(100)];
+
+/// What a poll costs.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Polling {
+    /// How many devices
+    #[arg(long, default_value_t = 200)]
+    devices: usize,
+    /// How often each of them has its turn
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Seconds of each measurement
+    #[arg(long, default_value_t = 8)]
+    seconds: u64,
+    /// Also write the report into its section of this page
+    #[arg(long)]
+    write: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Contestant {
+    Libmodbus,
+    Pymodbus,
+    Buses,
+    Node,
+}
+
+const CONTESTANTS: [(Contestant, &str); 4] = [
+    (Contestant::Libmodbus, "libmodbus"),
+    (Contestant::Pymodbus, "pymodbus"),
+    (Contestant::Buses, "Labkeeper, buses"),
+    (Contestant::Node, "Labkeeper, a whole node"),
+];
+
+type Scores = BTreeMap<(Duration, Contestant), Vec<Score>>;
+
+/// Runs the comparison, prints the report, and writes it where it was asked for.
+///
+/// # Errors
+/// When a peer is missing, or a contestant does not poll.
+#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints a report, and its progress")]
+pub(crate) async fn run(arguments: &Polling) -> anyhow::Result<()> {
+    let (dir, load) = (tempfile::tempdir()?, machine::load_average());
+    for program in ["modbus_devices", "modbus_poll"] {
+        let mut compiler = tokio::process::Command::new("cc");
+        compiler.arg(root().join(format!("benches/c/{program}.c"))).args(["-O2", "-lmodbus", "-o"]).arg(dir.path().join(program));
+        ensure!(compiler.status().await?.success(), "{program}.c does not compile: run scripts/setup-libmodbus.sh");
+    }
+    let mut scores = Scores::new();
+    for (round, interval) in (1..=arguments.rounds).flat_map(|round| INTERVALS.map(|interval| (round, interval))) {
+        // A site file has no word for "as fast as it goes".
+        for (who, name) in CONTESTANTS.into_iter().filter(|(who, _)| *who != Contestant::Node || !interval.is_zero()) {
+            let score = measure(arguments, dir.path(), who, interval).await.context(name)?;
+            eprintln!("round {round}, every {interval:?}: {name}: {score:.2?}");
+            scores.entry((interval, who)).or_default().push(score);
+        }
+    }
+    let report = report(arguments, &scores, &load);
+    println!("{report}");
+    arguments.write.as_ref().map_or(Ok(()), |path| page::write_section(path, "polling", &report))
+}
+
+async fn measure(arguments: &Polling, dir: &Path, who: Contestant, interval: Duration) -> anyhow::Result<Score> {
+    let (devices, time) = (Devices::start(&dir.join("modbus_devices"), arguments.devices).await?, Duration::from_secs(arguments.seconds));
+    let (program, first) = match who {
+        Contestant::Libmodbus => (dir.join("modbus_poll"), None),
+        Contestant::Pymodbus => {
+            (root().join("tests/.venv/bin/python"), Some(root().join("benches/python/modbus_poll.py").display().to_string()))
+        }
+        Contestant::Buses => (std::env::current_exe()?, Some("polling-buses".to_owned())),
+        Contestant::Node => {
+            let mut cluster = node(&devices.ports, interval).await?;
+            let score = devices.score(cluster.nodes[0].process()?.id(), interval, time).await?;
+            return cluster.finish().map(|()| score);
+        }
+    };
+    let interval_us = interval.as_micros().to_string();
+    let words: Vec<&str> = first.iter().chain([&interval_us]).chain(&devices.ports).map(String::as_str).collect();
+    let poller = Process::start("poller", &program, &words, &dir.join("poller.log"))?;
+    devices.score(poller.id(), interval, time).await.with_context(|| poller.log_tail(10))
+}
+
+/// One node that owns all devices. They are declared after its start, or they would be simulated.
+async fn node(ports: &[String], interval: Duration) -> anyhow::Result<Cluster> {
+    let tag = |n| format!("tags.t{n:02} = {{ register = \"holding:{}\", type = \"f32\", record = false }}\n", 2 * n);
+    let keys = format!("segment = \"hall\"\ndriver = \"modbus-tcp\"\npoll = \"{interval:?}\"\n{}", (0..TAGS).map(tag).collect::<String>());
+    let devices: String = ports.iter().map(|port| format!("\n[devices.d{port}]\naddress = \"127.0.0.1:{port}\"\n{keys}")).collect();
+    let mut cluster = Cluster::uninitialised(1, Lab::empty()).await?;
+    cluster.found().await?;
+    std::fs::write(cluster.site_file(), Lab::empty().segment("hall", "lab-a").text(&devices).site_toml())?;
+    cluster.apply().await?;
+    Ok(cluster)
+}
+
+fn median(values: impl Iterator<Item = f64>) -> f64 {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
+}
+
+fn report(Polling { devices, rounds, seconds, .. }: &Polling, scores: &Scores, load: &str) -> String {
+    let mut page = format!("{HEAD}\n- Machine: {}; load before: {load}.\n", machine::describe());
+    let _ = write!(page, "- {devices} devices; medians of {rounds} rounds of {seconds} s, ratios round by round.\n\n{COLUMNS}");
+    for ((interval, who), own) in scores {
+        let figure = |of: fn(&Score) -> f64, decimals: usize| {
+            let ratio = median(own.iter().zip(&scores[&(*interval, Contestant::Libmodbus)]).map(|(own, peer)| of(own) / of(peer)));
+            if ratio.is_nan() { " |".to_owned() } else { format!("{:.decimals$} | {ratio:.2}", median(own.iter().map(of))) }
+        };
+        let figures = [figure(|score| score.polls_per_s, 0), figure(|score| score.processor_us, 1), figure(|score| score.late_p99_ms, 2)];
+        let pace = if interval.is_zero() { "full speed" } else { "10 Hz" };
+        let _ = writeln!(page, "| {pace} | {} | {} |", CONTESTANTS[*who as usize].1, figures.join(" | "));
+    }
+    page
+}
+
+const HEAD: &str = "\
+## Polling, beside libmodbus and pymodbus
+
+Each device has a connection of its own and 100 registers: 50 real numbers, all new at each poll. The peers are one loop each, which reads
+and decodes into a table. *Buses* are Labkeeper's drivers with their schedules and health, publishing each value with time and quality into
+a table. *A whole node* adds consensus, leases, deadbands and the values that clients see; it records nothing here.
+
+Processor time is the polling process's, with the kernel's for it. Lateness is taken by the kernel at the devices, against the grid through
+each device's most punctual request, so a delay that never varies is not in it. The aims are 15 us a poll and 1.2 ms.
+";
+
+const COLUMNS: &str = "\
+| pace | who | polls/s | x libmodbus | processor, us a poll | x libmodbus | p99 lateness, ms | x libmodbus |
+|---|---|--:|--:|--:|--:|--:|--:|
+";

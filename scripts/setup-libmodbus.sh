@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# The peer of the benchmark of polling, as Debian ships it. Only `make bench` needs it.
+set -euo pipefail
+
+[ -e /usr/include/modbus/modbus.h ] && exit 0
+if [ "$(id -u)" -ne 0 ]; then
+    echo "libmodbus is missing; install it (apt-get install libmodbus-dev) or run as root" >&2
+    exit 1
+fi
+apt-get update -qq
+DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends libmodbus-dev
