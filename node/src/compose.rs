@@ -16,7 +16,8 @@
 //!       ├── segments     one subtree for each segment that is kept: its buses, its control, its alarms
 //!       ├── keeper       takes segments and lets go of them
 //!       ├── probes       tries other nodes' devices, when it is asked to
-//!       └── own-alarms   says what is wrong with this node: its clock, its disk
+//!       ├── own-alarms   says what is wrong with this node: its clock, its disk
+//!       └── publish      tells MQTT brokers the tags of the segments that are kept
 //! ```
 //!
 //! Stopped in reverse: connections to devices are closed before the session is ended, and that before leadership is handed over. A node
@@ -87,6 +88,7 @@ fn tree(parts: &Parts) -> SupervisorSpec {
         parts.worker("keeper", |parts, actor| keeper::run(parts.owner(), actor)),
         parts.worker("probes", |parts, actor| probes::run(parts.probes(), actor)),
         parts.worker("own-alarms", |parts, actor| own_alarms::run(parts.own_alarms(), actor)),
+        parts.worker("publish", |parts, actor| crate::publish::run(parts.owner(), parts.unpublished, actor)),
     ];
     let ownership = SupervisorSpec { strategy: Strategy::RestForOne, ..one_for_one(ownership) };
     // A planned stop waits for another node to take leadership over, some ten milliseconds, two seconds at most.

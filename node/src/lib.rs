@@ -4,7 +4,7 @@
 //!  main ──► cli ──► compose ──► api        gRPC and HTTP: what clients and browsers see
 //!                       │  ──► telemetry  samples of all nodes, merged; fan-out to watchers      (labkeeper-field)
 //!                       │  ──► ownership  which segments do I keep? drive them, report           (labkeeper-field)
-//!                       └────► notify, observe, sinks
+//!                       └────► notify, observe, publish, sinks
 //! ```
 //!
 //! It is the only crate that sees all of them. Decisions live in pure crates (`ownership`, `detect`) and files
@@ -17,6 +17,7 @@ pub mod notify;
 pub mod observe;
 pub mod own_data;
 mod parts;
+mod publish;
 mod secret;
 #[cfg(any(feature = "postgres", feature = "nats"))]
 pub mod sinks;

@@ -3,7 +3,8 @@
 use crate::notify::NotifyContext;
 use crate::observe::own_alarms::OwnAlarmsContext;
 use crate::observe::rate;
-use crate::start;
+use crate::publish::Trouble;
+use crate::{secret, start};
 use labkeeper_api::cluster::Membership;
 use labkeeper_api::commands::Commands;
 use labkeeper_api::commit::Entrance;
@@ -14,6 +15,7 @@ use labkeeper_api::http::{self, HttpState};
 use labkeeper_api::status::StatusSource;
 use labkeeper_api::tags::Tags;
 use labkeeper_config::{HistoryConfig, NodeConfig};
+use labkeeper_drivers::mqtt;
 use labkeeper_field::ownership::context::OwnerContext;
 use labkeeper_field::ownership::probes::ProbeContext;
 use labkeeper_field::ownership::reporter::Reports;
@@ -41,6 +43,8 @@ pub(crate) struct Parts {
     pub(crate) cluster: Cluster,
     /// What owners say about commands, on its way into the log.
     pub(crate) reports: Reports,
+    /// Why tags do not get to a broker.
+    pub(crate) unpublished: Trouble,
     config: Arc<NodeConfig>,
     me: NodeInfo,
     listeners: Arc<Listeners>,
@@ -91,6 +95,7 @@ impl Parts {
         Ok(Self {
             entrance: Entrance::new(cluster.clone()),
             reports: Reports::default(),
+            unpublished: Trouble::default(),
             config: Arc::new(config),
             listeners: Arc::new(Listeners { grpc, http }),
             latest,
@@ -230,7 +235,21 @@ impl Parts {
             taken: self.status.taken.clone(),
             reports: self.reports.sender.clone(),
             board: self.status.board.clone(),
+            mqtt: self.mqtt(),
         }
+    }
+
+    fn mqtt(&self) -> mqtt::Access {
+        let [.., a, b, c, d] = self.cluster.identity().map(|identity| identity.site_id).unwrap_or_default();
+        let password = self.config.mqtt_password_file.clone().map(|file| -> mqtt::Password {
+            Arc::new(move || {
+                let file = file.clone();
+                Box::pin(
+                    async move { secret::aside(&file, secret::password).await.map_err(|why| format!("node.mqtt_password_file: {why}")) },
+                )
+            })
+        });
+        mqtt::Access { site: u32::from_be_bytes([a, b, c, d]), password, certificates: self.config.mqtt_ca_file.clone() }
     }
 
     pub(crate) fn probes(&self) -> ProbeContext {
@@ -244,6 +263,7 @@ impl Parts {
             config: self.config.clone(),
             recorder: self.history.recorder().clone(),
             tenure: self.tenure.clone(),
+            unpublished: self.unpublished.subscribe(),
         }
     }
 

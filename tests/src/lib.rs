@@ -31,6 +31,7 @@ pub mod linear;
 pub mod load;
 pub mod machine;
 pub mod mail_server;
+pub mod mosquitto;
 pub mod nats;
 pub mod nemesis;
 pub mod network;

@@ -5,10 +5,12 @@
 use super::commit::{Entrance, commit_and_see, once};
 use super::request::tag;
 use crate::error::ApiError;
+use crate::tags::Tags;
+use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::explain::{Reason, Weight};
 use labkeeper_machine::interlocks::Standing;
 use labkeeper_machine::{Command, InterlockCommand};
-use labkeeper_model::{ErrorCode, Name, Timestamp};
+use labkeeper_model::{ErrorCode, Name, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 
@@ -54,11 +56,20 @@ pub async fn restore(cluster: &Entrance, request: v1::RestoreInterlockRequest) -
 ///
 /// # Errors
 /// It is not the name of a tag.
-pub fn explain(cluster: &Cluster, request: &v1::ExplainTagRequest) -> Result<v1::ExplainTagResponse, ApiError> {
+pub fn explain(tags: &Tags, request: &v1::ExplainTagRequest) -> Result<v1::ExplainTagResponse, ApiError> {
     let tag = tag(&request.tag)?;
-    let reasons = cluster.read(|machine| machine.explain(&tag, &request.actor));
+    let mut reasons = tags.cluster.read(|machine| machine.explain(&tag, &request.actor));
+    reasons.extend(tags.with_readings(|_, readings| not_read(readings, &tag)));
     let refused = reasons.iter().any(|reason| reason.weight == Weight::Refuses);
     Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(reason).collect() })
+}
+
+/// Why a tag is not read well, if its device or its driver has said so.
+fn not_read(readings: &Readings<'_>, tag: &TagPath) -> Option<Reason> {
+    let (device, _) = readings.machine.site().tag(tag)?;
+    let quality = readings.sample(tag, device).quality;
+    let why = Some(readings.why(tag, quality)).filter(|why| !why.is_empty())?;
+    Some(Reason { weight: Weight::Tells, about: "device", code: None, message: format!("{tag} reads {quality}: {why}") })
 }
 
 async fn done(cluster: &Entrance, id: &str, interlock: &Name, command: InterlockCommand) -> Result<v1::InterlockResponse, ApiError> {

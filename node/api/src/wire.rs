@@ -19,7 +19,8 @@ pub fn access(access: Access) -> v1::Access {
 #[must_use]
 pub fn reading(readings: &Readings<'_>, path: &TagPath, device: &DeviceSpec, tag: &TagSpec) -> v1::TagReading {
     let sample = tag.access.is_readable().then(|| readings.sample(path, device));
-    v1::TagReading { sample: sample.as_ref().map(Into::into), ..bare_reading(readings.machine, path, device, tag) }
+    let why = sample.as_ref().map(|sample| readings.why(path, sample.quality)).unwrap_or_default();
+    v1::TagReading { sample: sample.as_ref().map(Into::into), why, ..bare_reading(readings.machine, path, device, tag) }
 }
 
 /// The same without its sample: what changes only with the replicated state.
@@ -28,14 +29,16 @@ pub fn bare_reading(machine: &Machine, path: &TagPath, device: &DeviceSpec, tag:
     v1::TagReading {
         tag: path.to_string(),
         unit: tag.unit.clone(),
+        labels: tag.labels.0.clone(),
         sample: None,
+        why: String::new(),
         owner: machine.ownership(path.segment()).owner.map(|id| machine.node_name(id)).unwrap_or_default(),
         access: access(tag.access).into(),
         limits: tag.limits.map(|l| v1::Limits { min: l.min, max: l.max }),
         setpoint: machine.setpoint(path).map(|set| setpoint(set)),
         description: tag.description.clone(),
         r#type: tag.value_type.to_string(),
-        poll_ms: u64::try_from(device.poll.as_millis()).unwrap_or(u64::MAX),
+        poll_ms: u64::try_from(device.poll_of(tag).as_millis()).unwrap_or(u64::MAX),
         drift: machine.drift(path).map(drift),
         hold: machine.hold(path).map(hold),
         rung: device.fencing.rung().to_string(),
@@ -115,6 +118,7 @@ pub fn command(machine: &Machine, record: &CommandRecord) -> v1::Command {
         id: record.id.to_string(),
         tag: record.tag.to_string(),
         value: Some(record.accepted.as_ref().unwrap_or(&record.asked).into()),
+        label: record.accepted.as_ref().and_then(|value| machine.site().label(&record.tag, value)).unwrap_or_default().to_owned(),
         revision: record.revision,
         state: v1::CommandState::from(state).into(),
         error: record.error.as_ref().map(Into::into),

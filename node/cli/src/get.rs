@@ -3,7 +3,7 @@
 use super::client::{ANSWER_BYTES_MAX, Client, ClientArgs, PAGE, Repeat};
 use super::error::CliError;
 use super::output::{Form, Output};
-use super::reading::Reading;
+use super::reading::{Reading, reasons};
 use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Selector, TagPath};
 use labkeeper_proto::v1;
@@ -40,7 +40,8 @@ pub(super) async fn run(args: GetArgs) -> Result<(), CliError> {
         (false, several) => {
             let now = clock::now();
             let rows = several.iter().map(|reading| reading.row(now));
-            output.table(&std::iter::once(Reading::heads()).chain(rows).collect::<Vec<_>>())
+            output.table(&std::iter::once(Reading::heads()).chain(rows).collect::<Vec<_>>())?;
+            reasons(several).iter().try_for_each(|line| output.line(line))
         }
     }
 }
@@ -57,7 +58,8 @@ fn is_one_tag(texts: &[String]) -> bool {
     matches!(texts, [one] if TagPath::parse(one).is_ok())
 }
 
-async fn fetch(client: &Client, tags: &[String], linearizable: bool) -> Result<Vec<Reading>, CliError> {
+/// All pages of the tags that the globs select.
+pub(super) async fn fetch(client: &Client, tags: &[String], linearizable: bool) -> Result<Vec<Reading>, CliError> {
     let mut request = v1::GetTagsRequest { selectors: tags.to_vec(), linearizable, page_size: PAGE, ..Default::default() };
     let mut readings = vec![];
     loop {

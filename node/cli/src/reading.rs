@@ -5,16 +5,20 @@ use super::field::{Drift, DriftJson, Hold, HoldJson};
 use super::output::row;
 use super::ramp::{Ramp, RampJson};
 use super::value;
+use labkeeper_model::site::Labels;
 use labkeeper_model::{BadReason, ErrorCode, Quality, Sample, Timestamp, Value};
 use labkeeper_proto::convert::{command_state, value_opt};
 use labkeeper_proto::v1;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// A reading in JSON. Its keys are a promise.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct ReadingJson {
     tag: String,
     value: serde_json::Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    label: Option<String>,
     unit: String,
     quality: &'static str,
     time: Option<String>,
@@ -24,6 +28,8 @@ pub(super) struct ReadingJson {
     hold: Option<HoldJson>,
     fencing: Option<String>,
     ramp: Option<RampJson>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    why: String,
 }
 
 /// A tag's setpoint in JSON. Its keys are a promise.
@@ -42,6 +48,7 @@ pub(super) struct Reading {
     /// `segment/device/tag`.
     pub(super) tag: String,
     unit: String,
+    labels: Labels,
     sample: Sample,
     owner: Option<String>,
     setpoint: Option<Setpoint>,
@@ -49,6 +56,8 @@ pub(super) struct Reading {
     hold: Option<Hold>,
     fencing: Option<String>,
     ramp: Option<Ramp>,
+    /// Why the sample is not good, in the words of the device or its driver; or empty.
+    pub(super) why: String,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -77,7 +86,9 @@ impl TryFrom<v1::TagReading> for Reading {
         Ok(Self {
             sample: sample(wire.sample)?,
             tag: wire.tag,
+            why: wire.why,
             unit: wire.unit,
+            labels: Labels(wire.labels),
             owner: (!wire.owner.is_empty()).then_some(wire.owner),
             setpoint: setpoint.transpose()?,
             drift: wire.drift.map(TryInto::try_into).transpose()?,
@@ -117,6 +128,7 @@ impl Reading {
         ReadingJson {
             tag: self.tag.clone(),
             value: value::to_json(self.sample.value.as_ref()),
+            label: self.sample.value.as_ref().and_then(|value| self.labels.word(value)).map(str::to_owned),
             unit: self.unit.clone(),
             quality: self.sample.quality.as_str(),
             time: (self.sample.time != Timestamp(0)).then(|| value::time(self.sample.time)),
@@ -132,6 +144,7 @@ impl Reading {
             hold: self.hold.as_ref().map(Hold::json),
             fencing: self.fencing.clone(),
             ramp: self.ramp.as_ref().map(Ramp::json),
+            why: self.why.clone(),
         }
     }
 
@@ -147,7 +160,7 @@ impl Reading {
         let age = if self.sample.time == Timestamp(0) { "-".to_owned() } else { value::age(self.sample.time, now) };
         vec![
             self.tag.clone(),
-            value::to_text(self.sample.value.as_ref()),
+            self.shown(self.sample.value.as_ref()),
             self.unit.clone(),
             self.sample.quality.to_string(),
             age,
@@ -156,11 +169,16 @@ impl Reading {
         ]
     }
 
+    /// A value of this tag for people: its label, if it has one.
+    fn shown(&self, value: Option<&Value>) -> String {
+        value.and_then(|value| self.labels.word(value)).map_or_else(|| value::to_text(value), str::to_owned)
+    }
+
     /// The setpoint, how far it has got, and what a takeover changed about it: "12.5 (verified), device had 20, held",
     /// and where it is on its way.
     fn setpoint_in_words(&self) -> String {
-        let setpoint = self.setpoint.as_ref().map(|s| format!("{} ({})", value::to_text(s.value.as_ref()), s.state));
-        let drift = self.drift.as_ref().map(|drift| format!("device had {}", value::to_text(drift.actual.as_ref())));
+        let setpoint = self.setpoint.as_ref().map(|s| format!("{} ({})", self.shown(s.value.as_ref()), s.state));
+        let drift = self.drift.as_ref().map(|drift| format!("device had {}", self.shown(drift.actual.as_ref())));
         let held = self.hold.as_ref().map(|_| "held".to_owned());
         let ramp = self.ramp.as_ref().map(Ramp::in_words).filter(|words| !words.is_empty());
         setpoint.into_iter().chain(ramp).chain(drift).chain(held).collect::<Vec<_>>().join(", ")
@@ -170,14 +188,26 @@ impl Reading {
     #[must_use]
     pub(super) fn line(&self) -> String {
         let time = if self.sample.time == Timestamp(0) { "-".to_owned() } else { value::time(self.sample.time) };
-        let value = value::to_text(self.sample.value.as_ref());
-        [time.as_str(), &self.tag, &value, &self.unit, self.sample.quality.as_str()]
+        let value = self.shown(self.sample.value.as_ref());
+        [time.as_str(), &self.tag, &value, &self.unit, self.sample.quality.as_str(), &self.why]
             .iter()
             .filter(|s| !s.is_empty())
             .copied()
             .collect::<Vec<_>>()
             .join("  ")
     }
+}
+
+/// Why tags are not good, a line for each reason: a device that does not answer has the same one for all its tags.
+pub(super) fn reasons(readings: &[Reading]) -> Vec<String> {
+    let mut tags_of: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
+    for reading in readings.iter().filter(|reading| !reading.why.is_empty()) {
+        tags_of.entry(&reading.why).and_modify(|(_, more)| *more += 1).or_insert((&reading.tag, 0));
+    }
+    let line = |(why, (tag, more))| if more == 0 { format!("{tag}: {why}") } else { format!("{tag} and {more} more: {why}") };
+    let mut lines: Vec<String> = tags_of.into_iter().map(line).collect();
+    lines.sort();
+    lines
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! What a node says about itself, as alarms: its clock is apart from the site's time, its disk is nearly full, states differ, its history has no
-//! room.
+//! room, its tags do not get to a broker.
 //!
 //! Level-triggered: what is found is compared with what the replicated state has, and said again until that agrees.
 
@@ -36,6 +36,8 @@ pub struct OwnAlarmsContext {
     pub me: NodeId,
     /// Its settings.
     pub config: Arc<NodeConfig>,
+    /// Why its tags do not get to a broker, if they do not.
+    pub unpublished: tokio::sync::watch::Receiver<Option<String>>,
     /// Its history.
     pub recorder: Arc<Recorder>,
     /// Whether it has a session: a node that catches up compares nothing.
@@ -48,7 +50,7 @@ pub struct OwnAlarmsContext {
 /// None; a panic is its supervisor's to see.
 pub async fn run(context: OwnAlarmsContext, actor: Context) -> Result<(), ChildError> {
     actor.ready();
-    let Some([clock_id, disk_id, states_id, room_id, stuck_id]) = ids(&context.config.name) else { return Ok(()) };
+    let Some([clock_id, disk_id, states_id, room_id, stuck_id, publish_id]) = ids(&context.config.name) else { return Ok(()) };
     let [clock_said, disk_said, room_said] = [&clock_id, &disk_id, &room_id].map(|alarm| was_said(&context.cluster, alarm));
     let (mut clock, mut disk, mut room) = (ClockWatch::new(clock_said), DiskWatch::new(disk_said), HistoryWatch::new(room_said));
     let look = async {
@@ -62,6 +64,7 @@ pub async fn run(context: OwnAlarmsContext, actor: Context) -> Result<(), ChildE
                 compared_states(&context.cluster).map(|(found, text)| (states_id.clone(), found, text)),
                 room_left(&context, &mut room).map(|(found, text)| (room_id.clone(), found, text)),
                 stuck(&context).map(|(found, text)| (stuck_id.clone(), found, text)),
+                Some(context.unpublished.borrow().clone()).map(|why| (publish_id.clone(), why.is_some(), why.unwrap_or_default())),
             ];
             say(&context, session, words.into_iter().flatten()).await;
         }
@@ -70,9 +73,16 @@ pub async fn run(context: OwnAlarmsContext, actor: Context) -> Result<(), ChildE
     Ok(())
 }
 
-fn ids(node: &Name) -> Option<[AlarmId; 5]> {
+fn ids(node: &Name) -> Option<[AlarmId; 6]> {
     let of_kind = |kind: &str| Some(AlarmId::system(&Name::new(kind).ok()?, node));
-    Some([of_kind("clock")?, of_kind("disk")?, of_kind("states")?, of_kind("history-room")?, of_kind("not-recorded")?])
+    Some([
+        of_kind("clock")?,
+        of_kind("disk")?,
+        of_kind("states")?,
+        of_kind("history-room")?,
+        of_kind("not-recorded")?,
+        of_kind("not-published")?,
+    ])
 }
 
 /// Whether the nodes' states differ and no majority says which is right. Nothing at level 1, where states are not compared.

@@ -63,6 +63,6 @@ impl InterlockService for Services {
     }
 
     async fn explain_tag(&self, request: Request<v1::ExplainTagRequest>) -> Result<Response<v1::ExplainTagResponse>, Status> {
-        Ok(Response::new(interlocks::explain(&self.cluster, request.get_ref())?))
+        Ok(Response::new(interlocks::explain(&self.tags, request.get_ref())?))
     }
 }

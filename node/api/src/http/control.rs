@@ -67,5 +67,5 @@ struct ExplainQuery {
 
 async fn explain(State(state): State<HttpState>, query: Parameters<ExplainQuery>) -> Answer<v1::ExplainTagResponse> {
     let ExplainQuery { tag, actor } = parameters(query)?;
-    Ok(Json(interlocks::explain(&state.services.cluster, &v1::ExplainTagRequest { tag, actor })?))
+    Ok(Json(interlocks::explain(&state.services.tags, &v1::ExplainTagRequest { tag, actor })?))
 }

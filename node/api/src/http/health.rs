@@ -43,8 +43,16 @@ pub(super) async fn readyz(State(state): State<HttpState>, headers: HeaderMap) -
 
 /// Figures: as OpenMetrics for who asks for it, else in Prometheus' own format.
 pub(super) async fn metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {
-    let text = state.metrics.encode(&state.services.status);
-    let (kind, text) = match preferred(&headers, &["text/plain", "application/openmetrics-text"]) {
+    as_asked(&headers, state.metrics.encode(&state.services.status))
+}
+
+/// The tags that this node owns, in the same forms.
+pub(super) async fn tags(State(state): State<HttpState>, headers: HeaderMap) -> Response {
+    as_asked(&headers, super::tag_metrics::of_owned(&state.services.tags))
+}
+
+fn as_asked(headers: &HeaderMap, text: String) -> Response {
+    let (kind, text) = match preferred(headers, &["text/plain", "application/openmetrics-text"]) {
         0 => ("text/plain; version=0.0.4; charset=utf-8", prometheus(&text)),
         _ => ("application/openmetrics-text; version=1.0.0; charset=utf-8", text),
     };

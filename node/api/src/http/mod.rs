@@ -17,7 +17,7 @@
 //! | `POST /api/v1/history?zone=ZONE&undeclared=true&actor=NAME&source=TEXT` | samples that were measured elsewhere, as a sheet |
 //! | `GET /api/v1/live` | the live socket |
 //! | `GET /lite?selector=GLOB` | the lab on one page without JavaScript |
-//! | `GET /healthz`, `GET /readyz`, `GET /metrics` | for machines, as text, JSON or OpenMetrics |
+//! | `GET /healthz`, `GET /readyz`, `GET /metrics`, `GET /metrics/tags` | for machines, as text, JSON or OpenMetrics |
 //! | everything else | the web UI |
 
 mod accept;
@@ -35,6 +35,7 @@ pub mod metrics;
 mod notices;
 mod operate;
 mod routes;
+mod tag_metrics;
 
 use crate::grpc::Services;
 use axum::Router;
@@ -105,6 +106,7 @@ fn router(state: HttpState) -> Router {
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
         .route("/metrics", get(health::metrics))
+        .route("/metrics/tags", get(health::tags))
         .fallback(assets::serve)
         // The page is a third as large then, and what is declared of 10,000 tags a tenth: seconds on a slow line.
         .layer(CompressionLayer::new())

@@ -13,7 +13,7 @@ use super::{columns, parts};
 use axum::body::Bytes;
 use labkeeper_field::telemetry::deadband::REPORT_INTERVAL_MAX;
 use labkeeper_field::telemetry::latest::Measured;
-use labkeeper_field::telemetry::readings::{Circumstances, judge, quality};
+use labkeeper_field::telemetry::readings::{Circumstances, judge, quality, why};
 use labkeeper_model::{TagPath, Timestamp};
 use labkeeper_proto::v1;
 use prost::Message as _;
@@ -138,7 +138,7 @@ impl Picture {
         self.devices.clear();
         for (row, declared) in self.rows.iter_mut().zip(all) {
             let same_device = |(tag, _): &(TagPath, Duration)| (tag.segment(), tag.device()) == (row.path.segment(), row.path.device());
-            if !self.devices.last().is_some_and(same_device) {
+            if !self.devices.last().filter(|(_, poll)| *poll == declared.poll).is_some_and(same_device) {
                 self.devices.push((declared.path.clone(), declared.poll));
             }
             row.device = self.devices.len() - 1;
@@ -173,12 +173,14 @@ impl Picture {
             let Some(row) = self.place(id, &path).map(|place| &mut self.rows[place]).filter(|row| row.is_readable) else { continue };
             row.measured = Some(measured);
             self.came += u64::from(row.show(at[row.device], self.step));
+            self.readings_changed = self.readings_changed.max(row.reading_changed);
         }
         if judges_all {
             for row in self.rows.iter_mut().filter(|row| row.is_readable) {
                 let worth = v1::Quality::from(quality(row.measured.as_ref(), at[row.device]));
                 if row.shown.sample.as_ref().is_none_or(|shown| shown.quality() != worth) {
                     self.came += u64::from(row.show(at[row.device], self.step));
+                    self.readings_changed = self.readings_changed.max(row.reading_changed);
                 }
             }
         }
@@ -294,7 +296,9 @@ impl Row {
     }
 
     /// Whether that is news.
-    fn amend(&mut self, reading: v1::TagReading, step: u64) -> bool {
+    fn amend(&mut self, mut reading: v1::TagReading, step: u64) -> bool {
+        // The words come with samples, not from the replicated state.
+        reading.why.clone_from(&self.reading.why);
         let is_news = self.reading != reading;
         if is_news {
             (self.reading, self.reading_changed) = (reading, step);
@@ -309,7 +313,12 @@ impl Row {
     /// Shows the latest sample for what it is worth, if it says anything new: an unchanged one does once a second, so that a watcher can tell
     /// "unchanged" from "gone".
     fn show(&mut self, at: Circumstances, step: u64) -> bool {
-        let sample = v1::Sample::from(&judge(self.measured.clone(), at));
+        let sample = judge(self.measured.clone(), at);
+        let why = why(self.measured.as_ref(), sample.quality);
+        if self.reading.why != why {
+            (self.reading.why, self.reading_changed) = (why.to_owned(), step);
+        }
+        let sample = v1::Sample::from(&sample);
         let is_news = self.shown.sample.as_ref().is_none_or(|shown| {
             // A new owner's clock may be behind.
             let silence = Duration::from_nanos(sample.time_unix_ns.abs_diff(shown.time_unix_ns));

@@ -27,7 +27,8 @@ impl Lab {
 
     fn measure(&mut self, values: &[(usize, f64)]) {
         let time = Timestamp::from_millis(self.now_ms);
-        let measured = |value| Measured { origin: 1, sample: Sample { time, value: Some(Value::F64(value)), quality: Quality::Good } };
+        let measured =
+            |value| Measured { origin: 1, sample: Sample { time, value: Some(Value::F64(value)), quality: Quality::Good }, why: None };
         let fresh = values.iter().map(|(tag, value)| (u32::try_from(*tag).expect("few tags"), path(*tag), measured(*value))).collect();
         self.judge(fresh, false);
     }
@@ -69,6 +70,23 @@ impl Client {
         }
         samples
     }
+}
+
+#[test]
+fn a_devices_words_are_told_once_and_go_with_what_they_explain() {
+    let mut lab = Lab::new(2);
+    let (order, _) = lab.picture.snapshot(&mut Seen::default());
+    let mut told = |origin| {
+        let since = lab.picture.step();
+        lab.step(&[]);
+        lab.picture.amend(&path(1), declared(1).reading);
+        let sample = Sample { time: Timestamp(0), value: None, quality: Quality::Bad(labkeeper_model::BadReason::DeviceError) };
+        lab.judge(vec![(1, path(1), Measured { origin, sample, why: Some("overload".into()) })], false);
+        lab.picture.changes(since, order).expect("the same order").into_iter().map(|(_, reading)| reading.why).collect::<Vec<_>>()
+    };
+    assert_eq!(told(1), ["overload"]);
+    assert_eq!(told(1), [""; 0]);
+    assert_eq!(told(2), [""], "the words of somebody who is not the owner");
 }
 
 #[test]

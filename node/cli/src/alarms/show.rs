@@ -22,11 +22,36 @@ pub(super) struct ShowArgs {
 /// There is no such alarm, or no node answers.
 pub(super) async fn run(args: ShowArgs) -> Result<(), CliError> {
     let request = v1::ListAlarmsRequest { all: true, alarms: vec![args.alarm.clone()], ..Default::default() };
-    let list = ListJson::try_from(super::fetch(&Client::new(&args.client)?, request).await?)?;
+    let client = Client::new(&args.client)?;
+    let list = ListJson::try_from(super::fetch(&client, request).await?)?;
     let missing = || CliError::failed(ErrorCode::UnknownAlarm, format!("the site has no alarm {:?}", args.alarm));
     let alarm = list.alarms.first().ok_or_else(missing)?;
     let output = Output { json: args.client.json };
-    if output.json { output.json(alarm, Form::Document) } else { lines(alarm).iter().try_for_each(|line| output.line(line)) }
+    let why = why(&client, &alarm.alarm).await;
+    if output.json {
+        return output.json(&ShownJson { alarm, why }, Form::Document);
+    }
+    lines(alarm).into_iter().chain(why.iter().map(|why| format!("  why: {why}"))).try_for_each(|line| output.line(line))
+}
+
+/// An alarm, and why what it is about is not read. The keys are a promise.
+#[derive(serde::Serialize)]
+struct ShownJson<'a> {
+    #[serde(flatten)]
+    alarm: &'a AlarmJson,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    why: Vec<String>,
+}
+
+/// What the tag or the device of an alarm says at present, if it is not read well.
+async fn why(client: &Client, alarm: &str) -> Vec<String> {
+    let about = match alarm.split('/').collect::<Vec<_>>()[..] {
+        [segment, device, "comm-fault"] => format!("{segment}/{device}/*"),
+        [segment, device, tag, _] => format!("{segment}/{device}/{tag}"),
+        _ => return vec![],
+    };
+    // The alarm is shown also if its tags cannot be had: a device may have none.
+    crate::get::fetch(client, &[about], false).await.map(|readings| crate::reading::reasons(&readings)).unwrap_or_default()
 }
 
 /// As rows of a table, the first one their heads.

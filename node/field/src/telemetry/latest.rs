@@ -21,6 +21,8 @@ pub struct Measured {
     pub origin: NodeId,
     /// What it measured.
     pub sample: Sample,
+    /// Why that is not good, in the words of the device or its driver.
+    pub why: Option<Arc<str>>,
 }
 
 /// The table.
@@ -62,12 +64,12 @@ impl Latest {
     }
 
     /// Puts a sample in and marks it for every watcher that wants it. Never waits for a watcher.
-    pub fn publish(&self, id: u32, origin: NodeId, sample: Sample) {
+    pub fn publish(&self, id: u32, origin: NodeId, sample: Sample, why: Option<Arc<str>>) {
         let path = {
             let mut tags = self.tags.write();
             let Some(row) = tags.rows.get_mut(id as usize) else { return };
             let is_good = sample.quality == Quality::Good;
-            let former = row.measured.replace(Measured { origin, sample });
+            let former = row.measured.replace(Measured { origin, sample, why });
             if is_good {
                 row.good = None;
             } else if let Some(former) = former.filter(|former| former.sample.quality == Quality::Good) {
@@ -150,10 +152,10 @@ mod tests {
         let (latest, tag) = (Latest::default(), path("s/d/a"));
         let id = latest.id(&tag);
         for quality in [Quality::Good, Quality::Bad(BadReason::Timeout), Quality::Bad(BadReason::CommFailure)] {
-            latest.publish(id, 1, Sample { quality, ..sample(7.0) });
+            latest.publish(id, 1, Sample { quality, ..sample(7.0) }, None);
             assert_eq!(latest.last_good(&tag), Some(sample(7.0)), "{quality}");
         }
-        latest.publish(id, 1, sample(8.0));
+        latest.publish(id, 1, sample(8.0), None);
         assert_eq!(latest.last_good(&tag), Some(sample(8.0)));
     }
 
@@ -163,9 +165,9 @@ mod tests {
         let watcher = latest.subscribe(Filter::default());
         let (a, b) = (latest.id(&path("s/d/a")), latest.id(&path("s/d/b")));
         for i in 0..1000 {
-            latest.publish(a, 1, sample(f64::from(i)));
+            latest.publish(a, 1, sample(f64::from(i)), None);
         }
-        latest.publish(b, 1, sample(7.0));
+        latest.publish(b, 1, sample(7.0), None);
         let rows = latest.rows(&watcher.take());
         assert_eq!(rows.iter().map(|r| r.2.sample.clone()).collect::<Vec<_>>(), [sample(999.0), sample(7.0)]);
         assert_eq!(watcher.skipped(), 999);
@@ -176,7 +178,7 @@ mod tests {
     fn a_watcher_starts_with_the_whole_picture_of_what_it_wants() {
         let latest = Latest::default();
         for (tag, origin) in [("cryo/d/t", 1), ("vacuum/d/p", 2), ("cryo/d/u", 2)] {
-            latest.publish(latest.id(&path(tag)), origin, sample(1.0));
+            latest.publish(latest.id(&path(tag)), origin, sample(1.0), None);
         }
         let names = |filter| latest.rows(&latest.subscribe(filter).take()).into_iter().map(|r| r.1.to_string()).collect::<Vec<_>>();
         assert_eq!(names(Filter::by_selectors(vec![Selector::parse("cryo").expect("a selector")])), ["cryo/d/t", "cryo/d/u"]);
@@ -189,7 +191,7 @@ mod tests {
         let watcher = latest.subscribe(Filter::default());
         let publisher = latest.clone();
         let waiting = tokio::spawn(async move { watcher.changed().await });
-        publisher.publish(publisher.id(&path("s/d/a")), 1, sample(1.0));
+        publisher.publish(publisher.id(&path("s/d/a")), 1, sample(1.0), None);
         waiting.await.expect("woken");
     }
 }

@@ -24,3 +24,4 @@ pub mod readings;
 pub mod relay;
 pub mod sink;
 pub mod subscription;
+pub mod words;

@@ -24,8 +24,8 @@ const ALIVE_EVERY: Duration = Duration::from_millis(500);
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Pause before a lost stream is made anew.
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
-/// Most samples in one message: at 60 bytes each half a megabyte, under gRPC's limit of four.
-const MESSAGE_SAMPLES_MAX: usize = 8_000;
+/// Most samples in one message: 60 bytes each as a rule; with the longest name, text and words 900, which are 3.6 MB of gRPC's four.
+const MESSAGE_SAMPLES_MAX: usize = 4_000;
 
 /// Keeps one stream from every other node of the site, for ever.
 pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<Latest>, peers: Arc<Peers>) {
@@ -87,7 +87,7 @@ async fn follow_once(
             if let Some(sample) = owned.sample.and_then(|sample| Sample::try_from(sample).ok())
                 && current.contains(path.segment())
             {
-                latest.publish(*tag, id, sample);
+                latest.publish(*tag, id, sample, (!owned.why.is_empty()).then(|| owned.why.into()));
             }
         }
     }
@@ -139,7 +139,8 @@ fn message(latest: &Latest, cluster: &Cluster, me: NodeId, pending: &[u32], ids:
             response.names.push(path.to_string());
             fresh
         });
-        response.samples.push(v1::OwnedSample { id, sample: Some((&measured.sample).into()) });
+        let why = measured.why.as_deref().unwrap_or_default().to_owned();
+        response.samples.push(v1::OwnedSample { id, sample: Some((&measured.sample).into()), why });
     }
     response
 }

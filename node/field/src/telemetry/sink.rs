@@ -5,9 +5,10 @@ use super::deadband::Deadband;
 use super::fresh::{Fresh, FreshTag};
 use super::intake::{Inlet, Intake};
 use super::latest::Latest;
+use super::words;
 use labkeeper_drivers::bus::{BusSpec, Sink};
 use labkeeper_host::clock;
-use labkeeper_model::{Name, NodeId, Sample, TagPath};
+use labkeeper_model::{Name, NodeId, Quality, Sample, TagPath};
 use labkeeper_recorder::Recording;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ struct TagSink {
     id: u32,
     deadband_width: f64,
     deadband: Mutex<Deadband>,
+    why: Mutex<Option<Arc<str>>>,
     fresh: Option<FreshTag>,
     alarms: Option<Inlet>,
     recorded: Option<Arc<labkeeper_recorder::Inlet>>,
@@ -53,7 +55,8 @@ impl BusSink {
                 let path = TagPath::new(&device.segment, name, tag);
                 let (id, fresh, alarms) = (latest.id(&path), fresh.tag(&path).cloned(), intake.inlet(&path));
                 let recorded = recording.inlet(&path).cloned();
-                (tag.clone(), TagSink { id, deadband_width: spec.deadband, deadband: Mutex::default(), fresh, alarms, recorded })
+                let (deadband, why) = Default::default();
+                (tag.clone(), TagSink { id, deadband_width: spec.deadband, deadband, why, fresh, alarms, recorded })
             });
             (name.clone(), tags.collect())
         });
@@ -66,6 +69,13 @@ impl Sink for BusSink {
         if let Some(tag) = self.tags.get(device).and_then(|tags| tags.get(tag)?.fresh.as_ref()) {
             tag.lock().forget_good();
         }
+    }
+
+    fn why(&self, device: &Name, tag: &Name, words: Option<&str>) {
+        let Some(row) = self.tags.get(device).and_then(|tags| tags.get(tag)) else { return };
+        *row.why.lock() = words.map(words::fit);
+        // Other words are news, also with the same quality.
+        *row.deadband.lock() = Deadband::default();
     }
 
     fn sample(&self, device: &Name, tag: &Name, sample: Sample) {
@@ -82,7 +92,8 @@ impl Sink for BusSink {
             alarms.offer(&sample);
         }
         if row.deadband.lock().passes(&sample, row.deadband_width) {
-            self.latest.publish(row.id, self.me, sample);
+            let why = if sample.quality == Quality::Good { None } else { row.why.lock().clone() };
+            self.latest.publish(row.id, self.me, sample, why);
         }
     }
 }

@@ -41,7 +41,10 @@ fn device_of(tag: &str) -> &str {
 fn group(readings: &[v1::TagReading], lab: &Lab) -> String {
     let device = readings.first().map_or("", |reading| device_of(&reading.tag));
     let rows: String = readings.iter().map(|reading| row(&reading.tag[device.len()..], value::shown(reading, lab.now))).collect();
-    format!("<tr><th colspan=\"3\">{}\n{rows}", Text(device))
+    // The first words only: as a rule all tags have the same, and the page is for thin lines.
+    let why = readings.iter().find(|reading| !reading.why.is_empty());
+    let why = why.map(|reading| format!("<tr class=\"doubt\"><td colspan=\"3\"><i>{}</i>\n", Text(&reading.why))).unwrap_or_default();
+    format!("<tr><th colspan=\"3\">{}\n{why}{rows}", Text(device))
 }
 
 fn row(name: &str, Shown { value, unit, doubt }: Shown) -> String {

@@ -1,0 +1,116 @@
+//! Tags as messages, and which of them a broker has. Pure.
+//!
+//! ```text
+//!   labkeeper/cryo/chiller-1/flow   {"value":4.2,"unit":"l/min","quality":"good","time":"2026-12-17T09:00:00.250Z"}
+//! ```
+
+use labkeeper_model::site::TagSpec;
+use labkeeper_model::{Quality, Sample, TagPath, Timestamp, Value};
+use serde::Serialize;
+use serde_json::Value as Json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// An unchanged tag is told again with a reading that is so much later: 10,000 of them are 170 messages a second.
+const AGAIN: Duration = Duration::from_secs(60);
+
+/// A tag as it is told.
+pub(super) struct Shown {
+    state: State,
+    time: Timestamp,
+}
+
+/// What is news when it changes. The keys are a promise.
+#[derive(PartialEq, Serialize)]
+struct State {
+    /// Null while it is bad: most subscribers look at nothing else.
+    value: Json,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    label: Option<String>,
+    unit: String,
+    quality: &'static str,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    why: String,
+}
+
+#[derive(Serialize)]
+struct Payload<'s> {
+    #[serde(flatten)]
+    state: &'s State,
+    time: String,
+}
+
+impl Shown {
+    pub(super) fn new(tag: &TagSpec, why: String, sample: Sample) -> Self {
+        let value = sample.value.filter(|_| !matches!(sample.quality, Quality::Bad(_)));
+        let label = value.as_ref().and_then(|value| tag.labels.word(value)).map(str::to_owned);
+        let value = value.map_or(Json::Null, |value| match value {
+            Value::Bool(value) => value.into(),
+            Value::I64(value) => value.into(),
+            Value::U64(value) => value.into(),
+            Value::F64(value) => value.into(),
+            Value::Text(text) => text.into(),
+        });
+        Self { state: State { value, label, unit: tag.unit.clone(), quality: sample.quality.as_str(), why }, time: sample.time }
+    }
+}
+
+/// What a broker retains.
+pub(super) struct Told {
+    prefix: String,
+    /// `None`: it may have anything of that tag.
+    tags: BTreeMap<TagPath, Option<Shown>>,
+}
+
+impl Told {
+    pub(super) const fn new(prefix: String) -> Self {
+        Self { prefix, tags: BTreeMap::new() }
+    }
+
+    /// Topic and payload, if that is news.
+    pub(super) fn tell(&mut self, tag: &TagPath, shown: Shown) -> Option<(String, String)> {
+        let last = self.tags.get(tag).and_then(Option::as_ref);
+        if last.is_some_and(|last| last.state == shown.state && shown.time.saturating_since(last.time) < AGAIN) {
+            return None;
+        }
+        let time = format!("{:.3}", jiff::Timestamp::from_millisecond(shown.time.as_millis()).unwrap_or_default());
+        let payload = serde_json::to_string(&Payload { state: &shown.state, time }).ok()?;
+        self.tags.insert(tag.clone(), Some(shown));
+        Some((format!("{}/{tag}", self.prefix), payload))
+    }
+
+    /// The empty messages that take all other tags away: their last values would stand there as good for ever.
+    pub(super) fn keep_only(&mut self, wanted: &BTreeSet<TagPath>) -> Vec<(String, String)> {
+        self.tags.extract_if(.., |tag, _| !wanted.contains(tag)).map(|(tag, _)| (format!("{}/{tag}", self.prefix), String::new())).collect()
+    }
+
+    /// The connection has ended: everything is news again.
+    pub(super) fn doubt(&mut self) {
+        self.tags.values_mut().for_each(|shown| *shown = None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::BadReason;
+    use labkeeper_model::site::Labels;
+
+    #[test]
+    fn a_tag_is_told_when_it_changes_once_a_minute_and_taken_away_when_it_goes() {
+        let spec = TagSpec { labels: Labels([(1, "auto".to_owned())].into()), ..TagSpec::default() };
+        let (tag, mut told) = (TagPath::parse("s/d/mode").unwrap(), Told::new("lab".into()));
+        let mut tell = |ms, quality, why: &str| {
+            let sample = Sample { time: Timestamp::from_millis(ms), value: Some(Value::U64(1)), quality };
+            told.tell(&tag, Shown::new(&spec, why.into(), sample)).map(|(_, payload)| payload)
+        };
+        let good = r#"{"value":1,"label":"auto","unit":"","quality":"good","time":"1970-01-01T00:00:00.000Z"}"#;
+        assert_eq!(tell(0, Quality::Good, "").unwrap(), good);
+        assert_eq!([59_999, 60_000].map(|ms| tell(ms, Quality::Good, "").is_some()), [false, true]);
+        let bad = r#"{"value":null,"unit":"","quality":"bad:timeout","why":"silent","time":"1970-01-01T00:01:00.001Z"}"#;
+        assert_eq!(tell(60_001, Quality::Bad(BadReason::Timeout), "silent").unwrap(), bad);
+        told.doubt();
+        assert_eq!(told.keep_only(&[tag].into()), []);
+        assert_eq!(told.keep_only(&[].into()), [("lab/s/d/mode".to_owned(), String::new())]);
+    }
+}

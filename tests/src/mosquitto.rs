@@ -1,0 +1,103 @@
+//! An MQTT broker of a test's own, on loopback and with a login, as long as this lives; and its makers' clients, as devices and subscribers.
+
+use crate::ports::Port;
+use crate::process::Process;
+use crate::wait;
+use anyhow::{Context as _, ensure};
+use std::net::SocketAddr;
+use std::path::Path;
+use tempfile::TempDir;
+use tokio::process::Command;
+
+/// Who may log in.
+pub const USER: &str = "lab";
+/// Their password.
+pub const PASSWORD: &str = "s3cret word";
+
+/// The broker.
+pub struct Mosquitto {
+    folder: TempDir,
+    port: Port,
+    process: Option<Process>,
+}
+
+impl Mosquitto {
+    /// Starts a broker.
+    ///
+    /// # Errors
+    /// When it is not installed or does not start.
+    pub async fn start() -> anyhow::Result<Self> {
+        let mut broker = Self { folder: TempDir::with_prefix("labkeeper-mosquitto-")?, port: Port::reserve()?, process: None };
+        let (passwords, at) = (broker.folder.path().join("passwords"), broker.address());
+        std::fs::write(&passwords, format!("{USER}:{PASSWORD}\n"))?;
+        ensure!(Command::new("mosquitto_passwd").arg("-U").arg(&passwords).status().await.context("package mosquitto")?.success());
+        // Started by root it would become another user, who cannot read the folder; others stay who they are.
+        let settings = format!("user root\nlistener {} {}\npassword_file {}\n", at.port(), at.ip(), passwords.display());
+        std::fs::write(broker.folder.path().join("conf"), settings)?;
+        broker.launch().await?;
+        Ok(broker)
+    }
+
+    /// Starts it again, with nothing retained.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub async fn launch(&mut self) -> anyhow::Result<()> {
+        let args = ["-c", "PATH=$PATH:/usr/sbin exec mosquitto -c \"$0/conf\"", &self.folder.path().display().to_string()];
+        self.process = Some(Process::start("mosquitto", Path::new("sh"), &args, &self.folder.path().join("log"))?);
+        wait::until("the broker to answer", wait::SOON, || self.retain("ready", "ready")).await
+    }
+
+    /// Kills it, as a crash of its machine would.
+    ///
+    /// # Errors
+    /// When it was not running.
+    pub fn kill9(&mut self) -> anyhow::Result<()> {
+        self.process.take().context("a broker")?.kill9()
+    }
+
+    /// Where it is.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.port.address()
+    }
+
+    fn login(&self) -> [String; 8] {
+        ["-h", &self.address().ip().to_string(), "-p", &self.address().port().to_string(), "-u", USER, "-P", PASSWORD].map(str::to_owned)
+    }
+
+    async fn client(&self, program: &str, args: &[&str]) -> anyhow::Result<String> {
+        let ran = Command::new(program).args(self.login()).args(args).kill_on_drop(true).output().await?;
+        ensure!(ran.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&ran.stderr));
+        Ok(String::from_utf8(ran.stdout)?.trim_end().to_owned())
+    }
+
+    /// Publishes a message that is retained.
+    ///
+    /// # Errors
+    /// When the broker does not take it.
+    pub async fn retain(&self, topic: &str, payload: &str) -> anyhow::Result<()> {
+        self.client("mosquitto_pub", &["-q", "1", "-r", "-t", topic, "-m", payload]).await.map(drop)
+    }
+
+    /// What is retained on a topic; empty if nothing is.
+    ///
+    /// # Errors
+    /// When the broker does not answer.
+    pub async fn retained(&self, topic: &str) -> anyhow::Result<String> {
+        let first = self.client("mosquitto_sub", &["-t", topic, "-t", "ready", "-C", "1"]).await?;
+        Ok(if first == "ready" { String::new() } else { first })
+    }
+
+    /// A subscriber, once it has subscribed. Its log has a line for each message, and `ready` before them.
+    ///
+    /// # Errors
+    /// When the broker does not answer.
+    pub async fn subscribe(&self, topic: &str) -> anyhow::Result<Process> {
+        let (login, log) = (self.login(), self.folder.path().join(topic.replace('/', "-")));
+        let args: Vec<_> = login.iter().map(String::as_str).chain(["-t", "ready", "-t", topic]).collect();
+        let process = Process::start("mosquitto_sub", Path::new("mosquitto_sub"), &args, &log)?;
+        wait::until("a subscription", wait::SOON, || async { process.log().contains("ready\n").then_some(()).context("none") }).await?;
+        Ok(process)
+    }
+}

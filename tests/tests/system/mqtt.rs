@@ -1,0 +1,175 @@
+//! Real nodes and a real mosquitto: a device behind it, tags published to it and scraped, and a device's own words wherever people look.
+
+use anyhow::{Context as _, ensure};
+use labkeeper_proto::v1;
+use labkeeper_tests::alarms::alarm;
+use labkeeper_tests::mosquitto::{Mosquitto, PASSWORD, USER};
+use labkeeper_tests::outage::until_controlled;
+use labkeeper_tests::process::Process;
+use labkeeper_tests::{Cluster, Lab, Setup, cli, client, wait};
+use std::time::Instant;
+use tempfile::NamedTempFile;
+
+const VENT: &str = "cryo/weather/vent";
+
+struct Site {
+    cluster: Cluster,
+    broker: Mosquitto,
+    _password: NamedTempFile,
+}
+
+impl Site {
+    async fn start(nodes: usize) -> anyhow::Result<Self> {
+        let (broker, password) = (Mosquitto::start().await?, NamedTempFile::new()?);
+        std::fs::write(&password, PASSWORD)?;
+        let at = broker.address();
+        let lab = Lab::empty().homes_return_after("1h").segment("cryo", "lab-a").bank("cryo", "bank")?.text(&format!(
+            r#"
+[devices.weather]
+segment = "cryo"
+driver = "mqtt"
+address = "{at}"
+user = "{USER}"
+online = {{ topic = "weather/status", is = "online" }}
+
+[devices.weather.tags.vent]
+topic = "weather/vent"
+publish = "weather/vent/set"
+type = "u16"
+unit = "%"
+access = "rw"
+
+[publish.house]
+mqtt = "{at}"
+user = "{USER}"
+tags = ["cryo/weather/*", "cryo/bank/s00"]
+"#
+        ));
+        let mut cluster =
+            Setup::new(nodes, lab).with_node_key(&format!("mqtt_password_file = {:?}", password.path())).uninitialised().await?;
+        cluster.found().await?;
+        cluster.apply().await?;
+        let site = Self { cluster, broker, _password: password };
+        site.retains(VENT, "no message has come").await?;
+        site.broker.retain("weather/vent", "0").await?;
+        site.cluster.settled().await?;
+        Ok(site)
+    }
+
+    /// Waits until the broker retains something with these words below the prefix.
+    async fn retains(&self, topic: &str, words: &str) -> anyhow::Result<()> {
+        wait::until(&format!("{words} on {topic}"), wait::SOON, || async {
+            let retained = self.broker.retained(&format!("labkeeper/{topic}")).await?;
+            retained.contains(words).then_some(()).context(retained)
+        })
+        .await
+    }
+
+    /// Sets the vent through the nodes that are not its first owner, and plays the device.
+    async fn controlled(&self, device: &Process, value: u64) -> anyhow::Result<()> {
+        let obey = async {
+            let has_come = || async { device.log().ends_with(&format!("\n{value}\n")).then_some(()).context(device.log()) };
+            wait::until("the command", wait::SOON, has_come).await?;
+            self.broker.retain("weather/vent", &value.to_string()).await
+        };
+        let others = self.cluster.clients_but(0);
+        tokio::try_join!(until_controlled(&others, VENT, value, Instant::now()), obey)?;
+        self.retains(VENT, &format!(r#"{{"value":{value},"unit":"%","quality":"good""#)).await
+    }
+
+    /// What all nodes together tell Prometheus about the vent.
+    async fn scraped(&self) -> anyhow::Result<Vec<String>> {
+        let mut lines = vec![];
+        for node in &self.cluster.nodes {
+            let text = node.client.get("/metrics/tags").await?.1;
+            let labels = r#"segment="cryo",device="weather",tag="vent""#;
+            lines.extend(text.lines().filter(|line| line.contains(labels)).map(|line| line.replace(labels, "")));
+        }
+        Ok(lines)
+    }
+
+    async fn alarm_is(&self, name: &str, active: bool) -> anyhow::Result<v1::AlarmStatus> {
+        wait::until(&format!("{name}: active = {active}"), wait::SOON, || async {
+            let told = alarm(&self.cluster.nodes[0].client, name).await?;
+            ensure!(told.active == active, "{told:?}");
+            Ok(told)
+        })
+        .await
+    }
+}
+
+#[tokio::test]
+async fn commands_and_published_tags_go_on_past_a_frozen_owner() -> anyhow::Result<()> {
+    let mut site = Site::start(3).await?;
+    site.cluster.at_home().await?;
+    site.retains("cryo", "online").await?;
+    let (device, status) = (site.broker.subscribe("weather/vent/set").await?, site.broker.subscribe("labkeeper/cryo").await?);
+    site.controlled(&device, 10).await?;
+    site.cluster.nodes[0].pause()?;
+    site.controlled(&device, 20).await?;
+    site.cluster.nodes[0].resume()?;
+    site.cluster.settled().await?;
+    site.controlled(&device, 30).await?;
+
+    assert!(device.log().ends_with("ready\n10\n20\n30\n"), "each once, in order: {}", device.log());
+    assert!(status.log().ends_with("ready\nonline\noffline\nonline\n"), "the old owner's will comes first: {}", status.log());
+    assert_eq!(site.scraped().await?, [r#"labkeeper_tag_value{,unit="%"} 30"#, "labkeeper_tag_quality{} 0"]);
+    site.cluster.finish()
+}
+
+#[tokio::test]
+async fn a_node_that_does_not_own_a_device_says_in_its_words_why_it_is_not_read() -> anyhow::Result<()> {
+    const WORDS: &str = "battery flat";
+    let site = Site::start(2).await?;
+    let other = 1 - site.cluster.owner("cryo").await?;
+    let (client, endpoints) = (&site.cluster.nodes[other].client, site.cluster.endpoints());
+    let endpoint = endpoints.split(',').nth(other).context("an endpoint")?;
+    site.broker.retain("weather/status", WORDS).await?;
+    site.alarm_is("cryo/weather/comm-fault", true).await?;
+    wait::until("the words", wait::SOON, || async { client.reading(VENT).await?.why.contains(WORDS).then_some(()).context("none") })
+        .await?;
+
+    for args in [&["get", VENT][..], &["why", VENT], &["alarms", "show", "cryo/weather/comm-fault"]] {
+        for form in [&[][..], &["--json"]] {
+            let ran = cli::run(endpoint, &[args, form].concat()).await?.with_code(0)?;
+            assert!(ran.out.contains(WORDS), "{ran:#?}");
+        }
+    }
+    for path in ["/api/v1/tags?selector=cryo/weather/*", "/lite"] {
+        assert!(client.get(path).await?.1.contains(WORDS), "{path}");
+    }
+    site.retains(VENT, WORDS).await?;
+    assert_eq!(site.scraped().await?, ["labkeeper_tag_quality{} 2"]);
+
+    site.broker.retain("weather/status", "online").await?;
+    site.broker.retain("weather/vent", "1").await?;
+    let is_good = || async { Some(client.reading(VENT).await?).filter(|it| client::quality(it) == v1::Quality::Good).context("not good") };
+    assert_eq!(wait::until("a good reading", wait::SOON, is_good).await?.why, "");
+    site.cluster.finish()
+}
+
+#[tokio::test]
+async fn a_broker_that_is_gone_is_an_alarm_and_gets_everything_again() -> anyhow::Result<()> {
+    const ALARM: &str = "system/not-published/lab-a";
+    let mut site = Site::start(1).await?;
+    site.retains("cryo/bank/s00", "good").await?;
+    site.broker.kill9()?;
+    let told = site.alarm_is(ALARM, true).await?.text;
+    assert!(told.starts_with("publish.house: ") && told.contains(&site.broker.address().to_string()), "{told}");
+    until_controlled(&site.cluster.clients(), "cryo/bank/s01", 7, Instant::now()).await?;
+
+    site.broker.launch().await?;
+    site.retains("cryo", "online").await?;
+    assert!(site.broker.retained("labkeeper/cryo/bank/s00").await?.contains("good"), "it has not changed, and is there before `online`");
+    assert_eq!(site.broker.retained("labkeeper/cryo/bank/s01").await?, "", "it is not among the tags");
+    site.alarm_is(ALARM, false).await?;
+
+    let file = site.cluster.site_file();
+    std::fs::write(&file, std::fs::read_to_string(&file)?.replace("cryo/bank/s00", "cryo/bank/s01"))?;
+    site.cluster.apply().await?;
+    site.retains("cryo/bank/s01", r#""value":7"#).await?;
+    assert_eq!(site.broker.retained("labkeeper/cryo/bank/s00").await?, "");
+    site.cluster.nodes[0].kill9()?;
+    site.retains("cryo", "offline").await?;
+    site.cluster.finish()
+}
