@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Nobody can tell a lost majority from a cut link, so another node may drive the same devices meanwhile. Reading harms nobody where a device
-//! bears a second connection ([`labkeeper_model::site::Fencing::bears_others`]), and a successor has connected before this node does: a device that
+//! bears a second connection ([`labkeeper_model::site::DeviceSpec::bears_others`]), and a successor has connected before this node does: a device that
 //! refuses a second one refuses this node's.
 
 use crate::Moment;

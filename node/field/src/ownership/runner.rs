@@ -81,12 +81,7 @@ impl Runner {
         Event::Read(self.handle.read(&self.device, tag).await.map_err(|error| error.to_string()))
     }
 
-    /// Writes to the command's tag, no later than `deadline`.
-    pub(super) async fn write(&self, value: Value, deadline: Option<Timestamp>) -> Event {
-        self.write_if(value, deadline, |_, _| true).await
-    }
-
-    /// The same, only while the command's record is as it must be.
+    /// Writes to the command's tag, no later than `deadline` and only while the command's record is as it must be.
     pub(super) async fn write_if(
         &self,
         value: Value,
