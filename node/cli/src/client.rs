@@ -43,11 +43,14 @@ pub(super) const PAGE: u32 = 5_000;
 /// Largest answer, of a node of version 0.1, which knows no pages: 10,000 tags at 300 bytes each are 3 MB; twenty times that is a mistake.
 pub(super) const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// The node on this computer.
+pub(super) const ENDPOINT_DEFAULT: &str = "127.0.0.1:7600";
+
 /// Which nodes to ask, and for how long.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ClientArgs {
     /// Nodes to ask; they are tried in turn
-    #[arg(long, env = "LABKEEPER_ENDPOINTS", value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:7600")]
+    #[arg(long, env = "LABKEEPER_ENDPOINTS", value_name = "HOST:PORT", value_delimiter = ',', default_value = ENDPOINT_DEFAULT)]
     pub(super) endpoint: Vec<String>,
     /// Give up after this long, trying all nodes again and again until then
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = positive_duration)]

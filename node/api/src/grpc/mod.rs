@@ -6,6 +6,7 @@ mod audit;
 mod client;
 pub(crate) use client::list_limit;
 mod control;
+mod device;
 mod history;
 mod notices;
 mod peer;
@@ -27,6 +28,7 @@ use labkeeper_proto::v1::audit_service_server::AuditServiceServer;
 use labkeeper_proto::v1::cluster_service_server::ClusterServiceServer;
 use labkeeper_proto::v1::command_service_server::CommandServiceServer;
 use labkeeper_proto::v1::control_service_server::ControlServiceServer;
+use labkeeper_proto::v1::device_service_server::DeviceServiceServer;
 use labkeeper_proto::v1::history_service_server::HistoryServiceServer;
 use labkeeper_proto::v1::interlock_service_server::InterlockServiceServer;
 use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
@@ -121,6 +123,7 @@ async fn serve_all(services: Services, listener: TcpListener, stop: Cancellation
         .add_service(ControlServiceServer::new(services.clone()))
         .add_service(InterlockServiceServer::new(services.clone()))
         .add_service(TreeServiceServer::new(services.clone()))
+        .add_service(DeviceServiceServer::new(services.clone()))
         .add_service(AlarmServiceServer::new(services.clone()))
         .add_service(AuditServiceServer::new(services.clone()))
         .add_service(NoticeServiceServer::new(services.clone()))

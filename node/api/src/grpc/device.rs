@@ -1,0 +1,104 @@
+//! Questions to a device that is in force: they go out on its owner's connection, between two polls.
+//!
+//! ```text
+//!   client ──► any node ──no device has the address──► says so, and connects to nothing
+//!                  ├──────it has the bus─────────────► the driver, which knows what only reads
+//!                  └──────another owns the segment───► that node, once
+//! ```
+
+use super::Services;
+use crate::elsewhere::connect;
+use crate::error::ApiError;
+use crate::tree;
+use labkeeper_field::ownership::board::BusKey;
+use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, SiteSpec};
+use labkeeper_model::{ErrorCode, Name};
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::device_service_client::DeviceServiceClient;
+use labkeeper_proto::v1::device_service_server::DeviceService;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+use tonic::{Request, Response, Status};
+
+/// Ten questions a second, however many people ask: a fifth of a serial line that takes 20 ms for each.
+const BETWEEN_QUESTIONS: Duration = Duration::from_millis(100);
+/// How long a question waits for its turn: behind twenty others.
+const TURN_WITHIN: Duration = Duration::from_secs(2);
+/// Longest question: what instruments with the smallest input buffers take.
+const QUESTION_BYTES_MAX: usize = 256;
+
+/// Held by the question that is next to leave this node.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+#[tonic::async_trait]
+impl DeviceService for Services {
+    async fn probe_device(&self, request: Request<v1::ProbeDeviceRequest>) -> Result<Response<v1::ProbeDeviceResponse>, Status> {
+        let (request, site) = (request.into_inner(), self.cluster.read(|machine| machine.site().clone()));
+        let Some((name, device)) = declared_at(&site, &request.address).await else { return Ok(Response::new(Default::default())) };
+        let owner = self.cluster.read(|machine| {
+            let (_, ownership) = machine.ownerships().find(|(segment, _)| *segment == device.segment.as_str())?;
+            machine.nodes().get(&ownership.owner?).map(|node| (node.name.to_string(), node.grpc.clone()))
+        });
+        let answers = match &owner {
+            _ if request.question.is_empty() => vec![],
+            Some((node, address)) if node != self.status.me.name.as_str() && !request.passed_on => {
+                let unreachable = |error| ApiError::new(ErrorCode::NodeUnreachable, format!("{node} at {address}: {error}"));
+                let mut owner = DeviceServiceClient::new(connect(address).await.map_err(unreachable)?);
+                return tree::answer(node, owner.probe_device(v1::ProbeDeviceRequest { passed_on: true, ..request })).await;
+            }
+            _ => self.ask_device(name, device, &request).await?,
+        };
+        let (owner, _) = owner.unwrap_or_default();
+        Ok(Response::new(v1::ProbeDeviceResponse { device: name.to_string(), driver: device.driver.as_str().into(), owner, answers }))
+    }
+}
+
+impl Services {
+    async fn ask_device(&self, name: &Name, device: &DeviceSpec, request: &v1::ProbeDeviceRequest) -> Result<Vec<String>, ApiError> {
+        let unit = request.unit.map_or(Ok(device.unit_id), u8::try_from);
+        let unit = unit.map_err(|_| ApiError::new(ErrorCode::BadRequest, "unit: more than 255"))?;
+        if request.question.len() > QUESTION_BYTES_MAX {
+            return Err(ApiError::new(ErrorCode::BadRequest, format!("question: more than {QUESTION_BYTES_MAX} bytes")));
+        }
+        let bus = self.status.board.lock().get(&BusKey { segment: device.segment.to_string(), address: device.address.clone() }).cloned();
+        let bus = bus.ok_or_else(|| ApiError::new(ErrorCode::NotOwner, format!("no node talks to {name} at this moment")))?;
+        let turn = timeout(TURN_WITHIN, TURN.lock()).await.map_err(|_| ApiError::new(ErrorCode::Overloaded, "too many probes at once"))?;
+        sleep(BETWEEN_QUESTIONS).await;
+        drop(turn);
+        let answer = bus.probe(unit, &request.question).await.map_err(|error| ApiError::new(error.code(), format!("{name}: {error}")))?;
+        if !matches!(device.driver, DriverKind::ModbusTcp | DriverKind::ModbusRtu) {
+            return Ok(vec![answer]);
+        }
+        let cells: Vec<serde_json::Value> =
+            serde_json::from_str(&answer).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        Ok(cells.iter().map(|cell| cell.as_bool().map_or_else(|| cell.to_string(), |bit| u8::from(bit).to_string())).collect())
+    }
+}
+
+/// The first device that has the address, or whose gate has it: as it is written, or under another name of the same host.
+async fn declared_at<'a>(site: &'a SiteSpec, address: &str) -> Option<(&'a Name, &'a DeviceSpec)> {
+    let (_, port) = address.rsplit_once(':')?;
+    let mut at_port = vec![];
+    for (name, device) in &site.devices {
+        let gate = if let Fencing::Gate { address } = &device.fencing { Some(address) } else { None };
+        for declared in gate.into_iter().chain([&device.address]).filter(|declared| declared.ends_with(port)) {
+            if declared == address {
+                return Some((name, device));
+            }
+            at_port.push((declared, name, device));
+        }
+    }
+    let asked = if at_port.is_empty() { vec![] } else { resolve(address).await };
+    for (declared, name, device) in at_port {
+        if resolve(declared).await.iter().any(|host| asked.contains(host)) {
+            return Some((name, device));
+        }
+    }
+    None
+}
+
+async fn resolve(address: &str) -> Vec<SocketAddr> {
+    tokio::net::lookup_host(address).await.map(Iterator::collect).unwrap_or_default()
+}

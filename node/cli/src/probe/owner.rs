@@ -1,0 +1,75 @@
+//! A device that is in force is asked through the node that owns it, whom a second connection could throw out.
+
+use super::{ProbeArgs, Question, Said, unusable};
+use crate::client::{Client, ENDPOINT_DEFAULT, Repeat};
+use crate::error::CliError;
+use crate::failure::{Failure, Kind};
+use crate::output::note;
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::device_service_client::DeviceServiceClient;
+
+/// The site in which a device is declared.
+pub(super) struct Owner<'a> {
+    args: &'a ProbeArgs,
+    client: Client,
+}
+
+impl<'a> Owner<'a> {
+    /// `None` if the address is nobody's, or there is no site yet: no node is named, and none runs on this computer.
+    ///
+    /// # Errors
+    /// A site does not say whether the address is in force, or it is and cannot be probed as is wished.
+    pub(super) async fn find(args: &'a ProbeArgs) -> Result<Option<Self>, CliError> {
+        if args.direct {
+            return Ok(None);
+        }
+        let (site, address) = (Self { args, client: Client::new(&args.client)? }, &args.address.host_port);
+        let v1::ProbeDeviceResponse { device, driver, owner, .. } = match site.call("", Repeat::Harmless).await {
+            Ok(found) if found.device.is_empty() => return Ok(None),
+            Ok(found) => found,
+            Err(failure) if failure.kind == Kind::Unreached && args.client.endpoint == [ENDPOINT_DEFAULT] => {
+                note("no node runs here, so the device is asked directly; if a site drives it, name a node with --endpoint");
+                return Ok(None);
+            }
+            Err(failure) => {
+                let what = format!("whether {address} is in force is not known: {}", failure.error.message);
+                return Err(CliError::failed_with(ErrorCode::NodeUnreachable, what, "name another node, or say --direct"));
+            }
+        };
+        if driver != args.address.driver.as_str() {
+            return Err(unusable(
+                format!("{address} is in force as {device}, which speaks {driver}"),
+                &format!("write {driver}://{address}"),
+            ));
+        }
+        if args.limits {
+            let what = format!("{address} is in force as {device}, and --limits would disturb its owner");
+            return Err(unusable(what, "take the device out of the site file for that time"));
+        }
+        note(format!("{address} is in force as {device}: asking through its owner {owner}"));
+        Ok(Some(site))
+    }
+
+    /// One request.
+    pub(super) async fn ask(&self, question: Question<'_>) -> Result<Said, CliError> {
+        let question = match question {
+            Question::Cells(span) => format!("{}+{}", span.first, span.count),
+            Question::Line(line) => line.to_owned(),
+        };
+        // Or each node would be asked while a slow device thinks.
+        match self.call(&question, Repeat::OnlyIfUndone).await {
+            Ok(said) => Ok(Ok(said.answers)),
+            Err(failure) if failure.error.code == ErrorCode::DeviceRefused.to_string() => Ok(Err(failure.error.message)),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    async fn call(&self, question: &str, repeat: Repeat) -> Result<v1::ProbeDeviceResponse, Failure> {
+        let (address, unit) = (self.args.address.host_port.clone(), self.args.unit.map(u32::from));
+        let request = v1::ProbeDeviceRequest { address, unit, question: question.to_owned(), passed_on: false };
+        self.client
+            .call(repeat, async |channel, _| Ok(DeviceServiceClient::new(channel).probe_device(request.clone()).await?.into_inner()))
+            .await
+    }
+}

@@ -1,0 +1,115 @@
+//! What passes a broker for a while: each topic's last message, with the JSON pointers that tags would declare.
+
+use super::lines::visible;
+use super::{ProbeArgs, failed, unusable};
+use crate::error::CliError;
+use crate::output::{Form, note, row};
+use labkeeper_drivers::mqtt::{Access, Login, listen};
+use labkeeper_model::ErrorCode;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Retained messages come at once, and many sensors report every few seconds.
+const LISTEN_FOR: Duration = Duration::from_secs(5);
+/// Topics that are kept: twenty screens.
+const TOPICS_MAX: usize = 1_000;
+/// What is kept of a message: 16 MB for all topics.
+const PAYLOAD_BYTES_MAX: usize = 16 << 10;
+/// What is shown of a value: most of a line.
+const SHOWN_CHARS_MAX: usize = 80;
+
+/// What came under one topic. The keys are a promise.
+#[derive(Debug, Default, Serialize)]
+struct Heard {
+    payload: String,
+    retained: bool,
+    /// Messages that were not retained ones.
+    live: u64,
+}
+
+/// Listens, and prints.
+pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
+    if args.limits || args.gate || args.what.len() > 1 {
+        return Err(unusable(
+            "a broker is probed with one filter, and without --limits and --gate",
+            "write it like mqtt://broker 'weather/#'",
+        ));
+    }
+    let (filter, time) = (args.what.first().map_or("#", String::as_str), args.watch.unwrap_or(LISTEN_FOR));
+    let (login, access) = (Login { user: args.user.clone(), tls: args.address.is_encrypted }, access(args)?);
+    note(format!("listening to {filter} for {time:?}"));
+    let mut topics: BTreeMap<String, Heard> = BTreeMap::new();
+    let keep = |topic: &str, payload: &[u8], is_retained: bool| {
+        if topics.len() < TOPICS_MAX || topics.contains_key(topic) {
+            let heard = topics.entry(topic.to_owned()).or_default();
+            heard.payload = String::from_utf8_lossy(&payload[..payload.len().min(PAYLOAD_BYTES_MAX)]).into_owned();
+            heard.retained |= is_retained;
+            heard.live += u64::from(!is_retained);
+        }
+    };
+    let broken = tokio::time::timeout(time, listen(&args.link(), &login, &access, filter, keep)).await.ok();
+    if !topics.is_empty() {
+        print(args, &topics)?;
+    }
+    match broken {
+        Some(error) => Err(failed(&error, "check the address, --user, --password-file, and mqtts:// for TLS")),
+        None if topics.is_empty() => Err(CliError::failed_with(
+            ErrorCode::DeviceTimeout,
+            format!("nothing came under {filter}"),
+            "listen longer with --for, or to '#'",
+        )),
+        None => Ok(()),
+    }
+}
+
+fn access(args: &ProbeArgs) -> Result<Access, CliError> {
+    let Some(file) = &args.password_file else { return Ok(Access::default()) };
+    let unreadable = |error| unusable(format!("--password-file {}: {error}", file.display()), "check the path and its permissions");
+    Ok(Access::with_password(std::fs::read_to_string(file).map_err(unreadable)?.trim_end_matches(['\r', '\n']).to_owned()))
+}
+
+fn print(args: &ProbeArgs, topics: &BTreeMap<String, Heard>) -> Result<(), CliError> {
+    if topics.len() == TOPICS_MAX {
+        note(format!("only the first {TOPICS_MAX} topics are shown; narrow the filter"));
+    }
+    if args.client.json {
+        return args.output().json(topics, Form::Document);
+    }
+    let mut rows = vec![row(["TOPIC", "RETAINED", "LIVE", "JSON", "VALUE"])];
+    for (topic, Heard { payload, retained, live }) in topics {
+        let values =
+            serde_json::from_str(payload).map_or_else(|_| vec![(String::new(), payload.clone())], |json| leaves(String::new(), &json));
+        for (pointer, value) in values {
+            let value: String = value.chars().take(SHOWN_CHARS_MAX).collect();
+            rows.push([topic.as_str(), if *retained { "yes" } else { "no" }, &live.to_string(), &pointer, &value].map(visible).into());
+        }
+    }
+    args.output().table(&rows)
+}
+
+/// Each value in a document, with its pointer (RFC 6901).
+fn leaves(pointer: String, json: &Value) -> Vec<(String, String)> {
+    let below = |key: &str, json| leaves(format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1")), json);
+    match json {
+        Value::Object(members) if !members.is_empty() => members.iter().flat_map(|(key, json)| below(key, json)).collect(),
+        Value::Array(items) if !items.is_empty() => items.iter().enumerate().flat_map(|(at, json)| below(&at.to_string(), json)).collect(),
+        leaf => vec![(pointer, leaf.to_string())],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_pointer_leads_to_its_value() {
+        let json = serde_json::json!({ "wind": [{ "m/s": 3.5 }], "~": "x", "none": [] });
+        let found = leaves(String::new(), &json);
+        assert_eq!(found.len(), 3);
+        for (pointer, value) in found {
+            assert_eq!(json.pointer(&pointer).map(Value::to_string), Some(value));
+        }
+    }
+}

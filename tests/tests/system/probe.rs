@@ -1,0 +1,99 @@
+//! `labkeeper device probe`, as somebody uses it who has not declared the device yet, and somebody whose device is in force.
+
+use anyhow::ensure;
+use labkeeper_tests::mosquitto::{Mosquitto, PASSWORD, USER};
+use labkeeper_tests::plant::Plant;
+use labkeeper_tests::{Cluster, Lab, cli};
+use std::time::{Duration, Instant};
+
+const TAGS: &str = "setpoint = { register = \"holding:10\", type = \"f32\", access = \"rw\" }\n";
+
+/// A device that serves its newest connection only.
+fn lab(quirks: &str) -> anyhow::Result<Lab> {
+    let lab = Lab::empty().segment("cryo", "lab-a").device("cryo", "oven", "bank", TAGS)?;
+    Ok(lab.device_key("oven", &format!("fence = \"single_connection\"\nquirk = {quirks}")))
+}
+
+async fn alone(lab: &Lab) -> anyhow::Result<(Plant, tempfile::TempDir)> {
+    let dir = tempfile::tempdir()?;
+    std::fs::write(dir.path().join("site.toml"), lab.site_toml())?;
+    Ok((Plant::start(&dir.path().join("site.toml"), dir.path()).await?, dir))
+}
+
+async fn probe(endpoints: &str, line: &str) -> anyhow::Result<cli::Ran> {
+    cli::run(endpoints, &["device", "probe"].into_iter().chain(line.split(' ')).collect::<Vec<_>>()).await
+}
+
+#[tokio::test]
+async fn cells_are_read_around_a_hole_at_ten_requests_a_second() -> anyhow::Result<()> {
+    let lab = lab(r#""missing:holding:7""#)?;
+    let ((plant, _dir), address) = (alone(&lab).await?, lab.devices()[0]);
+    Plant::turn_by_hand(address, 15, &[0x0000, 0x41AC]).await?;
+    let began = Instant::now();
+    let cells = probe("", &format!("{address} --unit 1 holding:0..20 --direct --json")).await?.with_code(0)?.json()?;
+    ensure!(began.elapsed() >= Duration::from_millis(700), "eight requests at least");
+    assert_eq!((0..=20).filter(|at| cells[at]["u16"].is_null()).collect::<Vec<usize>>(), [7]);
+    assert_eq!(cells[15]["f32"]["CDAB"], 21.5);
+    probe("", &format!("{address} holding:7 --direct")).await?.with_code(1)?;
+    probe("", &format!("scpi://{address} *RST --direct")).await?.with_code(2)?;
+    assert_eq!(plant.writes().await?.len(), 1, "the hand's, and none of the probe");
+    Ok(())
+}
+
+#[tokio::test]
+async fn limits_are_found_and_what_is_printed_is_a_declaration() -> anyhow::Result<()> {
+    let lab = lab(r#"["registers_max:32", "pause:490"]"#)?;
+    let (_plant, dir) = alone(&lab).await?;
+    let found = probe("", &format!("{} --limits --for 1ms --direct", lab.devices()[0])).await?.with_code(0)?.out;
+    for key in ["registers_max = 32 ", "pause = \"500ms\"", "a second connection ends the first"] {
+        ensure!(found.contains(key), "no {key} in\n{found}");
+    }
+    let device = found.replace("NAME]", &format!("NAME]\nsegment = \"cryo\"\ntags.{TAGS}")).replace("NAME", "oven");
+    let file = dir.path().join("pasted.toml");
+    std::fs::write(&file, Lab::empty().segment("cryo", "lab-a").text(&device).site_toml())?;
+    cli::run("", &["site", "check", &file.display().to_string()]).await?.with_code(0).map(drop)
+}
+
+#[tokio::test]
+async fn a_device_that_hangs_up_has_no_fence_for_that() -> anyhow::Result<()> {
+    let lab = Lab::empty()
+        .segment("cryo", "lab-a")
+        .device("cryo", "oven", "bank", TAGS)?
+        .device_key("oven", r#"quirk = ["hang_up:2000", "after_connect:600"]"#);
+    let _plant = alone(&lab).await?;
+    let found = probe("", &format!("{} --limits --direct --json", lab.devices()[0])).await?.with_code(0)?.json()?;
+    ensure!(found["second_connection"] == "served" && found["pause_ms"] == 0 && found["cells_max"] == 125, "{found}");
+    ensure!(found["hangs_up_after_ms"].as_u64() > Some(1_000) && found["after_connect_ms"] == 1_000, "{found}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_address_in_force_is_asked_on_its_owners_connection() -> anyhow::Result<()> {
+    let cluster = Cluster::with_lab(2, lab(r#""missing:holding:7""#)?).await?;
+    cluster.at_home().await?;
+    let (other, port) = (cluster.nodes[1].grpc.address().to_string(), cluster.lab().devices()[0].port());
+    let set = async |value| cli::run(&other, &["set", "cryo/oven/setpoint", value, "--wait", "verified"]).await?.with_code(0);
+    set("21.5").await?;
+    let ran = probe(&other, &format!("localhost:{port} holding:7..11 coil:0 --json")).await?.with_code(0)?;
+    let cells = ran.json()?;
+    ensure!(cells[0]["u16"] == 0 && cells[1]["refused"].is_string() && cells[4]["f32"]["ABCD"] == 21.5, "{ran:#?}");
+    ensure!(ran.err.contains("through its owner lab-a"), "{ran:#?}");
+    probe(&other, &format!("localhost:{port} --limits")).await?.with_code(2)?;
+    set("22").await?;
+    let writes = cluster.plant.writes().await?;
+    ensure!(writes.len() == 2 && writes[0].peer == writes[1].peer, "the owner has lost its connection: {writes:#?}");
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn a_brokers_topics_are_shown_with_their_pointers() -> anyhow::Result<()> {
+    let broker = Mosquitto::start().await?;
+    broker.retain("weather/state", r#"{"wind":[{"speed":3.5}]}"#).await?;
+    let (line, password) = (format!("mqtt://{} weather/# --for 2s", broker.address()), tempfile::NamedTempFile::new()?);
+    let refused = probe("", &line).await?.with_code(1)?;
+    ensure!(refused.err.contains("not authorized (reason 0x87); check the address, --user"), "{refused:#?}");
+    std::fs::write(&password, format!("{PASSWORD}\n"))?;
+    let shown = probe("", &format!("{line} --user {USER} --password-file {}", password.path().display())).await?.with_code(0)?.out;
+    assert_eq!(shown.split_whitespace().skip(5).collect::<Vec<_>>(), ["weather/state", "yes", "0", "/wind/0/speed", "3.5"]);
+    Ok(())
+}
