@@ -10,6 +10,7 @@ inputs:
       - ../proto/labkeeper/v1/cluster.proto
       - ../proto/labkeeper/v1/command.proto
       - ../proto/labkeeper/v1/control.proto
+      - ../proto/labkeeper/v1/driver.proto
       - ../proto/labkeeper/v1/error.proto
       - ../proto/labkeeper/v1/history.proto
       - ../proto/labkeeper/v1/interlock.proto

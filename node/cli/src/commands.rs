@@ -28,6 +28,8 @@ pub(super) struct CommandJson {
     id: String,
     tag: String,
     value: serde_json::Value,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    label: String,
     revision: u64,
     state: &'static str,
     error: Option<ErrorJson>,
@@ -89,6 +91,7 @@ impl TryFrom<v1::Command> for CommandJson {
             id: wire.id,
             tag: wire.tag,
             value: value::to_json(value.as_ref()),
+            label: wire.label,
             revision: wire.revision,
             state: state(wire.state)?,
             error: wire.error.map(Into::into),
@@ -104,13 +107,22 @@ impl TryFrom<v1::Command> for CommandJson {
 impl CommandJson {
     /// The command and where it stands, in a line.
     pub(super) fn in_words(&self) -> String {
-        format!("{} = {}: {} (id {})", self.tag, self.value, self.state, self.id)
+        format!("{} = {}: {} (id {})", self.tag, value::label_or(&self.label, &self.value), self.state, self.id)
     }
 
     fn row(&self) -> Vec<String> {
         let time = self.steps.first().map_or("-", |step| step.time.as_str());
         let error = self.error.as_ref().map_or_else(String::new, |error| format!("{} {}", error.code, error.message));
-        row([&self.log_index.to_string(), time, &self.tag, &self.value.to_string(), self.state, &self.by, &self.reason, &error])
+        row([
+            &self.log_index.to_string(),
+            time,
+            &self.tag,
+            &value::label_or(&self.label, &self.value),
+            self.state,
+            &self.by,
+            &self.reason,
+            &error,
+        ])
     }
 }
 

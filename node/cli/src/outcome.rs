@@ -61,6 +61,8 @@ pub(super) struct OutcomeJson {
     id: String,
     tag: String,
     value: serde_json::Value,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    label: String,
     revision: u64,
     /// The command's state; null if it never reached a node.
     pub(super) state: Option<&'static str>,
@@ -79,7 +81,8 @@ pub(super) struct Told {
 
 impl std::fmt::Display for Told {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let OutcomeJson { tag, value, revision, state, log_index, id, .. } = &self.json;
+        let OutcomeJson { tag, value, label, revision, state, log_index, id, .. } = &self.json;
+        let value = value::label_or(label, value);
         write!(f, "{tag} = {value}: {} (revision {revision}, log index {log_index}, id {id})", state.unwrap_or("not sent"))
     }
 }
@@ -157,6 +160,7 @@ fn answered(command: v1::Command, level: WaitLevel) -> Result<Told, CliError> {
         id: command.id,
         tag: command.tag,
         value: value::to_json(value.as_ref()),
+        label: command.label,
         revision: command.revision,
         state: Some(state.as_str()),
         error: error.clone().map(Into::into),
@@ -184,6 +188,7 @@ fn unanswered(asked: &Asked, failure: &Failure) -> Told {
         id: asked.id.clone(),
         tag: asked.tag.clone(),
         value: value::to_json(value.as_ref()),
+        label: String::new(),
         revision: 0,
         state,
         error: Some(error.clone().into()),

@@ -16,7 +16,7 @@ use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 
 /// Set a tag's setpoint
 ///
-/// VALUE is true or false, a whole number, a real number, or else a text. Ends with 0 only if the level of --wait was
+/// VALUE is true or false, a whole number, a real number, or else a label or a text. Ends with 0 only if the level of --wait was
 /// reached.
 #[derive(Debug, clap::Args)]
 pub(super) struct SetArgs {

@@ -50,6 +50,12 @@ pub(super) fn to_text(value: Option<&Value>) -> String {
     }
 }
 
+/// The label that a node has sent with a value, or the value where there is none.
+#[must_use]
+pub(super) fn label_or(label: &str, value: &impl ToString) -> String {
+    if label.is_empty() { value.to_string() } else { label.to_owned() }
+}
+
 /// RFC 3339 in UTC: `2026-03-01T12:00:00.123456789Z`.
 #[must_use]
 pub(super) fn time(time: Timestamp) -> String {

@@ -37,6 +37,13 @@ describe('an entry', () => {
     const entry = parseEntry(text, type);
     expect(entry.value ? `${entry.value.kind.case} ${formatValue(entry.value)}` : entry.problem).toBe(shown);
   };
+  it('takes a label for its code, and shows a code without one as a number', () => {
+    const labels = { 0: 'off', 4: 'auto' };
+    const typed = (text: string) => review(edit(begin({ ...reading(), type: 'u16', labels }), { text }));
+    expect(typed(' Off')).toMatchObject({ value: { kind: { case: 'unsigned', value: 0n } } });
+    expect(typed('hand')).toMatchObject({ problem: 'Type off, auto or a code.' });
+    expect(['4', '5'].map((code) => formatValue(parseEntry(code, 'u16', labels).value, labels))).toEqual(['auto', '5']);
+  });
   it('becomes a value of the tag’s kind', () => {
     check(' 4.5 ', 'f32', 'number 4.500');
     check('-1.5e-3', 'f32', 'number −1.50e−3');

@@ -25,7 +25,7 @@ import {
 import { Access, type Tag } from '../gen/labkeeper/v1/site_pb.js';
 import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import type { Value } from '../gen/labkeeper/v1/value_pb.js';
-import { formatValue, parseEntry, takesSetpoint } from './entry';
+import { formatValue, type Labels, parseEntry, takesSetpoint } from './entry';
 import { isOver, later } from './progress';
 import { isUnderWay } from './ramp';
 
@@ -49,6 +49,7 @@ export interface Trouble {
 interface Draft {
   tag: string;
   type: string;
+  labels: Labels;
   kind: Kind;
   /** Undefined if it was not known when the draft began: then the site refuses what does not fit. */
   declared: Declared | undefined;
@@ -108,11 +109,11 @@ export function mayBegin(reading: TagReading, flow: Flow | undefined): boolean {
 }
 
 /** A fresh draft, which starts from the present setpoint; without one, the step is counted from what the device reads. */
-export function begin({ tag, type, setpoint }: TagReading, readback?: Value, declared?: Declared): Flow {
+export function begin({ tag, type, labels, setpoint }: TagReading, readback?: Value, declared?: Declared): Flow {
   const kind = kindOf(type, declared);
   const seen = { value: setpoint?.value ?? readback, revision: setpoint?.revision ?? 0n };
-  const text = kind === 'action' ? pulseOf(type) : setpoint?.value ? editable(setpoint.value) : '';
-  return { stage: 'editing', tag, type, kind, declared, text, reason: '', seen, problem: '' };
+  const text = kind === 'action' ? pulseOf(type) : setpoint?.value ? editable(setpoint.value, labels) : '';
+  return { stage: 'editing', tag, type, labels, kind, declared, text, reason: '', seen, problem: '' };
 }
 
 /** The operator types. What is reviewed stays as it is, but for the reason. */
@@ -125,7 +126,7 @@ export function edit(flow: Flow, change: { text?: string; reason?: string }): Fl
 export function review(flow: Flow): Flow {
   if (flow.stage !== 'editing') return flow;
   const { problem: _, ...draft } = flow;
-  const entry = parseEntry(flow.text, flow.type);
+  const entry = parseEntry(flow.text, flow.type, flow.labels);
   return entry.value ? { ...draft, stage: 'review', value: entry.value } : { ...flow, problem: entry.problem };
 }
 
@@ -254,6 +255,6 @@ function pulseOf(type: string): string {
 }
 
 /** A value as it can be typed again: all its digits, with a plain minus. */
-export function editable(value: Value): string {
-  return value.kind.case === 'number' ? String(value.kind.value) : formatValue(value);
+export function editable(value: Value, labels?: Labels): string {
+  return value.kind.case === 'number' ? String(value.kind.value) : formatValue(value, labels);
 }

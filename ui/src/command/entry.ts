@@ -10,6 +10,9 @@ import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import { type Value, ValueSchema } from '../gen/labkeeper/v1/value_pb.js';
 import { numberOf } from '../data/store';
 
+/** A tag's words by their codes. */
+export type Labels = TagReading['labels'];
+
 export type Entry = { value: Value; problem: '' } | { value: undefined; problem: string };
 
 /** Whether a tag takes a setpoint now: it is no mere reading, and no person has to look at it first. */
@@ -27,12 +30,17 @@ export function hasSetpoint(declared: Pick<Tag, 'access' | 'action'> | undefined
   return declared !== undefined && isWritable(declared) && !declared.action;
 }
 
-/** What the tag's declared type makes of a text. */
-export function parseEntry(text: string, type: string): Entry {
+/** What the tag's declared type and labels make of a text. */
+export function parseEntry(text: string, type: string, labels: Labels = {}): Entry {
   const trimmed = text.trim();
   if (type.startsWith('string')) return { value: valueOf({ case: 'text', value: text }), problem: '' };
   if (trimmed === '') return { value: undefined, problem: 'Type a value.' };
   if (type === 'bool') return parseBoolean(trimmed);
+  const codes = Object.keys(labels);
+  const code = codes.find((code) => labels[code]?.toLowerCase() === trimmed.toLowerCase());
+  if (code) return parseEntry(code, type);
+  if (codes.length > 0 && !/^[+-]?\d+$/.test(trimmed))
+    return { value: undefined, problem: `Type ${Object.values(labels).join(', ')} or a code.` };
   if (/^[+-]?\d+,\d+$/.test(trimmed)) return { value: undefined, problem: 'Use a point for decimals, not a comma.' };
   // Not everything that `Number` reads is meant as one: '0x10', 'Infinity'.
   if (!/^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(trimmed)) return { value: undefined, problem: 'This is not a number.' };
@@ -60,8 +68,10 @@ export function deltaOf(from: Value | undefined, to: Value): string {
   return delta === 0 ? 'no change' : formatDelta(delta);
 }
 
-/** A value as it is shown; an em dash for none. */
-export function formatValue(value: Value | undefined): string {
+/** A value as it is shown, by its label if it has one; an em dash for none. */
+export function formatValue(value: Value | undefined, labels?: Labels): string {
+  const label = labels?.[numberOf(value)];
+  if (label) return label;
   switch (value?.kind.case) {
     case 'boolean':
       return value.kind.value ? 'on' : 'off';

@@ -29,7 +29,7 @@ export function formatInteger(value: number | bigint): string {
 /** A number as what its tag's declared type makes of it: "on", 48 213, 4.200. */
 export function formatTyped(value: number, type: string): string {
   if (type === 'bool' && (value === 0 || value === 1)) return value === 0 ? 'off' : 'on';
-  return /^[iu]\d+$/.test(type) && Number.isInteger(value) ? formatInteger(value) : formatNumber(value);
+  return /^([iu]|bcd)\d+$/.test(type) && Number.isInteger(value) ? formatInteger(value) : formatNumber(value);
 }
 
 /** A bound that a person wrote down: no more digits than they gave. */

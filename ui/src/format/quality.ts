@@ -19,6 +19,7 @@ const QUALITIES: Record<Quality, { text: string; trust: Trust }> = {
   [Quality.BAD_NOT_OWNED]: { text: 'No owner', trust: 'bad' },
   [Quality.BAD_OWNER_UNREACHABLE]: { text: 'Owner silent', trust: 'bad' },
   [Quality.BAD_QUARANTINED]: { text: 'Quarantined', trust: 'bad' },
+  [Quality.BAD_NO_VALUE]: { text: 'No value', trust: 'bad' },
 };
 
 /** A good value has no mark: quiet when all is well. */

@@ -27,7 +27,7 @@
     {#if priority}<Mark {priority} unseen />{/if}
     <span class="words">
       {isPast ? 'Now:' : ''} <b>{words.what}</b> <span class="quiet">{words.where}</span>
-      {alarm.value ? `${formatValue(alarm.value)} ${formatUnit(alarm.unit)},` : ''}
+      {alarm.value ? `${alarm.label || formatValue(alarm.value)} ${formatUnit(alarm.unit)},` : ''}
       {alarm.active ? `for ${age}` : `${age} ago, normal by now`}
     </span>
     {#if !isPast && isOperated(page)}<Acknowledge {page} {alarm} />{/if}

@@ -35,6 +35,7 @@ pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::A
         raised_unix_ns: (alarm.occurrence > 0).then_some(alarm.raised.0),
         since_unix_ns: alarm.since.0,
         value: alarm.value.as_ref().map(Into::into),
+        label: declared.as_ref().and_then(|declared| declared.tag.labels.word(alarm.value.as_ref()?)).unwrap_or_default().to_owned(),
         unit: declared.map(|declared| declared.tag.unit.clone()).unwrap_or_default(),
         bad_quality: if let Quality::Bad { cause, .. } = &alarm.quality { cause.clone() } else { String::new() },
         text: alarm.text.clone(),

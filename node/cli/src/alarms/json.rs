@@ -103,6 +103,7 @@ impl TryFrom<v1::AlarmStatus> for AlarmJson {
     fn try_from(wire: v1::AlarmStatus) -> Result<Self, CliError> {
         let reading = value_opt(wire.value).map_err(|error| bad_answer(&error))?;
         let shown = reading.as_ref().map_or(String::new(), |reading| format!("{} {}", value::to_text(Some(reading)), wire.unit));
+        let shown = value::label_or(&wire.label, &shown);
         let filled = |text: String| (!text.is_empty()).then_some(text);
         let out = |out: v1::AlarmOutOfService| OutJson { since: time(out.since_unix_ns), by: out.by, reason: out.reason };
         let comment = |said: v1::AlarmComment| CommentJson {

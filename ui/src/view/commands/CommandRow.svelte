@@ -27,7 +27,7 @@
   <time class="quiet">{formatClock(startOf(command))}</time>
   <span><Link {page} to={{ page: 'devices', subject: command.tag }}><Path path={command.tag} /></Link></span>
   <span>
-    {command.kind === CommandKind.ACTION ? 'run' : `${formatValue(command.value)} ${unit}`}
+    {command.kind === CommandKind.ACTION ? 'run' : command.value && `${command.label || formatValue(command.value)} ${unit}`}
     <b class="state" class:failed={isFailure(command.state)} class:moving={!isOver(command)}>{nameOf(command.state)}</b>
   </span>
   <span class="quiet">{command.actor}{command.reason ? `: ${command.reason}` : ''}</span>

@@ -69,7 +69,7 @@
           <Link {page} to={{ page: 'devices', subject: flow.tag }}><Path path={flow.tag} /></Link>
           <span>
             {#if flow.kind === 'action'}<b>run</b>{:else}
-              {formatValue(flow.seen.value)} → <b>{formatValue(flow.value)} {formatUnit(unitOf(flow.tag))}</b>
+              {formatValue(flow.seen.value, flow.labels)} → <b>{formatValue(flow.value, flow.labels)} {formatUnit(unitOf(flow.tag))}</b>
               {#if step}<span class="quiet">({step})</span>{/if}
             {/if}
           </span>

@@ -47,7 +47,7 @@
         {/if}
         {#if reading.setpoint}
           <span class="quiet set">
-            set to {formatValue(reading.setpoint.value)}
+            set to {formatValue(reading.setpoint.value, reading.labels)}
             {formatUnit(reading.unit)}{reading.setpoint.actor ? ` by ${reading.setpoint.actor}` : ''}{[
               CommandState.UNSPECIFIED,
               CommandState.VERIFIED,

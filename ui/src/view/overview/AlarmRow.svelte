@@ -25,7 +25,7 @@
 
   /** As it reads now, else with what it was raised. */
   const isLive = $derived(live.shown?.trust === 'good');
-  const value = $derived(isLive ? live.shown?.value : alarm.value && formatValue(alarm.value));
+  const value = $derived(isLive ? live.shown?.value : alarm.value && (alarm.label || formatValue(alarm.value)));
   const declared = $derived(page.declared.tagOf(tag)?.alarms.find(({ name }) => alarm.alarm.endsWith(`/${name}`)));
   const limit = $derived(declared && describeLimit(declared, isLive ? live.number : numberOf(alarm.value), '', alarm.active));
 </script>

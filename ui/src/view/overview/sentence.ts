@@ -168,8 +168,8 @@ function valueAndLimit(alarm: AlarmStatus, { site, goodValueOf }: Facts): string
   const tag = tagOfAlarm(alarm.alarm);
   if (!tag) return [];
   const value = goodValueOf(tag) ?? alarm.value;
-  const shown = value ? `${formatValue(value)} ${formatUnit(alarm.unit)}`.trim() : '';
   const [, device = '', name = '', which = ''] = alarm.alarm.split('/');
+  const shown = value ? `${formatValue(value, site?.devices[device]?.tags[name]?.labels)} ${formatUnit(alarm.unit)}`.trim() : '';
   const declared = site?.devices[device]?.tags[name]?.alarms.find((each) => each.name === which);
   const limit = declared ? describeLimit(declared, numberOf(value), alarm.unit, alarm.active) : '';
   return [shown && (goodValueOf(tag) ? shown : `last known ${shown}`), limit].filter((part) => part !== '');

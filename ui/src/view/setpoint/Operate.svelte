@@ -142,7 +142,9 @@
       </button>
     {/if}
     {#if safe}
-      <button onclick={() => propose(editable(safe))}>To the safe value, {formatValue(safe)} {formatUnit(reading?.unit ?? '')}</button>
+      <button onclick={() => propose(editable(safe))}
+        >To the safe value, {formatValue(safe, reading?.labels)} {formatUnit(reading?.unit ?? '')}</button
+      >
     {/if}
   </div>
 {/snippet}
@@ -158,7 +160,7 @@
     {:else if flow?.stage === 'review'}
       <Review {page} {reading} {flow} onconfirm={confirm} onback={onBack} {focusEntry} bind:this={reviewed} />
     {:else}
-      {#if flow && !isRamping}<SetpointProgress {flow} />{/if}
+      {#if flow && !isRamping}<SetpointProgress {flow} labels={reading?.labels} />{/if}
       {#if !isRamping && (!flow || flow.over)}{@render choices()}{/if}
     {/if}
   {:else if reading && isWritable(reading) && phone.current}

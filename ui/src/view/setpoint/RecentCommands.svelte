@@ -23,7 +23,7 @@
           <time class="quiet">{formatClock(startOf(command))}</time>
           <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link>
           <span class="outcome">
-            {formatValue(command.value)}
+            {command.label || (command.value && formatValue(command.value))}
             <span class:failed={isFailure(command.state)} class:moving={!isFinal(command.state)} class="state">{nameOf(command.state)}</span
             >
           </span>

@@ -57,11 +57,10 @@
   <p class="change">
     <span data-testid="review">
       {#if flow.kind === 'action'}
-        Run <b>{name}</b>{reading.type === 'bool' ? '' : ` with ${formatValue(flow.value)} ${unit}`.trimEnd()}
+        Run <b>{name}</b>{reading.type === 'bool' ? '' : ` with ${formatValue(flow.value, reading.labels)} ${unit}`.trimEnd()}
       {:else}
-        {formatValue(flow.seen.value)} → <b>{`${formatValue(flow.value)} ${unit}`.trim()}</b>{#if step}{' '}<span class="quiet"
-            >({step})</span
-          >{/if}
+        {formatValue(flow.seen.value, reading.labels)} →
+        <b>{`${formatValue(flow.value, reading.labels)} ${unit}`.trim()}</b>{#if step}{' '}<span class="quiet">({step})</span>{/if}
       {/if}
     </span><span class="quiet">, {segment} on {reading.owner || 'whichever node takes it over'}</span>
   </p>
@@ -83,7 +82,7 @@
   {#if warning}<p class="warning">{warning}</p>{/if}
   {#if overtaken}
     <p class="warning">
-      The setpoint changed while you were typing: it is {formatValue(reading.setpoint?.value)}
+      The setpoint changed while you were typing: it is {formatValue(reading.setpoint?.value, reading.labels)}
       {unit}. The site will refuse this.
     </p>
   {/if}

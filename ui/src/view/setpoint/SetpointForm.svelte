@@ -21,7 +21,8 @@
   let who = $state<WhyAndWho>();
 
   const unit = $derived(formatUnit(reading.unit));
-  const entry = $derived(parseEntry(flow.text, flow.type));
+  const words = $derived(Object.values(flow.labels));
+  const entry = $derived(parseEntry(flow.text, flow.type, flow.labels));
   const step = $derived(entry.value && flow.kind !== 'action' ? deltaOf(flow.seen.value, entry.value) : '');
   const warning = $derived(entry.value ? warningOf(entry.value, reading.limits, reading.unit) : '');
 
@@ -46,6 +47,7 @@
     <input
       id="{own}-entry"
       data-entry
+      list={words.length > 0 ? `${own}-labels` : undefined}
       spellcheck="false"
       value={flow.text}
       aria-invalid={flow.problem !== ''}
@@ -64,6 +66,9 @@
     <button class="primary" type="submit">Review</button>
     <button type="button" onclick={onDiscard}>Discard</button>
   </div>
+  <datalist id="{own}-labels">
+    {#each words as value (value)}<option {value}></option>{/each}
+  </datalist>
 </form>
 
 <style>

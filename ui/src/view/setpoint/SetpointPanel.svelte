@@ -59,6 +59,7 @@
           {#if shown.glyph}<span class="mark {shown.trust}" aria-hidden="true">{shown.glyph}</span>{/if}
           <span class="quiet aside">{shown.quality} · {shown.age}</span>
         </p>
+        {#if reading.why && shown.trust !== 'good'}<p style:overflow-wrap="anywhere">{reading.why}</p>{/if}
         {#if scale}
           <Indicator value={live.number} setpoint={numberOf(reading.setpoint?.value)} {scale} ends />
         {/if}
@@ -67,7 +68,7 @@
             <dt>Setpoint</dt>
             <dd data-testid="setpoint">
               {#if reading.setpoint}
-                {formatValue(reading.setpoint.value)}
+                {formatValue(reading.setpoint.value, reading.labels)}
                 {formatUnit(reading.unit)}{reading.setpoint.state ? ` · ${nameOf(reading.setpoint.state)}` : ''}
                 {#if reading.setpoint.actor}<span class="quiet">by {reading.setpoint.actor}</span>{/if}
               {:else}<span class="quiet">never set</span>{/if}

@@ -30,10 +30,10 @@ const QUALITY_DIGITS = 2.7 + 'Garbled answer'.length * LETTER;
 export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] {
   const longest = (of: (reading: TagReading) => number) => readings.reduce((most, reading) => Math.max(most, of(reading)), 0);
   const widest = (least: number, of: (reading: TagReading) => number) => Math.min(TEXT_DIGITS_MAX, Math.max(least, longest(of)));
-  const wish = widest(WISH_DIGITS, ({ setpoint }) => (setpoint ? formatValue(setpoint.value).length : 0));
+  const wish = widest(WISH_DIGITS, ({ setpoint, labels }) => (setpoint ? formatValue(setpoint.value, labels).length : 0));
   return [
     { name: 'tag', title: 'Tag', digits: 20, whole: Math.min(NAME_DIGITS_MAX, MARK_DIGITS + longest(({ tag }) => tag.length) * LETTER) },
-    { name: 'value', title: 'Value', digits: widest(REAL_DIGITS, ({ type }) => digitsOf(type)), isFigure: true },
+    { name: 'value', title: 'Value', digits: widest(REAL_DIGITS, digitsOf), isFigure: true },
     { name: 'unit', title: 'Unit', digits: widest('Unit'.length, ({ unit }) => formatUnit(unit).length) * LETTER },
     { name: 'quality', title: 'Quality', digits: QUALITY_DIGITS, goes: 3 },
     { name: 'age', title: 'Age', digits: 5, goes: 4, isFigure: true },
@@ -43,10 +43,10 @@ export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] 
   ];
 }
 
-/** The longest value of a declared type, in digits. */
-function digitsOf(type: string): number {
+/** The longest value of a tag, in digits. */
+function digitsOf({ type, labels }: TagReading): number {
   const [, text] = /^string\((\d+)\)$/.exec(type) ?? [];
   if (text) return Number(text) * LETTER;
   const [, bits = ''] = /^[iu](\d+)$/.exec(type) ?? [];
-  return WHOLE_DIGITS[bits] ?? 0;
+  return Math.max(WHOLE_DIGITS[bits] ?? 0, ...Object.values(labels).map((label) => label.length));
 }

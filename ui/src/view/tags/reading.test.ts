@@ -40,6 +40,10 @@ describe('a row', () => {
   it('shows a stale value with its age', () => {
     expect(shown(tag(number, Quality.GOOD), 14_000)).toMatchObject({ value: '21.37', trust: 'stale', quality: 'Stale', age: '14 s' });
   });
+  it('has the words of the device in the hint', () => {
+    const refused = tag(number, Quality.BAD_DEVICE_ERROR, { why: 'illegal data address' });
+    expect(shown(refused, 500).hint).toBe('Device error: illegal data address. Last: 21.37 °C at 16:24:05 UTC');
+  });
   it('strikes a bad value out, and keeps the last one for the hint', () => {
     expect(shown(tag(number, Quality.BAD_TIMEOUT), 500)).toMatchObject({
       value: '—',
@@ -54,6 +58,7 @@ describe('a row', () => {
   });
   it('reads booleans, integers and texts as what they are', () => {
     expect(shown(tag({ case: 'boolean', value: true }, Quality.GOOD, { type: 'bool', unit: '' }), 0).value).toBe('on');
+    expect(shown(tag({ case: 'unsigned', value: 4n }, Quality.GOOD, { type: 'u16', labels: { 4: 'fault' } }), 0).value).toBe('fault');
     expect(shown(tag({ case: 'unsigned', value: 12_000n }, Quality.GOOD, { type: 'u16' }), 0).value).toBe('12\u2009000');
     expect(shown(tag(number, Quality.GOOD, { type: 'i16' }), 0).value).toBe('21.37');
     expect(shown(tag({ case: 'text', value: 'idle' }, Quality.GOOD, { type: 'string(8)' }), 0).value).toBe('idle');

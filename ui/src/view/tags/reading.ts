@@ -26,7 +26,8 @@ export function showReading(store: TagStore, id: number, nowMs: number): Shown {
   const reading = store.readings[id];
   const at = store.times[id] ?? 0;
   const { trust, text } = trustNow(store, id, nowMs);
-  const last = store.texts.get(id) ?? formatTyped(store.values[id] ?? NaN, reading?.type ?? '');
+  const number = store.values[id] ?? NaN;
+  const last = store.texts.get(id) ?? reading?.labels[number] ?? formatTyped(number, reading?.type ?? '');
   // A bad value is struck out: what is not known must not be read.
   const value = trust === 'bad' ? '—' : last;
   return {
@@ -36,7 +37,7 @@ export function showReading(store: TagStore, id: number, nowMs: number): Shown {
     glyph: GLYPHS[trust],
     quality: text,
     age: at === 0 ? '—' : formatAge(Math.max(0, nowMs - at)),
-    hint: trust === 'good' ? '' : hintOf(text, last, formatUnit(reading?.unit ?? ''), at),
+    hint: trust === 'good' ? '' : hintOf(reading?.why ? `${text}: ${reading.why}` : text, last, formatUnit(reading?.unit ?? ''), at),
   };
 }
 
@@ -55,7 +56,7 @@ export function showSetpoint(
   const { setpoint } = reading;
   if (isAction) return { value: '', state: 'action', kind: 'none' };
   if (flow?.stage === 'editing' || flow?.stage === 'review') return { value: flow.text, state: 'draft', kind: 'moving' };
-  const value = setpoint ? formatValue(setpoint.value) : '';
+  const value = setpoint ? formatValue(setpoint.value, reading.labels) : '';
   if (reading.hold) return { value, state: 'held', kind: 'held' };
   if (reading.drift) return { value, state: 'drifts', kind: 'drifting' };
   if (!setpoint) return { value: '', state: isWritable(reading) ? 'not set' : '', kind: 'none' };
@@ -66,14 +67,14 @@ export function showSetpoint(
 }
 
 /** What a takeover changed about a setpoint and a person should know, in sentences. */
-export function noticesOfTag({ unit, hold, drift }: TagReading): string[] {
+export function noticesOfTag({ unit, labels, hold, drift }: TagReading): string[] {
   const notices: string[] = [];
   if (hold) {
     const why = hold.reason === TagHoldReason.DANGEROUS ? 'It is dangerous, and only the lease keeps a lost node’s late write away.' : '';
     notices.push(`Held since a takeover: it takes no setpoints before somebody has looked. ${why}`.trim());
   }
   if (drift) {
-    const actual = `${formatValue(drift.actual)} ${formatUnit(unit)}`.trim();
+    const actual = `${formatValue(drift.actual, labels)} ${formatUnit(unit)}`.trim();
     notices.push(
       `${drift.actual ? `The device had ${actual} at the takeover` : 'The device could not be read'}: ${OUTCOMES[drift.outcome]}.`,
     );

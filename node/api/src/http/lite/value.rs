@@ -32,6 +32,7 @@ fn words(quality: i32) -> (&'static str, bool) {
         Ok(Quality::BadNotOwned) => ("No owner", false),
         Ok(Quality::BadOwnerUnreachable) => ("Owner silent", false),
         Ok(Quality::BadQuarantined) => ("Quarantined", false),
+        Ok(Quality::BadNoValue) => ("No value", false),
         Err(_) => ("Not known", false),
     }
 }
@@ -40,7 +41,7 @@ fn words(quality: i32) -> (&'static str, bool) {
 pub(super) fn shown(reading: &v1::TagReading, now: Timestamp) -> Shown {
     let sample = reading.sample.clone().unwrap_or_default();
     let (words, is_worth_showing) = words(sample.quality);
-    let value = sample.value.and_then(|value| value.kind).map(|kind| in_figures(&kind));
+    let value = sample.value.and_then(|value| value.kind).map(|kind| in_figures(&labelled(kind, reading)));
     let unit = Text(on_instruments(&reading.unit)).to_string();
     let old = age(now.saturating_since(Timestamp(sample.time_unix_ns)));
     let (value, doubt) = match value {
@@ -51,6 +52,16 @@ pub(super) fn shown(reading: &v1::TagReading, now: Timestamp) -> Shown {
         None => ("—".to_owned(), words.to_owned()),
     };
     Shown { value, unit, doubt }
+}
+
+/// A code as the word that its tag has for it.
+fn labelled(value: Kind, reading: &v1::TagReading) -> Kind {
+    let code = match value {
+        Kind::Integer(code) => Some(code),
+        Kind::Unsigned(code) => i64::try_from(code).ok(),
+        _ => None,
+    };
+    code.and_then(|code| reading.labels.get(&code)).map_or(value, |word| Kind::Text(word.clone()))
 }
 
 /// A value as an operator reads it.
@@ -125,13 +136,13 @@ mod tests {
     fn only_a_good_value_stands_alone() {
         let good = reading(Some(Kind::Number(17.5)), Quality::Good, 0);
         assert_eq!((good.value.as_str(), good.unit.as_str(), good.doubt.as_str()), ("17.50", "°C", ""));
-        for number in 0..=12 {
+        for number in 0..=13 {
             let Ok(quality) = Quality::try_from(number) else { panic!("quality {number} is not known") };
             let shown = reading(Some(Kind::Number(17.5)), quality, 14);
             let is_alone = shown.value == "17.50" || shown.doubt.is_empty();
             assert_eq!(is_alone, quality == Quality::Good, "{quality:?}: {shown:?}");
         }
-        assert!(Quality::try_from(13).is_err(), "a new quality needs its words here");
+        assert!(Quality::try_from(14).is_err(), "a new quality needs its words here");
     }
 
     #[test]
