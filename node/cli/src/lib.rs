@@ -35,6 +35,8 @@ mod notify;
 mod outcome;
 mod output;
 mod parent;
+mod profile;
+mod probe;
 #[cfg(test)]
 mod promises_tests;
 mod ramp;
@@ -90,8 +92,12 @@ enum Command {
     /// Check, plan, apply and show the site's declaration
     #[command(subcommand)]
     Site(site::SiteCommand),
+    #[command(subcommand)]
+    Profile(profile::ProfileCommand),
     /// Stand before a device, and let only the newest owner through
     Gate(gate::GateArgs),
+    #[command(subcommand)]
+    Device(probe::DeviceCommand),
     Alarms(alarms::AlarmsArgs),
     Get(get::GetArgs),
     History(history::HistoryArgs),
@@ -159,7 +165,9 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Health(args) => health::run(args).await,
             Command::Rejoin(args) => rejoin::run(args, node.open).await,
             Command::Site(command) => site::run(command).await,
+            Command::Profile(command) => profile::run(command),
             Command::Gate(args) => gate::run(args).await,
+            Command::Device(command) => probe::run(command).await,
             Command::Alarms(args) => alarms::run(args).await,
             Command::Get(args) => get::run(args).await,
             Command::History(args) => history::run(args).await,
@@ -203,6 +211,8 @@ mod tests {
         "labkeeper sim --site site.toml",
         "labkeeper node --config node.toml",
         "labkeeper gate --listen 0.0.0.0:7502 --device 10.1.0.40:502 --state gate.state --json",
+        "labkeeper gate --listen 0.0.0.0:7510 --serial /dev/ttyUSB0 --line 9600,8E1 --state gate.state",
+        "labkeeper device probe 10.1.0.41:502 --unit 1 holding:0..20 --limits --for 1m",
         "labkeeper cluster init --endpoint a:1",
         "labkeeper cluster join --endpoint b:1 --to a:1",
         "labkeeper cluster leave lab-b --endpoint a:1,b:1",
@@ -223,6 +233,8 @@ mod tests {
         "labkeeper site plan site.toml",
         "labkeeper site apply site.toml --yes --reason why",
         "labkeeper site show",
+        "labkeeper site import site.toml --registers map.csv --device x --columns Addr=register,Label=name --base 1 --table holding",
+        "labkeeper profile add lakeshore-336",
         "labkeeper get cryo/a/t cryo/*/t --json",
         "labkeeper history cryo/a/t",
         "labkeeper history cryo/a/t --from -7d --to 2026-12-01T08:00 --points 100 --json",

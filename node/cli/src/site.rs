@@ -40,7 +40,7 @@ pub(super) enum SiteCommand {
     Show(ClientArgs),
     /// Write alarms or tags as a CSV file for a spreadsheet
     Export(ExportArgs),
-    /// Take a CSV file of alarms or tags back into a site file
+    /// Take a CSV file of alarms, of tags, or of a manual's registers into a site file
     Import(ImportArgs),
 }
 
@@ -92,9 +92,15 @@ pub(super) async fn run(command: SiteCommand) -> Result<(), CliError> {
     }
 }
 
+/// Reads a site file, with the checks that only drivers can make.
+pub(super) fn load(path: &std::path::Path) -> Result<SiteFile, labkeeper_config::ConfigError> {
+    let text = labkeeper_config::read_text(path, ErrorCode::SiteUnreadable)?;
+    SiteFile::parse_with(&text, &path.display().to_string(), labkeeper_drivers::line::check)
+}
+
 fn check(args: &CheckArgs) -> Result<(), CliError> {
     let output = Output { json: args.json };
-    let checked = SiteFile::load(&args.file);
+    let checked = load(&args.file);
     if output.json {
         output.json(&CheckJson::new(&args.file, &checked), Form::Document)?;
     }
@@ -112,7 +118,7 @@ fn summary(site: &SiteSpec) -> String {
 }
 
 async fn plan(args: &FileArgs) -> Result<(), CliError> {
-    let file = SiteFile::load(&args.file)?;
+    let file = load(&args.file)?;
     let plan = ask_plan(&args.client, &file.site).await?;
     let output = Output { json: args.client.json };
     if output.json {
@@ -122,7 +128,7 @@ async fn plan(args: &FileArgs) -> Result<(), CliError> {
 }
 
 async fn apply(args: ApplyArgs) -> Result<(), CliError> {
-    let file = SiteFile::load(&args.file.file)?;
+    let file = load(&args.file.file)?;
     let output = Output { json: args.file.client.json };
     let plan = ask_plan(&args.file.client, &file.site).await?;
     if !output.json {

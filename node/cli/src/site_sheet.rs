@@ -1,4 +1,5 @@
-//! `labkeeper site export` and `site import`: alarms and tags as a sheet, out of a site file or of what is in force, and back into a file.
+//! `labkeeper site export` and `site import`: alarms and tags as a sheet, out of a site file or of what is in force, and back into a file;
+//! and a manual's table of registers into a file.
 //!
 //! An export never writes over a file, as somebody may have worked on it. An import shows what it changes, and replaces the site file in one
 //! step or not at all.
@@ -8,8 +9,9 @@ use super::error::CliError;
 use super::output::{Form, Output, note};
 use super::site;
 use super::site_json::ProblemJson;
-use labkeeper_config::{ConfigError, Imported, Sheet, SiteFile, export, import, read_text};
+use labkeeper_config::{Columns, ConfigError, Imported, Manual, Numbering, Sheet, SiteFile, export, import, import_registers, read_text};
 use labkeeper_model::ErrorCode;
+use labkeeper_model::site::{Table, WordOrder};
 use serde::Serialize;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -54,6 +56,8 @@ pub(super) struct ImportArgs {
     site: PathBuf,
     #[command(flatten)]
     sheet: SheetArgs,
+    #[command(flatten)]
+    manual: ManualArgs,
     /// Leave the site file as it is, and write another
     #[arg(long, value_name = "FILE", conflicts_with = "dry_run")]
     out: Option<PathBuf>,
@@ -63,6 +67,44 @@ pub(super) struct ImportArgs {
     /// Print JSON with stable keys
     #[arg(long)]
     json: bool,
+}
+
+/// A manual's table of registers, and what it does not say of itself.
+#[derive(Debug, clap::Args)]
+struct ManualArgs {
+    /// The CSV file of a manual's register table
+    #[arg(long, value_name = "CSV", group = "SheetArgs", requires = "device")]
+    registers: Option<PathBuf>,
+    /// The device of the site file that gets its tags
+    #[arg(long, value_name = "NAME", conflicts_with_all = SHEETS)]
+    device: Option<String>,
+    /// What its heads mean, where they are not the usual ones: "Addr=register,Label=name"
+    #[arg(long, value_name = "HEAD=KEY,...", conflicts_with_all = SHEETS)]
+    columns: Option<Columns>,
+    /// The number that the manual gives the first register, 0 or 1; numbers like 40001 count from 1 without it
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=1), conflicts_with_all = SHEETS)]
+    base: Option<u8>,
+    /// Take all addresses as plain numbers in this table
+    #[arg(long, value_parser = TABLES.map(Table::as_str), conflicts_with_all = SHEETS)]
+    table: Option<String>,
+    /// Which register of its longer numbers comes first: the most significant (big) or the least
+    #[arg(long, value_name = "ORDER", value_parser = ["big", "little"], conflicts_with_all = SHEETS)]
+    word_order: Option<String>,
+}
+
+const SHEETS: [&str; 2] = ["alarms", "tags"];
+const TABLES: [Table; 4] = [Table::Coil, Table::Discrete, Table::Input, Table::Holding];
+
+impl ManualArgs {
+    fn manual(&self) -> Manual {
+        let table = TABLES.into_iter().find(|table| Some(table.as_str()) == self.table.as_deref());
+        Manual {
+            device: self.device.clone().unwrap_or_default(),
+            columns: self.columns.clone().unwrap_or_default(),
+            numbering: Numbering { base: self.base, table },
+            word_order: self.word_order.as_ref().map(|order| if order == "little" { WordOrder::Little } else { WordOrder::Big }),
+        }
+    }
 }
 
 /// What an export did. The keys are a promise.
@@ -108,10 +150,15 @@ pub(super) async fn write(args: &ExportArgs) -> Result<(), CliError> {
 /// The site file or the sheet is refused, or the file cannot be written: then it is as it was.
 pub(super) fn read(args: &ImportArgs) -> Result<(), CliError> {
     let (sheet, file) = args.sheet.sheet();
+    let file = args.manual.registers.as_deref().unwrap_or(file);
     let bytes = fs::read(file).map_err(|error| unusable(file, &error))?;
     let name = args.site.display().to_string();
     let text = read_text(&args.site, ErrorCode::SiteUnreadable)?;
-    let imported = import((&text, &name), sheet, (&bytes, &file.display().to_string()))?;
+    let file = file.display().to_string();
+    let imported = match args.manual.registers {
+        Some(_) => import_registers((&text, &name), &args.manual.manual(), (&bytes, &file))?,
+        None => import((&text, &name), sheet, (&bytes, &file))?,
+    };
     let target = args.out.as_ref().unwrap_or(&args.site);
     let is_written = !args.dry_run && (args.out.is_some() || imported.text != text);
     if is_written {
@@ -135,7 +182,7 @@ fn show(imported: &Imported, written: Option<&Path>, output: Output) -> Result<(
 }
 
 /// Puts a text in the place of a file, whole: a crash leaves the old one or the new one. A link goes on to point at it.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
+pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut part = path.file_name().unwrap_or_default().to_owned();
     part.push(".part");

@@ -108,6 +108,7 @@ fn site() -> SiteSpec {
         classes: BTreeMap::from([(name_of("pressure"), AlarmClass { latching: true, shelvable: false, ..AlarmClass::default() })]),
         routes: BTreeMap::from([(name_of("oncall"), route())]),
         mail: Some(Box::new(mail())),
+        publish: BTreeMap::new(),
         sinks: BTreeMap::from([(name_of("archive"), sink())]),
     }
 }
