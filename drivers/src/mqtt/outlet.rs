@@ -46,11 +46,11 @@ impl Outlet {
     /// # Errors
     /// The connection has ended.
     pub async fn retain(&mut self, messages: &[(String, String)]) -> Result<(), DriverError> {
-        // Some 40 kB at once: between them the broker is listened to, however thin the line is.
+        // Some 40 kB at once: a ping gets through behind them in time on a line of 100 kbit/s.
         for some in messages.chunks(256) {
             let frames: Vec<_> = some.iter().map(|(topic, payload)| packet::publish(None, topic, payload, Life::Retained)).collect();
             self.session.send(&frames.concat()).await?;
-            self.rest(Duration::ZERO).await?;
+            self.session.catch_up(drop).await?;
         }
         Ok(())
     }

@@ -23,6 +23,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(packet::KEEP_ALIVE_S as u64);
 /// A second is the shortest keep-alive that a broker can demand.
 const PING_EVERY: Duration = Duration::from_secs(1);
+/// An answer to a ping waits in line with the messages. With more than so many open, these are 5 s old and not live any more.
+const PINGS_OPEN_MAX: u32 = 5;
 /// Room for one read: some hundred messages.
 const READ_BYTES: usize = 16 * 1024;
 
@@ -58,8 +60,12 @@ impl Session {
             Ok((stream, user))
         })
         .await?;
+        Ok(Self::over(stream, broker, login))
+    }
+
+    fn over(stream: Box<dyn Stream>, broker: String, login: Option<v5::Login>) -> Self {
         let (now, incoming, outgoing) = (Instant::now(), BytesMut::new(), BytesMut::new());
-        Ok(Self { stream, broker, login, incoming, outgoing, heard_at: now, ping_at: now + PING_EVERY, pings_open: 0, last_id: 0 })
+        Self { stream, broker, login, incoming, outgoing, heard_at: now, ping_at: now + PING_EVERY, pings_open: 0, last_id: 0 }
     }
 
     /// Says who it is, before anything is awaited: that ends the connection of whoever had this client id.
@@ -92,23 +98,33 @@ impl Session {
         let (id, broker) = (self.next_id(), self.broker.clone());
         let codes = in_time(&broker, async {
             self.send(&packet::subscribe(id, topics)).await?;
-            let mut codes = None;
-            while codes.is_none() || self.pings_open > 0 {
+            let codes = loop {
                 match self.next().await? {
                     Packet::Publish(message) => each(message),
-                    Packet::SubAck(answer) if answer.pkid == id => {
-                        codes = Some(answer.return_codes);
-                        self.ping();
-                    }
+                    Packet::SubAck(answer) if answer.pkid == id => break answer.return_codes,
                     _ => {}
                 }
-            }
-            Ok(codes.unwrap_or_default())
+            };
+            self.catch_up(each).await.map(|()| codes)
         });
         let refused = topics.iter().zip(codes.await?).filter(|(_, code)| *code as u8 >= packet::FAILURE);
         let words =
             |topic, code| format!("the broker {broker} does not give {topic}: {}; check its access list", packet::reason(code, None));
         Ok(refused.map(|(topic, code)| (topic.clone(), words(topic, code as u8))).collect())
+    }
+
+    /// Waits until the broker has got to all that was sent so far, and passes on what comes meanwhile.
+    pub(super) async fn catch_up(&mut self, mut each: impl FnMut(Publish)) -> Result<(), DriverError> {
+        self.ping();
+        let mut awaited = self.pings_open;
+        while awaited > 0 {
+            match self.next().await? {
+                Packet::Publish(message) => each(message),
+                Packet::PingResp => awaited -= 1,
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// The next packet. Cancel safe.
@@ -145,6 +161,10 @@ impl Session {
     }
 
     fn is_heard(&self) -> Result<(), DriverError> {
+        if self.pings_open > PINGS_OPEN_MAX {
+            let why = format!("the messages of the broker {} are seconds behind; have the devices send fewer", self.broker);
+            return Err(DriverError::timeout(why));
+        }
         if self.heard_at.elapsed() < SILENCE_MAX { Ok(()) } else { Err(silent(&self.broker)) }
     }
 
@@ -200,4 +220,24 @@ pub(super) async fn in_time<T>(broker: &str, step: impl Future<Output = Result<T
 
 fn silent(broker: &str) -> DriverError {
     DriverError::timeout(format!("the broker {broker} has not answered for {SILENCE_MAX:?}; check that it runs, and the network"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mqtt::packet::Life;
+
+    #[tokio::test(start_paused = true)]
+    async fn messages_that_have_waited_for_seconds_are_not_taken_for_news() {
+        let (near, mut far) = tokio::io::duplex(READ_BYTES);
+        let mut session = Session::over(Box::new(near), "broker".into(), None);
+        let mut outcomes = vec![];
+        // The broker is never silent, and its answers to pings are at the end of a long queue.
+        for _ in 0..7 {
+            far.write_all(&packet::publish(None, "t", "1", Life::Retained)).await.unwrap();
+            tokio::time::advance(PING_EVERY).await;
+            outcomes.push(session.next().await.map_err(|error| error.to_string()));
+        }
+        assert!(outcomes[..4].iter().all(Result::is_ok) && outcomes[6].as_ref().is_err_and(|why| why.contains("behind")), "{outcomes:?}");
+    }
 }
