@@ -27,7 +27,7 @@
           <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
           <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link>
           <span class="outcome">
-            {command.value && formatValue(command.value)}
+            {command.label || (command.value && formatValue(command.value))}
             <span class:failed={isFailure(command.state)} class:moving={isPending(command)} class="state">{nameOf(command.state)}</span>
           </span>
           <span class="quiet">{command.actor}</span>
