@@ -56,7 +56,7 @@ fn every_quality_comes_back_and_has_a_number_of_its_own() {
         numbers.push(wire.into());
         assert_eq!(Quality::try_from(wire), Ok(quality));
     }
-    assert_eq!(numbers, (1..=12).collect::<Vec<i32>>());
+    assert_eq!(numbers, (1..=13).collect::<Vec<i32>>());
     assert!(v1::Quality::try_from(13).is_err(), "a quality was added to the proto: add it here");
 }
 

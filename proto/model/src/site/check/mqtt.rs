@@ -34,7 +34,7 @@ pub(super) fn check_tag(found: &mut Findings, tag: &TagSpec, source: &Topic) {
     }
     let payload = payload.as_deref().unwrap_or("{value}");
     found.text("payload", "", payload);
-    if tag.action.is_none() && !payload.contains("{value") && !payload.contains("{label}") {
+    if tag.action.is_none() && !payload.contains("{value}") && !payload.contains("{label}") {
         found.error(&["payload"], "says the same whatever is set".into(), "put {value} into it, or declare action = true");
     }
     if payload.contains("{label}") && tag.labels.is_empty() {
