@@ -57,7 +57,7 @@ fn every_quality_comes_back_and_has_a_number_of_its_own() {
         assert_eq!(Quality::try_from(wire), Ok(quality));
     }
     assert_eq!(numbers, (1..=13).collect::<Vec<i32>>());
-    assert!(v1::Quality::try_from(13).is_err(), "a quality was added to the proto: add it here");
+    assert!(v1::Quality::try_from(14).is_err(), "a quality was added to the proto: add it here");
 }
 
 #[test]
