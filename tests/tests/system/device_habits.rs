@@ -6,7 +6,7 @@ use labkeeper_proto::v1::value::Kind;
 use labkeeper_proto::v1::{self, CommandState, Quality};
 use labkeeper_tests::client::{quality, setpoint, value};
 use labkeeper_tests::ports::Port;
-use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Step, Who, wait};
+use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Step, Who, cli, wait};
 use std::time::Duration;
 
 /// A supply with a setpoint of one register, which is written by the function whose answer names the value; polled so rarely that it closes the
@@ -159,4 +159,21 @@ async fn beats(cluster: &Cluster, epoch: u64, many: usize) -> anyhow::Result<Vec
         Ok(beats.into_iter().flat_map(|beat| beat.values).collect())
     })
     .await
+}
+
+#[tokio::test]
+async fn a_device_that_says_it_has_no_value_needs_nobody() -> anyhow::Result<()> {
+    let frost = r#"{ name = "frost", type = "lo", limit = 5.0, priority = "high" }"#;
+    let tags = format!("cabinet = {{ register = \"holding:1\", type = \"u16\", invalid = [0], alarms = [{frost}] }}\n");
+    let cluster = Cluster::with_lab(1, Lab::empty().segment("cryo", "lab-a").device("cryo", "inverter", "bank", &tags)?).await?;
+    let endpoints = cluster.endpoints();
+    wait::until("the alarm to be stale", 2 * wait::SOON, || async {
+        let all = cli::run(&endpoints, &["alarms", "--all"]).await?.out;
+        ensure!(all.contains("frost") && all.contains("stale: bad:no_value"), "{all}");
+        Ok(())
+    })
+    .await?;
+    let listed = cli::run(&endpoints, &["alarms"]).await?.with_code(0)?.out;
+    ensure!(!listed.contains("frost"), "{listed}");
+    cluster.finish()
 }

@@ -13,7 +13,7 @@ use super::page;
 use crate::error::ApiError;
 use labkeeper_host::clock;
 use labkeeper_machine::{AlarmCommand, Command, Machine};
-use labkeeper_model::{AlarmId, ErrorCode, Timestamp};
+use labkeeper_model::{AlarmId, BadReason, ErrorCode, Quality, Timestamp};
 use labkeeper_proto::convert::urgency;
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -39,6 +39,7 @@ pub fn list(cluster: &Cluster, request: &v1::ListAlarmsRequest) -> Result<v1::Li
         } else {
             wanted.iter().filter_map(|id| wire::status(machine, id)).collect()
         };
+        alarms.retain(|alarm| request.all || !wanted.is_empty() || !only_lacks_a_value(alarm));
         let silence = silence::status(machine, clock::now());
         silence::add_to(&mut alarms, silence.filter(|alarm| wanted.is_empty() || wanted.iter().any(|id| id.as_str() == alarm.alarm)));
         if request.page_size == 0 {
@@ -49,6 +50,12 @@ pub fn list(cluster: &Cluster, request: &v1::ListAlarmsRequest) -> Result<v1::Li
         let (alarms, next_page_token) = page::of(alarms, |alarm| &alarm.alarm, request.page_size, &request.page_token);
         Ok(v1::ListAlarmsResponse { alarms, floods: wire::floods(machine), log_index: machine.applied(), next_page_token })
     })
+}
+
+/// Whether all that it has to say is that its device has no value, as declared: an inverter does so every night.
+fn only_lacks_a_value(alarm: &v1::AlarmStatus) -> bool {
+    let is_quiet = alarm.state == "normal" && !alarm.chattering && alarm.out_of_service_asked.is_none();
+    is_quiet && alarm.bad_quality == Quality::Bad(BadReason::NoValue).as_str()
 }
 
 /// Those that have something to say, or all that there are, by identity.
