@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
 struct Latest(Mutex<VecDeque<Sample>>);
 
 impl Sink for Latest {
-    fn sample(&self, _: &Name, _: &Name, sample: Sample) {
+    fn sample(&self, _: &Name, _: &Name, _: usize, sample: Sample) {
         let mut latest = self.0.lock().expect("nobody panics with it");
         latest.truncate(usize::from(TAGS) - 1);
         latest.push_front(sample);

@@ -135,8 +135,8 @@ impl Device {
         }
     }
 
-    fn report(&mut self, sink: &dyn Sink, tag: usize, quality: Quality, why: Option<&str>, now: Timestamp) {
-        let tag = &mut self.tags[tag];
+    fn report(&mut self, sink: &dyn Sink, place: usize, quality: Quality, why: Option<&str>, now: Timestamp) {
+        let tag = &mut self.tags[place];
         if !tag.is_readable {
             return;
         }
@@ -146,6 +146,6 @@ impl Device {
         }
         tag.last.time = now.max(Timestamp(tag.last.time.0.saturating_add(1)));
         tag.last.quality = quality;
-        sink.sample(&self.name, &tag.name, tag.last.clone());
+        sink.sample(&self.name, &tag.name, place, tag.last.clone());
     }
 }

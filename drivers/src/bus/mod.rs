@@ -53,7 +53,9 @@ pub trait Sink: Send + Sync {
     ///
     /// Every poll gives one sample for each tag that it was to read. A bad one carries the last good value of this bus.
     /// While a device or its connection is in its back-off, nothing is read and nothing is reported.
-    fn sample(&self, device: &Name, tag: &Name, sample: Sample);
+    ///
+    /// `place` is the tag's among those of its device, in the order of their names: finding it by name costs more than reading it.
+    fn sample(&self, device: &Name, tag: &Name, place: usize, sample: Sample);
 
     /// After a reading that is not good: the device has spoken, and that is no value to rely on, as of a sensor that is broken. So whatever was
     /// good before says nothing about now, which it does where an answer is only missing.

@@ -159,7 +159,7 @@ async fn a_killed_process_resets_the_connection() {
 struct Fragile;
 
 impl Sink for Fragile {
-    fn sample(&self, _: &Name, _: &Name, _: Sample) {
+    fn sample(&self, _: &Name, _: &Name, _: usize, _: Sample) {
         panic!("the sink panics, as it was told to");
     }
 }

@@ -84,7 +84,7 @@ pub(crate) struct Reading {
 struct Forward(mpsc::UnboundedSender<Reading>);
 
 impl Sink for Forward {
-    fn sample(&self, device: &Name, tag: &Name, sample: Sample) {
+    fn sample(&self, device: &Name, tag: &Name, _: usize, sample: Sample) {
         // A test that has ended does not listen.
         let _ = self.0.send(Reading { device: device.to_string(), tag: tag.to_string(), sample });
     }

@@ -35,8 +35,8 @@ mod notify;
 mod outcome;
 mod output;
 mod parent;
-mod profile;
 mod probe;
+mod profile;
 #[cfg(test)]
 mod promises_tests;
 mod ramp;

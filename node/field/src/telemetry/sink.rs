@@ -19,7 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct BusSink {
     latest: Arc<Latest>,
     me: NodeId,
-    tags: BTreeMap<Name, BTreeMap<Name, TagSink>>,
+    /// Of each device, in the order of their names.
+    tags: BTreeMap<Name, Vec<(Name, TagSink)>>,
     /// Readings taken since the node started, before any deadband; shared by all buses.
     taken: Arc<AtomicU64>,
 }
@@ -62,25 +63,30 @@ impl BusSink {
         });
         Self { tags: tags.collect(), latest, me, taken }
     }
+
+    fn find(&self, device: &Name, tag: &Name) -> Option<&TagSink> {
+        let tags = self.tags.get(device)?;
+        tags.binary_search_by_key(&tag, |(name, _)| name).ok().map(|place| &tags[place].1)
+    }
 }
 
 impl Sink for BusSink {
     fn no_value(&self, device: &Name, tag: &Name) {
-        if let Some(tag) = self.tags.get(device).and_then(|tags| tags.get(tag)?.fresh.as_ref()) {
+        if let Some(tag) = self.find(device, tag).and_then(|row| row.fresh.as_ref()) {
             tag.lock().forget_good();
         }
     }
 
     fn why(&self, device: &Name, tag: &Name, words: Option<&str>) {
-        let Some(row) = self.tags.get(device).and_then(|tags| tags.get(tag)) else { return };
+        let Some(row) = self.find(device, tag) else { return };
         *row.why.lock() = words.map(words::fit);
         // Other words are news, also with the same quality.
         *row.deadband.lock() = Deadband::default();
     }
 
-    fn sample(&self, device: &Name, tag: &Name, sample: Sample) {
+    fn sample(&self, device: &Name, _: &Name, place: usize, sample: Sample) {
         self.taken.fetch_add(1, Ordering::Relaxed);
-        let Some(row) = self.tags.get(device).and_then(|tags| tags.get(tag)) else { return };
+        let Some((_, row)) = self.tags.get(device).and_then(|tags| tags.get(place)) else { return };
         let now = clock::boot();
         if let Some(tag) = &row.fresh {
             tag.lock().put(&sample, now);
