@@ -33,6 +33,10 @@ struct Tag {
     why: Option<String>,
     /// What was pushed last, and when it came.
     told: Option<Box<(Reading, Instant)>>,
+    /// Another value was commanded since, so it confirms no command.
+    is_overtaken: bool,
+    /// The tag that shows what this one is set to, if that is another.
+    readback: Option<Name>,
 }
 
 /// The last readings of one bus, and where they are reported to.
@@ -47,7 +51,17 @@ impl Board {
     pub(super) fn new(spec: &BusSpec, sink: Arc<dyn Sink>, clock: Arc<dyn Clock>) -> Self {
         let tag = |(name, tag): (&Name, &TagSpec)| {
             let last = Sample { time: Timestamp(i64::MIN), value: None, quality: Quality::Bad(BadReason::NotYetRead) };
-            Tag { name: name.clone(), is_readable: tag.access.is_readable(), valid: tag.valid, last, why: None, told: None }
+            let readback = tag.verify.as_ref().map(|verify| verify.readback.clone());
+            Tag {
+                name: name.clone(),
+                is_readable: tag.access.is_readable(),
+                valid: tag.valid,
+                last,
+                why: None,
+                told: None,
+                is_overtaken: false,
+                readback,
+            }
         };
         let device = |(name, device): (&Name, &DeviceSpec)| Device {
             name: name.clone(),
@@ -85,7 +99,22 @@ impl Board {
 
     /// Keeps what was pushed.
     pub(super) fn keep(&mut self, device: usize, tag: usize, reading: Reading, at: Instant) {
-        self.devices[device].tags[tag].told = Some(Box::new((reading, at)));
+        let tag = &mut self.devices[device].tags[tag];
+        (tag.told, tag.is_overtaken) = (Some(Box::new((reading, at))), false);
+    }
+
+    /// A command has left. After "on" and "off", an "off" that was pushed before both says nothing of the second.
+    pub(super) fn commanded(&mut self, device: usize, tag: usize, value: &Value) {
+        let tags = &mut self.devices[device].tags;
+        let readback = tags[tag].readback.as_ref().and_then(|name| tags.binary_search_by_key(&name, |tag| &tag.name).ok()).unwrap_or(tag);
+        let readback = &mut tags[readback];
+        readback.is_overtaken |= readback.told.is_some() && !readback.last.value.as_ref().is_some_and(|last| last.within(value, 0.0));
+    }
+
+    /// The last sample of a tag, for what it is worth to somebody who reads a command back.
+    pub(super) fn read_back(&self, device: usize, tag: usize) -> Sample {
+        let Tag { last, is_overtaken, .. } = &self.devices[device].tags[tag];
+        Sample { quality: if *is_overtaken && last.quality == Quality::Good { STALE } else { last.quality }, ..last.clone() }
     }
 
     /// What the device has pushed so far may have been outdated unheard.

@@ -64,6 +64,9 @@ impl<D: Driver> Task<D> {
         self.sending(unit);
         let outcome = honest(self.driver.write(order, departure).await, departure);
         writing.end(Fate::of(&outcome), self.shared.clock.boot_ns());
+        if matches!(outcome, Ok(_) | Err(WriteError::MayHaveReached(_))) {
+            self.shared.board.lock().commanded(unit, order.tag, &order.value);
+        }
         match &outcome {
             Ok(_) => self.command_done(unit, None, started),
             Err(WriteError::NotSent(Obstacle::Driver(error)) | WriteError::MayHaveReached(error)) => {
@@ -177,7 +180,7 @@ impl<D: Driver> Task<D> {
         } else {
             self.shared.board.lock().state(unit, &[tag], started);
         }
-        Ok(self.shared.board.lock().last(unit, tag))
+        Ok(self.shared.board.lock().read_back(unit, tag))
     }
 
     /// Somebody's own question. Whatever comes of it says nothing about the declared devices.

@@ -204,6 +204,9 @@ impl Driver for LineDriver {
         {
             return Err(unfit(format!("{end:?} in a text would end the command and begin another; leave it out")));
         }
+        if let Some(sent) = template.beyond_limits(&tag.spec, &order.value) {
+            return Err(unfit(format!("its `write` would round it to {sent}, which is beyond the tag's limits; set another value")));
+        }
         let line = template.fill(&tag.spec, &order.value, dialect.unit_id, &order.id);
         let session = open(&mut self.session).map_err(|error| WriteError::NotSent(error.into()))?;
         session.write(dialect, &line, tag.reply.as_ref(), departure).await.inspect_err(|error| self.write_failed(error))

@@ -68,6 +68,19 @@ impl Template {
         };
         self.0.iter().map(part).collect()
     }
+
+    /// What a number becomes by being spelled, in the tag's unit, if that is beyond its limits.
+    pub(super) fn beyond_limits(&self, tag: &TagSpec, value: &Value) -> Option<f64> {
+        let (limits, scale) = (tag.limits?, Scale::of(tag));
+        let spelled = self.0.iter().filter_map(|part| match part {
+            Part::Exponential { decimals } => Some(exponential(scale.raw(value.as_f64()?), *decimals)),
+            Part::Value { decimals, .. } => Some(spell(tag, value, 0, decimals.map(usize::from))),
+            _ => None,
+        });
+        // Scaling there and back may change the last digits.
+        let is_beyond = |sent: &f64| (limits.min - sent).max(sent - limits.max) > 1e-12 * sent.abs().max(tag.offset.abs());
+        spelled.filter_map(|text| Some(scale.value(text.parse().ok()?))).find(is_beyond)
+    }
 }
 
 fn value_in(form: &str) -> Option<Part> {
@@ -110,6 +123,13 @@ fn spell(tag: &TagSpec, value: &Value, width: usize, decimals: Option<usize>) ->
 mod tests {
     use super::*;
     use labkeeper_model::site::ValueType::{Bool, F64, I16, Text, U64};
+
+    #[test]
+    fn rounding_takes_no_value_beyond_its_limits() {
+        let tag = TagSpec { value_type: F64, limits: Some(labkeeper_model::site::Limits { min: 0.0, max: 2.6 }), ..TagSpec::default() };
+        let beyond = |template| Template::parse(template).unwrap().beyond_limits(&tag, &Value::F64(2.6));
+        assert_eq!(["V {value:.0}", "V {value:.0e}", "V {value:.1}", "V {value}"].map(beyond), [Some(3.0), Some(3.0), None, None]);
+    }
 
     #[test]
     fn gaps_are_filled_and_other_braces_stand_for_themselves() {

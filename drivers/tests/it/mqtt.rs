@@ -75,6 +75,22 @@ async fn a_retained_message_is_in_the_first_reading_and_stale_unless_it_brings_i
 }
 
 #[tokio::test]
+async fn a_message_from_before_another_value_was_commanded_confirms_nothing() {
+    let broker = Broker::open().await;
+    let mut bus = read_once(weather(&broker), BusOptions::default()).await;
+    let _device = broker.subscribe(&["-t", "set/#"]).await;
+    broker.say("vent", "0").await;
+    bus.readings.wait_good("vent").await;
+    for (value, quality) in [(0, Quality::Good), (1, STALE), (0, STALE)] {
+        set(&bus, "vent", value).await.unwrap();
+        assert_eq!(bus.bus.read(&name("weather"), &name("vent")).await.unwrap().quality, quality, "after {value}");
+    }
+    broker.say("vent", "1").await;
+    bus.readings.wait("vent", reads(1)).await;
+    assert_eq!(bus.bus.read(&name("weather"), &name("vent")).await.unwrap().quality, Quality::Good);
+}
+
+#[tokio::test]
 async fn a_device_whose_will_was_told_is_bad_and_not_written_until_it_is_back() {
     let broker = Broker::open().await;
     let mut spec = weather(&broker);

@@ -175,13 +175,13 @@ impl DeviceSpec {
     pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
     /// Whether another node's connection leaves the owner's alone. At a broker it has a client id of its own; on a serial line
-    /// without a gate, answers have nothing that says whose they are.
+    /// without a gate, answers have nothing that says whose they are; and an instrument's connections may share its errors and what is selected.
     #[must_use]
     pub fn bears_others(&self) -> bool {
         match self.driver {
             DriverKind::Mqtt => true,
-            DriverKind::ModbusRtu => matches!(self.fencing, Fencing::Gate { .. }),
-            DriverKind::ModbusTcp | DriverKind::Scpi | DriverKind::Line => self.fencing.bears_others(),
+            DriverKind::ModbusRtu | DriverKind::Scpi | DriverKind::Line => matches!(self.fencing, Fencing::Gate { .. }),
+            DriverKind::ModbusTcp => self.fencing.bears_others(),
         }
     }
 

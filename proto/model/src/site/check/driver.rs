@@ -2,7 +2,7 @@
 
 use super::{Findings, INTERVAL_MAX, POLL_MIN, Units, line, modbus, mqtt};
 use crate::site::{
-    DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions, SiteSpec, Source, TagSpec, ValueType,
+    DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions, OnLeaseLoss, SiteSpec, Source, TagSpec, ValueType,
 };
 use crate::{LeaseTerms, Name, TagPath};
 use std::collections::BTreeMap;
@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// Longest silence of a device that tells only of changes: a week, as a door may stay shut over a holiday.
 const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+/// What a node allows a write if its own file says nothing.
+const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// What is wrong with one device, apart from its single tags.
 pub(super) fn check_device(found: &mut Findings, site: &SiteSpec, name: &Name, device: &DeviceSpec) {
@@ -31,7 +33,7 @@ pub(super) fn check_device(found: &mut Findings, site: &SiteSpec, name: &Name, d
     }
     found.time(&["max_age"], device.max_age, POLL_MIN..=AGE_MAX);
     found.text("quirk", "", &device.quirks.join(" "));
-    check_effect(found, device);
+    check_effect(found, site, device);
     if let Some(heartbeat) = &device.heartbeat {
         check_heartbeat(found, site, (name, device), heartbeat);
     }
@@ -54,13 +56,20 @@ pub(super) fn check_source(found: &mut Findings, device: &DeviceSpec, tag: &TagS
 }
 
 /// No write begins in the last `effect` of a lease, and with one renewal lost a lease has `lease - 2 x renew` left.
-fn check_effect(found: &mut Findings, device: &DeviceSpec) {
+/// Safe values are written one `effect` and one more write before its end, so there a further `renew` must be left for the renewal to be committed.
+fn check_effect(found: &mut Findings, site: &SiteSpec, device: &DeviceSpec) {
     let terms = LeaseTerms::default();
     let longest = terms.lease - 2 * terms.renew;
+    let before_safe = (longest - terms.renew).saturating_sub(WRITE_TIMEOUT);
+    let goes_safe = || site.devices.values().any(|other| other.address == device.address && other.on_lease_loss == OnLeaseLoss::Safe);
     match device.effect {
         Some(effect) if effect > longest && !matches!(device.fencing, Fencing::Gate { .. }) => {
             let what = format!("a write that may act after {effect:?} could outlast its owner's lease, which is sure for {longest:?}");
             found.error(&["effect"], what, "put a gate before it");
+        }
+        Some(effect) if effect > before_safe && goes_safe() && !matches!(device.fencing, Fencing::Gate { .. }) => {
+            let what = format!("with more than {before_safe:?}, one slow renewal of a lease would write safe values");
+            found.error(&["effect"], what, "put a gate before it, or use its watchdog instead of on_lease_loss = \"safe\"");
         }
         effect => found.time(&["effect"], effect, Duration::from_millis(1)..=LeaseTerms::TIME_MAX),
     }
@@ -90,10 +99,17 @@ fn check_heartbeat(found: &mut Findings, site: &SiteSpec, (name, device): (&Name
 /// Two declarations of one unit in two segments would have it driven by two nodes. A broker is no unit: it serves any number of segments.
 pub(super) fn check_endpoints(found: &mut Findings, site: &SiteSpec, sharing: Units) {
     let mut units: BTreeMap<(&str, u8), Vec<(&Name, &DeviceSpec)>> = BTreeMap::new();
-    let mut connections = BTreeMap::new();
+    let (mut connections, mut lines) = (BTreeMap::new(), BTreeMap::new());
     for (name, device) in &site.devices {
         found.within(&["devices", name.as_str()], |found| {
             check_connection(found, device, *connections.entry((&device.address, &device.segment)).or_insert((name, device)));
+            if device.driver == DriverKind::ModbusRtu || device.driver.is_line() {
+                let (other, segment) = *lines.entry(&device.address).or_insert((name, &device.segment));
+                if *segment != device.segment {
+                    let what = format!("{other} of {segment} is on the same line, where two owners would get each other's answers");
+                    found.error(&["segment"], what, "put both into one segment");
+                }
+            }
             if device.driver != DriverKind::Mqtt {
                 let unit = units.entry((&device.address, device.unit_id)).or_default();
                 if let Some(other) = unit.last() {
@@ -111,6 +127,10 @@ pub(super) fn check_endpoints(found: &mut Findings, site: &SiteSpec, sharing: Un
 }
 
 fn check_connection(found: &mut Findings, device: &DeviceSpec, (name, other): (&Name, &DeviceSpec)) {
+    if other.driver == device.driver && other.line.select.is_some() != device.line.select.is_some() {
+        let what = format!("of it and {name} at the same address only one has `select`, so the other's lines would reach that one");
+        found.error(&["address"], what, "declare select for both");
+    }
     for (key, differs) in [
         ("driver", other.driver != device.driver),
         ("user", other.mqtt.login.user != device.mqtt.login.user),

@@ -52,6 +52,14 @@ pub(super) fn check_tag(found: &mut Findings, device: &DeviceSpec, tag: &TagSpec
     if tag.action.is_none() && write.as_ref().is_some_and(|line| !line.contains("{value")) {
         found.error(&["write"], "says the same whatever is set".into(), "put {value} into it, or declare action = true");
     }
+    let is_confirmed = reply.is_some() || device.line.reply.is_some() || device.line.errors.is_some() || device.line.identify.is_some();
+    if write.is_some() && tag.action.is_none() && !is_confirmed && !tag.access.is_readable() && tag.verify.is_none() {
+        found.error(
+            &["write"],
+            "nothing would confirm a setpoint".into(),
+            "read it back by ask or verify, or declare reply, errors or identify",
+        );
+    }
     if *field == Some(0) {
         found.error(&["field"], "fields are counted from 1".into(), "write 1 for the first");
     }

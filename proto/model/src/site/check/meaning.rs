@@ -26,6 +26,16 @@ pub(super) fn check(found: &mut Findings, tag: &TagSpec) {
     if tag.invalid != Invalid::Never {
         check_invalid(found, &tag.invalid, tag.source.register().map_or(tag.value_type, |source| source.stored(tag.value_type)));
     }
+    if let (Invalid::Codes(codes), Some(bits)) = (&tag.invalid, tag.source.register().and_then(|source| source.bits))
+        && tag.value_type != ValueType::Bool
+        && let Some(code) = codes.iter().find(|code| Value::U64(bits.largest()).as_f64() < Some(**code))
+    {
+        found.error(
+            &["invalid"],
+            format!("its {} bits are never {code}", bits.count),
+            "give the code of these bits, or true for the register's own",
+        );
+    }
     for (key, is_given) in [("valid", tag.valid.is_some()), ("invalid", tag.invalid != Invalid::Never), ("poll", tag.poll.is_some())] {
         if is_given && !tag.access.is_readable() {
             found.error(&[key], "the tag is never read".into(), "remove it, or set access = \"rw\"");

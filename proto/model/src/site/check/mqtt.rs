@@ -1,7 +1,7 @@
 //! What is wrong with topics and brokers. Whether a broker answers is seen only when somebody connects.
 
 use super::{Findings, is_host_port, sink};
-use crate::site::{DeviceSpec, Login, SiteSpec, TagSpec, Topic};
+use crate::site::{DeviceSpec, Login, SiteSpec, TagSpec, Takeover, Topic};
 use std::collections::BTreeMap;
 
 /// What is wrong with a device's options.
@@ -48,6 +48,10 @@ pub(super) fn check_tag(found: &mut Findings, tag: &TagSpec, source: &Topic) {
         let what = "only the broker would confirm a command, never the device".into();
         found.error(&["publish"], what, "add reply = { topic = \"...\" }; a setpoint may be read back instead, by topic or verify");
     }
+    if tag.takeover != Takeover::default() && time.is_none() {
+        let what = "a new owner has at most a retained message of unknown age, and decides nothing by that".into();
+        found.error(&["takeover"], what, "let the device retain its state with a `time`, or remove takeover");
+    }
     if tag.poll.is_some() {
         found.error(&["poll"], "a topic is not asked, it tells".into(), "remove poll; max_age of the device says when a value is stale");
     }
@@ -65,7 +69,13 @@ pub(super) fn check_site(found: &mut Findings, site: &SiteSpec) {
         let reply = source.reply.as_ref().map(|reply| &reply.topic);
         heard.extend(source.topic.iter().chain(reply).map(|topic| ((broker, topic), (device, tag))));
     }
+    let mut commands = BTreeMap::new();
     for (device, tag, broker, source) in topics() {
+        let payload = source.payload.as_deref().unwrap_or("{value}").replace("{unit}", &site.devices[device].unit_id.to_string());
+        if let Some((other, twin)) = source.publish.as_ref().and_then(|topic| commands.insert((broker, topic, payload), (device, tag))) {
+            let what = format!("{other}/{twin} sends the same commands, past this tag's limits and interlocks");
+            found.error(&["devices", device.as_str(), "tags", tag.as_str(), "publish"], what, "give each its own topic, or keep one");
+        }
         if let Some((other, listener)) = source.publish.as_ref().and_then(|topic| heard.get(&(broker, topic))) {
             let what = format!("{other}/{listener} listens there, and would take our own command for the device's word");
             found.error(&["devices", device.as_str(), "tags", tag.as_str(), "publish"], what, "give commands a topic of their own");
