@@ -46,7 +46,7 @@ async fn a_node_that_can_record_nothing_drives_its_devices_says_so_and_goes_on_w
 
 #[tokio::test]
 async fn a_message_may_have_as_many_samples_as_the_contract_says() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(1).await?;
+    let cluster = Cluster::start(1).await?;
     let begin = (now_ms()? / DAY_MS - 2) * DAY_MS;
     let of = |parts| v1::IngestHistoryRequest { tags: (0..parts).flat_map(|n| noise(TAG, begin, n).tags).collect(), ..Default::default() };
     let mut service = HistoryServiceClient::new(cluster.nodes[0].client.channel());
