@@ -59,7 +59,7 @@ test('what is confirmed together is one group', async ({ lab }) => {
   await expect(lab.rows).toHaveText([/power.*2 of 2.*for the night/s, /temperature_setpoint.*1 of 2.*for the night/s]);
 });
 
-test('a command that is no longer among the latest is marked in its curve, and seen in a replay', async ({ lab }) => {
+test('a command that has left the latest is marked in its curve, and seen in a replay', async ({ lab }) => {
   // Alone in its second, so that it has a mark of its own.
   await lab.page.waitForTimeout(1_100);
   await set(await setpointAt(0.45), 'early run');

@@ -135,7 +135,7 @@ impl Recorder {
         read
     }
 
-    /// A segment of which somebody who is so far gets nothing for now: something is missing here that another node may have.
+    /// A segment for which somebody who is so far has to wait: something is missing here that another node may have.
     #[must_use]
     pub fn awaited(&self, positions: &Positions) -> Option<String> {
         self.head.read().holes().ahead_of(positions).map(str::to_owned)

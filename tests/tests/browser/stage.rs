@@ -26,7 +26,7 @@ use std::net::Ipv4Addr;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 
-/// Beyond the 100 ms of an alarm, and far below the second from which a clock no longer counts.
+/// Beyond the 100 ms of an alarm, and far below the second from which a clock does not count.
 const CLOCK_STEP_MS: i64 = 150;
 
 /// Where orders come in.

@@ -86,7 +86,7 @@ it('tells commands as far as they had got, and of those that the site has forgot
   });
   expect(await client.listCommands()).toMatchObject([
     { id: 'kept', state: CommandState.COMMITTED, error: undefined },
-    { id: 'old', value: { kind: { value: -4.5 } }, error: { message: 'What became of it is no longer kept.' } },
+    { id: 'old', value: { kind: { value: -4.5 } }, error: { message: 'What became of it is not kept.' } },
     { id: 'refused', state: CommandState.REJECTED, error: { code: 'LAB3005', message: 'too warm' } },
   ]);
 });

@@ -27,7 +27,7 @@ export function commandOf({ number, commandId, action, target, after, actor, rea
     ...{ id: commandId || `${number}`, tag: target, actor, reason, state, steps: [{ state, timeUnixNs }] },
     kind: action === 'action' ? CommandKind.ACTION : CommandKind.SETPOINT,
     ...(after && { value: { kind: valueOf(after) } }),
-    error: { code: refused, message: refused ? detail : 'What became of it is no longer kept.' },
+    error: { code: refused, message: refused ? detail : 'What became of it is not kept.' },
   });
 }
 

@@ -15,7 +15,7 @@ export class Relay {
   private askedAt = -Infinity;
   private lost = { node: '', at: 0 };
 
-  /** The page no longer hears this leader. */
+  /** The page has stopped hearing this leader. */
   lose(node: string, at: number): void {
     this.lost = { node, at };
   }

@@ -64,7 +64,7 @@ export const TRENDS = keysOf('At the trends', [
 export const TAGS = keysOf('At the tags', [
   { deed: 'tick', keys: [' '], words: 'tick the chosen tag, as a click with Ctrl does' },
   { deed: 'trend', keys: ['t'], words: 'draw the ticked tags, or the chosen one, beside the trends' },
-  { deed: 'pin', keys: ['p'], words: 'keep them above all others, or no longer' },
+  { deed: 'pin', keys: ['p'], words: 'keep them above all others, or let them go' },
 ]);
 
 /** A letter for each name, while there are any: its first, else another of its own, else any. */
