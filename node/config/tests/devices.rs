@@ -179,6 +179,8 @@ fn what_is_not_understood_of_a_table_is_told_by_row() {
     );
     assert_eq!(refused("Addr,Name,Type\n40001,A,REAL\n40002,B,INT"), ["3 register: holding:101 overlaps a, which takes 100 to 101"]);
     assert_eq!(refused("Register,Address,Name\n40001,0,A"), ["1 Address: is a second register"]);
+    let foreign = refused("Kühler KT-5;;\nRegister;Bezeichnung;Datentyp\n40001;Sollwert;INT16");
+    assert!(foreign.iter().any(|told| told == "2 name: no head is known to mean that"), "{foreign:?}");
     assert_eq!(refused("Addr,Name"), ["1 : no row under the heads makes a tag"]);
     assert_eq!(refused(""), ["1 register: no head is known to mean that", "1 name: no head is known to mean that"]);
     assert_eq!(told(registers(HEAD, "", Manual::default())), ["0 devices.oven: the file has no such Modbus device"]);

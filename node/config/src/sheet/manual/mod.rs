@@ -105,7 +105,11 @@ struct Reader<'m> {
 impl Reader<'_> {
     fn rows(&self, text: &str, complaints: &mut Complaints) -> Vec<Row> {
         let columns = &self.manual.columns;
-        let grid = Grid::of(text, |row| row.iter().filter_map(|head| columns.key(head)).count() > 1);
+        let grid = Grid::of(text, |row| match row.iter().filter_map(|head| columns.key(head)).collect::<Vec<_>>()[..] {
+            // The other heads may be in another language.
+            ["register"] => row.iter().filter(|head| !head.trim().is_empty()).count() > 2,
+            ref known => known.len() > 1,
+        });
         let mut records = grid.rows();
         let (top, heads) = records.next().unwrap_or_else(|| (1, csv::StringRecord::new()));
         let Some(keys) = columns.keys(top, &heads, complaints) else { return vec![] };
