@@ -5,6 +5,7 @@ use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::value::Kind;
 use labkeeper_proto::v1::{self, CommandState, Quality};
 use labkeeper_tests::client::{quality, setpoint, value};
+use labkeeper_tests::plant::Plant;
 use labkeeper_tests::ports::Port;
 use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Step, Who, cli, wait};
 use std::time::Duration;
@@ -163,17 +164,18 @@ async fn beats(cluster: &Cluster, epoch: u64, many: usize) -> anyhow::Result<Vec
 
 #[tokio::test]
 async fn a_device_that_says_it_has_no_value_needs_nobody() -> anyhow::Result<()> {
-    let frost = r#"{ name = "frost", type = "lo", limit = 5.0, priority = "high" }"#;
-    let tags = format!("cabinet = {{ register = \"holding:1\", type = \"u16\", invalid = [0], alarms = [{frost}] }}\n");
+    let overheat = r#"{ name = "overheat", type = "hi", limit = 80.0, priority = "high" }"#;
+    let tags = format!("cabinet = {{ register = \"holding:1\", type = \"u16\", invalid = true, alarms = [{overheat}] }}\n");
     let cluster = Cluster::with_lab(1, Lab::empty().segment("cryo", "lab-a").device("cryo", "inverter", "bank", &tags)?).await?;
+    Plant::turn_by_hand(cluster.lab().devices()[0], 1, &[u16::MAX]).await?;
     let endpoints = cluster.endpoints();
     wait::until("the alarm to be stale", 2 * wait::SOON, || async {
         let all = cli::run(&endpoints, &["alarms", "--all"]).await?.out;
-        ensure!(all.contains("frost") && all.contains("stale: bad:no_value"), "{all}");
+        ensure!(all.contains("overheat") && all.contains("stale: bad:no_value"), "{all}");
         Ok(())
     })
     .await?;
     let listed = cli::run(&endpoints, &["alarms"]).await?.with_code(0)?.out;
-    ensure!(!listed.contains("frost"), "{listed}");
+    ensure!(!listed.contains("overheat"), "{listed}");
     cluster.finish()
 }
