@@ -8,9 +8,11 @@
 //! A follower is asked for more by its connection, once that has room: a slow one waits in nobody's way, and has no queue.
 
 mod columns;
+mod packed;
 mod pages;
 pub(crate) mod parts;
 mod picture;
+mod sample;
 
 use crate::tags::Tags;
 use crate::wire;
@@ -113,9 +115,10 @@ impl Channels {
 impl Follower {
     /// Waits for something new, and tells it in `WatchTagsResponse`s of at most so many entries; `None` if there will be nothing any more.
     /// Cancel safe.
-    pub async fn next(&mut self, page_size: u32) -> Option<Told> {
+    pub async fn next(&mut self, page_size: u32, columns: bool) -> Option<Told> {
+        let form = if columns { Form::Packed(page_size) } else { Form::Messages(page_size) };
         loop {
-            let told = self.channel.state.lock().picture.tell(&mut self.seen, Form::Messages(page_size));
+            let told = self.channel.state.lock().picture.tell(&mut self.seen, form);
             if told.is_some() {
                 return told;
             }
@@ -179,7 +182,7 @@ impl Channel {
     /// Takes what is new; the number of the latest step in which there was anything.
     fn step(&self) -> u64 {
         let state = &mut *self.state.lock();
-        let fresh = self.tags.latest.rows(&self.subscription.take());
+        let fresh = self.tags.latest.samples(&self.subscription.take());
         let replaced = self.subscription.skipped();
         let now = Instant::now();
         self.tags.with_readings(|machine, readings| {
@@ -194,7 +197,8 @@ impl Channel {
             match changed {
                 Changed::All => {
                     state.looked = Some(now);
-                    state.picture.declare(declared(machine, &self.globs), |tag| self.tags.latest.get(tag));
+                    let describe = |path: &TagPath, (device, tag)| declared(machine, path, device, tag);
+                    state.picture.declare(selected(machine, &self.globs), describe, |tag| self.tags.latest.get(tag));
                 }
                 Changed::Tags(tags) => {
                     for (tag, (device, spec)) in tags.iter().filter_map(|tag| Some((tag, machine.site().tag(tag)?))) {
@@ -206,7 +210,7 @@ impl Channel {
                 state.judged = now;
             }
             let more = replaced - std::mem::replace(&mut state.replaced, replaced);
-            state.picture.measure(fresh, more, judges_all, |tag, poll| readings.circumstances(tag, poll));
+            state.picture.measure(fresh, |id| self.tags.latest.path(id), more, judges_all, |tag, poll| readings.circumstances(tag, poll));
             state.picture.step()
         })
     }
@@ -227,25 +231,22 @@ async fn run(channel: Weak<Channel>, every: Duration, stepped: watch::Sender<u64
     }
 }
 
+fn declared(machine: &Machine, path: &TagPath, device: &DeviceSpec, tag: &TagSpec) -> Declared {
+    Declared { reading: wire::bare_reading(machine, path, device, tag), poll: device.poll_of(tag), is_readable: tag.access.is_readable() }
+}
+
 /// The selected tags, ordered by name.
-fn declared(machine: &Machine, globs: &[Selector]) -> Vec<Declared> {
+fn selected<'m>(machine: &'m Machine, globs: &[Selector]) -> Vec<(TagPath, (&'m DeviceSpec, &'m TagSpec))> {
     let site = machine.site();
-    let declare = |path: TagPath, device: &DeviceSpec, tag: &TagSpec| Declared {
-        reading: wire::bare_reading(machine, &path, device, tag),
-        poll: device.poll_of(tag),
-        is_readable: tag.access.is_readable(),
-        path,
-    };
     let named: Option<BTreeSet<TagPath>> = globs.iter().map(Selector::literal).collect();
     if let Some(named) = named.filter(|named| !named.is_empty()) {
         // Rows that somebody looks at: not every tag of the site need be compared with them.
-        return named.into_iter().filter_map(|path| site.tag(&path).map(|(device, tag)| declare(path.clone(), device, tag))).collect();
+        return named.into_iter().filter_map(|path| site.tag(&path).map(|tag| (path.clone(), tag))).collect();
     }
     let wanted = |path: &TagPath| globs.is_empty() || globs.iter().any(|glob| glob.matches(path));
-    let mut declared: Vec<Declared> =
-        site.tags().filter(|(path, ..)| wanted(path)).map(|(path, device, tag)| declare(path, device, tag)).collect();
-    declared.sort_by(|a, b| a.path.cmp(&b.path));
-    declared
+    let mut selected: Vec<_> = site.tags().filter(|(path, ..)| wanted(path)).map(|(path, device, tag)| (path, (device, tag))).collect();
+    selected.sort_by(|a, b| a.0.cmp(&b.0));
+    selected
 }
 
 /// What the effects since the last look are about.

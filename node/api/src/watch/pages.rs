@@ -23,14 +23,23 @@ impl Pages {
     /// Adds an entry to a repeated field of messages.
     pub(super) fn add<T: Message>(&mut self, field: u32, entry: &T) {
         // Reckoning it costs as much as writing: once is enough.
-        let length = entry.encoded_len();
+        self.begin_entry(field, entry.encoded_len());
+        entry.encode_raw(&mut self.open);
+    }
+
+    /// The same with an entry that is encoded already.
+    pub(super) fn add_encoded(&mut self, field: u32, entry: &[u8]) {
+        self.begin_entry(field, entry.len());
+        self.open.extend_from_slice(entry);
+    }
+
+    fn begin_entry(&mut self, field: u32, length: usize) {
         if self.size > 0 && !self.filled.take(length) {
             self.end_page();
             self.filled.take(length);
         }
         encoding::encode_key(field, encoding::WireType::LengthDelimited, &mut self.open);
         encoding::encode_varint(length as u64, &mut self.open);
-        entry.encode_raw(&mut self.open);
     }
 
     /// Adds an entry to a repeated field of texts.

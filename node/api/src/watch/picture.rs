@@ -9,7 +9,7 @@
 //! asks for more steps at once and gets the latest of each tag; nothing is kept for it meanwhile.
 
 use super::pages::Pages;
-use super::{columns, parts};
+use super::{columns, packed, parts, sample};
 use axum::body::Bytes;
 use labkeeper_field::telemetry::deadband::REPORT_INTERVAL_MAX;
 use labkeeper_field::telemetry::latest::Measured;
@@ -25,12 +25,15 @@ use std::time::Duration;
 const READINGS: u32 = 1;
 const SAMPLES: u32 = 2;
 const REMOVED: u32 = 4;
+const COLUMNS: u32 = 5;
 
 /// How a watcher wants to be told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Form {
     /// `WatchTagsResponse`s of at most so many entries; 0 for one, however large.
     Messages(u32),
+    /// The same with samples in columns, and a message for every step.
+    Packed(u32),
     /// `LiveFrame`s: samples only, by their tags' places in the order of this number.
     Columns(u64),
 }
@@ -38,7 +41,6 @@ pub(super) enum Form {
 /// A selected tag as the replicated state has it.
 #[derive(Clone, Debug)]
 pub(super) struct Declared {
-    pub path: TagPath,
     pub poll: Duration,
     pub is_readable: bool,
     /// Everything about it but its sample.
@@ -74,7 +76,10 @@ struct Row {
     path: TagPath,
     device: usize,
     is_readable: bool,
-    reading: v1::TagReading,
+    /// Apart: it is four times the rest, and each step walks over all rows.
+    reading: Box<v1::TagReading>,
+    /// Whether it has words on why its sample is not good.
+    has_why: bool,
     reading_changed: u64,
     measured: Option<Measured>,
     /// The sample as it was last shown.
@@ -121,13 +126,19 @@ impl Picture {
         self.step
     }
 
-    /// Takes all selected tags, ordered by name. A tag that was not there before begins with what `measured` knows of it.
-    pub(super) fn declare(&mut self, all: Vec<Declared>, measured: impl Fn(&TagPath) -> Option<Measured>) {
-        let is_same = self.rows.len() == all.len() && self.rows.iter().zip(&all).all(|(row, declared)| row.path == declared.path);
+    /// Takes all selected tags, ordered by name. A tag that was not there before begins with what `measured` knows of it. They are
+    /// described one at a time: all together, 10,000 would take 8 MB, and nearly always nothing of them has changed.
+    pub(super) fn declare<T>(
+        &mut self,
+        all: Vec<(TagPath, T)>,
+        describe: impl Fn(&TagPath, T) -> Declared,
+        measured: impl Fn(&TagPath) -> Option<Measured>,
+    ) {
+        let is_same = self.rows.len() == all.len() && self.rows.iter().zip(&all).all(|(row, (path, _))| row.path == *path);
         if !is_same {
             let mut former: BTreeMap<TagPath, Row> =
                 std::mem::take(&mut self.rows).into_iter().map(|row| (row.path.clone(), row)).collect();
-            self.rows = all.iter().map(|new| former.remove(&new.path).unwrap_or_else(|| Row::new(new, measured(&new.path)))).collect();
+            self.rows = all.iter().map(|(path, _)| former.remove(path).unwrap_or_else(|| Row::new(path, measured(path)))).collect();
             for row in &self.rows {
                 self.removed.remove(&row.path);
             }
@@ -136,10 +147,11 @@ impl Picture {
             (self.order, self.readings_changed) = (self.step, self.step);
         }
         self.devices.clear();
-        for (row, declared) in self.rows.iter_mut().zip(all) {
+        for (row, (path, tag)) in self.rows.iter_mut().zip(all) {
+            let declared = describe(&path, tag);
             let same_device = |(tag, _): &(TagPath, Duration)| (tag.segment(), tag.device()) == (row.path.segment(), row.path.device());
             if !self.devices.last().filter(|(_, poll)| *poll == declared.poll).is_some_and(same_device) {
-                self.devices.push((declared.path.clone(), declared.poll));
+                self.devices.push((path, declared.poll));
             }
             row.device = self.devices.len() - 1;
             row.is_readable = declared.is_readable;
@@ -162,15 +174,18 @@ impl Picture {
     /// judged anew: values go stale and owners fall silent without any sample to say so.
     pub(super) fn measure(
         &mut self,
-        fresh: Vec<(u32, TagPath, Measured)>,
+        fresh: Vec<(u32, Measured)>,
+        path_of: impl Fn(u32) -> Option<TagPath>,
         replaced: u64,
         judges_all: bool,
         at: impl Fn(&TagPath, Duration) -> Circumstances,
     ) {
         let at: Vec<Circumstances> = self.devices.iter().map(|(tag, poll)| at(tag, *poll)).collect();
         self.came += replaced;
-        for (id, path, measured) in fresh {
-            let Some(row) = self.place(id, &path).map(|place| &mut self.rows[place]).filter(|row| row.is_readable) else { continue };
+        for (id, measured) in fresh {
+            let Some(row) = self.place(id, || path_of(id)).map(|place| &mut self.rows[place]).filter(|row| row.is_readable) else {
+                continue;
+            };
             row.measured = Some(measured);
             self.came += u64::from(row.show(at[row.device], self.step));
             self.readings_changed = self.readings_changed.max(row.reading_changed);
@@ -220,7 +235,7 @@ impl Picture {
             return Some(vec![]);
         }
         let changed = (0u32..).zip(&self.rows).filter(|(_, row)| row.reading_changed > since);
-        Some(changed.map(|(place, row)| (place, row.reading.clone())).collect())
+        Some(changed.map(|(place, row)| (place, (*row.reading).clone())).collect())
     }
 
     /// Notes that a watcher has been told of everything, and of so many samples.
@@ -236,7 +251,20 @@ impl Picture {
     fn encode(&self, since: u64, form: Form) -> Frame {
         let samples = || (0u32..).zip(&self.rows).filter(move |(_, row)| row.sample_changed > since);
         let messages = match form {
-            Form::Messages(page_size) => self.messages(since, page_size, samples().map(|(_, row)| &row.shown)),
+            Form::Messages(page_size) => self.messages(since, page_size, |pages| {
+                let mut entry = vec![];
+                for (_, row) in samples() {
+                    entry.clear();
+                    sample::encode(&row.shown, &mut entry);
+                    pages.add_encoded(SAMPLES, &entry);
+                }
+            }),
+            Form::Packed(page_size) => self.messages(since, page_size, |pages| {
+                for part in packed::parts(page_size, samples().filter_map(|(place, row)| Some((place, row.shown.sample.as_ref()?)))) {
+                    pages.add(COLUMNS, &part);
+                    pages.end_page();
+                }
+            }),
             Form::Columns(_) => {
                 let samples = samples().filter_map(|(place, row)| Some((place, row.shown.sample.as_ref()?)));
                 let frame = columns::frame(self.now.as_millis(), samples);
@@ -247,7 +275,7 @@ impl Picture {
         Frame { messages: messages.into(), samples: samples().count() as u64 }
     }
 
-    fn messages<'s>(&self, since: u64, page_size: u32, samples: impl Iterator<Item = &'s v1::TagSample>) -> Vec<Bytes> {
+    fn messages(&self, since: u64, page_size: u32, add_samples: impl FnOnce(&mut Pages)) -> Vec<Bytes> {
         let mut pages = Pages::new(page_size);
         if since > 0 {
             self.removed.iter().filter(|(_, step)| **step > since).for_each(|(tag, _)| pages.add_text(REMOVED, tag.as_str()));
@@ -255,7 +283,7 @@ impl Picture {
         self.rows.iter().filter(|row| row.reading_changed > since).for_each(|row| pages.add(READINGS, &row.whole()));
         // Readings first, as samples are of tags that were read before.
         pages.end_page();
-        samples.for_each(|sample| pages.add(SAMPLES, sample));
+        add_samples(&mut pages);
         let mut messages = pages.finish();
         if since == 0 && messages.is_empty() {
             // A selection of nothing: that is worth knowing, once.
@@ -265,13 +293,13 @@ impl Picture {
     }
 
     /// The row of a tag, by its number once it was found by its name.
-    fn place(&mut self, id: u32, path: &TagPath) -> Option<usize> {
+    fn place(&mut self, id: u32, path: impl FnOnce() -> Option<TagPath>) -> Option<usize> {
         let id = id as usize;
         if self.places.len() <= id {
             self.places.resize(id + 1, None);
         }
         if self.places[id].is_none() {
-            self.places[id] = self.find(path).ok();
+            self.places[id] = self.find(&path()?).ok();
         }
         self.places[id]
     }
@@ -282,15 +310,16 @@ impl Picture {
 }
 
 impl Row {
-    fn new(declared: &Declared, measured: Option<Measured>) -> Self {
+    fn new(path: &TagPath, measured: Option<Measured>) -> Self {
         Self {
-            path: declared.path.clone(),
+            path: path.clone(),
             device: 0,
-            is_readable: declared.is_readable,
-            reading: v1::TagReading::default(),
+            is_readable: false,
+            reading: Box::default(),
+            has_why: false,
             reading_changed: 0,
             measured,
-            shown: v1::TagSample { tag: declared.path.to_string(), sample: None },
+            shown: v1::TagSample { tag: path.to_string(), sample: None },
             sample_changed: 0,
         }
     }
@@ -299,15 +328,15 @@ impl Row {
     fn amend(&mut self, mut reading: v1::TagReading, step: u64) -> bool {
         // The words come with samples, not from the replicated state.
         reading.why.clone_from(&self.reading.why);
-        let is_news = self.reading != reading;
+        let is_news = *self.reading != reading;
         if is_news {
-            (self.reading, self.reading_changed) = (reading, step);
+            (*self.reading, self.reading_changed) = (reading, step);
         }
         is_news
     }
 
     fn whole(&self) -> v1::TagReading {
-        v1::TagReading { sample: self.shown.sample.clone(), ..self.reading.clone() }
+        v1::TagReading { sample: self.shown.sample.clone(), ..(*self.reading).clone() }
     }
 
     /// Shows the latest sample for what it is worth, if it says anything new: an unchanged one does once a second, so that a watcher can tell
@@ -315,8 +344,8 @@ impl Row {
     fn show(&mut self, at: Circumstances, step: u64) -> bool {
         let sample = judge(self.measured.clone(), at);
         let why = why(self.measured.as_ref(), sample.quality);
-        if self.reading.why != why {
-            (self.reading.why, self.reading_changed) = (why.to_owned(), step);
+        if (self.has_why || !why.is_empty()) && self.reading.why != why {
+            (self.reading.why, self.has_why, self.reading_changed) = (why.to_owned(), !why.is_empty(), step);
         }
         let sample = v1::Sample::from(&sample);
         let is_news = self.shown.sample.as_ref().is_none_or(|shown| {

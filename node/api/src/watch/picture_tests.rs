@@ -13,30 +13,34 @@ fn path(tag: usize) -> TagPath {
 
 fn declared(tag: usize) -> Declared {
     let reading = v1::TagReading { tag: path(tag).to_string(), owner: "lab-a".into(), ..Default::default() };
-    Declared { path: path(tag), poll: Duration::from_millis(100), is_readable: true, reading }
+    Declared { poll: Duration::from_millis(100), is_readable: true, reading }
 }
 
 impl Lab {
     fn new(tags: usize) -> Self {
         let mut lab = Self { picture: Picture::default(), now_ms: 1_000_000 };
         lab.picture.begin(Timestamp(0));
-        lab.picture.declare((0..tags).map(declared).collect(), |_| None);
+        lab.declare(0..tags);
         lab.measure(&(0..tags).map(|tag| (tag, 0.0)).collect::<Vec<_>>());
         lab
+    }
+
+    fn declare(&mut self, tags: impl IntoIterator<Item = usize>) {
+        self.picture.declare(tags.into_iter().map(|tag| (path(tag), tag)).collect(), |_, tag| declared(tag), |_| None);
     }
 
     fn measure(&mut self, values: &[(usize, f64)]) {
         let time = Timestamp::from_millis(self.now_ms);
         let measured =
             |value| Measured { origin: 1, sample: Sample { time, value: Some(Value::F64(value)), quality: Quality::Good }, why: None };
-        let fresh = values.iter().map(|(tag, value)| (u32::try_from(*tag).expect("few tags"), path(*tag), measured(*value))).collect();
+        let fresh = values.iter().map(|(tag, value)| (u32::try_from(*tag).expect("few tags"), measured(*value))).collect();
         self.judge(fresh, false);
     }
 
-    fn judge(&mut self, fresh: Vec<(u32, TagPath, Measured)>, judges_all: bool) {
+    fn judge(&mut self, fresh: Vec<(u32, Measured)>, judges_all: bool) {
         let now = Timestamp::from_millis(self.now_ms);
         let at = |_: &TagPath, poll| Circumstances { owner: Some(1), owner_is_heard: true, is_quarantined: false, poll, now };
-        self.picture.measure(fresh, 0, judges_all, at);
+        self.picture.measure(fresh, |id| Some(path(id as usize)), 0, judges_all, at);
     }
 
     /// A step 100 ms later.
@@ -81,7 +85,7 @@ fn a_devices_words_are_told_once_and_go_with_what_they_explain() {
         lab.step(&[]);
         lab.picture.amend(&path(1), declared(1).reading);
         let sample = Sample { time: Timestamp(0), value: None, quality: Quality::Bad(labkeeper_model::BadReason::DeviceError) };
-        lab.judge(vec![(1, path(1), Measured { origin, sample, why: Some("overload".into()) })], false);
+        lab.judge(vec![(1, Measured { origin, sample, why: Some("overload".into()) })], false);
         lab.picture.changes(since, order).expect("the same order").into_iter().map(|(_, reading)| reading.why).collect::<Vec<_>>()
     };
     assert_eq!(told(1), ["overload"]);
@@ -145,7 +149,7 @@ fn a_silent_tag_goes_stale_and_a_tag_that_is_gone_is_told_of() {
     assert!(client.values.values().all(|sample| sample.quality() == v1::Quality::UncertainStale), "{:?}", client.values);
 
     lab.picture.begin(Timestamp(0));
-    lab.picture.declare(vec![declared(0), declared(2), declared(3)], |_| None);
+    lab.declare([0, 2, 3]);
     lab.judge(vec![], true);
     client.take(&mut lab.picture);
     assert_eq!(client.values.into_keys().collect::<Vec<_>>(), ["cryo/bank/t0", "cryo/bank/t2", "cryo/bank/t3"]);
@@ -186,7 +190,7 @@ fn a_page_gets_columns_by_the_places_of_its_snapshot() {
     let held = v1::TagReading { owner: "lab-b".into(), ..declared(2).reading };
     lab.picture.amend(&path(2), held.clone());
     assert_eq!(lab.picture.changes(since, order), Some(vec![(2, held)]));
-    lab.picture.declare(vec![declared(1), declared(2)], |_| None);
+    lab.declare([1, 2]);
     assert_eq!(lab.picture.changes(since, order), None);
     lab.step(&[(1, 9.0)]);
     assert!(lab.picture.tell(&mut page, Form::Columns(order)).is_none(), "the page must have the new places first");

@@ -11,7 +11,6 @@ use super::subscription::Subscription;
 use labkeeper_model::{NodeId, Quality, Sample, TagPath};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 /// A sample with the node that measured it.
@@ -29,14 +28,14 @@ pub struct Measured {
 #[derive(Debug, Default)]
 pub struct Latest {
     tags: RwLock<Tags>,
-    watchers: RwLock<Vec<Weak<Subscription>>>,
-    published: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Tags {
     ids: BTreeMap<TagPath, u32>,
     rows: Vec<Row>,
+    watchers: Vec<Weak<Subscription>>,
+    published: u64,
 }
 
 #[derive(Debug)]
@@ -65,21 +64,18 @@ impl Latest {
 
     /// Puts a sample in and marks it for every watcher that wants it. Never waits for a watcher.
     pub fn publish(&self, id: u32, origin: NodeId, sample: Sample, why: Option<Arc<str>>) {
-        let path = {
-            let mut tags = self.tags.write();
-            let Some(row) = tags.rows.get_mut(id as usize) else { return };
-            let is_good = sample.quality == Quality::Good;
-            let former = row.measured.replace(Measured { origin, sample, why });
-            if is_good {
-                row.good = None;
-            } else if let Some(former) = former.filter(|former| former.sample.quality == Quality::Good) {
-                row.good = Some(Box::new(former));
-            }
-            row.path.clone()
-        };
-        self.published.fetch_add(1, Ordering::Relaxed);
-        for watcher in self.watchers.read().iter().filter_map(Weak::upgrade) {
-            watcher.mark(id, &path, origin);
+        let mut tags = self.tags.write();
+        let Some(row) = tags.rows.get_mut(id as usize) else { return };
+        let is_good = sample.quality == Quality::Good;
+        let former = row.measured.replace(Measured { origin, sample, why });
+        if is_good {
+            row.good = None;
+        } else if let Some(former) = former.filter(|former| former.sample.quality == Quality::Good) {
+            row.good = Some(Box::new(former));
+        }
+        tags.published += 1;
+        for watcher in tags.watchers.iter().filter_map(Weak::upgrade) {
+            watcher.mark(id, &tags.rows[id as usize].path, origin);
         }
     }
 
@@ -111,14 +107,28 @@ impl Latest {
             .collect()
     }
 
+    /// The same without paths, for whoever knows the tags by their numbers: each path lies elsewhere in memory.
+    #[must_use]
+    pub fn samples(&self, ids: &[u32]) -> Vec<(u32, Measured)> {
+        let (tags, mut samples) = (self.tags.read(), Vec::with_capacity(ids.len()));
+        samples.extend(ids.iter().filter_map(|id| Some((*id, tags.rows.get(*id as usize)?.measured.clone()?))));
+        samples
+    }
+
+    /// The tag that has a number.
+    #[must_use]
+    pub fn path(&self, id: u32) -> Option<TagPath> {
+        Some(self.tags.read().rows.get(id as usize)?.path.clone())
+    }
+
     /// Begins to watch. Everything that has a sample is pending at once, so that a watcher starts with the whole picture.
     #[must_use]
     pub fn subscribe(&self, filter: Filter) -> Arc<Subscription> {
         let watcher = Arc::new(Subscription::new(filter));
-        let mut watchers = self.watchers.write();
-        watchers.retain(|w| w.strong_count() > 0);
-        watchers.push(Arc::downgrade(&watcher));
-        drop(watchers);
+        let mut tags = self.tags.write();
+        tags.watchers.retain(|w| w.strong_count() > 0);
+        tags.watchers.push(Arc::downgrade(&watcher));
+        drop(tags);
         for (id, row) in (0u32..).zip(&self.tags.read().rows) {
             if let Some(measured) = &row.measured {
                 watcher.mark(id, &row.path, measured.origin);
@@ -130,7 +140,7 @@ impl Latest {
     /// Number of samples put in since the node started, own and others'.
     #[must_use]
     pub fn published(&self) -> u64 {
-        self.published.load(Ordering::Relaxed)
+        self.tags.read().published
     }
 }
 

@@ -1,0 +1,63 @@
+//! Samples in columns of bytes, which a program takes as arrays without looking at each. Unlike a page's columns they lose nothing. Pure.
+
+use crate::page::Filled;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::value::Kind;
+
+/// Place, time, value, kind and quality.
+const ROW_BYTES: usize = 4 + 8 + 8 + 1 + 1;
+/// Up to here an f64 holds every whole number.
+const EXACT_MAX: u64 = 1 << f64::MANTISSA_DIGITS;
+
+/// Samples by their tags' places, at most so many in each part (0: any number). There is one part at least.
+pub(super) fn parts<'s>(page_size: u32, samples: impl Iterator<Item = (u32, &'s v1::Sample)>) -> Vec<v1::TagColumns> {
+    let (mut parts, mut open, mut filled) = (vec![], v1::TagColumns::default(), Filled::new(page_size));
+    for (place, sample) in samples {
+        let (kind, number, text) = cell(sample);
+        let bytes = ROW_BYTES + text.as_ref().map_or(0, String::len);
+        if page_size > 0 && !filled.take(bytes) {
+            parts.push(std::mem::take(&mut open));
+            filled = Filled::new(page_size);
+            filled.take(bytes);
+        }
+        open.place.extend(place.to_le_bytes());
+        open.time_ns.extend(sample.time_unix_ns.to_le_bytes());
+        open.value.extend(number.to_le_bytes());
+        open.kind.push(kind);
+        open.quality.push(sample.quality() as u8);
+        open.text.extend(text.map(|text| (place, text)));
+    }
+    parts.push(open);
+    parts
+}
+
+/// The number of the value's field in `Value`, the value as a number, and what no number holds of it.
+fn cell(sample: &v1::Sample) -> (u8, f64, Option<String>) {
+    match sample.value.as_ref().and_then(|value| value.kind.as_ref()) {
+        None => (0, f64::NAN, None),
+        Some(Kind::Boolean(value)) => (1, f64::from(u8::from(*value)), None),
+        Some(Kind::Integer(value)) => (2, *value as f64, (value.unsigned_abs() > EXACT_MAX).then(|| value.to_string())),
+        Some(Kind::Unsigned(value)) => (3, *value as f64, (*value > EXACT_MAX).then(|| value.to_string())),
+        Some(Kind::Number(value)) => (4, *value, None),
+        Some(Kind::Text(text)) => (5, f64::NAN, Some(text.clone())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_lose_nothing_and_are_cut_as_asked() {
+        let kinds = [Kind::Boolean(true), Kind::Integer(-3), Kind::Unsigned(EXACT_MAX + 1), Kind::Number(0.5), Kind::Text("SN-7".into())];
+        let samples = kinds.map(|kind| v1::Sample { time_unix_ns: 7, value: Some(v1::Value { kind: Some(kind) }), quality: 2 });
+        let whole = parts(0, (10..).zip(&samples)).remove(0);
+        assert_eq!((whole.kind, whole.quality), (vec![1, 2, 3, 4, 5], vec![2; 5]));
+        assert_eq!(whole.value[8..16], (-3f64).to_le_bytes());
+        assert_eq!(whole.text, [(12, "9007199254740993".to_owned()), (14, "SN-7".to_owned())].into());
+        let cut = parts(2, (10..).zip(&samples));
+        assert_eq!(cut.iter().map(|part| part.kind.len()).collect::<Vec<_>>(), [2, 2, 1]);
+        assert_eq!(cut.into_iter().flat_map(|part| part.place).collect::<Vec<_>>(), whole.place);
+        assert_eq!(parts(2, std::iter::empty()), [v1::TagColumns::default()]);
+    }
+}
