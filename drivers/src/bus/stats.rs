@@ -69,6 +69,8 @@ pub struct DeviceStats {
     pub requests: u64,
     /// Requests that failed, by kind.
     pub errors: ErrorCounts,
+    /// Requests that have not failed, without the latest, which still may: it never falls.
+    pub answered: u64,
     /// Polls that began late, by more than a tenth of their period.
     pub late: u64,
     /// Polls that were left out because the bus was busy. Those left out in a back-off are not counted.

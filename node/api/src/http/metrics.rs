@@ -1,11 +1,15 @@
 //! Figures for Prometheus, read from their sources at each scrape: nothing is counted twice, and nothing can run apart.
 
+mod site;
+
 use crate::status::StatusSource;
 use labkeeper_field::ownership::board;
-use labkeeper_host::VERSION;
+use labkeeper_host::{VERSION, clock};
+use labkeeper_model::Timestamp;
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::info::Info;
@@ -21,7 +25,12 @@ pub struct Metrics {
     pub latest: Arc<Latest>,
     /// Readings taken from own devices.
     pub taken: Arc<AtomicU64>,
+    /// What earlier scrapes have counted.
+    pub takeovers: Mutex<site::Takeovers>,
 }
+
+type Counters = Family<Vec<(&'static str, String)>, Counter>;
+type Gauges = Family<Vec<(&'static str, String)>, Gauge>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct BusLabels {
@@ -45,6 +54,14 @@ impl Metrics {
         register_raft(&mut registry, status);
         register_ownership(&mut registry, status);
         register_buses(&mut registry, status);
+        register_devices(&mut registry, status);
+        register_node(&mut registry, status);
+        let me = status.cluster.status().node_id;
+        let started = Timestamp(clock::now().0.saturating_sub(i64::try_from(status.started.elapsed().as_nanos()).unwrap_or(i64::MAX)));
+        status.cluster.read(|machine| {
+            site::register(&mut registry, machine);
+            self.takeovers.lock().register(&mut registry, machine, me, started);
+        });
         let mut text = String::new();
         if let Err(error) = encode(&mut text, &registry) {
             tracing::error!(%error, "figures could not be written");
@@ -67,9 +84,50 @@ fn register_raft(registry: &mut Registry, status: &StatusSource) {
     registry.register("raft_last_log_index", "Last entry in the log", as_gauge(raft.last_log));
     registry.register("raft_applied_index", "Last entry applied", as_gauge(raft.applied));
     registry.register("raft_voters", "Voters of the cluster", as_gauge(raft.voters.len() as u64));
+    let heard = raft.voters.iter().filter(|id| raft.node_id == Some(**id) || status.peers.state(**id).is_some()).count();
+    registry.register("raft_has_quorum", "1 where most voters are heard", as_gauge(u64::from(2 * heard > raft.voters.len())));
+    registry.register("raft_leader_changes", "Times that another node has begun to lead", status.elections.leader_changes.clone());
+    let figures = status.cluster.figures();
+    registry.register("log_sync_seconds", "Until what was written to the log is on the disk", figures.log_sync);
+    registry.register("proposal_seconds", "Until a command at the leader has its outcome", figures.proposal);
+    registry.register("replica_mismatches", "Times that nodes were found to have different states", figures.mismatches);
     let (site_version, setpoints) = status.cluster.read(|machine| (machine.site_version(), machine.setpoints().count()));
     registry.register("site_version", "Version of the site's declaration", as_gauge(site_version));
     registry.register("setpoints_current", "Tags that have a setpoint", as_gauge(setpoints as u64));
+}
+
+fn register_node(registry: &mut Registry, status: &StatusSource) {
+    let lease = status.tenure.remaining().unwrap_or_default().as_secs_f64();
+    registry.register("lease_remaining_seconds", "For how long this node may drive without another renewal", ConstGauge::new(lease));
+    let Some(me) = status.cluster_status(false).nodes.into_iter().find(|node| node.name == status.me.name.as_str()) else { return };
+    if let Some(ahead_ms) = me.clock_ahead_ms {
+        registry.register("clock_offset_seconds", "How far this clock is ahead of the nodes' median", ConstGauge::new(ahead_ms / 1e3));
+    }
+    if let Some(made_ms) = me.backup_unix_ms {
+        registry.register("backup_last_success_timestamp_seconds", "When this node last made a backup", ConstGauge::new(made_ms / 1_000));
+    }
+    if let Some(disk) = me.disk {
+        registry.register("disk_free_bytes", "Of the fuller of the disks under data and history", ConstGauge::new(disk.free_bytes));
+    }
+}
+
+fn register_devices(registry: &mut Registry, status: &StatusSource) {
+    let (devices, requests) = (Gauges::default(), Counters::default());
+    for (key, stats) in board::statistics(&status.board) {
+        for device in stats.devices.values() {
+            devices.get_or_create(&vec![("health", device.health.as_str().to_owned())]).inc();
+        }
+        // By bus, since each counts from its own start: a sum would fall whenever one of them is started again.
+        let errors = stats.errors();
+        let failed =
+            [("timeout", errors.timeout), ("refused", errors.refused), ("failed", errors.total() - errors.timeout - errors.refused)];
+        for (result, count) in failed.into_iter().chain([("ok", stats.devices.values().map(|device| device.answered).sum())]) {
+            let labels = vec![("segment", key.segment.clone()), ("address", key.address.clone()), ("result", result.to_owned())];
+            requests.get_or_create(&labels).inc_by(count);
+        }
+    }
+    registry.register("devices", "Devices that this node reads", devices);
+    registry.register("bus_requests", "Requests to the bus's devices", requests);
 }
 
 fn register_ownership(registry: &mut Registry, status: &StatusSource) {

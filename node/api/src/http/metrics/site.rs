@@ -1,0 +1,44 @@
+//! Figures from the replicated state: alarms, notices, takeovers.
+
+use super::{Counters, Gauges};
+use crate::{alarms, wire};
+use labkeeper_machine::Machine;
+use labkeeper_model::{LogIndex, NodeId, Timestamp};
+use labkeeper_proto::v1;
+use prometheus_client::registry::Registry;
+
+/// Grants of segments to this node. The state has the last 200 of the site, so each scrape counts those that are new.
+#[derive(Default)]
+pub struct Takeovers {
+    counted: LogIndex,
+    by_cause: Counters,
+}
+
+impl Takeovers {
+    pub(super) fn register(&mut self, registry: &mut Registry, machine: &Machine, me: Option<NodeId>, started: Timestamp) {
+        let count = |cause: v1::GrantCause, more| {
+            let word = cause.as_str_name().trim_start_matches("GRANT_CAUSE_").to_lowercase();
+            self.by_cause.get_or_create(&vec![("cause", word)]).inc_by(more);
+        };
+        // Prometheus sees no increase in a series that begins with 1.
+        (1..).map_while(|number| v1::GrantCause::try_from(number).ok()).for_each(|cause| count(cause, 0));
+        for grant in machine.takeovers().filter(|grant| grant.log_index > self.counted) {
+            count(wire::cause(grant.cause), u64::from(Some(grant.to) == me && grant.assigned >= started));
+        }
+        self.counted = machine.applied();
+        registry.register("takeovers", "Segments that were given to this node", self.by_cause.clone());
+    }
+}
+
+pub(super) fn register(registry: &mut Registry, machine: &Machine) {
+    let standing = Gauges::default();
+    for alarm in alarms::statuses(machine, false).into_iter().filter(|alarm| alarm.state != "normal") {
+        standing.get_or_create(&vec![("state", alarm.state), ("priority", alarm.priority)]).inc();
+    }
+    registry.register("alarms", "Alarms of the site that are not normal", standing);
+    let failed = Counters::default();
+    for (route, record) in machine.notice_routes() {
+        failed.get_or_create(&vec![("route", route.to_string())]).inc_by(record.given_up);
+    }
+    registry.register("notices_failed", "Messages about alarms that the site has given up", failed);
+}

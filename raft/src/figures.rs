@@ -1,0 +1,79 @@
+//! What consensus counts about itself while it runs, for whoever shows it. Knows nothing of names, or of who asks.
+
+use crate::Cluster;
+use crate::store::disk::{Disk, Op};
+use bytes::Bytes;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Since the node started. A clone counts on with the original.
+#[derive(Clone, Debug)]
+pub struct Figures {
+    /// Seconds until a round of the log's writer was on the disk.
+    pub log_sync: Histogram,
+    /// Seconds until a command that was handed to this node, as the leader, had its outcome.
+    pub proposal: Histogram,
+    /// How often a comparison has begun to show that states differ.
+    pub mismatches: Counter,
+    /// How long each round took that nobody has taken yet.
+    syncs: Arc<parking_lot::Mutex<Vec<Duration>>>,
+}
+
+impl Default for Figures {
+    fn default() -> Self {
+        Self { log_sync: seconds(), proposal: seconds(), mismatches: Counter::default(), syncs: Arc::default() }
+    }
+}
+
+impl Figures {
+    /// Most rounds that wait to be taken: a second of a disk that syncs in 0.1 ms, 160 kB.
+    const SYNCS_MAX: usize = 10_000;
+
+    fn synced(&self, took: Duration) {
+        self.log_sync.observe(took.as_secs_f64());
+        let mut syncs = self.syncs.lock();
+        if syncs.len() < Self::SYNCS_MAX {
+            syncs.push(took);
+        }
+    }
+
+    /// How long each round of the log's writer has taken since the last call.
+    #[must_use]
+    pub fn take_syncs(&self) -> Vec<Duration> {
+        std::mem::take(&mut self.syncs.lock())
+    }
+}
+
+/// From a fast disk's 0.3 ms to the 5 s that a client waits, doubling; the 40 ms that a lease leaves for a sync are one of the bounds.
+fn seconds() -> Histogram {
+    Histogram::new(exponential_buckets(0.04 / 128.0, 2.0, 15))
+}
+
+impl Cluster {
+    /// What was counted so far.
+    #[must_use]
+    pub fn figures(&self) -> Figures {
+        self.shared.figures.clone()
+    }
+}
+
+/// A disk whose commits are timed.
+pub(crate) struct Timed(pub(crate) Arc<dyn Disk>, pub(crate) Figures);
+
+impl Disk for Timed {
+    fn commit(&self, ops: Vec<Op>) -> io::Result<()> {
+        let began = Instant::now();
+        self.0.commit(ops).inspect(|()| self.1.synced(began.elapsed()))
+    }
+
+    fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>> {
+        self.0.entries(from, to)
+    }
+
+    fn mark(&self, name: &str) -> io::Result<Option<Bytes>> {
+        self.0.mark(name)
+    }
+}
