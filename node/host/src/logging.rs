@@ -1,6 +1,9 @@
 //! The log: for people on a terminal, JSON otherwise.
 
+mod journal;
+
 use crate::tail::Tail;
+use journal::Journal;
 use std::io::IsTerminal as _;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -19,6 +22,8 @@ pub fn init_logging() {
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let outcome = if std::io::stderr().is_terminal() {
         builder.finish().with(Tail).try_init()
+    } else if let Some(journal) = Journal::of_this_process() {
+        builder.json().flatten_event(true).with_writer(journal).finish().with(Tail).try_init()
     } else {
         builder.json().flatten_event(true).finish().with(Tail).try_init()
     };
