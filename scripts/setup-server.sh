@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# A peer of the benchmarks, as Debian ships it. Only `make bench` needs it.
-# Usage: setup-server.sh PROGRAM PACKAGE
+# Programs that `make test` does not need, as Debian ships them: peers of the benchmarks, and what tries the packages.
+# Usage: setup-server.sh PROGRAM PACKAGE [PROGRAM PACKAGE ...]
 set -euo pipefail
 
+[ $# -le 2 ] || "$0" "${@:3}"
 command -v "$1" >/dev/null && exit 0
 if [ "$(id -u)" -ne 0 ]; then
     echo "$1 is missing; install it (apt-get install $2) or run as root" >&2

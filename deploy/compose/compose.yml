@@ -1,0 +1,59 @@
+# To try: three nodes of an open site and the demonstration's simulated devices, all on this machine's loopback.
+#   docker load < labkeeper_0.2.0_amd64.oci.tar && docker compose up       then open http://127.0.0.1:7680
+# In a lab, each machine runs one node like these, with a node.toml of its own.
+name: labkeeper
+
+x-program: &program
+  image: labkeeper:0.2.0
+  pull_policy: never
+  # Devices, gates and the other nodes know a node by its address.
+  network_mode: host
+  read_only: true
+  cap_drop: [ALL]
+x-node: &node
+  <<: *program
+  restart: unless-stopped
+  # A planned stop takes up to 10 s.
+  stop_grace_period: 15s
+x-tool: &tool
+  <<: *program
+  healthcheck: { disable: true }
+  volumes: ["../demo/site.toml:/etc/labkeeper/site.toml:ro"]
+
+services:
+  devices:
+    <<: *tool
+    command: sim --site /etc/labkeeper/site.toml
+  lab-a:
+    <<: *node
+    volumes: ["./lab-a.toml:/etc/labkeeper/node.toml:ro", "lab-a:/var/lib/labkeeper"]
+  lab-b:
+    <<: *node
+    volumes: ["./lab-b.toml:/etc/labkeeper/node.toml:ro", "lab-b:/var/lib/labkeeper"]
+    environment: { LABKEEPER_ENDPOINTS: "127.0.0.1:7601" }
+  lab-c:
+    <<: *node
+    volumes: ["./lab-c.toml:/etc/labkeeper/node.toml:ro", "lab-c:/var/lib/labkeeper"]
+    environment: { LABKEEPER_ENDPOINTS: "127.0.0.1:7602" }
+
+  # Each of these ends at once if it was done before.
+  found:
+    <<: *tool
+    volumes: ["./lab-a.toml:/etc/labkeeper/node.toml:ro"]
+    command: setup --open --found
+  join-b:
+    <<: *tool
+    volumes: ["./lab-b.toml:/etc/labkeeper/node.toml:ro"]
+    command: setup --open --to 127.0.0.1:7600
+    depends_on: { found: &done { condition: service_completed_successfully } }
+  join-c:
+    <<: *tool
+    volumes: ["./lab-c.toml:/etc/labkeeper/node.toml:ro"]
+    command: setup --open --to 127.0.0.1:7600
+    depends_on: { join-b: *done }
+  declare:
+    <<: *tool
+    command: site apply /etc/labkeeper/site.toml --yes --timeout 30s
+    depends_on: { join-c: *done }
+
+volumes: { lab-a: {}, lab-b: {}, lab-c: {} }

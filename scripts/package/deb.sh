@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# The Debian package; all.sh calls it.
+# Usage: deb.sh PREFIX SCRATCH FILE
+set -euo pipefail
+prefix=$1 root=$2 file=$3
+doc=$root/usr/share/doc/labkeeper
+
+mkdir -p "$root/lib"
+cp -r "$prefix" "$root/usr"
+# Where Debian 12 wants units.
+mv "$root/usr/lib/systemd" "$root/lib"
+sed -i 's|/usr/local/bin/|/usr/bin/|' "$root"/lib/systemd/system/*
+install -D -m 644 deploy/debian/needrestart.conf "$root/etc/needrestart/conf.d/labkeeper.conf"
+install -m 644 deploy/debian/copyright "$doc"
+rm "$doc/LICENSE-APACHE"
+gzip -9n <CHANGELOG.md >"$doc/NEWS.gz"
+printf 'labkeeper (%s) stable; urgency=medium\n\n  * NEWS.gz says what has changed.\n\n -- %s  %s\n' "$VERSION" \
+    "$(sed -n 's/^Maintainer: //p' deploy/debian/control)" "$(date -uRd "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$doc/changelog.gz"
+
+size=$(find "$root" -type f -printf '%s\n' | awk '{ kb += int(($1 + 1023) / 1024) } END { print kb }')
+glibc=$(objdump -p "$root/usr/bin/labkeeper" | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -1)
+install -D -t "$root/DEBIAN" deploy/debian/{postinst,prerm,postrm}
+sed "s/@VERSION@/$VERSION/; s/@ARCHITECTURE@/$ARCHITECTURE/; s/@SIZE@/$size/; s/@GLIBC@/$glibc/" deploy/debian/control >"$root/DEBIAN/control"
+(cd "$root" && find etc -type f -printf '/%p\n' >DEBIAN/conffiles && find lib usr -type f | sort | xargs md5sum >DEBIAN/md5sums)
+find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+dpkg-deb --root-owner-group --build "$root" "$file" >/dev/null

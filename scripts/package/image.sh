@@ -1,0 +1,56 @@
+#!/usr/bin/env bash
+# The container image, as an archive in the OCI layout: the program over this machine's libc, and no shell. It takes neither an engine nor a
+# base image; all.sh calls it.
+# Usage: image.sh PREFIX SCRATCH FILE
+set -euo pipefail
+prefix=$1 root=$2/root layout=$2/layout layer=$2/layer.tar file=$3
+user=65532
+type=application/vnd.oci.image
+
+install -D "$prefix/bin/labkeeper" "$root/usr/bin/labkeeper"
+install -D -m 644 -t "$root/usr/share/doc/labkeeper" "$prefix"/share/doc/labkeeper/{LICENSE-*,*.gz}
+for library in $(ldd "$prefix/bin/labkeeper" | grep -o '/[^ ]*'); do
+    install -D "$library" "$root$library"
+done
+cp -rL --parents /usr/share/doc/{libc6,libgcc-s1,ca-certificates}/copyright "$root"
+cp -r --parents /usr/share/zoneinfo "$root"
+# Debian's authorities, without those that somebody has added to this machine.
+awk 1 /usr/share/ca-certificates/mozilla/*.crt | install -D -m 644 /dev/stdin "$root/etc/ssl/certs/ca-certificates.crt"
+echo "labkeeper:x:$user:$user::/var/lib/labkeeper:" >"$root/etc/passwd"
+echo "labkeeper:x:$user:" >"$root/etc/group"
+mkdir -p "$root"/{etc/labkeeper,var/lib} "$layout/blobs/sha256"
+tar -C "$root" -cf "$layer" .
+mkdir -m 750 "$root/var/lib/labkeeper"
+tar -C "$root" --owner=$user --group=$user -rf "$layer" ./var/lib/labkeeper
+
+sum() { sha256sum "$1" | cut -c1-64; }
+# Stores standard input under its sum, and prints the fields that point to it.
+blob() {
+    cat >"$layout/blob"
+    printf '"mediaType":"%s","digest":"sha256:%s","size":%s' "$type.$1" "$(sum "$layout/blob")" "$(stat -c %s "$layout/blob")"
+    mv "$layout/blob" "$layout/blobs/sha256/$(sum "$layout/blob")"
+}
+
+files=$(gzip -n <"$layer" | blob layer.v1.tar+gzip)
+config=$(blob config.v1+json <<END
+{"architecture":"$ARCHITECTURE","os":"linux","created":"$(date -ud "@$SOURCE_DATE_EPOCH" +%FT%TZ)",
+ "config":{"User":"$user:$user","Env":["PATH=/usr/bin"],"WorkingDir":"/var/lib/labkeeper","Volumes":{"/var/lib/labkeeper":{}},
+  "Entrypoint":["labkeeper"],"Cmd":["node","--config","/etc/labkeeper/node.toml"],"ExposedPorts":{"7600/tcp":{},"7680/tcp":{}},
+  "Healthcheck":{"Test":["CMD","labkeeper","health"]}},
+ "rootfs":{"type":"layers","diff_ids":["sha256:$(sum "$layer")"]}}
+END
+)
+manifest=$(blob manifest.v1+json <<END
+{"schemaVersion":2,"mediaType":"$type.manifest.v1+json","config":{$config},"layers":[{$files}]}
+END
+)
+echo '{"imageLayoutVersion":"1.0.0"}' >"$layout/oci-layout"
+cat >"$layout/index.json" <<END
+{"schemaVersion":2,"manifests":[{$manifest,"annotations":{"org.opencontainers.image.ref.name":"labkeeper:$VERSION"}}]}
+END
+# The same for `docker load`, which reads this file.
+path() { echo "blobs/sha256/$(grep -oP 'sha256:\K\w+' <<<"$1")"; }
+cat >"$layout/manifest.json" <<END
+[{"Config":"$(path "$config")","RepoTags":["labkeeper:$VERSION"],"Layers":["$(path "$files")"]}]
+END
+tar -C "$layout" -cf "$file" blobs index.json manifest.json oci-layout

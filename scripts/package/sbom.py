@@ -1,0 +1,44 @@
+"""Prints what the program and its page are made of, as CycloneDX: from the lock files, without a time or a serial number."""
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import quote
+
+# The kind of its registry, its name, its version and its licence.
+Library = tuple[str, str, str, str]
+
+
+def crates() -> Iterator[Library]:
+    """Those that are linked in on this machine, without our own."""
+    tree = ["cargo", "tree", "--locked", "-p", "labkeeper", "-e", "normal,no-proc-macro", "--prefix", "none", "--format", "{p}|{l}|"]
+    for line in subprocess.check_output(tree, text=True).splitlines():
+        package, licence, _ = line.split("|")
+        name, version = package.split()[:2]
+        if not name.startswith("labkeeper"):
+            yield "cargo", name, version.removeprefix("v"), " OR ".join(part.strip() for part in licence.split("/"))
+
+
+def packages() -> Iterator[Library]:
+    """Those that the page depends on, without the tools that build it."""
+    for path, package in json.loads(Path("ui/package-lock.json").read_text())["packages"].items():
+        if path and not package.get("dev"):
+            yield "npm", path.rpartition("node_modules/")[2], package["version"], package["license"]
+
+
+def component(kind: str, name: str, version: str, licence: str) -> dict[str, object]:
+    """One entry of the list."""
+    purl = f"pkg:{kind}/{quote(name)}@{quote(version)}"
+    return {"type": "library", "name": name, "version": version, "purl": purl, "licenses": [{"expression": licence}]}
+
+
+if __name__ == "__main__":
+    whole = {
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "metadata": {"component": {"type": "application", "name": "labkeeper", "version": sys.argv[1]}},
+        "components": [component(*library) for library in sorted({*crates(), *packages()})],
+    }
+    json.dump(whole, sys.stdout, indent=1)

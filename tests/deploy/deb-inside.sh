@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# What deb.sh runs on the clean machine.
+set -euxo pipefail
+trap 'journalctl -u labkeeper -n 30 --no-pager' ERR
+cd /srv
+node() { systemctl show --value --property "$1" labkeeper; }
+tag=cryo/chiller-1/temperature_setpoint
+
+apt-get install -y --no-install-recommends ./labkeeper.deb
+[ "$(node UnitFileState) $(node ActiveState)" = "enabled inactive" ]
+[ "$(stat -c '%U:%G %a' /etc/labkeeper)" = "root:labkeeper 750" ]
+labkeeper doctor
+
+labkeeper setup --name lab-a --address 127.0.0.1 --reach '*' --found --admin ann
+systemd-run labkeeper sim --site /srv/site.toml
+labkeeper site apply site.toml --yes
+labkeeper set $tag 12.5 --wait verified --timeout 60s
+labkeeper doctor
+first=$(node MainPID)
+[ "$(stat -c %U "/proc/$first")" = labkeeper ]
+labkeeper support support.txt
+grep -c '"level":"INFO"' support.txt
+grep '^labkeeper_ready 1' support.txt
+
+apt-get install -y --reinstall --no-install-recommends ./labkeeper.deb
+[ "$(readlink "/proc/$first/exe")" != /usr/bin/labkeeper ]
+[ "$(node MainPID)" = "$first" ]
+labkeeper restart
+[ "$(readlink "/proc/$(node MainPID)/exe")" = /usr/bin/labkeeper ]
+labkeeper set $tag 13.5 --wait verified --timeout 60s
+
+apt-get remove -y labkeeper
+[ "$(node ActiveState) $(node Result)" = "inactive success" ]
+[ -e /etc/labkeeper/node.toml ]
+apt-get purge -y labkeeper | grep "/var/lib/labkeeper is left"
+[ ! -e /etc/labkeeper ]
+[ -e /var/lib/labkeeper/identity ]
+echo passed

@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# The .deb on a clean Debian 12 under its own systemd and without a network: install, set up, drive a device, upgrade, remove, purge. Needs root.
+# Usage: deb.sh DEB
+set -euo pipefail
+deb=$(realpath "$1")
+cd "$(dirname "$0")/../.."
+lintian --fail-on error --allow-root "$deb"
+
+clean=target/debian-12
+if [ ! -d $clean ]; then
+    debootstrap --variant=minbase --include=systemd,dbus bookworm $clean.new >/dev/null
+    mv $clean.new $clean
+fi
+root=$(mktemp -d)
+cp -a $clean/. "$root"
+cp "$deb" "$root/srv/labkeeper.deb"
+cp deploy/demo/site.toml tests/deploy/deb-inside.sh "$root/srv"
+# The machine runs the script as its one job, and is switched off with its exit code.
+cat >"$root/etc/systemd/system/try.service" <<END
+[Unit]
+Wants=multi-user.target
+After=multi-user.target
+SuccessAction=exit
+FailureAction=exit
+[Service]
+User=root
+ExecStart=/bin/bash /srv/deb-inside.sh
+StandardOutput=file:/srv/log
+RuntimeMaxSec=300
+END
+trap 'cat "$root/srv/log"; rm -rf --one-file-system "$root"' EXIT
+systemd-nspawn --quiet --register=no --keep-unit --private-network --console=passive --directory "$root" --boot -- --unit=try.service
+[ "$(tail -1 "$root/srv/log")" = passed ]

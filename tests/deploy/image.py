@@ -1,0 +1,55 @@
+"""Runs deploy/compose from the image without an engine: umoci unpacks it, and each service is a chroot. Needs root, and namespaces of its own.
+
+Usage: unshare --net --pid --fork --mount-proc python3 image.py IMAGE.oci.tar
+"""
+
+import json
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import yaml
+
+COMPOSE = Path(__file__).parents[2] / "deploy/compose"
+SERVICES = yaml.safe_load((COMPOSE / "compose.yml").read_text())["services"]
+
+
+def start(work, name, words=None):
+    service, root = SERVICES[name], work / name / "rootfs"
+    if not root.exists():
+        subprocess.check_call(["umoci", "unpack", "--image", f"{work}:{service['image']}", work / name])
+        (root / "proc").mkdir()
+        subprocess.check_call(["mount", "-t", "proc", "proc", root / "proc"])
+        for source, target, *_ in (volume.split(":") for volume in service["volumes"] if volume.startswith(".")):
+            shutil.copy(COMPOSE / source, root / target[1:])
+    process = json.loads((work / name / "config.json").read_text())["process"]
+    assert process["user"]["uid"] == (root / "var/lib/labkeeper").stat().st_uid == 65532
+    program, *usual = process["args"]
+    words = (words or service.get("command", "")).split() or usual
+    environment = dict(pair.split("=") for pair in process["env"]) | service.get("environment", {})
+    return subprocess.Popen([shutil.which("chroot"), "--userspec=65532:65532", root, program, *words], env=environment)
+
+
+def main(work):
+    subprocess.check_call(["ip", "link", "set", "lo", "up"])
+    subprocess.check_call(["tar", "-C", work, "-xf", sys.argv[1]])
+    # The second time is a `compose up` after a `compose stop`.
+    for value in (12.5, 13.5):
+        running = [start(work, name) for name in ("devices", "lab-a", "lab-b", "lab-c")]
+        for name in ("found", "join-b", "join-c", "declare"):
+            assert start(work, name).wait(60) == 0, name
+        assert start(work, "lab-c", f"set cryo/chiller-1/temperature_setpoint {value} --wait verified --timeout 30s").wait(60) == 0
+        assert start(work, "lab-c", "health").wait(10) == 0
+        for process in reversed(running):
+            process.terminate()
+            assert process.wait(15) == 0
+
+
+with tempfile.TemporaryDirectory() as folder:
+    subprocess.check_call(["mount", "-t", "tmpfs", "tmpfs", folder])
+    try:
+        main(Path(folder))
+    finally:
+        subprocess.check_call(["umount", "--lazy", folder])
