@@ -79,7 +79,8 @@ impl Client {
     /// When the node does not answer or refuses the selector.
     pub async fn readings(&self, selector: &str) -> anyhow::Result<Vec<v1::TagReading>> {
         let request = v1::GetTagsRequest { selectors: vec![selector.to_owned()], linearizable: false, ..Default::default() };
-        Ok(self.tags().get_tags(request).await.map_err(explain)?.into_inner().tags)
+        // The largest site's are 10 MB.
+        Ok(self.tags().max_decoding_message_size(usize::MAX).get_tags(request).await.map_err(explain)?.into_inner().tags)
     }
 
     /// The reading of one tag, from this node's own copy.

@@ -1,0 +1,117 @@
+//! How what a node takes grows with the lab, and with the number of nodes.
+
+use crate::failover::owner_lost;
+use crate::machine;
+use labkeeper_tests::lab::node_name;
+use labkeeper_tests::ports::Port;
+use labkeeper_tests::{Cluster, Lab, Setup, cli, page, usage};
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const TAGS_EACH: usize = 10;
+/// Devices behind one address.
+const GATEWAY: usize = 20;
+/// The standard lab's three banks have the tags of so many devices.
+const BANKS: usize = 6;
+/// After the declaration, until what only a start does is over.
+const WARM_UP: Duration = Duration::from_secs(3);
+
+/// How what a node takes grows.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Growth {
+    /// Numbers of devices, each with three nodes
+    #[arg(long, value_delimiter = ',', default_value = "100,1000,10000")]
+    devices: Vec<usize>,
+    /// Further numbers of nodes, each with a thousand devices
+    #[arg(long, value_delimiter = ',', default_value = "5,7")]
+    nodes: Vec<usize>,
+    /// Seconds of each measurement
+    #[arg(long, default_value_t = 15)]
+    seconds: u64,
+    /// Where the nodes keep their data
+    #[arg(long, default_value = "target")]
+    disk: PathBuf,
+    /// Also write the report into its section of this page
+    #[arg(long)]
+    write: Option<PathBuf>,
+}
+
+/// Runs the measurement, prints the report, and writes it where it was asked for.
+///
+/// # Errors
+/// When a cluster does not come up, or does not take a segment over.
+#[expect(clippy::print_stdout, reason = "a program that prints a report, row by row")]
+pub(crate) async fn run(arguments: &Growth) -> anyhow::Result<()> {
+    let mut report = format!("{HEAD}\n- Machine: {}; {} s each.\n\n{TABLE}", machine::describe(), arguments.seconds);
+    print!("{report}");
+    let sizes = arguments.devices.iter().map(|devices| (*devices, 3)).chain(arguments.nodes.iter().map(|nodes| (1_000, *nodes)));
+    for (devices, nodes) in sizes {
+        let mut cluster = Setup::new(nodes, lab(devices, nodes)?).below(arguments.disk.canonicalize()?).uninitialised().await?;
+        cluster.found().await?;
+        let apply = ["site", "apply", &cluster.site_file().display().to_string(), "--yes", "--timeout", "18s"];
+        cli::run(&cluster.endpoints(), &apply).await?.with_code(0)?;
+        cluster.at_home().await?;
+        let row = format!("| {devices} | {nodes} | {} |\n", measure(&mut cluster, Duration::from_secs(arguments.seconds)).await?);
+        cluster.finish()?;
+        print!("{row}");
+        report += &row;
+    }
+    arguments.write.as_ref().map_or(Ok(()), |path| page::write_section(path, "growth", &report))
+}
+
+/// A segment for each node, and the gateways dealt out among them.
+fn lab(devices: usize, nodes: usize) -> anyhow::Result<Lab> {
+    let segment = |n: usize| ["cryo", "furnace", "vacuum"].get(n).map_or_else(|| format!("hall-{n}"), |name| (*name).to_owned());
+    let mut lab = (3..nodes).fold(Lab::standard()?.homes_return_after("1s"), |lab, n| lab.segment(&segment(n), &node_name(n)));
+    let tags: String = (0..TAGS_EACH).map(|n| format!("tags.n{n} = {{ register = \"input:{}\", type = \"u32\" }}\n", 2 * n)).collect();
+    for (gateway, behind) in (BANKS..devices).collect::<Vec<_>>().chunks(GATEWAY).enumerate() {
+        let (port, mut text) = (Port::reserve()?, String::new());
+        for (unit, device) in (1..).zip(behind) {
+            write!(text, "\n[devices.clock-{device}]\nsegment = \"{}\"\naddress = \"{}\"\n", segment(gateway % nodes), port.address())?;
+            write!(text, "driver = \"modbus-tcp\"\nunit_id = {unit}\npoll = \"1s\"\ntimeout = \"500ms\"\nsimulate = \"clock\"\n{tags}")?;
+        }
+        lab = lab.text(&text).port(port);
+    }
+    Ok(lab)
+}
+
+async fn measure(cluster: &mut Cluster, lasts: Duration) -> anyhow::Result<String> {
+    sleep(WARM_UP).await;
+    let nodes = cluster.nodes.iter_mut().map(|node| Ok((node.process()?.id(), node.data_dir()))).collect::<anyhow::Result<Vec<_>>>()?;
+    let mean = |of: &dyn Fn(u32, &Path) -> anyhow::Result<f64>| {
+        anyhow::Ok(nodes.iter().map(|(process, dir)| of(*process, dir)).sum::<anyhow::Result<f64>>()? / nodes.len() as f64)
+    };
+    let processor = || mean(&|process, _| Ok(usage::processor_time(process)?.as_secs_f64()));
+    let history = || mean(&|_, dir| Ok(bytes_below(&dir.join("history")) as f64));
+    let (began, processor_before, history_before) = (Instant::now(), processor()?, history()?);
+    sleep(lasts).await;
+    let [cores, bytes_per_s] =
+        [processor()? - processor_before, history()? - history_before].map(|more| more / began.elapsed().as_secs_f64());
+    let memory = mean(&|process, _| Ok(usage::resident_bytes(process)? as f64))?;
+    let read: f64 = cluster.nodes[0].client.status().await?.nodes.iter().map(|node| node.samples_per_s).sum();
+    let takeover = owner_lost(cluster, 0, false).await?.as_secs_f64();
+    Ok(format!("{read:.0} | {cores:.3} | {:.0} | {:.1} | {takeover:.2}", memory / 1e6, bytes_per_s / 1e3))
+}
+
+/// A file that goes meanwhile has none.
+fn bytes_below(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| bytes_below(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
+    }
+}
+
+const HEAD: &str = "\
+## Growth
+
+Modbus devices of ten tags each, twenty behind a gateway, polled once a second; every value is new each time, and every node records all of them.
+Three more are polled ten times a second. Figures are those of one node, the mean over all. The history grows by that much in its journal, before it
+is packed into files. A takeover is one `kill -9` of an owner, until its successor has written a setpoint and read it back. `labkeeper-bench growth`.
+";
+
+const TABLE: &str = "\
+| devices | nodes | readings/s of the site | cores | memory, MB | history, kB/s | takeover, s |
+|--:|--:|--:|--:|--:|--:|--:|
+";
