@@ -99,6 +99,11 @@ pub trait Driver: Send {
         async { Err(DriverError::permanent("this driver takes no questions")) }
     }
 
+    /// What has happened to it that only a fresh start cures, if anything has. The bus's task then ends with these words.
+    fn take_fault(&mut self) -> Option<String> {
+        None
+    }
+
     /// Drops the connection, if there is one, with everything that has not reached the device yet.
     fn close(&mut self);
 }

@@ -7,7 +7,7 @@
 //!                                 │           └── health.rs    up, down, when again   (pure)
 //!                          driver.rs (trait: values per tag), departure.rs (may it leave?)
 //!                                 │
-//!                          modbus/, line/, mqtt/: a protocol each; open.rs chooses
+//!                          modbus/, line/, mqtt/, python/: a protocol each; open.rs chooses
 //!                                 │
 //!                          link.rs, gate.rs, socket.rs ═══════ a device, or sim/ (the simulated plant)
 //! ```
@@ -30,6 +30,7 @@ pub mod modbus;
 pub mod mqtt;
 mod open;
 mod pace;
+pub mod python;
 pub mod scale;
 pub mod schedule;
 pub mod sim;

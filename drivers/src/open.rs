@@ -7,6 +7,7 @@ use crate::line::LineDriver;
 use crate::link::Link;
 use crate::modbus::Modbus;
 use crate::mqtt::Mqtt;
+use crate::python::PythonDriver;
 use labkeeper_model::site::DriverKind;
 use std::sync::Arc;
 
@@ -21,6 +22,10 @@ impl BusHandle {
             }
             DriverKind::Scpi | DriverKind::Line => {
                 Self::open_with(move |spec| LineDriver::new(spec, link.clone()), spec, options, sink, clock)
+            }
+            DriverKind::Python => {
+                let owner = options.clone();
+                Self::open_with(move |spec| PythonDriver::new(spec, link.clone(), owner.clone()), spec, options, sink, clock)
             }
             DriverKind::Mqtt => {
                 let (owner, time) = (options.clone(), Arc::clone(&clock));

@@ -6,6 +6,7 @@
 //!   ├── consensus    hands leadership over at a planned stop, while gRPC is still served
 //!   ├── telemetry    relay, peers, rate
 //!   ├── history      recorder, fetcher, sinks          what fails here for good is left out, and nothing else
+//!   ├── upkeep       backups, reserve, predecessors    against mistakes, full disks, and a former site's return
 //!   ├── notify       tells people about alarms, while the node leads
 //!   ├── watchdog     tells systemd that the node goes on
 //!   └── ownership    each builds on those before it: what fails takes what follows with it
@@ -16,6 +17,7 @@
 //!       ├── segments     one subtree for each segment that is kept: its buses, its control, its alarms
 //!       ├── keeper       takes segments and lets go of them
 //!       ├── probes       tries other nodes' devices, when it is asked to
+//!       ├── code         tells the site which code of drivers in Python this machine has
 //!       ├── own-alarms   says what is wrong with this node: its clock, its disk
 //!       └── publish      tells MQTT brokers the tags of the segments that are kept
 //! ```
@@ -52,6 +54,11 @@ pub fn run(config: NodeConfig) -> Pin<Box<dyn Future<Output = Result<(), StartEr
 }
 
 async fn run_tree(config: NodeConfig) -> Result<(), StartError> {
+    tokio::select! {
+        biased;
+        () = crate::reserve::wait_for_room(&config.data_dir) => {}
+        () = told_to_stop() => return Ok(()),
+    }
     let parts = Parts::open(config).await?;
     let (system, root) = System::new("node", tree(&parts)).map_err(|error| StartError::internal(error.to_string()))?;
     parts.show(system);
@@ -78,6 +85,11 @@ fn tree(parts: &Parts) -> SupervisorSpec {
         #[cfg(any(feature = "postgres", feature = "nats"))]
         parts.worker("sinks", |parts, actor| crate::sinks::run(parts.sinks(), actor)),
     ];
+    let upkeep = vec![
+        parts.worker("backups", Parts::backups),
+        parts.worker("reserve", Parts::reserve),
+        parts.worker("predecessors", Parts::predecessors),
+    ];
     let membership = ChildSpec { start_timeout: Duration::MAX, ..parts.worker("membership", Parts::membership) };
     let ownership = vec![
         membership,
@@ -87,6 +99,7 @@ fn tree(parts: &Parts) -> SupervisorSpec {
         ChildSpec::supervisor(keeper::SEGMENTS, one_for_one(vec![])),
         parts.worker("keeper", |parts, actor| keeper::run(parts.owner(), actor)),
         parts.worker("probes", |parts, actor| probes::run(parts.probes(), actor)),
+        parts.worker("code", |parts, actor| crate::python::tell_code(parts.owner(), actor)),
         parts.worker("own-alarms", |parts, actor| own_alarms::run(parts.own_alarms(), actor)),
         parts.worker("publish", |parts, actor| crate::publish::run(parts.owner(), parts.unpublished, actor)),
     ];
@@ -98,6 +111,7 @@ fn tree(parts: &Parts) -> SupervisorSpec {
         consensus,
         ChildSpec::supervisor("telemetry", one_for_one(telemetry)),
         ChildSpec { on_give_up: OnGiveUp::Quarantine, ..ChildSpec::supervisor("history", one_for_one(history)) },
+        ChildSpec::supervisor("upkeep", one_for_one(upkeep)),
         parts.worker("notify", |parts, actor| notify::run(parts.notify(), actor)),
         parts.worker("watchdog", |parts, actor| watchdog::run(parts.cluster.runtime(), actor)),
         ChildSpec::supervisor("ownership", ownership),

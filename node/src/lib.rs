@@ -10,6 +10,7 @@
 //! It is the only crate that sees all of them. Decisions live in pure crates (`ownership`, `detect`) and files
 //! (`telemetry/deadband.rs`); the rest is shell.
 
+mod backups;
 pub mod compose;
 pub mod disk_probe;
 mod errors;
@@ -18,6 +19,8 @@ pub mod observe;
 pub mod own_data;
 mod parts;
 mod publish;
+mod python;
+mod reserve;
 mod secret;
 #[cfg(any(feature = "postgres", feature = "nats"))]
 pub mod sinks;

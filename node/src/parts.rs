@@ -45,6 +45,7 @@ pub(crate) struct Parts {
     pub(crate) reports: Reports,
     /// Why tags do not get to a broker.
     pub(crate) unpublished: Trouble,
+    overdue: crate::backups::Overdue,
     config: Arc<NodeConfig>,
     me: NodeInfo,
     listeners: Arc<Listeners>,
@@ -72,7 +73,7 @@ impl Parts {
         let grpc = start::bind("listen.grpc", config.listen_grpc)?;
         let http = start::bind("listen.http", config.listen_http)?;
         let cluster = start::open_cluster(&config).await?;
-        let me = start::node_info(&config, &cluster);
+        let me = start::node_info(&config, cluster.instance());
         tracing::info!(node = %me.name, grpc = me.grpc, http = me.http, version = labkeeper_host::VERSION, "started");
         let peers = Arc::new(Peers::default());
         let tenure = Tenure::default();
@@ -89,6 +90,7 @@ impl Parts {
             tenure: tenure.clone(),
             tree: Arc::default(),
             disk: Arc::default(),
+            backed_up: None.into(),
             elections: Arc::default(),
             demonstration: std::env::var(labkeeper_host::DEMONSTRATION).unwrap_or_default(),
         });
@@ -98,6 +100,7 @@ impl Parts {
             entrance: Entrance::new(cluster.clone()),
             reports: Reports::default(),
             unpublished: Trouble::default(),
+            overdue: crate::backups::Overdue::default(),
             config: Arc::new(config),
             listeners: Arc::new(Listeners { grpc, http }),
             latest,
@@ -140,7 +143,7 @@ impl Parts {
 
     pub(crate) async fn http(self, actor: Context) -> Result<(), ChildError> {
         let listener = tokio::net::TcpListener::from_std(self.listeners.http.try_clone()?)?;
-        let metrics = Metrics { latest: self.latest.clone(), taken: self.status.taken.clone() };
+        let metrics = Metrics { latest: self.latest.clone(), taken: self.status.taken.clone(), takeovers: Default::default() };
         let state = HttpState { services: self.services(actor.token()), metrics: Arc::new(metrics) };
         actor.ready();
         Ok(http::serve(state, listener, actor.token().clone()).await?)
@@ -169,10 +172,9 @@ impl Parts {
     pub(crate) async fn recorder(self, actor: Context) -> Result<(), ChildError> {
         actor.ready();
         // Before it belongs to a site it drives nothing.
-        let Some(Some(_)) = actor.token().run_until_cancelled(start::membership(&self.cluster)).await else { return Ok(()) };
-        let Some(identity) = self.cluster.identity() else { return Ok(()) };
+        let Some(Some(site)) = actor.token().run_until_cancelled(start::first_site_id(&self.cluster)).await else { return Ok(()) };
         let HistoryConfig { dir, keep, disk } = self.config.history.clone();
-        let place = Place { path: dir, site: CommandId(identity.site_id).to_string(), time: keep, bytes_max: disk };
+        let place = Place { path: dir, site: CommandId(site).to_string(), time: keep, bytes_max: disk };
         Ok(labkeeper_recorder::run(self.history.recorder().clone(), place, actor.token()).await?)
     }
 
@@ -194,6 +196,20 @@ impl Parts {
         let watch =
             async { tokio::join!(self.peers.run(self.cluster.clone(), &self.config.seeds), self.status.elections.watch(&self.cluster)) };
         actor.token().run_until_cancelled(watch).await;
+        Ok(())
+    }
+
+    pub(crate) async fn backups(self, actor: Context) -> Result<(), ChildError> {
+        crate::backups::run(self.config, self.status, self.overdue, actor).await
+    }
+
+    pub(crate) async fn reserve(self, actor: Context) -> Result<(), ChildError> {
+        crate::reserve::run(self.config.data_dir.clone(), actor).await
+    }
+
+    pub(crate) async fn predecessors(self, actor: Context) -> Result<(), ChildError> {
+        actor.ready();
+        actor.token().run_until_cancelled(self.cluster.keep_comparing_sites(&self.me.grpc)).await;
         Ok(())
     }
 
@@ -237,6 +253,7 @@ impl Parts {
             recorder: self.history.recorder().clone(),
             peers: self.peers.clone(),
             taken: self.status.taken.clone(),
+            python: crate::python::access(&self.config),
             reports: self.reports.sender.clone(),
             board: self.status.board.clone(),
             mqtt: self.mqtt(),
@@ -269,6 +286,7 @@ impl Parts {
             recorder: self.history.recorder().clone(),
             tenure: self.tenure.clone(),
             unpublished: self.unpublished.subscribe(),
+            overdue: self.overdue.subscribe(),
         }
     }
 

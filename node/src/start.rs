@@ -45,6 +45,7 @@ pub(crate) async fn open_cluster(config: &NodeConfig) -> Result<Cluster, StartEr
         election_max: config.timing.election_max,
     };
     let options = Options { timing, clock: clock::stamp, ..Options::new(&config.data_dir, config.name.clone()) };
+    let options = Options { seeds: config.seeds.clone(), backup_dir: Some(config.backup.dir.clone()), ..options };
     let cluster = Cluster::open(options).await.map_err(|error| StartError::new(error.code(), error.to_string()))?;
     let site = cluster.site_clock();
     clock::agree(move |own| site.now(own));
@@ -53,13 +54,14 @@ pub(crate) async fn open_cluster(config: &NodeConfig) -> Result<Cluster, StartEr
 }
 
 /// This node as it declares itself.
-pub(crate) fn node_info(config: &NodeConfig, cluster: &Cluster) -> NodeInfo {
+pub(crate) fn node_info(config: &NodeConfig, instance: [u8; 16]) -> NodeInfo {
     NodeInfo {
         name: config.name.clone(),
-        instance: cluster.instance(),
+        instance,
         grpc: config.advertise_grpc.clone(),
         http: config.advertise_http.clone(),
         reach: config.reach.clone(),
+        codes: [].into(),
     }
 }
 
@@ -88,6 +90,17 @@ pub(crate) async fn membership(cluster: &Cluster) -> Option<NodeId> {
             return Some(identity.node_id);
         }
         changes.changed().await.ok()?;
+    }
+}
+
+/// The identity that the site was founded with, once this node has its state: the history goes on through a restore.
+pub(crate) async fn first_site_id(cluster: &Cluster) -> Option<[u8; 16]> {
+    let mut applied = cluster.applied();
+    loop {
+        if let Some(site) = cluster.read(labkeeper_machine::Machine::first_site_id) {
+            return Some(site);
+        }
+        applied.changed().await.ok()?;
     }
 }
 
@@ -143,7 +156,8 @@ async fn try_confirm(cluster: &Cluster, me: &NodeInfo) -> Result<(), String> {
         Err(error) => return Err(error.to_string()),
     }
     cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + CONFIRM_ATTEMPT).await.map_err(|error| error.to_string())?;
-    Ok(())
+    // The majority may be one of nodes that the site has gone on without.
+    if cluster.compare_sites(&me.grpc).await { Ok(()) } else { Err("the node is ending".to_owned()) }
 }
 
 /// The supervision tree gave up: a part failed more often than a restart can cure.

@@ -48,6 +48,7 @@ fn node() -> NodeInfo {
         grpc: "10.0.0.1:7400".into(),
         http: "http://10.0.0.1:8080".into(),
         reach: vec!["cryo".into(), "*".into()],
+        codes: [].into(),
     }
 }
 

@@ -171,8 +171,14 @@ fn site() -> SiteSpec {
 
 /// What the commands make of a site.
 fn machine() -> Machine {
-    let founder =
-        NodeInfo { name: name("lab-a"), instance: [7; 16], grpc: "a:1".into(), http: "http://a:2".into(), reach: vec!["*".into()] };
+    let founder = NodeInfo {
+        name: name("lab-a"),
+        instance: [7; 16],
+        grpc: "a:1".into(),
+        http: "http://a:2".into(),
+        reach: vec!["*".into()],
+        codes: [].into(),
+    };
     let begin = [
         Command::FoundSite { level: Level::One, site_id: *b"site-of-16-bytes", node: founder },
         Command::ApplySite { site: site(), expected_version: None, actor: "ann".into(), reason: String::new() },

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 /// A bus reports progress at least so often while it has nothing to do.
 pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-type Drive = dyn Fn(Arc<Shared>, f64, u64, Progress) -> BoxFuture<'static, ()> + Send + Sync;
+type Drive = dyn Fn(Arc<Shared>, f64, u64, Progress) -> BoxFuture<'static, Option<String>> + Send + Sync;
 
 /// Makes the tasks of one bus. Cheap to clone.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub struct BusFactory {
 
 /// One run of a bus. Dropping it, or the future of [`BusTask::run`], closes the connection and fails what is waiting.
 pub struct BusTask {
-    drive: BoxFuture<'static, ()>,
+    drive: BoxFuture<'static, Option<String>>,
     _open: Open,
 }
 
@@ -60,7 +60,7 @@ impl BusFactory {
         // The driver that is asked serves the first run.
         let first = driver(&shared.spec);
         let (patience, first) = (first.patience(), parking_lot::Mutex::new(Some(first)));
-        let drive = move |shared: Arc<Shared>, phase, task, progress| -> BoxFuture<'static, ()> {
+        let drive = move |shared: Arc<Shared>, phase, task, progress| -> BoxFuture<'static, Option<String>> {
             let driver = first.lock().take().unwrap_or_else(|| driver(&shared.spec));
             Box::pin(Task::new(driver, shared, phase).drive(task, progress))
         };
@@ -94,10 +94,10 @@ impl BusFactory {
 
 impl BusTask {
     /// Polls and serves commands until `cancel`; then closes the connection at once and fails what is waiting. A write that
-    /// is on the wire at that moment ends as [`crate::WriteError::MayHaveReached`].
-    pub async fn run(self, cancel: CancellationToken) {
+    /// is on the wire at that moment ends as [`crate::WriteError::MayHaveReached`]. Returns the driver's fault, if that ended it.
+    pub async fn run(self, cancel: CancellationToken) -> Option<String> {
         let Self { drive, _open } = self;
         // Dropping the future is the stop: it drops the socket, and with each command's reply the caller's wait.
-        cancel.run_until_cancelled_owned(drive).await;
+        cancel.run_until_cancelled_owned(drive).await.flatten()
     }
 }

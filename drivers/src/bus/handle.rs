@@ -14,6 +14,7 @@ use super::{BusSpec, Sink};
 use crate::clock::Clock;
 use crate::departure::{Departure, Guard};
 use crate::driver::{Cause, Driver, DriverError, Obstacle, Order, WriteError};
+use futures::FutureExt as _;
 use labkeeper_model::site::TagSpec;
 use labkeeper_model::{Name, Sample, Value};
 use parking_lot::Mutex;
@@ -109,7 +110,7 @@ impl BusHandle {
         cancel: CancellationToken,
     ) -> (Self, JoinHandle<()>) {
         let (handle, factory) = Self::open(spec, options, sink, clock);
-        (handle, tokio::spawn(factory.task(Arc::new(|| ())).run(cancel)))
+        (handle, tokio::spawn(factory.task(Arc::new(|| ())).run(cancel).map(drop)))
     }
 
     /// What the bus is for.

@@ -1,6 +1,6 @@
 //! On whose behalf a bus acts, and what its owner demands of it.
 
-use labkeeper_model::{Epoch, SessionId};
+use labkeeper_model::{Epoch, Name, SessionId};
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,6 +9,9 @@ use std::time::Duration;
 /// Whether this node may drive the bus's devices at this moment, whatever the command: the lease. Asked right before every frame that
 /// changes something, ahead of the command's own guard, with nothing awaited in between. It must not wait for anything.
 pub type Permit = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+
+/// Whether a tag (device, name) is held, so that not even a heartbeat is written to it.
+pub(crate) type Held = Arc<dyn Fn(&Name, &Name) -> bool + Send + Sync>;
 
 /// Told at each turn of a bus that it goes on, for whoever restarts what hangs.
 pub type Progress = Arc<dyn Fn() + Send + Sync>;
@@ -28,8 +31,12 @@ pub struct BusOptions {
     pub write_timeout: Duration,
     /// The right to drive.
     pub permit: Permit,
+    /// Which heartbeats wait for an operator.
+    pub is_held: Held,
     /// How this node enters brokers.
     pub mqtt: crate::mqtt::Access,
+    /// How it runs drivers in Python.
+    pub python: crate::python::Access,
 }
 
 impl BusOptions {
@@ -47,7 +54,9 @@ impl Default for BusOptions {
             source: None,
             write_timeout: Self::WRITE_TIMEOUT_DEFAULT,
             permit: Arc::new(|| Ok(())),
+            is_held: Arc::new(|_, _| false),
             mqtt: crate::mqtt::Access::default(),
+            python: crate::python::Access::default(),
         }
     }
 }

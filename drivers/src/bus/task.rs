@@ -72,8 +72,9 @@ impl<D: Driver> Task<D> {
         Self { driver, units, rounds: rounds.into_iter().flatten().collect(), pulses, turns, shared, is_fast, commands_in_a_row: 0 }
     }
 
-    /// Runs until there is a newer run than the one of this number. Dropping the future stops it, at any point.
-    pub(super) async fn drive(mut self, number: u64, progress: Progress) {
+    /// Runs until there is a newer run than the one of this number, or the driver has a fault, which is returned. Dropping the future
+    /// stops it, at any point.
+    pub(super) async fn drive(mut self, number: u64, progress: Progress) -> Option<String> {
         let timer = Timer::new(self.is_fast);
         while self.shared.lanes.is_newest(number) {
             for pulse in 0..self.pulses.len() {
@@ -91,7 +92,7 @@ impl<D: Driver> Task<D> {
                 biased;
                 job = self.shared.lanes.take(number), if commands => match job {
                     Some(job) => self.serve(job).await,
-                    None => return,
+                    None => break,
                 },
                 () = timer.until(due) => self.take(turn).await,
                 // The end of the connection has been reported to everybody; the turns know when to try again.
@@ -99,7 +100,11 @@ impl<D: Driver> Task<D> {
             }
             // News and polls that ask for nothing need no waiting, and must not keep the thread.
             tokio::task::consume_budget().await;
+            if let Some(fault) = self.driver.take_fault() {
+                return Some(fault);
+            }
         }
+        None
     }
 
     /// When a turn is to be taken; with nothing to do, when a heartbeat or progress is due.
@@ -210,7 +215,10 @@ impl<D: Driver> Task<D> {
 
     pub(super) fn sending(&self, unit: usize) {
         self.shared.stats.lock().requests += 1;
-        self.note(unit, |device| device.requests += 1);
+        self.note(unit, |device| {
+            device.answered = device.answered.max(device.requests.saturating_sub(device.errors.total()));
+            device.requests += 1;
+        });
     }
 
     pub(super) fn failed(&self, unit: usize, error: &DriverError) {

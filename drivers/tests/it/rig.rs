@@ -44,11 +44,11 @@ pub(crate) fn rig_of(devices: impl IntoIterator<Item = (Name, DeviceSpec)>, opti
 
 impl Rig {
     /// Runs the bus until the test ends.
-    pub(crate) fn run(&self) -> JoinHandle<()> {
+    pub(crate) fn run(&self) -> JoinHandle<Option<String>> {
         self.run_with(Arc::new(|| ()))
     }
 
-    pub(crate) fn run_with(&self, progress: Progress) -> JoinHandle<()> {
+    pub(crate) fn run_with(&self, progress: Progress) -> JoinHandle<Option<String>> {
         tokio::spawn(self.factory.task(progress).run(CancellationToken::new()))
     }
 

@@ -100,6 +100,7 @@ mod tests {
             grpc: "127.0.0.1:7600".into(),
             http: "http://127.0.0.1:7680".into(),
             reach: vec!["*".into()],
+            codes: [].into(),
         };
         let at = |index| Stamp { index, time: Timestamp(1), term: 1 };
         machine.apply(at(1), Command::FoundSite { level: Level::One, site_id: [7; 16], node }).reply.expect("a site");

@@ -105,7 +105,7 @@ impl Membership {
         let bad = |what: String| ApiError::new(ErrorCode::BadRequest, what);
         let name = Name::new(&request.name).map_err(|error| bad(format!("name: {error}")))?;
         let instance = CommandId::parse(&request.instance).ok_or_else(|| bad("instance: not a UUID".into()))?.0;
-        let node = NodeInfo { name, instance, grpc: request.grpc, http: request.http, reach: request.reach };
+        let node = NodeInfo { name, instance, grpc: request.grpc, http: request.http, reach: request.reach, codes: [].into() };
         // Version 0.1 says nothing, and knows the first. Whoever knows a later one than this node knows all that this node does.
         let newest = if request.level == 0 { Level::One } else { Level::from_number(request.level).unwrap_or(Level::NEWEST) };
         let (identity, level) = self.cluster.admit(node, newest).await.map_err(cluster_error)?;

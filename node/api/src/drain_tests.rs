@@ -62,6 +62,7 @@ fn node(name: &str) -> NodeInfo {
         grpc: format!("{name}:7600"),
         http: format!("http://{name}:7680"),
         reach: vec!["*".into()],
+        codes: [].into(),
     }
 }
 

@@ -8,16 +8,20 @@
 //! Commands are thin: whatever is decided about devices, setpoints and members is decided by nodes. What they print with
 //! `--json` has stable keys; a golden test beside each shape holds it.
 
+mod about;
 mod alarms;
 mod audit;
+mod backup;
 mod cancel;
 mod client;
 mod cluster;
 mod commands;
 mod confirm;
+mod consent;
 mod control;
 mod demo;
 mod drain;
+mod driver;
 mod error;
 mod failure;
 #[cfg(test)]
@@ -42,6 +46,7 @@ mod promises_tests;
 mod ramp;
 mod reading;
 mod rejoin;
+mod restart;
 mod run;
 mod screen;
 mod select;
@@ -54,14 +59,16 @@ mod site_lint;
 mod site_sheet;
 mod status;
 mod stream;
+mod succession;
 mod tree;
 mod value;
 mod watch;
 mod why;
 
+pub use about::{Build, Formats};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use error::CliError;
-pub use node::{NodeData, NodeProgram, RunNode};
+pub use node::{Later, NodeData, NodeProgram, OwnLog, RunNode};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -89,6 +96,9 @@ enum Command {
     Cluster(cluster::ClusterCommand),
     Health(health::HealthArgs),
     Rejoin(rejoin::RejoinArgs),
+    Restart(restart::RestartArgs),
+    Backup(backup::BackupArgs),
+    Restore(succession::restore::RestoreArgs),
     /// Check, plan, apply and show the site's declaration
     #[command(subcommand)]
     Site(site::SiteCommand),
@@ -98,6 +108,7 @@ enum Command {
     Gate(gate::GateArgs),
     #[command(subcommand)]
     Device(probe::DeviceCommand),
+    Driver(driver::DriverArgs),
     Alarms(alarms::AlarmsArgs),
     Get(get::GetArgs),
     History(history::HistoryArgs),
@@ -119,12 +130,21 @@ enum Command {
     #[command(subcommand)]
     Audit(audit::AuditCommand),
     Tree(tree::TreeArgs),
+    Completions(about::CompletionsArgs),
+    Man(about::ManArgs),
 }
 
 /// Runs the command line of this process and says how it ended: 0 done, 1 failed, 2 bad usage or a refused file.
 #[must_use]
-pub fn main(node: NodeProgram) -> ExitCode {
-    match parse(std::env::args_os()).and_then(|arguments| arguments.map_or(Ok(()), |arguments| run(arguments, node))) {
+pub fn main(node: NodeProgram, build: Build) -> ExitCode {
+    let words: Vec<_> = std::env::args_os().collect();
+    // clap ends at `--version`, and never sees what follows.
+    let done = if words.len() == 3 && ["--version", "--json"].iter().all(|flag| words.iter().any(|word| word == flag)) {
+        output::Output { json: true }.json(&build, output::Form::Document)
+    } else {
+        parse(words).and_then(|arguments| arguments.map_or(Ok(()), |arguments| run(arguments, node)))
+    };
+    match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let text = error.to_string();
@@ -161,13 +181,17 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Demo(args) => demo::run(args).await,
             Command::Sim(args) => sim::run(args).await,
             Command::Node(args) => node::run(args, node.run).await,
-            Command::Cluster(command) => cluster::run(command).await,
+            Command::Cluster(command) => cluster::run(command, node).await,
             Command::Health(args) => health::run(args).await,
             Command::Rejoin(args) => rejoin::run(args, node.open).await,
+            Command::Restart(args) => restart::run(args).await,
+            Command::Backup(args) => backup::run(args, node).await,
+            Command::Restore(args) => succession::restore::run(args, node).await,
             Command::Site(command) => site::run(command).await,
             Command::Profile(command) => profile::run(command),
             Command::Gate(args) => gate::run(args).await,
             Command::Device(command) => probe::run(command).await,
+            Command::Driver(args) => driver::run(args).await,
             Command::Alarms(args) => alarms::run(args).await,
             Command::Get(args) => get::run(args).await,
             Command::History(args) => history::run(args).await,
@@ -185,6 +209,8 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Notify(args) => notify::run(args).await,
             Command::Audit(command) => audit::run(command).await,
             Command::Tree(args) => tree::run(args).await,
+            Command::Completions(args) => about::completions(&args, definition()),
+            Command::Man(args) => about::man(&args, definition()),
         }
     });
     // A thread may be in the middle of a large file of the history, or of an answer that nobody waits for: neither holds up a stop.

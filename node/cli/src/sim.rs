@@ -47,6 +47,7 @@ pub(super) async fn run(args: SimArgs) -> Result<(), CliError> {
     };
     let options = PlantOptions { write_log: args.write_log, ..PlantOptions::default() };
     let plant = Plant::start(&file.site.devices, options).await.map_err(|error| refused(&error))?;
+    let _twins = super::driver::twins(&file.site);
     announce(Output { json: args.json }, &file, &plant)?;
     let plant = Arc::new(plant);
     let served = async {

@@ -8,6 +8,8 @@
 //! A refused file says every line that is wrong, and nothing of it takes effect. Nothing here connects, writes, or knows
 //! a running node.
 
+mod drivers;
+mod backup;
 mod encoding;
 mod finding;
 mod history;
@@ -24,6 +26,7 @@ mod site_doubts;
 mod site_fence;
 mod site_guard;
 mod site_profile;
+mod site_python;
 mod site_source;
 mod site_tag;
 mod site_toml;
@@ -33,6 +36,8 @@ mod toml_alarm;
 mod toml_driver;
 mod toml_guard;
 
+pub use drivers::DriversConfig;
+pub use backup::BackupConfig;
 pub use encoding::read_text;
 pub use finding::as_clause;
 pub use finding::{ConfigError, Finding};

@@ -2,6 +2,8 @@
 //!
 //! Whoever holds a [`NodeConfig`] need not check it again. It knows nothing of the site: segments are names here.
 
+use super::drivers::DriversConfig;
+use super::backup::BackupConfig;
 use super::encoding::read_text;
 use super::finding::ConfigError;
 use super::history::HistoryConfig;
@@ -46,6 +48,10 @@ pub struct NodeConfig {
     pub mqtt_ca_file: Option<PathBuf>,
     /// How fast it notices and how long its rights last.
     pub timing: Timing,
+    /// The backups that it makes by itself.
+    pub backup: BackupConfig,
+    /// How it runs drivers in Python.
+    pub drivers: DriversConfig,
     /// What it keeps of the past.
     pub history: HistoryConfig,
 }
@@ -62,6 +68,8 @@ impl NodeConfig {
         let mut config = Self::parse(&text, &file)?;
         if let Some(folder) = path.parent() {
             config.data_dir = folder.join(&config.data_dir);
+            config.backup.dir = folder.join(&config.backup.dir);
+            config.drivers.place_in(folder);
             config.mail_password_file = config.mail_password_file.map(|file| folder.join(file));
             config.postgres_password_file = config.postgres_password_file.map(|file| folder.join(file));
             config.nats_password_file = config.nats_password_file.map(|file| folder.join(file));
@@ -113,8 +121,10 @@ fn read(source: &Source<'_>) -> Option<NodeConfig> {
     let seeds = cluster.as_ref().and_then(|t| t.get("seeds", kinds::list(host_port))).unwrap_or_default();
     let field_source = field.as_ref().and_then(|t| t.get("source", source_address));
     let timing = Timing::read(timing_table.as_ref());
+    let drivers = DriversConfig::read(&root);
     let history_table = root.table("history");
     let history = HistoryConfig::read(history_table.as_ref(), Path::new(data_dir.as_deref().unwrap_or_default()));
+    let backup = BackupConfig::read(root.table("backup"), Path::new(data_dir.as_deref().unwrap_or_default()));
 
     [node, listen, advertise, cluster, timing_table, field, history_table, Some(root)].into_iter().flatten().for_each(Table::finish);
     Some(NodeConfig {
@@ -133,6 +143,8 @@ fn read(source: &Source<'_>) -> Option<NodeConfig> {
         mqtt_password_file,
         mqtt_ca_file,
         timing,
+        backup,
+        drivers,
         history,
     })
 }

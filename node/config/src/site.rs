@@ -110,7 +110,8 @@ fn read_site(source: &Source<'_>) -> SiteSpec {
         }
     };
     let segments = root.tables("segments").into_iter().map(|(name, table)| (name, read_segment(table))).collect();
-    let devices = root.tables("devices").into_iter().filter_map(|(name, table)| Some((name, site_device::read(table)?))).collect();
+    let devices =
+        root.tables("devices").into_iter().filter_map(|(name, table)| Some((name.clone(), site_device::read(table, &name)?))).collect();
     let site = SiteSpec {
         name: name.unwrap_or_default(),
         failback: failback.unwrap_or(Some(SiteSpec::FAILBACK_DEFAULT)),

@@ -2,25 +2,29 @@
 
 use super::kinds::{self, Wrong};
 use super::site_fence::{self, ON_LEASE_LOSS};
-use super::site_tag;
 use super::source::Table;
+use super::{site_python, site_tag};
+use labkeeper_model::Name;
 use labkeeper_model::site::{
-    DeviceSpec, DriverKind, Exchange, Heartbeat, LineOptions, Login, ModbusOptions, MqttOptions, Online, Priority, PublishSpec,
-    WriteFunctions,
+    DeviceSpec, DriverKind, Exchange, Fencing, Heartbeat, LineOptions, Login, ModbusOptions, MqttOptions, Online, Priority, PublishSpec,
+    PythonLink, WriteFunctions,
 };
 use toml::de::DeValue;
 
 /// Drivers that site files may come to name, which this version does not have.
-const DRIVERS_TO_COME: [&str; 4] = ["opcua", "secop", "python", "sim"];
+const DRIVERS_TO_COME: [&str; 3] = ["opcua", "secop", "sim"];
 pub(super) const WRITE: &[(WriteFunctions, &str)] =
     &[(WriteFunctions::Auto, "auto"), (WriteFunctions::Single, "single"), (WriteFunctions::Multiple, "multiple")];
 
 /// Reads a device's table. `None` if it lacks what nobody can guess; then the reason is among the findings.
-pub(super) fn read(table: Table<'_>) -> Option<DeviceSpec> {
+pub(super) fn read(table: Table<'_>, name: &Name) -> Option<DeviceSpec> {
     let segment = table.need("segment", "\"cryo\"", kinds::name);
     let driver = table.need("driver", "\"modbus-tcp\"", driver);
-    let address = table.need("address", "\"10.1.0.40:502\"", address);
-    let mut device = common(&table);
+    let is_python = driver == Some(DriverKind::Python);
+    let (address, python) =
+        if is_python { site_python::read(&table, name).unzip() } else { (table.need("address", "\"10.1.0.40:502\"", address), None) };
+    let host = address.clone().filter(|_| python.as_ref().is_some_and(|python| python.link == PythonLink::Host));
+    let mut device = DeviceSpec { python, ..common(&table) };
     let mut base = 0;
     if driver.is_none_or(DriverKind::is_modbus) {
         base = table.get("base", kinds::small(0..=u16::MAX)).unwrap_or(0);
@@ -30,12 +34,15 @@ pub(super) fn read(table: Table<'_>) -> Option<DeviceSpec> {
         let usual = driver.unwrap_or(DriverKind::Line).line_default();
         device.line = table.within("line", |options| Some(line(options, usual.clone()))).unwrap_or(usual);
     }
-    if driver.is_none_or(|driver| driver == DriverKind::Mqtt) {
+    let is_mqtt = driver.is_none_or(|driver| driver == DriverKind::Mqtt);
+    if is_mqtt || is_python {
         device.max_age = table.get("max_age", kinds::duration);
+    }
+    if is_mqtt {
         let online = texts(&table, "online", [("topic", "\"weather/status\""), ("is", "\"online\"")]);
         device.mqtt = MqttOptions { login: login(&table), online: online.map(|(topic, is)| Online { topic, is }) };
     }
-    let fencing = site_fence::fence(&table);
+    let fencing = site_fence::fence(&table).or(host.map(|address| Fencing::Gate { address }));
     let tags = table.tables("tags").into_iter().filter_map(|(name, tag)| Some((name, site_tag::read(tag, driver, base)?))).collect();
     table.know(&["profile", "without"]);
     table.finish();

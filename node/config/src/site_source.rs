@@ -13,6 +13,7 @@ pub(super) fn read(tag: &Table<'_>, driver: Option<DriverKind>, base: u16) -> Op
     match driver {
         Some(DriverKind::Scpi | DriverKind::Line) => Some(question(tag).into()),
         Some(DriverKind::Mqtt) => Some(topic(tag).into()),
+        Some(DriverKind::Python) => Some(Source::Method { is_pushed: tag.get("pushed", kinds::flag).unwrap_or_default() }),
         None if tag.has("ask") || tag.has("write") => Some(question(tag).into()),
         None if tag.has("topic") || tag.has("publish") => Some(topic(tag).into()),
         Some(DriverKind::ModbusTcp | DriverKind::ModbusRtu) | None => registers(tag, base).map(Into::into),

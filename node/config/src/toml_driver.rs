@@ -10,6 +10,7 @@ use toml_edit::{Array, InlineTable, Item, Table, Value, value};
 
 /// Adds the options of a device's driver.
 pub(super) fn set_options(table: &mut Table, device: &DeviceSpec) {
+    super::site_python::write(table, device);
     set_duration(table, "max_age", device.max_age);
     set_login(table, &device.mqtt.login);
     if let Some(online) = &device.mqtt.online {
@@ -86,6 +87,8 @@ pub(super) fn set_source(table: &mut Table, source: &Source) {
                 table["field"] = value(i64::from(*field));
             }
         }
+        Source::Method { is_pushed: true } => table["pushed"] = value(true),
+        Source::Method { is_pushed: false } => {}
         Source::Topic(topic) => {
             let Topic { topic, json, time, publish, payload, reply } = &**topic;
             set_texts(table, &[("topic", topic), ("json", json), ("time", time), ("publish", publish), ("payload", payload)]);

@@ -185,3 +185,42 @@ fn what_is_not_understood_of_a_table_is_told_by_row() {
     assert_eq!(refused(""), ["1 register: no head is known to mean that", "1 name: no head is known to mean that"]);
     assert_eq!(told(registers(HEAD, "", Manual::default())), ["0 devices.oven: the file has no such Modbus device"]);
 }
+
+fn in_python(keys: &str) -> String {
+    let code = "code = 'carbolite 1.2.0'\ndigest = '0123456789abcdef0123456789abcdef'\nclass = 'Furnace'";
+    format!("{HEAD}[devices.oven]\nsegment = 'hall'\ndriver = 'python'\n{code}\ntags.pv = {{ type = 'f64' }}\n{keys}\n")
+}
+
+#[test]
+fn a_class_in_python_comes_back_with_each_kind_of_link() {
+    for (keys, address, rung) in [
+        ("link = 'tcp://oven:4001'\nfence = 'single_connection'", "oven:4001", Rung::F3),
+        ("link = 'host://pc:7520'\nmax_age = '5s'\ntags.rate = { type = 'f64', pushed = true }", "pc:7520", Rung::F5),
+        ("link = 'own'\nsettings = { port = 'COM3', baud = 9600, gain = 1.0, echo = false }", "python:oven", Rung::F1),
+        ("link = 'none'", "python:oven", Rung::F1),
+    ] {
+        let declared = site(&in_python(keys));
+        assert_eq!((declared.devices["oven"].address.as_str(), declared.devices["oven"].fencing.rung()), (address, rung));
+        assert_eq!(site(&to_toml(&declared)), declared);
+        assert_eq!(SiteSpec::try_from(labkeeper_proto::v1::Site::from(&declared)), Ok(declared));
+    }
+}
+
+#[test]
+fn a_class_in_python_is_no_path_and_claims_no_fence_that_it_lacks() {
+    let own = in_python("link = 'own'");
+    for (text, key) in [
+        (own.replace("0123456789abcdef'", "/../../../../usr'"), "devices.oven.digest"),
+        (own.replace("Furnace", "os.system"), "devices.oven.class"),
+        (own.replace("'f64'", "'f64', scale = 2"), "devices.oven.tags.pv.scale"),
+        (in_python("link = '/dev/ttyUSB0'"), "devices.oven.link"),
+        (in_python("link = 'tcp://oven'"), "devices.oven.link"),
+        (in_python("link = 'own'\nfence = { gate = 'gate:7502' }"), "devices.oven.fence"),
+        (in_python("link = 'host://pc:7520'\nfence = 'lease_only'"), "devices.oven.fence"),
+        (in_python("link = 'host://pc:7520'\nsettings.port = 'COM3'"), "devices.oven.settings"),
+        (in_python("link = 'tcp://a:1'\n[devices.plc]\nsegment = 'hall'\ndriver = 'modbus-tcp'\naddress = 'a:1'"), "devices.plc"),
+    ] {
+        let errors = SiteFile::parse(&text, "site.toml").expect_err(&text).findings.into_iter().filter(labkeeper_config::Finding::is_error);
+        assert_eq!(errors.map(|finding| finding.key).collect::<Vec<_>>(), [key], "{text}");
+    }
+}

@@ -120,6 +120,7 @@ fn lab() -> (Machine, NodeId, NodeId) {
         grpc: format!("{text}:7600"),
         http: format!("http://{text}:7680"),
         reach: vec!["*".into()],
+        codes: [].into(),
     };
     apply(&mut machine, Command::FoundSite { level: Level::One, site_id: [1; 16], node: node("a") });
     apply(&mut machine, Command::AdmitNode { level: Level::One, node: node("b") });

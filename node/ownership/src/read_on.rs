@@ -65,7 +65,14 @@ mod tests {
             let index = machine.applied() + 1;
             assert!(machine.apply(Stamp { index, time: Timestamp(0), term: 1 }, command).reply.is_ok());
         };
-        let node = NodeInfo { name: name("a"), instance: [1; 16], grpc: "a:1".into(), http: "http://a:2".into(), reach: vec!["*".into()] };
+        let node = NodeInfo {
+            name: name("a"),
+            instance: [1; 16],
+            grpc: "a:1".into(),
+            http: "http://a:2".into(),
+            reach: vec!["*".into()],
+            codes: [].into(),
+        };
         apply(Command::FoundSite { level: Level::One, site_id: [1; 16], node });
         let site = SiteSpec { segments: [(name("cryo"), SegmentSpec::default())].into(), ..SiteSpec::default() };
         apply(Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() });

@@ -6,8 +6,8 @@ use super::site::{millis, text_or_none};
 use super::{ConvertError, unknown_number};
 use crate::v1;
 use labkeeper_model::site::{
-    Bits, Exchange, LineOptions, Login, ModbusOptions, MqttOptions, Online, PublishSpec, Question, Register, RegisterSource, Reply, Source,
-    Topic, ValueType, WordOrder, WriteFunctions,
+    Bits, Exchange, LineOptions, Login, ModbusOptions, MqttOptions, Online, PublishSpec, PythonLink, PythonOptions, Question, Register,
+    RegisterSource, Reply, Source, Topic, ValueType, WordOrder, WriteFunctions,
 };
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
             let Question { ask, write, field, parse, reply, example } = (**question).clone();
             v1::Tag { question: Some(v1::Question { ask, write, field: field.map(Into::into), parse, reply, example }), ..nothing }
         }
+        Source::Method { is_pushed } => v1::Tag { method: Some(v1::Method { pushed: *is_pushed }), ..nothing },
         Source::Topic(topic) => {
             let Topic { topic, json, time, publish, payload, reply } = (**topic).clone();
             let reply = reply.map(|Reply { topic, json }| v1::TopicReply { topic, json });
@@ -38,17 +39,18 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
 
 /// The one source that a tag has.
 pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
-    match (tag.question.clone(), tag.topic.clone()) {
-        (None, None) => register_source(tag).map(Into::into),
-        (Some(v1::Question { ask, write, field, parse, reply, example }), None) if tag.register.is_empty() => {
+    match (tag.question.clone(), tag.topic.clone(), tag.method) {
+        (None, None, Some(method)) if tag.register.is_empty() => Ok(Source::Method { is_pushed: method.pushed }),
+        (None, None, None) => register_source(tag).map(Into::into),
+        (Some(v1::Question { ask, write, field, parse, reply, example }), None, None) if tag.register.is_empty() => {
             let field = field.map(|field| small("question.field", field)).transpose()?;
             Ok(Question { ask, write, field, parse, reply, example }.into())
         }
-        (None, Some(v1::Topic { topic, json, time, publish, payload, reply })) if tag.register.is_empty() => {
+        (None, Some(v1::Topic { topic, json, time, publish, payload, reply }), None) if tag.register.is_empty() => {
             let reply = reply.map(|v1::TopicReply { topic, json }| Reply { topic, json });
             Ok(Topic { topic, json, time, publish, payload, reply }.into())
         }
-        _ => Err(ConvertError::new("register", "a tag has only one of register, question and topic")),
+        _ => Err(ConvertError::new("register", "a tag has only one of register, question, topic and method")),
     }
 }
 
@@ -130,6 +132,23 @@ impl From<v1::LineOptions> for LineOptions {
         let [identify, errors, lock] =
             [identify, errors, lock].map(|one| one.map(|v1::LineExchange { ask, expect }| Exchange { ask, expect }));
         Self { send_end, receive_end, identify, errors, lock, reply, settle: Duration::from_millis(settle_ms), start, select }
+    }
+}
+
+impl From<&PythonOptions> for v1::PythonOptions {
+    fn from(options: &PythonOptions) -> Self {
+        let PythonOptions { code, digest, class, link, settings } = options.clone();
+        let settings = settings.into_iter().map(|(key, value)| (key, (&value).into())).collect();
+        Self { code, digest, class_name: class, link: link.as_str().to_owned(), settings }
+    }
+}
+
+impl TryFrom<v1::PythonOptions> for PythonOptions {
+    type Error = ConvertError;
+    fn try_from(v1::PythonOptions { code, digest, class_name, link, settings }: v1::PythonOptions) -> Result<Self, ConvertError> {
+        let link = PythonLink::parse(&link).ok_or_else(|| ConvertError::new("python.link", format!("{link:?} is no link")))?;
+        let settings: Result<_, ConvertError> = settings.into_iter().map(|(key, value)| Ok((key, value.try_into()?))).collect();
+        Ok(Self { code, digest, class: class_name, link, settings: settings.map_err(|e| e.within("python.settings"))? })
     }
 }
 

@@ -153,6 +153,7 @@ impl From<&DeviceSpec> for v1::Device {
             line: (device.line != device.driver.line_default()).then(|| (&device.line).into()),
             mqtt: (device.mqtt != MqttOptions::default()).then(|| (&device.mqtt).into()),
             quirks: device.quirks.clone(),
+            python: device.python.as_ref().map(Into::into),
         }
     }
 }
@@ -191,6 +192,7 @@ impl TryFrom<v1::Device> for DeviceSpec {
             line: device.line.map_or_else(|| driver.line_default(), Into::into),
             mqtt: device.mqtt.unwrap_or_default().into(),
             quirks: device.quirks,
+            python: device.python.map(TryInto::try_into).transpose()?,
         })
     }
 }

@@ -38,6 +38,8 @@ pub struct NodeInfo {
     pub http: String,
     /// Segments whose network it can reach; `*` for all.
     pub reach: Vec<String>,
+    /// Digests of the code of drivers in Python that it has.
+    pub codes: std::collections::BTreeSet<String>,
 }
 
 /// A setpoint as a client asks for it.

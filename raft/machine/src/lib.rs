@@ -60,6 +60,7 @@ mod site;
 mod site_diff;
 mod snapshot;
 pub mod state;
+mod succession;
 mod takeover;
 pub mod text;
 mod timers;
@@ -76,7 +77,7 @@ pub use dump::Dump;
 pub use interlocks::InterlockCommand;
 pub use invariant::{Fault, Faults, Invariant};
 pub use level::Level;
-pub use nodes::NODES_MAX;
+pub use nodes::{CODES_MAX, NODES_MAX};
 pub use notices::NoticeCommand;
 pub use operate::{ACTIONS_MAX, ActionRequest, OperateCommand, Ramp, RampProgress, RampState, Selection, SelectionRequest, Steer};
 pub use placement::{Candidate, Placement, Why};
@@ -87,6 +88,7 @@ pub use state::{
     AuditEntry, Cause, CommandKind, CommandRecord, Cooldown, Drift, Hold, HoldReason, Ownership, Quarantine, ReachWord, Reconciled,
     Session, Setpoint, TakeoverRecord, TakeoverReport, Vacancy,
 };
+pub use succession::{Predecessor, STALE_AFTER, Source, Succession};
 pub use takeover::TAKEOVERS_MAX;
 
 use audit::Wish;
@@ -104,6 +106,8 @@ pub struct Machine {
     /// The language of everything else.
     level: Level,
     site_id: Option<[u8; 16]>,
+    /// Oldest first. Grows by some hundred bytes each time that a person restores or recovers the site.
+    predecessors: Vec<Predecessor>,
     site: Arc<SiteSpec>,
     site_version: u64,
     nodes: BTreeMap<NodeId, NodeInfo>,

@@ -15,6 +15,7 @@ use crate::command::NodeInfo;
 use crate::level::Level;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len, cut, quoted};
+use labkeeper_model::site::{PythonLink, PythonOptions};
 use labkeeper_model::{ErrorCode, Name, NodeId};
 
 /// The number of the node that founds a site.
@@ -25,6 +26,8 @@ pub const NODES_MAX: usize = 64;
 const ADDRESS_LEN_MAX: usize = 300;
 /// Most segments that a node lists: beyond, `*` is meant.
 const REACH_MAX: usize = 1_000;
+/// Most digests of code that a node lists: twenty versions of fifty drivers, 34 kB.
+pub const CODES_MAX: usize = 1_000;
 
 impl Machine {
     pub(crate) fn found_site(
@@ -107,6 +110,14 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    /// Code in Python that a segment needs and a node does not have. That of a host runs elsewhere.
+    #[must_use]
+    pub fn code_lacking(&self, node: NodeId, segment: &str) -> Option<&PythonOptions> {
+        let codes = &self.nodes.get(&node)?.codes;
+        let needed = self.site.devices.values().filter_map(|device| device.python.as_ref().filter(|_| device.segment.as_str() == segment));
+        needed.filter(|python| python.link != PythonLink::Host).find(|python| !codes.contains(&python.digest))
+    }
+
     /// Takes over what a node says about itself; a node that says the same again changes nothing.
     fn change_node(&mut self, id: NodeId, node: NodeInfo, effects: &mut Vec<Effect>) {
         let Some(known) = self.nodes.get(&id).filter(|known| **known != node) else { return };
@@ -146,6 +157,12 @@ fn check_node(node: &NodeInfo) -> Result<(), Rejection> {
         }
         check_len(what, address, ADDRESS_LEN_MAX)?;
     }
+    if node.codes.len() > CODES_MAX || !node.codes.iter().all(|digest| PythonOptions::is_digest(digest)) {
+        return Err(Rejection::new(
+            ErrorCode::BadRequest,
+            format!("the code of {} is not a list of at most {CODES_MAX} digests", node.name),
+        ));
+    }
     if node.reach.len() > REACH_MAX {
         return Err(Rejection::new(ErrorCode::BadRequest, format!("{} lists more than {REACH_MAX} segments; \"*\" means all", node.name)));
     }
@@ -168,5 +185,10 @@ fn changes(old: &NodeInfo, new: &NodeInfo) -> String {
         ("reach", &old_reach, &new_reach),
     ];
     let changed = fields.into_iter().filter(|(_, old, new)| old != new);
-    changed.map(|(what, old, new)| format!("{what}: {old} -> {new}")).collect::<Vec<_>>().join("; ")
+    let codes = [("installed", new, old), ("removed", old, new)].into_iter().filter_map(|(what, with, without)| {
+        let mut digests = with.codes.difference(&without.codes);
+        let (first, more) = (digests.next()?, digests.count());
+        Some(if more == 0 { format!("code {what}: {first}") } else { format!("code {what}: {first} and {more} more") })
+    });
+    changed.map(|(what, old, new)| format!("{what}: {old} -> {new}")).chain(codes).collect::<Vec<_>>().join("; ")
 }

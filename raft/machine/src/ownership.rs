@@ -128,13 +128,21 @@ impl Machine {
     /// lost and founded anew; a lost site that had less than one takeover a minute was below the minutes of its last one. A fence has 32 bits, which
     /// last 8,000 years. Saturates after 2^64 changes of one segment: half a million years at one per microsecond.
     fn next_epoch(&self, before: Epoch) -> Epoch {
-        const MINUTE: u64 = 60 * 1_000_000_000;
         let next = before.saturating_add(1);
         if self.level < Level::Two {
             return next;
         }
-        let since_2020 = self.time.0.saturating_sub(YEAR_2020.0);
-        next.max(u64::try_from(since_2020).unwrap_or(0) / MINUTE)
+        next.max(self.least_epoch())
+    }
+
+    /// The minutes since 2020, and a lead over each site that this one has taken the place of: their nodes count the same minutes, and would
+    /// be ahead whenever they came back.
+    pub(crate) fn least_epoch(&self) -> Epoch {
+        const MINUTE: u64 = 60 * 1_000_000_000;
+        // Ten years, in minutes. The 32 bits of a fence register hold 800 of them.
+        const LEAD: Epoch = 5_259_600;
+        let minutes = u64::try_from(self.time.0.saturating_sub(YEAR_2020.0)).unwrap_or(0) / MINUTE;
+        self.predecessors.iter().fold(minutes, |epoch, _| epoch.saturating_add(LEAD))
     }
 
     /// How the last owner left: the present one, or an earlier one if there is none.
@@ -214,6 +222,7 @@ impl Machine {
             alive_since: self.sessions.get(id).filter(|session| session.alive).map(|session| session.opened),
             draining: self.draining.contains(id),
             declares: reaches(node, segment),
+            has_code: self.code_lacking(*id, segment.as_str()).is_none(),
             word: words.and_then(|words| words.get(id)).copied(),
             segments: loads.of_node(*id).saturating_sub(usize::from(next == Some(*id))),
         });

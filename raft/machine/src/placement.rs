@@ -3,7 +3,7 @@
 //! ```text
 //!   nobody owns it          any usable node may have it; of several, in this order:
 //!                             not known to fail to reach it, its home, fewest segments, smallest number
-//!   its owner must go       (removed, cannot reach it by its own declaration, being drained)
+//!   its owner must go       (removed, cannot reach it by its own declaration, lacks code, being drained)
 //!                             the successor that was chosen before, as long as it fits; else whoever fits, in the order above;
 //!                             if nobody does, it stays
 //!   its home is back        (fits, and has been alive and reaching for `failback`): the home
@@ -11,7 +11,7 @@
 //!     less than half        since it last moved for that reason
 //!   else                    it stays
 //!
-//!   usable = alive, declares that it reaches the segment, not being drained
+//!   usable = alive, declares that it reaches the segment, has the code of its drivers, not being drained
 //!   fits   = usable, and not known to reach less than half of the devices
 //! ```
 //!
@@ -60,6 +60,8 @@ pub(crate) struct NodeView {
     pub(crate) draining: bool,
     /// Whether it declares that it reaches the segment.
     pub(crate) declares: bool,
+    /// Whether it has the code of all the segment's drivers.
+    pub(crate) has_code: bool,
     /// What it said last about the segment's devices.
     pub(crate) word: Option<ReachWord>,
     /// How many other segments it owns or will be given.
@@ -101,7 +103,7 @@ pub(crate) fn decide(view: &View) -> Decision {
 
 impl NodeView {
     fn is_usable(&self) -> bool {
-        self.alive_since.is_some() && self.declares && !self.draining
+        self.alive_since.is_some() && self.declares && self.has_code && !self.draining
     }
 
     fn fits(&self) -> bool {
@@ -122,7 +124,7 @@ fn best<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> Option<NodeId> {
 fn must_go(view: &View, owner: NodeId) -> Option<Cause> {
     match view.nodes.iter().find(|node| node.id == owner) {
         None => Some(Cause::NodeRemoved),
-        Some(node) if !node.declares => Some(Cause::SiteChanged),
+        Some(node) if !node.declares || !node.has_code => Some(Cause::SiteChanged),
         Some(node) if node.draining => Some(Cause::Drained),
         Some(_) => None,
     }
@@ -184,6 +186,8 @@ pub enum Why {
     NotAlive,
     /// It declares that it does not reach the segment's network.
     DoesNotReach,
+    /// The code of a driver in Python is not installed on it.
+    LacksCode,
     /// It is being drained.
     Draining,
     /// It reaches less than half of the devices, by its own word.
@@ -225,6 +229,7 @@ impl fmt::Display for Why {
         match self {
             Self::NotAlive => f.write_str("has no session"),
             Self::DoesNotReach => f.write_str("does not reach the segment's network"),
+            Self::LacksCode => f.write_str("lacks the code of a driver"),
             Self::Draining => f.write_str("is being drained"),
             Self::Poor { reached, of } => write!(f, "reaches {reached} of {of} devices"),
             Self::Owner => f.write_str("owns it"),
@@ -250,6 +255,7 @@ fn why(view: &View, node: &NodeView) -> Why {
     match node.word {
         _ if node.alive_since.is_none() => Why::NotAlive,
         _ if !node.declares => Why::DoesNotReach,
+        _ if !node.has_code => Why::LacksCode,
         _ if node.draining => Why::Draining,
         Some(word) if word.is_poor() => Why::Poor { reached: word.reached, of: word.of },
         _ if view.owner == Some(node.id) => Why::Owner,

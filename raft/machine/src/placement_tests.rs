@@ -2,7 +2,16 @@ use super::*;
 
 /// Four nodes that are alive since 100 s, reach the segment, and own nothing; node 3 is the home. The time is 1000 s.
 fn view(change: impl FnOnce(&mut View)) -> View {
-    let node = |id| NodeView { id, is_home: id == 3, alive_since: Some(at(100)), draining: false, declares: true, word: None, segments: 0 };
+    let node = |id| NodeView {
+        id,
+        is_home: id == 3,
+        alive_since: Some(at(100)),
+        draining: false,
+        declares: true,
+        has_code: true,
+        word: None,
+        segments: 0,
+    };
     let mut view = View {
         now: at(1_000),
         failback: Some(Duration::from_secs(30)),
@@ -70,6 +79,7 @@ fn the_home_gets_it_back_when_it_has_been_alive_and_reaching_for_long_enough() {
 #[test]
 fn an_owner_that_must_go_hands_over_to_whom_fits_and_stays_if_nobody_does() {
     check(|v| (v.owner, node(v, 1).draining) = (Some(1), true), Some(3), Some(Cause::Drained), None);
+    check(|v| (v.owner, node(v, 1).has_code) = (Some(1), false), Some(3), Some(Cause::SiteChanged), None);
     check(|v| (v.owner, node(v, 1).declares) = (Some(1), false), Some(3), Some(Cause::SiteChanged), None);
     check(|v| v.owner = Some(9), Some(3), Some(Cause::NodeRemoved), None);
     let all_poor = |v: &mut View| {
@@ -131,6 +141,7 @@ fn every_candidate_has_its_reason() {
     };
     assert_eq!(why(|v| node(v, 1).alive_since = None, 1), (false, Why::NotAlive));
     assert_eq!(why(|v| node(v, 1).declares = false, 1), (false, Why::DoesNotReach));
+    assert_eq!(why(|v| node(v, 1).has_code = false, 1), (false, Why::LacksCode));
     assert_eq!(why(|v| node(v, 1).draining = true, 1), (false, Why::Draining));
     assert_eq!(why(|v| node(v, 1).word = word(1, 4, 0), 1), (true, Why::Poor { reached: 1, of: 4 }));
     assert_eq!(why(|v| v.owner = Some(1), 1), (true, Why::Owner));

@@ -1,8 +1,8 @@
 //! The difference between what two declarations say for drivers: the options of devices, the sources of tags, and brokers.
 
 use super::guards::list;
-use super::{Field, duration, or_none, quoted};
-use labkeeper_model::site::{DeviceSpec, Exchange, Invalid, PublishSpec, TagSpec, WordOrder};
+use super::{Field, duration, or_none, quoted, value};
+use labkeeper_model::site::{DeviceSpec, Exchange, Invalid, PublishSpec, Source, TagSpec, WordOrder};
 
 fn text(text: Option<&String>) -> String {
     or_none(text.map(|text| quoted(text)))
@@ -21,12 +21,19 @@ pub(super) fn order(order: WordOrder) -> &'static str {
 
 pub(super) fn device(device: &DeviceSpec) -> Vec<Field> {
     let DeviceSpec { modbus, line, mqtt, .. } = device;
+    let python = device.python.as_ref();
+    let settings = python.iter().flat_map(|python| &python.settings).map(|(key, given)| format!("{key}={}", value(given)));
     let loose = [modbus.loose_transaction.then_some("transaction"), modbus.loose_unit.then_some("unit")];
     vec![
         ("effect", or_none(device.effect.map(duration))),
         ("max_age", or_none(device.max_age.map(duration))),
         ("heartbeat", or_none(device.heartbeat.as_ref().map(|beat| format!("{} every {}", beat.tag, duration(beat.every))))),
         ("quirk", list(&device.quirks)),
+        ("code", text(python.map(|python| &python.code))),
+        ("digest", text(python.map(|python| &python.digest))),
+        ("class", text(python.map(|python| &python.class))),
+        ("link", or_none(python.map(|python| python.link.as_str()))),
+        ("settings", list(&settings.collect::<Vec<_>>())),
         ("modbus.registers_max", modbus.registers_max.to_string()),
         ("modbus.bits_max", modbus.bits_max.to_string()),
         ("modbus.gap", modbus.gap.to_string()),
@@ -77,6 +84,7 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
         ("payload", text(topic.payload.as_ref())),
         ("reply.topic", text(topic.reply.as_ref().map(|reply| &reply.topic))),
         ("reply.json", text(topic.reply.as_ref().and_then(|reply| reply.json.as_ref()))),
+        ("pushed", (tag.source == Source::Method { is_pushed: true }).to_string()),
         ("poll", or_none(tag.poll.map(duration))),
         ("labels", list(&tag.labels.0.iter().map(|(code, word)| format!("{code}={}", quoted(word))).collect::<Vec<_>>())),
         ("valid", or_none(tag.valid.map(|valid| format!("{} to {}", valid.min, valid.max)))),

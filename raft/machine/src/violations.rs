@@ -102,7 +102,8 @@ impl Found<'_> {
         let machine = self.machine;
         let alive = machine.sessions.get(&node).is_some_and(|session| session.alive);
         let info = machine.nodes.get(&node).zip(machine.site.segments.get_key_value(segment));
-        alive && !machine.draining.contains(&node) && info.is_some_and(|(info, (name, _))| reaches(info, name))
+        let has_code = machine.code_lacking(node, segment).is_none();
+        alive && has_code && !machine.draining.contains(&node) && info.is_some_and(|(info, (name, _))| reaches(info, name))
     }
 
     fn notes(&mut self) {

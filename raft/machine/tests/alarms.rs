@@ -64,6 +64,7 @@ impl Lab {
             grpc: format!("{text}:7600"),
             http: format!("http://{text}:7680"),
             reach: vec!["*".into()],
+            codes: [].into(),
         };
         lab.apply(Command::FoundSite { level: Level::One, site_id: [1; 16], node: node("a", 1) });
         lab.apply(Command::AdmitNode { level: Level::One, node: node("b", 2) });

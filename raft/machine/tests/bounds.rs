@@ -50,7 +50,14 @@ fn name(text: &str) -> Name {
 }
 
 fn node(text: &str) -> NodeInfo {
-    NodeInfo { name: name(text), instance: instance(text), grpc: "host:1".into(), http: "http://host:2".into(), reach: vec!["*".into()] }
+    NodeInfo {
+        name: name(text),
+        instance: instance(text),
+        grpc: "host:1".into(),
+        http: "http://host:2".into(),
+        reach: vec!["*".into()],
+        codes: [].into(),
+    }
 }
 
 fn instance(text: &str) -> [u8; 16] {

@@ -15,7 +15,14 @@ fn name(text: &str) -> Name {
 
 fn node(text: &str) -> NodeInfo {
     let instance = [text.as_bytes()[0]; 16];
-    NodeInfo { name: name(text), instance, grpc: format!("{text}:7600"), http: format!("http://{text}:7680"), reach: vec!["*".into()] }
+    NodeInfo {
+        name: name(text),
+        instance,
+        grpc: format!("{text}:7600"),
+        http: format!("http://{text}:7680"),
+        reach: vec!["*".into()],
+        codes: [].into(),
+    }
 }
 
 /// A site of one node with a segment, at noon.

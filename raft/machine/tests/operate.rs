@@ -40,8 +40,14 @@ fn site() -> SiteSpec {
 impl Lab {
     fn new() -> Self {
         let mut lab = Self { machine: Machine::new(), index: 0, now: Timestamp::from_millis(1_000_000) };
-        let node =
-            NodeInfo { name: name("a"), instance: [1; 16], grpc: "host:1".into(), http: "http://host:2".into(), reach: vec!["*".into()] };
+        let node = NodeInfo {
+            name: name("a"),
+            instance: [1; 16],
+            grpc: "host:1".into(),
+            http: "http://host:2".into(),
+            reach: vec!["*".into()],
+            codes: [].into(),
+        };
         lab.apply(Command::FoundSite { level: Level::One, site_id: [1; 16], node }).expect("founded");
         lab.declare(site());
         lab

@@ -235,13 +235,21 @@ pub(super) fn node_to_wire(node: &NodeInfo) -> v1::NodeRecord {
         grpc: node.grpc.clone(),
         http: node.http.clone(),
         reach: node.reach.clone(),
+        codes: node.codes.iter().cloned().collect(),
     }
 }
 
 /// A node as it was stored.
 pub(super) fn node_from_wire(node: v1::NodeRecord) -> Result<NodeInfo, ConvertError> {
     let instance = uuid("node.instance", &node.instance)?;
-    Ok(NodeInfo { name: name("node.name", &node.name)?, instance, grpc: node.grpc, http: node.http, reach: node.reach })
+    Ok(NodeInfo {
+        name: name("node.name", &node.name)?,
+        instance,
+        grpc: node.grpc,
+        http: node.http,
+        reach: node.reach,
+        codes: node.codes.into_iter().collect(),
+    })
 }
 
 fn setpoint_to_wire(request: &SetpointRequest) -> v1::SubmitSetpoint {

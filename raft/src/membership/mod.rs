@@ -10,6 +10,7 @@
 
 mod join;
 mod leave;
+mod predecessors;
 pub(crate) mod steward;
 mod votes;
 mod whereabouts;
@@ -77,7 +78,10 @@ impl Cluster {
         let id = self.member()?.identity.node_id;
         self.shared.addresses.announce(&node.grpc);
         timeout(STEP_MAX, self.recovered()).await.map_err(|_| ClusterError::TimedOut("catching up"))?;
-        if self.read(|machine| machine.nodes().get(&id) != Some(&node)) {
+        let known = self.read(|machine| machine.nodes().get(&id).cloned());
+        // Which code it has is told apart from this, whenever that changes.
+        let node = NodeInfo { codes: known.as_ref().map(|known| known.codes.clone()).unwrap_or_default(), ..node };
+        if known.as_ref() != Some(&node) {
             self.decide(Command::UpdateNode { id, node }).await?;
         }
         Ok(())

@@ -77,6 +77,7 @@ impl Node {
             grpc: self.address.clone(),
             http: format!("http://{}", self.address),
             reach: vec!["*".into()],
+            codes: [].into(),
         }
     }
 
@@ -347,6 +348,10 @@ impl PeerService for Peer {
         Ok(Response::new(v1::PrepareLevelResponse {}))
     }
 
+    async fn compare_sites(&self, request: Request<v1::CompareSitesRequest>) -> Result<Response<v1::CompareSitesResponse>, Status> {
+        Ok(Response::new(self.0.serve_compare_sites(request.get_ref())))
+    }
+
     async fn compare(&self, request: Request<v1::CompareRequest>) -> Result<Response<v1::CompareResponse>, Status> {
         self.0.serve_compare(request.get_ref()).map(Response::new).map_err(|e| status(&e))
     }
@@ -364,6 +369,7 @@ impl PeerService for Peer {
             grpc: request.grpc,
             http: request.http,
             reach: request.reach,
+            codes: [].into(),
         };
         let (identity, level) = self.0.admit(node, Level::NEWEST).await.map_err(|e| status(&e))?;
         let site_id = uuid_text(identity.site_id);

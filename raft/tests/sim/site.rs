@@ -14,7 +14,14 @@ fn name(text: &str) -> Name {
 
 fn node(n: u8) -> NodeInfo {
     let text = format!("node-{n}");
-    NodeInfo { name: name(&text), instance: [n; 16], grpc: format!("{text}:7400"), http: format!("http://{text}"), reach: vec!["*".into()] }
+    NodeInfo {
+        name: name(&text),
+        instance: [n; 16],
+        grpc: format!("{text}:7400"),
+        http: format!("http://{text}"),
+        reach: vec!["*".into()],
+        codes: [].into(),
+    }
 }
 
 pub(crate) fn founding() -> Command {

@@ -110,6 +110,7 @@ fn found(nodes: usize, spec: SiteSpec) -> (Machine, Vec<NodeId>) {
         grpc: format!("n{at}:7600"),
         http: format!("http://n{at}:7680"),
         reach: vec!["*".into()],
+        codes: [].into(),
     };
     let mut machine = Machine::new();
     let mut apply = |command| {

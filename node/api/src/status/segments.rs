@@ -100,7 +100,10 @@ fn placement(machine: &Machine, name: &str, now: Timestamp) -> Option<v1::Placem
     let candidate = |candidate: &Candidate| v1::CandidateStatus {
         node: machine.node_name(candidate.node),
         eligible: candidate.eligible,
-        why: in_words(candidate.why, now),
+        why: match machine.code_lacking(candidate.node, name).filter(|_| candidate.why == Why::LacksCode) {
+            Some(python) => format!("lacks {} ({}): run `labkeeper driver install` there", python.code, python.digest),
+            None => in_words(candidate.why, now),
+        },
     };
     Some(v1::PlacementStatus {
         choice: placement.choice.map(|id| machine.node_name(id)).unwrap_or_default(),

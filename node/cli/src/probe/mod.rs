@@ -172,6 +172,7 @@ pub(super) async fn run(DeviceCommand::Probe(args): DeviceCommand) -> Result<(),
         DriverKind::ModbusTcp | DriverKind::ModbusRtu => cells::run(&args).await,
         DriverKind::Scpi | DriverKind::Line => lines::run(&args).await,
         DriverKind::Mqtt => topics::run(&args).await,
+        DriverKind::Python => Err(CliError::internal("no address names a driver in Python")),
     }
 }
 

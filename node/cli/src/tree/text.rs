@@ -18,7 +18,14 @@ pub(super) fn lines(tree: &v1::Tree) -> Vec<String> {
     let rows = tree.children.iter().map(|child| task(child, tree.now_ms));
     let table = columns(&std::iter::once(heads).chain(rows).collect::<Vec<_>>());
     let head = format!("{}, up {}", tree.node, span(Duration::from_millis(tree.now_ms)));
-    std::iter::once(head).chain(table).map(|line| cut(&line)).collect()
+    std::iter::once(head).chain(table).chain(tree.children.iter().flat_map(traceback)).map(|line| cut(&line)).collect()
+}
+
+/// Below the table: a last end of several lines, as a driver in Python leaves one.
+fn traceback(child: &v1::TreeChild) -> Vec<String> {
+    let Some(exit) = child.last_exit.as_ref().filter(|exit| exit.reason.contains('\n')) else { return vec![] };
+    let lines = exit.reason.lines().map(|line| format!("  {}", line.replace(char::is_control, " ")));
+    [String::new(), format!("{}:", child.path)].into_iter().chain(lines).collect()
 }
 
 fn cut(line: &str) -> String {

@@ -105,6 +105,7 @@ impl Merge<'_> {
         let sources: &[&str] = match device.map(|device| device.driver) {
             Some(DriverKind::Scpi | DriverKind::Line) => &["line_ask", "line_write"],
             Some(DriverKind::Mqtt) => &["mqtt_topic", "mqtt_publish"],
+            Some(DriverKind::Python) => return wrong(format!("the site has no tag {tag}"), "have `labkeeper driver tags` declare it"),
             _ => &["register"],
         };
         let is_empty = |head: &&str| row.cell(head).is_none_or(|cell| cell.trim().is_empty());

@@ -37,6 +37,8 @@ pub struct OwnerContext {
     pub write_timeout: Duration,
     /// How it enters MQTT brokers.
     pub mqtt: labkeeper_drivers::mqtt::Access,
+    /// How it runs drivers in Python.
+    pub python: labkeeper_drivers::python::Access,
     /// Where samples go.
     pub latest: Arc<Latest>,
     /// Where they are kept.

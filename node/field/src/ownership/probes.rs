@@ -61,7 +61,8 @@ pub async fn run(context: ProbeContext, actor: Context) -> Result<(), ChildError
 
 async fn probe(context: ProbeContext, segment: String) {
     let devices = context.cluster.read(|machine| {
-        let ours = machine.site().devices.iter().filter(|(_, device)| device.segment.as_str() == segment && device.bears_others());
+        let may_try = |device: &DeviceSpec| device.bears_others() || matches!(device.fencing, Fencing::Gate { .. });
+        let ours = machine.site().devices.iter().filter(|(_, device)| device.segment.as_str() == segment && may_try(device));
         ours.map(|(name, device)| (name.clone(), first_hop(device).to_owned())).collect::<BTreeMap<Name, String>>()
     });
     let mut tries: JoinSet<(Name, bool)> = JoinSet::new();

@@ -66,7 +66,15 @@ pub(super) fn open_buses(
     let open = |spec: BusSpec| {
         let OwnerContext { source, write_timeout, .. } = *context;
         let (node, mqtt) = (context.name.to_string(), context.mqtt.clone());
-        let options = BusOptions { node, mqtt, epoch, session, source, write_timeout, permit: permit(&spec) };
+        let (mut python, tenure) = (context.python.clone(), context.tenure.clone());
+        python.lease = Arc::new(move || tenure.remaining_of(session));
+        let cluster = context.cluster.clone();
+        let is_held = Arc::new(move |device: &Name, tag: &Name| {
+            cluster.read(|machine| {
+                machine.site().devices.get(device).is_some_and(|spec| machine.is_restored(&TagPath::new(&spec.segment, device, tag)))
+            })
+        });
+        let options = BusOptions { node, mqtt, python, epoch, session, source, write_timeout, is_held, permit: permit(&spec) };
         let sink = BusSink::new(&spec, context.latest.clone(), listeners, context.me, context.taken.clone());
         (spec.address.clone(), BusHandle::open(spec, options, Arc::new(sink), Arc::new(NodeClock)))
     };
@@ -139,6 +147,9 @@ impl Segment {
             let (me, session, epoch) = (segment.context.me, segment.session, segment.epoch);
             if !segment.context.cluster.read(|machine| machine.holds(me, session, &segment.name, epoch)) {
                 return Err("the segment is not this node's any more".into());
+            }
+            if segment.context.cluster.read(|machine| machine.is_restored(&tag)) {
+                return Err("it is held since the site was restored".into());
             }
             segment.guardian.why_not(&tag, &value).map_or(Ok(()), |bar| Err(bar.why))
         }

@@ -89,8 +89,8 @@ fn bus_child(address: &str, (handle, factory): (BusHandle, BusFactory)) -> Child
             });
             actor.ready();
             let (progress, token) = (actor.clone(), actor.token().clone());
-            factory.task(Arc::new(move || progress.progress())).run(token).await;
-            Ok::<(), ChildError>(())
+            let fault = factory.task(Arc::new(move || progress.progress())).run(token).await;
+            fault.map_or(Ok(()), |fault| Err(ChildError::from(fault)))
         }
     };
     ChildSpec {

@@ -74,6 +74,13 @@ impl Tenure {
         held.map(|held| held.valid_until.saturating_since(clock::boot()))
     }
 
+    /// How long the rights of that session last without a renewal.
+    #[must_use]
+    pub fn remaining_of(&self, session: SessionId) -> Duration {
+        let held = self.held.lock().filter(|held| held.session == session);
+        held.map_or(Duration::ZERO, |held| held.valid_until.saturating_since(clock::boot()))
+    }
+
     /// The session that is held, as it changes.
     #[must_use]
     pub fn session(&self) -> watch::Receiver<Option<SessionId>> {

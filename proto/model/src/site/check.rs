@@ -12,6 +12,7 @@ mod meaning;
 mod modbus;
 mod mqtt;
 mod notify;
+mod python;
 mod sink;
 mod tag;
 
@@ -125,7 +126,7 @@ fn check_device(found: &mut Findings, site: &SiteSpec, name: &Name, device: &Dev
         );
     }
     found.text("description", "", &device.description);
-    if !is_host_port(&device.address) {
+    if device.python.as_ref().is_none_or(|python| python.link.has_address()) && !is_host_port(&device.address) {
         found.error(&["address"], format!("{:?} is not host:port", device.address), "write it like \"10.1.0.40:502\"");
     }
     if device.poll < POLL_MIN || device.poll > INTERVAL_MAX {

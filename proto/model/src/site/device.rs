@@ -1,6 +1,6 @@
 //! One instrument or PLC.
 
-use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, TagSpec};
+use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, TagSpec};
 use crate::Name;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,11 +18,13 @@ pub enum DriverKind {
     Line,
     /// Messages of an MQTT broker.
     Mqtt,
+    /// A class in Python, in a process of its own.
+    Python,
 }
 
 impl DriverKind {
     /// All that this version has.
-    pub const ALL: [Self; 5] = [Self::ModbusTcp, Self::ModbusRtu, Self::Scpi, Self::Line, Self::Mqtt];
+    pub const ALL: [Self; 6] = [Self::ModbusTcp, Self::ModbusRtu, Self::Scpi, Self::Line, Self::Mqtt, Self::Python];
 
     /// The word in a site file.
     #[must_use]
@@ -33,6 +35,7 @@ impl DriverKind {
             Self::Scpi => "scpi",
             Self::Line => "line",
             Self::Mqtt => "mqtt",
+            Self::Python => "python",
         }
     }
 
@@ -135,6 +138,8 @@ pub struct DeviceSpec {
     pub line: LineOptions,
     /// Of a device behind a broker; the default for every other.
     pub mqtt: MqttOptions,
+    /// Of a device whose driver is a class in Python.
+    pub python: Option<PythonOptions>,
     /// How `labkeeper sim` lets it misbehave, like `registers_max:32`; nothing else looks at this.
     pub quirks: Vec<String>,
 }
@@ -163,6 +168,7 @@ impl Default for DeviceSpec {
             modbus: ModbusOptions::default(),
             line: LineOptions::default(),
             mqtt: MqttOptions::default(),
+            python: None,
             quirks: vec![],
         }
     }
@@ -180,6 +186,8 @@ impl DeviceSpec {
     pub fn bears_others(&self) -> bool {
         match self.driver {
             DriverKind::Mqtt => true,
+            // Nobody knows what a class sends when it is opened or read.
+            DriverKind::Python => false,
             DriverKind::ModbusRtu | DriverKind::Scpi | DriverKind::Line => matches!(self.fencing, Fencing::Gate { .. }),
             DriverKind::ModbusTcp => self.fencing.bears_others(),
         }

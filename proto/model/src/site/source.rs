@@ -12,6 +12,11 @@ pub enum Source {
     Question(Box<Question>),
     /// Messages of an MQTT broker.
     Topic(Box<Topic>),
+    /// What a class in Python has under the tag's name.
+    Method {
+        /// Whether the class pushes its values instead of being asked.
+        is_pushed: bool,
+    },
 }
 
 impl Source {
@@ -64,6 +69,7 @@ impl fmt::Display for Source {
         match self {
             Self::Register(register) => register.fmt(f),
             Self::Question(question) => f.write_str(question.ask.as_deref().or(question.write.as_deref()).unwrap_or_default()),
+            Self::Method { is_pushed } => f.write_str(if *is_pushed { "pushed" } else { "method" }),
             Self::Topic(topic) => f.write_str(topic.topic.as_deref().or(topic.publish.as_deref()).unwrap_or_default()),
         }
     }

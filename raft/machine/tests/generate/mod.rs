@@ -215,6 +215,7 @@ pub(crate) fn plain_node(number: u8) -> NodeInfo {
         grpc: format!("{name}:7600"),
         http: format!("http://{name}:7680"),
         reach: vec!["*".into()],
+        codes: [].into(),
     }
 }
 

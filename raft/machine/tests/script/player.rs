@@ -146,6 +146,7 @@ fn node(words: &Words, name: &str) -> Result<NodeInfo, String> {
         grpc: words.key("grpc").map_or_else(|| format!("{name}:7600"), str::to_owned),
         http: words.key("http").map_or_else(|| format!("http://{name}:7680"), str::to_owned),
         reach: words.key("reach").unwrap_or("*").split(',').map(str::to_owned).collect(),
+        codes: [].into(),
     })
 }
 

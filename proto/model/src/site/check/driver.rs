@@ -1,6 +1,6 @@
 //! Whether what is said of a device fits its driver, and whether devices at one address can share it.
 
-use super::{Findings, INTERVAL_MAX, POLL_MIN, Units, line, modbus, mqtt};
+use super::{Findings, INTERVAL_MAX, POLL_MIN, Units, line, modbus, mqtt, python};
 use crate::site::{
     DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions, OnLeaseLoss, SiteSpec, Source, TagSpec, ValueType,
 };
@@ -20,12 +20,14 @@ pub(super) fn check_device(found: &mut Findings, site: &SiteSpec, name: &Name, d
         DriverKind::ModbusTcp | DriverKind::ModbusRtu => modbus::check_device(found, device),
         DriverKind::Scpi | DriverKind::Line => line::check_device(found, device),
         DriverKind::Mqtt => mqtt::check_device(found, device),
+        DriverKind::Python => python::check_device(found, name, device),
     }
     for (key, is_foreign) in [
         ("modbus", !driver.is_modbus() && device.modbus != ModbusOptions::default()),
         ("line", !driver.is_line() && device.line != LineOptions::default()),
         ("mqtt", driver != DriverKind::Mqtt && device.mqtt != MqttOptions::default()),
-        ("max_age", driver != DriverKind::Mqtt && device.max_age.is_some()),
+        ("code", driver != DriverKind::Python && device.python.is_some()),
+        ("max_age", !matches!(driver, DriverKind::Mqtt | DriverKind::Python) && device.max_age.is_some()),
     ] {
         if is_foreign {
             found.error(&[key], format!("means nothing to the driver {}", driver.as_str()), "remove it");
@@ -45,6 +47,7 @@ pub(super) fn check_source(found: &mut Findings, device: &DeviceSpec, tag: &TagS
         Source::Register(register) if device.driver.is_modbus() => return modbus::check_tag(found, device, tag, register),
         Source::Question(question) if device.driver.is_line() => line::check_tag(found, device, tag, question),
         Source::Topic(topic) if device.driver == DriverKind::Mqtt => mqtt::check_tag(found, tag, topic),
+        Source::Method { .. } if device.driver == DriverKind::Python => python::check_tag(found, tag),
         other => {
             let remedy = "give register for Modbus, ask or write for lines, topic or publish for MQTT";
             found.error(&[], format!("{other} means nothing to the driver {}", device.driver.as_str()), remedy);
@@ -99,9 +102,14 @@ fn check_heartbeat(found: &mut Findings, site: &SiteSpec, (name, device): (&Name
 /// Two declarations of one unit in two segments would have it driven by two nodes. A broker is no unit: it serves any number of segments.
 pub(super) fn check_endpoints(found: &mut Findings, site: &SiteSpec, sharing: Units) {
     let mut units: BTreeMap<(&str, u8), Vec<(&Name, &DeviceSpec)>> = BTreeMap::new();
-    let (mut connections, mut lines) = (BTreeMap::new(), BTreeMap::new());
+    let (mut connections, mut lines, mut links) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for (name, device) in &site.devices {
         found.within(&["devices", name.as_str()], |found| {
+            let (first, driver) = *links.entry(&device.address).or_insert((name, device.driver));
+            if first != name && [driver, device.driver].contains(&DriverKind::Python) {
+                let what = format!("{first} is at {} too, and a class in Python shares its link with nobody", device.address);
+                return found.error(&[], what, "give one class the tags of both, or correct the address");
+            }
             check_connection(found, device, *connections.entry((&device.address, &device.segment)).or_insert((name, device)));
             if device.driver == DriverKind::ModbusRtu || device.driver.is_line() {
                 let (other, segment) = *lines.entry(&device.address).or_insert((name, &device.segment));

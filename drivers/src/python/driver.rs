@@ -1,0 +1,312 @@
+//! A class in Python as a bus sees it. A connection is the time from its `open()` to its `close()`; the process lasts as long as the bus's task.
+//!
+//! | what happens | what follows |
+//! |---|---|
+//! | an expected error | a bad sample; after three in a row, a new `open()` |
+//! | no answer on the node's link | a new `open()` at once, so that a late answer is not taken for the next |
+//! | the process ends, or hangs | a fault: the bus's task ends, and its supervisor starts both afresh |
+//! | a host falls silent | a connection that is lost, as that may be the network |
+
+use super::call::{Call, GRACE};
+use super::port::{Lost, Port};
+use super::wire::{self, Asked, PROTOCOL, Said, pb};
+use super::{Entry, keep};
+use crate::bus::{BusOptions, BusSpec};
+use crate::clock::{Clock as _, SystemClock};
+use crate::departure::Departure;
+use crate::driver::{Delivery, Driver, DriverError, News, Obstacle, Order, Reading, Request, WriteError};
+use crate::link::Link;
+use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions, Source, TagSpec};
+use labkeeper_model::{BadReason, Name};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::{Instant, timeout_at};
+
+/// For a process to start and import: ten times what PyMeasure with pandas takes from a cold disk.
+const START_MAX: Duration = Duration::from_secs(30);
+/// For `open()` and `close()`, beyond the device's time-out: a search of the USB, or an instrument's reset, takes some seconds.
+const OPEN_MAX: Duration = Duration::from_secs(10);
+/// A process gives a sign of life each second; without five of them it hangs.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// As many as make a device count as offline.
+const ERRORS_MAX: usize = 3;
+const PUSHED: Source = Source::Method { is_pushed: true };
+
+/// One device, and its process.
+pub struct PythonDriver {
+    path: String,
+    device: DeviceSpec,
+    python: PythonOptions,
+    tags: Vec<(Name, TagSpec)>,
+    link: Link,
+    options: BusOptions,
+    port: Option<Port>,
+    class: pb::from_driver::Description,
+    stream: Option<TcpStream>,
+    is_open: bool,
+    errors: usize,
+    /// The count of dropped pushes from which on the log tells of them again.
+    dropped_told: u64,
+    fault: Option<String>,
+}
+
+/// The moment so far ahead, by the kernel's clock, which is read first: a stall in between makes it earlier, never later.
+fn moment(ahead: impl FnOnce() -> Duration) -> u64 {
+    SystemClock.boot_ns().saturating_add(ahead().as_nanos().try_into().unwrap_or(u64::MAX))
+}
+
+impl PythonDriver {
+    /// A driver for a bus, which in a checked declaration has one device. Its process starts when it is told to connect.
+    #[must_use]
+    pub fn new(spec: &BusSpec, link: Link, options: BusOptions) -> Self {
+        let named = spec.devices.first_key_value().map(|(name, device)| (format!("{}/{name}", device.segment), device.clone()));
+        let (path, mut device) = named.unwrap_or_default();
+        let (python, tags) = (device.python.take().unwrap_or_default(), std::mem::take(&mut device.tags).into_iter().collect());
+        let (class, port, stream, fault) = Default::default();
+        Self { path, device, python, tags, link, options, port, class, stream, is_open: false, errors: 0, dropped_told: 0, fault }
+    }
+
+    /// Whether the process could change something without the node, and so must end with the lease.
+    fn needs_timer(&self) -> bool {
+        !self.python.link.has_address() && self.tags.iter().any(|(_, tag)| tag.access.is_writable())
+    }
+
+    async fn launch(&self) -> io::Result<OwnedFd> {
+        let (access, digest) = (&self.options.python, &self.python.digest);
+        let Some(launcher) = &access.launcher else {
+            let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+            tokio::spawn(keep(access.installed.clone(), digest.clone(), theirs.into()));
+            return Ok(ours.into());
+        };
+        let unreached = |error| io::Error::other(format!("{}: {error}; is labkeeper-drivers.socket running?", launcher.display()));
+        let mut socket = UnixStream::connect(launcher).await.map_err(unreached)?;
+        socket.write_all(digest.as_bytes()).await?;
+        Ok(socket.into_std()?.into())
+    }
+
+    /// Has a process started, and learns what its class has.
+    async fn start(&mut self) -> Result<(), DriverError> {
+        let PythonOptions { digest, class: class_name, link, settings, .. } = self.python.clone();
+        let Entry { endpoint, token, authority } =
+            if link == PythonLink::None { (self.options.python.entry)().await.map_err(DriverError::permanent)? } else { Entry::default() };
+        let socket = if link == PythonLink::Host { self.link.open().await?.into_std().map(Into::into) } else { self.launch().await };
+        let lease = self.needs_timer().then(|| Arc::clone(&self.options.python.lease));
+        let port = socket.and_then(|socket| Port::open(socket, move || lease.as_ref().map_or(0, |lease| moment(&**lease))));
+        self.port = Some(port.map_err(|error| DriverError::unreachable(format!("its process cannot be started: {error}")))?);
+        let hello = pb::to_driver::Hello {
+            protocol: PROTOCOL,
+            device: self.path.clone(),
+            link: link.as_str().to_owned(),
+            settings: settings.iter().map(|(key, value)| (key.clone(), wire::value(value))).collect(),
+            timeout_ms: self.device.timeout.as_millis().try_into().unwrap_or(u64::MAX),
+            digest,
+            class_name,
+            endpoint,
+            token,
+            authority,
+        };
+        let foreign = || DriverError::permanent("its runtime speaks another protocol; install it again with this version's package");
+        match self.ask("its start", Asked::Hello(hello), START_MAX).await? {
+            Said::Hello(spoken) if (PROTOCOL - 1..=PROTOCOL).contains(&spoken) => {}
+            _ => return Err(foreign()),
+        }
+        let Said::Description(class) = self.ask("its start", Asked::Describe(true), OPEN_MAX).await? else { return Err(foreign()) };
+        self.class = class;
+        Ok(())
+    }
+
+    /// A request whose bytes need the owner's permit alone.
+    async fn ask(&mut self, what: &str, asked: Asked, time: Duration) -> Result<Said, DriverError> {
+        let permit = Arc::clone(&self.options.permit);
+        self.port.as_ref().ok_or_else(not_running)?.send(asked, 0);
+        self.answer(what, time, &Departure::new(Box::new(move || permit()), Arc::new(SystemClock))).await
+    }
+
+    async fn answer(&mut self, what: &str, time: Duration, departure: &Departure) -> Result<Said, DriverError> {
+        let port = self.port.as_mut().ok_or_else(not_running)?;
+        let answer = Call { port, stream: &mut self.stream, departure, deadline: Instant::now() + time }.answer().await;
+        let hung = || Lost::Silent(format!("{what} hung for {:?}; raise `timeout` if it needs so long", time + GRACE));
+        match answer.unwrap_or_else(|| Err(hung())).map_err(|lost| self.lose(lost))? {
+            Said::Failure(failure) => Err(failure.into()),
+            said => Ok(said),
+        }
+    }
+
+    /// Ends the process. Samples get the first line of why; the supervisor gets all.
+    fn lose(&mut self, lost: Lost) -> DriverError {
+        self.port = None;
+        self.close();
+        let is_fault = matches!(lost, Lost::Ended(_)) || self.python.link != PythonLink::Host;
+        let (error, words): (fn(String) -> DriverError, _) = match lost {
+            Lost::Ended(words) => (DriverError::unreachable, words),
+            Lost::Closed => (DriverError::unreachable, "the connection to its process has ended".to_owned()),
+            Lost::Silent(words) => (DriverError::timeout, words),
+        };
+        let error = error(words.lines().next().unwrap_or_default().to_owned());
+        self.fault = is_fault.then_some(words);
+        error
+    }
+
+    /// What a getter or setter came to, counted. Refusals are too many only once they may be those of all tags: three broken sensors
+    /// must not blind a fourth.
+    fn done(&mut self, answer: Result<Said, DriverError>) -> Result<pb::Value, DriverError> {
+        let error = match answer {
+            Ok(Said::Done(value)) => {
+                self.errors = 0;
+                return Ok(value);
+            }
+            Ok(_) => self.lose(Lost::Ended("it answered what it was not asked".into())),
+            Err(error) => error,
+        };
+        self.errors += 1;
+        let most = match self.python.link {
+            PythonLink::None => usize::MAX,
+            _ if error.is_an_answer() => ERRORS_MAX.max(self.class.read.len()),
+            PythonLink::Tcp => 1,
+            PythonLink::Own | PythonLink::Host => ERRORS_MAX,
+        };
+        if self.errors >= most {
+            self.close();
+        }
+        Err(error)
+    }
+
+    /// Why a declared tag cannot be served, if it is not among these of the class.
+    fn lacks(&self, name: &Name, what: &str, among: &[String]) -> Option<String> {
+        let words = || format!("{} has no {what} {name}; have `labkeeper driver tags` declare its tags", self.python.class);
+        among.iter().all(|known| known != name.as_str()).then(words)
+    }
+}
+
+fn not_running() -> DriverError {
+    DriverError::unreachable("its process does not run")
+}
+
+impl Driver for PythonDriver {
+    type Question = usize;
+    const IS_TOLD: bool = true;
+
+    fn plan(&self, _: usize, tags: &[usize]) -> Vec<Request<usize>> {
+        tags.iter().filter(|tag| self.tags[**tag].1.source != PUSHED).map(|tag| Request { question: *tag, tags: vec![*tag] }).collect()
+    }
+
+    /// A start with its description, `open()`, and one request twice.
+    fn patience(&self) -> Duration {
+        START_MAX + 2 * OPEN_MAX + 5 * GRACE
+    }
+
+    async fn connect(&mut self) -> Result<(), DriverError> {
+        self.close();
+        let time = OPEN_MAX + self.device.timeout;
+        if self.port.is_some() {
+            self.ask("close()", Asked::Close(true), time).await?;
+        } else {
+            self.start().await.inspect_err(|_| self.port = None)?;
+        }
+        (self.options.permit)().map_err(DriverError::unreachable)?;
+        if self.python.link == PythonLink::Tcp {
+            self.stream = Some(self.link.open().await?);
+        }
+        self.ask("open()", Asked::Open(true), time).await.inspect_err(|_| self.stream = None)?;
+        (self.is_open, self.errors) = (true, 0);
+        Ok(())
+    }
+
+    fn is_connected(&self) -> bool {
+        self.is_open && (self.stream.is_some() || self.python.link != PythonLink::Tcp)
+    }
+
+    fn has_hung_up(&self) -> bool {
+        false
+    }
+
+    async fn read(&mut self, _: usize, request: &Request<usize>) -> Result<Vec<Reading>, DriverError> {
+        let (name, value_type) = (self.tags[request.question].0.clone(), self.tags[request.question].1.value_type);
+        if let Some(why) = self.lacks(&name, "getter", &self.class.read) {
+            return Ok(vec![Reading::Bad(BadReason::Configuration, why)]);
+        }
+        let answer = self.ask(name.as_str(), Asked::Read(name.to_string()), self.device.timeout).await;
+        match self.done(answer) {
+            Ok(value) => Ok(vec![wire::reading(value, value_type)]),
+            // Only what is no answer makes the bus step back.
+            Err(error) if error.is_an_answer() && !self.is_open => Err(DriverError::unreachable(error.to_string())),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn write(&mut self, order: &Order, departure: &Arc<Departure>) -> Result<Delivery, WriteError> {
+        let (name, tag) = &self.tags[order.tag];
+        let (name, write) = (name.clone(), pb::to_driver::Write { tag: name.to_string(), value: Some(wire::value(&order.value)) });
+        let (asked, lack) = match tag.action {
+            Some(_) => (Asked::Run(write), self.lacks(&name, "action", &self.class.run)),
+            None => (Asked::Write(write), self.lacks(&name, "setter", &self.class.written)),
+        };
+        lack.map_or(Ok(()), |why| Err(WriteError::NotSent(Obstacle::Unfit(why))))?;
+        let port = self.port.as_ref().ok_or_else(|| WriteError::NotSent(not_running().into()))?;
+        let (time, effect) = (self.device.timeout, self.device.effect.unwrap_or(self.options.write_timeout));
+        let begin_by = if self.needs_timer() { moment(|| time.min((self.options.python.lease)().saturating_sub(effect))) } else { 0 };
+        let refused = || WriteError::NotSent(Obstacle::Guard(departure.refusal().unwrap_or_default().to_owned()));
+        if !departure.ask() {
+            return Err(refused());
+        }
+        port.send(asked, begin_by);
+        if self.python.link != PythonLink::Tcp {
+            departure.left();
+        }
+        let answer = self.answer(name.as_str(), time, departure).await;
+        // The guard's word counts whatever the method has made of it.
+        match (self.done(answer), departure.refusal()) {
+            (_, Some(_)) if !departure.has_left() => Err(refused()),
+            (_, Some(why)) => Err(WriteError::MayHaveReached(DriverError::unreachable(format!("only a part was sent: {why}")))),
+            (Err(error), None) => Err(WriteError::after_sending(error)),
+            (Ok(_), None) => {
+                // A setter may keep its value to itself.
+                if !departure.has_left() {
+                    departure.left();
+                }
+                Ok(Delivery::Confirmed)
+            }
+        }
+    }
+
+    async fn pushed(&mut self) -> Result<Vec<News>, DriverError> {
+        let lost = loop {
+            let port = self.port.as_mut().ok_or_else(not_running)?;
+            if port.dropped > self.dropped_told {
+                self.dropped_told = port.dropped.saturating_mul(2);
+                tracing::warn!(device = self.path, dropped = port.dropped, "a driver pushes too fast: samples gave way to newer ones");
+            }
+            let news = port.take_pushed().into_iter().filter_map(|sample| {
+                let tag = self.tags.binary_search_by(|(name, _)| name.as_str().cmp(&sample.tag)).ok()?;
+                Some(News::Reading {
+                    device: 0,
+                    tag,
+                    reading: wire::reading(sample.value.unwrap_or_default(), self.tags[tag].1.value_type),
+                })
+            });
+            let news: Vec<News> = news.collect();
+            if !news.is_empty() {
+                return Ok(news);
+            }
+            match timeout_at(port.heard + SILENCE_MAX, port.next()).await {
+                Ok(Ok(None)) => {}
+                Ok(Ok(Some(_))) => break Lost::Ended("it answered what it was not asked".into()),
+                Ok(Err(lost)) => break lost,
+                Err(_) => break Lost::Silent(format!("its process gave no sign of life for {SILENCE_MAX:?}")),
+            }
+        };
+        Err(self.lose(lost))
+    }
+
+    fn take_fault(&mut self) -> Option<String> {
+        self.fault.take()
+    }
+
+    fn close(&mut self) {
+        (self.is_open, self.stream) = (false, None);
+    }
+}

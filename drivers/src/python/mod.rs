@@ -1,0 +1,59 @@
+//! Drivers that are classes in Python: a process for each device, which the node keeps.
+//!
+//! ```text
+//!   bus ─► driver.rs ─► call.rs ─► port.rs ═══ the process, kept by process.rs: in the node, or in `labkeeper-drivers`
+//!                          │          ╚═══════ or a host on another computer, which keeps it there
+//!                          ╚═ link.rs ════════ the instrument, if the link is the node's
+//! ```
+//!
+//! The node knows code by its digest alone, and starts only what was installed on this machine.
+
+mod call;
+mod driver;
+mod port;
+mod process;
+mod wire;
+
+pub use driver::PythonDriver;
+pub use process::{Installed, keep};
+
+use futures::future::BoxFuture;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How a program enters the site.
+#[derive(Clone, Default)]
+pub struct Entry {
+    /// This node's `host:port`.
+    pub endpoint: String,
+    /// The program's proof; empty without one.
+    pub token: String,
+    /// The site's certificate authority as PEM; empty without one.
+    pub authority: String,
+}
+
+/// What a node gives to its drivers in Python.
+#[derive(Clone)]
+pub struct Access {
+    /// The code on this machine.
+    pub installed: Installed,
+    /// The socket of whoever starts processes for the node; `None`: it does so itself.
+    pub launcher: Option<PathBuf>,
+    /// Asked at each start of a program.
+    pub entry: Arc<dyn Fn() -> BoxFuture<'static, Result<Entry, String>> + Send + Sync>,
+    /// How long the owner's lease lasts without a renewal. It must not wait for anything.
+    pub lease: Arc<dyn Fn() -> Duration + Send + Sync>,
+}
+
+impl Default for Access {
+    /// Of an owner without rivals, whose lease does not end.
+    fn default() -> Self {
+        Self {
+            installed: Installed::at(None),
+            launcher: None,
+            entry: Arc::new(|| Box::pin(async { Ok(Entry::default()) })),
+            lease: Arc::new(|| Duration::MAX),
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The node's end of the port: frames out and in, leases while it is open, and the credit for pushes. Dropping it ends the process.
+//!
+//! A frame is handed to the socket whole and without waiting, so leases and requests cannot mix, and nothing is awaited between a
+//! write's guard and its frame. A process that has let the socket fill up is as good as dead.
+
+use super::wire::{self, Asked, Said, pb};
+use bytes::BytesMut;
+use rustix::net::{RecvFlags, SendFlags};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::time::{Instant, sleep};
+
+/// A third of the time between renewals: the process's timer is at most so far behind the lease, of which an election leaves 0.3 s.
+const LEASE_EVERY: Duration = Duration::from_millis(100);
+/// Most pushed samples that the bus has not taken. Credit comes back with each lease: 10,000 samples a second.
+const CREDIT: usize = 1_000;
+
+struct Shared {
+    socket: AsyncFd<OwnedFd>,
+    /// Credit that goes back with the next lease.
+    owed: AtomicU32,
+    /// The moment at which the process must end.
+    until: Box<dyn Fn() -> u64 + Send + Sync>,
+}
+
+impl Shared {
+    fn send(&self, kind: Asked, begin_by: u64) {
+        let frame = wire::frame(&pb::ToDriver { kind: Some(kind), begin_by });
+        if rustix::net::send(&self.socket, &frame, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) != Ok(frame.len()) {
+            // Whoever listens gets the process's last words, and then the end.
+            let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
+        }
+    }
+
+    fn lease(&self) {
+        self.send(Asked::Lease(pb::to_driver::Lease { until: (self.until)(), credit: self.owed.swap(0, Ordering::Relaxed) }), 0);
+    }
+}
+
+/// Why nothing more comes from a port.
+pub(super) enum Lost {
+    /// The process has ended, or does not keep to the protocol.
+    Ended(String),
+    /// The connection has ended without a word.
+    Closed,
+    /// Nothing came in time.
+    Silent(String),
+}
+
+/// An open port.
+pub(super) struct Port {
+    shared: Arc<Shared>,
+    arrived: BytesMut,
+    pushed: Vec<pb::to_driver::Write>,
+    /// How many pushed samples have given way to newer ones.
+    pub(super) dropped: u64,
+    /// When the last frame came.
+    pub(super) heard: Instant,
+}
+
+impl Port {
+    #[expect(deprecated, reason = "its successor is unsafe, for a promise that an `OwnedFd` keeps")]
+    pub(super) fn open(socket: OwnedFd, until: impl Fn() -> u64 + Send + Sync + 'static) -> io::Result<Self> {
+        let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
+        let shared = Arc::new(Shared { socket, owed: AtomicU32::new(0), until: Box::new(until) });
+        shared.lease();
+        let open = Arc::downgrade(&shared);
+        tokio::spawn(async move {
+            loop {
+                sleep(LEASE_EVERY).await;
+                let Some(shared) = open.upgrade() else { return };
+                shared.lease();
+            }
+        });
+        Ok(Self { shared, arrived: BytesMut::new(), pushed: vec![], dropped: 0, heard: Instant::now() })
+    }
+
+    /// Sends a frame. If that fails, [`Self::next`] tells.
+    pub(super) fn send(&self, kind: Asked, begin_by: u64) {
+        self.shared.send(kind, begin_by);
+    }
+
+    /// The next frame; `None` for a push, which is kept. Dropping the future loses nothing.
+    pub(super) async fn next(&mut self) -> Result<Option<Said>, Lost> {
+        let said = loop {
+            if let Some(said) = wire::take(&mut self.arrived).map_err(Lost::Ended)? {
+                break said;
+            }
+            let receive = |socket: &OwnedFd| {
+                let mut bytes = [0; 4096];
+                let (count, _) = rustix::net::recv(socket, &mut bytes, RecvFlags::DONTWAIT)?;
+                self.arrived.extend_from_slice(&bytes[..count]);
+                Ok(count)
+            };
+            self.shared.socket.async_io(Interest::READABLE, receive).await.ok().filter(|count| *count > 0).ok_or(Lost::Closed)?;
+        };
+        self.heard = Instant::now();
+        match said {
+            Said::Ended(words) => Err(Lost::Ended(words)),
+            Said::Push(push) if self.pushed.len() + push.samples.len() > CREDIT => Err(Lost::Ended("it pushed without credit".into())),
+            Said::Push(push) => {
+                self.pushed.extend(push.samples);
+                self.dropped = self.dropped.saturating_add(push.dropped);
+                Ok(None)
+            }
+            said => Ok(Some(said)),
+        }
+    }
+
+    /// What was pushed so far; its credit goes back.
+    pub(super) fn take_pushed(&mut self) -> Vec<pb::to_driver::Write> {
+        self.shared.owed.fetch_add(u32::try_from(self.pushed.len()).unwrap_or_default(), Ordering::Relaxed);
+        std::mem::take(&mut self.pushed)
+    }
+}

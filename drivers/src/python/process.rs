@@ -1,0 +1,128 @@
+//! The process of a driver: started for a connection, which becomes its port, and ended with all its children when the node closes that.
+//!
+//! The node does this on one end of a socket pair; `labkeeper-drivers` does the same under another user, on what it has accepted.
+
+use super::wire::{self, Said, pb};
+use crate::driver::DriverError;
+use labkeeper_model::site::PythonOptions;
+use rustix::net::{SendFlags, Shutdown};
+use rustix::process::{Pid, Signal, kill_process_group};
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::unix::AsyncFd;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, Interest};
+use tokio::process::{ChildStderr, Command};
+use tokio::time::{Instant, timeout};
+
+/// Lines of its output that are told with a process's end: what the interpreter prints of three threads at a segmentation fault.
+const TAIL_LINES: usize = 30;
+/// A longer line is logged in pieces, so the tail has 15 kB at most.
+const LINE_BYTES_MAX: u64 = 500;
+/// Most lines a second that are logged; a `print` in a loop would push everything else out of the journal, which keeps 333 a second.
+const LINES_PER_S_MAX: u32 = 100;
+/// How long the last output is waited for: it is there at once, unless a child that has left the group holds the pipe.
+const TAIL_WAIT: Duration = Duration::from_millis(100);
+
+/// The directory into which `labkeeper driver install` puts code: one environment for each digest.
+#[derive(Clone, Debug)]
+pub struct Installed(PathBuf);
+
+impl Installed {
+    /// This directory, else that of `LABKEEPER_DRIVERS`, else the usual one.
+    #[must_use]
+    pub fn at(dir: Option<PathBuf>) -> Self {
+        Self(dir.or_else(|| std::env::var_os("LABKEEPER_DRIVERS").map(PathBuf::from)).unwrap_or_else(|| "/opt/labkeeper/drivers".into()))
+    }
+
+    /// The digests of all code that can be started. Reads the disk.
+    ///
+    /// # Errors
+    /// The directory is there, and cannot be read.
+    pub fn digests(&self) -> io::Result<BTreeSet<String>> {
+        let entries = match std::fs::read_dir(&self.0) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
+            entries => entries?,
+        };
+        Ok(entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).filter(|name| self.python(name).is_some()).collect())
+    }
+
+    fn python(&self, digest: &str) -> Option<PathBuf> {
+        PythonOptions::is_digest(digest).then(|| self.0.join(digest).join("bin/python")).filter(|python| python.exists())
+    }
+
+    /// A command that runs a module in the environment of this code, deaf to the variables and the directory of whoever starts it.
+    ///
+    /// # Errors
+    /// The code is not installed.
+    pub fn command(&self, digest: &str, module: &str) -> io::Result<Command> {
+        let missing = || format!("the code {digest} is not in {}; run `labkeeper driver install` on this machine", self.0.display());
+        let mut command = Command::new(self.python(digest).ok_or_else(|| io::Error::other(missing()))?);
+        command.args(["-I", "-u", "-m", module]).arg(self.0.join(digest).join("code")).env_remove("NOTIFY_SOCKET").kill_on_drop(true);
+        Ok(command)
+    }
+}
+
+/// A process group that ends when this is dropped.
+struct Group(Option<Pid>);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = self.0.map(|group| kill_process_group(group, Signal::KILL));
+    }
+}
+
+/// Runs installed code with `port` as its port, until it ends or the other side hangs up; then tells that side how it ended.
+pub async fn keep(installed: Installed, digest: String, port: OwnedFd) {
+    let said = match run(&installed, &digest, &port).await {
+        Ok(ended) => Said::Ended(ended),
+        Err(error) => Said::Failure((&DriverError::permanent(format!("its process cannot be started: {error}"))).into()),
+    };
+    // Nobody may be listening.
+    let _ = rustix::net::send(&port, &wire::frame(&pb::FromDriver { kind: Some(said) }), SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+    let _ = rustix::net::shutdown(&port, Shutdown::Both);
+}
+
+#[expect(deprecated, reason = "its successor is unsafe, for a promise that an `OwnedFd` keeps")]
+async fn run(installed: &Installed, digest: &str, port: &OwnedFd) -> io::Result<String> {
+    // Nothing is ever urgent on this socket, so only its end wakes the keeper.
+    let watched = AsyncFd::with_interest(port.try_clone()?, Interest::PRIORITY)?;
+    let mut command = installed.command(digest, "labkeeper.driver._runtime")?;
+    let mut child = command.stdin(port.try_clone()?).stdout(Stdio::null()).stderr(Stdio::piped()).process_group(0).spawn()?;
+    let group = Group(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
+    tracing::info!(pid = child.id(), digest, "a driver's process has started");
+    let tail = tokio::spawn(log(child.stderr.take(), child.id()));
+    tokio::select! {
+        _ = child.wait() => {}
+        _ = watched.ready(Interest::PRIORITY) => {}
+    }
+    drop(group);
+    let status = child.wait().await?;
+    let tail = timeout(TAIL_WAIT, tail).await.ok().and_then(Result::ok).unwrap_or_default();
+    Ok(format!("its process ended with {status}\n{tail}").trim_end().to_owned())
+}
+
+/// Logs what a process prints, and returns the last of it.
+async fn log(output: Option<ChildStderr>, pid: Option<u32>) -> String {
+    let Some(mut output) = output.map(BufReader::new) else { return String::new() };
+    let (mut tail, mut bytes, mut since, mut lines) = (VecDeque::new(), vec![], Instant::now(), 0);
+    while (&mut output).take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes).await.is_ok_and(|read| read > 0) {
+        let line = String::from_utf8_lossy(&std::mem::take(&mut bytes)).trim_end().to_owned();
+        if since.elapsed() >= Duration::from_secs(1) {
+            (since, lines) = (Instant::now(), 0);
+        }
+        lines += 1;
+        if lines < LINES_PER_S_MAX {
+            tracing::info!(pid, line, "a driver says");
+        } else if lines == LINES_PER_S_MAX {
+            tracing::warn!(pid, "a driver prints too much: the rest of this second is left out");
+        }
+        tail.push_back(line);
+        tail.drain(..tail.len().saturating_sub(TAIL_LINES));
+    }
+    Vec::from(tail).join("\n")
+}

@@ -1,0 +1,133 @@
+//! The port's frames, and what their messages mean in the bus's words. Pure.
+
+use crate::driver::{Cause, DriverError, Reading};
+use bytes::{Buf as _, BytesMut};
+use labkeeper_model::site::{TagSpec, ValueType};
+use labkeeper_model::{BadReason, Value};
+use pb::port_failure::Kind as Failed;
+use pb::value::Kind;
+use prost::Message;
+
+#[allow(dead_code, unreachable_pub, clippy::all, reason = "generated")]
+pub(super) mod pb {
+    include!(concat!(env!("OUT_DIR"), "/labkeeper.v1.rs"));
+}
+pub(super) use pb::from_driver::Kind as Said;
+pub(super) use pb::to_driver::Kind as Asked;
+
+/// The newest protocol; the one before it is spoken too.
+pub(super) const PROTOCOL: u32 = 1;
+/// Longest message: three times a push of 1,000 samples with the longest names and texts.
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
+
+pub(super) fn frame(message: &impl Message) -> Vec<u8> {
+    let body = message.encode_to_vec();
+    [&u32::try_from(body.len()).unwrap_or(u32::MAX).to_be_bytes()[..], &body].concat()
+}
+
+/// Takes the first frame from what has arrived, if it is whole.
+pub(super) fn take(arrived: &mut BytesMut) -> Result<Option<Said>, String> {
+    let Some(length) = arrived.first_chunk().map(|length| u32::from_be_bytes(*length) as usize) else { return Ok(None) };
+    if length > MESSAGE_BYTES_MAX {
+        return Err(format!("it announced a frame of {length} bytes; nothing but the runtime may write to descriptor 3"));
+    }
+    if arrived.len() < 4 + length {
+        return Ok(None);
+    }
+    arrived.advance(4);
+    let said = pb::FromDriver::decode(arrived.split_to(length)).ok().and_then(|message| message.kind);
+    said.map(Some).ok_or_else(|| "it sent a frame that is no message of the port".to_owned())
+}
+
+pub(super) fn value(value: &Value) -> pb::Value {
+    let kind = match value.clone() {
+        Value::Bool(flag) => Kind::Boolean(flag),
+        Value::I64(whole) => Kind::Integer(whole),
+        Value::U64(whole) => Kind::Unsigned(whole),
+        Value::F64(number) => Kind::Number(number),
+        Value::Text(text) => Kind::Text(text),
+    };
+    pb::Value { kind: Some(kind) }
+}
+
+/// What a method has returned, as a reading of a tag of this type.
+pub(super) fn reading(returned: pb::Value, value_type: ValueType) -> Reading {
+    let value = match returned.kind {
+        Some(Kind::Boolean(flag)) => Value::Bool(flag),
+        Some(Kind::Integer(whole)) => Value::I64(whole),
+        Some(Kind::Unsigned(whole)) => Value::U64(whole),
+        Some(Kind::Number(number)) if number.is_finite() => Value::F64(number),
+        Some(Kind::Text(text)) => Value::Text(text),
+        Some(Kind::Number(_)) | None => return Reading::Bad(BadReason::NoValue, "its driver has no value for it".into()),
+    };
+    let unfit = |why| Reading::Bad(BadReason::Protocol, format!("its driver's value does not fit: {why}; check the tag's type"));
+    TagSpec { value_type, ..TagSpec::default() }.fit(&value).map_or_else(unfit, Reading::Value)
+}
+
+impl From<pb::PortFailure> for DriverError {
+    fn from(failure: pb::PortFailure) -> Self {
+        match failure.kind() {
+            Failed::Unreachable => Self::unreachable(failure.message),
+            Failed::Timeout => Self::timeout(failure.message),
+            Failed::Refused => Self::Refused { narrower_may_work: false, message: failure.message },
+            Failed::Misdeclared => Self::permanent(failure.message),
+        }
+    }
+}
+
+impl From<&DriverError> for pb::PortFailure {
+    fn from(error: &DriverError) -> Self {
+        let kind = match error {
+            DriverError::Transient { cause: Cause::Timeout, .. } => Failed::Timeout,
+            DriverError::Permanent { .. } => Failed::Misdeclared,
+            _ => Failed::Unreachable,
+        };
+        Self { kind: kind.into(), message: error.to_string() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    /// The runtime's tests hold these bytes too, with those of every other message.
+    #[test]
+    fn golden_frames() {
+        let write = pb::to_driver::Write { tag: "on".into(), value: Some(value(&Value::Bool(true))) };
+        let asked = pb::ToDriver { kind: Some(Asked::Write(write)), begin_by: 7 };
+        assert_eq!(frame(&asked), b"\0\0\0\x0c\x2a\x08\x0a\x02on\x12\x02\x08\x01\x78\x07");
+        assert_eq!(take(&mut BytesMut::from(&b"\0\0\0\x04\x1a\x02\x10\x05"[..])), Ok(Some(Said::Done(value(&Value::I64(-3))))));
+    }
+
+    #[test]
+    fn what_is_no_frame_is_not_waited_for() {
+        for bytes in [&b"hello"[..], b"\0\x10\0\x01", b"\0\0\0\0", b"\0\0\0\x01\xff"] {
+            assert!(take(&mut BytesMut::from(bytes)).is_err(), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn a_value_is_held_against_the_declared_type() {
+        let read = |returned, kind| reading(value(&returned), kind);
+        assert_eq!(read(Value::I64(3), ValueType::F64), Reading::Value(Value::F64(3.0)));
+        assert!(matches!(read(Value::F64(f64::NAN), ValueType::F64), Reading::Bad(BadReason::NoValue, _)));
+        assert!(matches!(read(Value::F64(0.5), ValueType::I64), Reading::Bad(BadReason::Protocol, _)));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn frames_are_the_same_however_they_are_cut(texts in prop::collection::vec(".{0,40}", 0..5), size in 1..50_usize) {
+            let said: Vec<Said> = texts.into_iter().map(Said::Ended).collect();
+            let bytes: Vec<u8> = said.iter().flat_map(|said| frame(&pb::FromDriver { kind: Some(said.clone()) })).collect();
+            let (mut arrived, mut heard) = (BytesMut::new(), vec![]);
+            for piece in bytes.chunks(size) {
+                arrived.extend_from_slice(piece);
+                heard.extend(std::iter::from_fn(|| take(&mut arrived).unwrap()));
+            }
+            prop_assert_eq!(heard, said);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! `labkeeper driver`: hands its arguments on to the tools of the Python package. Only what must not need that package is here: keeping a
+//! driver's process for a node, and starting the twins of a simulated site.
+
+use super::error::CliError;
+use super::output::note;
+use labkeeper_drivers::python::{Installed, keep};
+use labkeeper_model::ErrorCode;
+use labkeeper_model::site::{PythonLink, PythonOptions, SiteSpec};
+use std::ffi::OsString;
+use std::io::Read as _;
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+
+/// Make, try, declare and install drivers in Python: new, run, check, tags, install, host, twin
+#[derive(Debug, clap::Args)]
+#[command(disable_help_flag = true)]
+pub(super) struct DriverArgs {
+    /// For `python3 -m labkeeper.driver`; LABKEEPER_PYTHON names another interpreter
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<OsString>,
+}
+
+/// Runs the command; the tools take this process's place.
+///
+/// # Errors
+/// There is no Python with the package.
+pub(super) async fn run(args: DriverArgs) -> Result<(), CliError> {
+    if args.arguments == ["keep"] {
+        return keep_for_node().await;
+    }
+    let python = std::env::var_os("LABKEEPER_PYTHON").unwrap_or_else(|| "python3".into());
+    // -P: a file in the present directory must not stand in for a module.
+    let look = "import importlib.util, sys; sys.exit(not importlib.util.find_spec('labkeeper'))";
+    let why = match Command::new(&python).args(["-P", "-c", look]).output() {
+        Ok(looked) if looked.status.success() => {
+            Command::new(&python).args(["-P", "-m", "labkeeper.driver"]).args(args.arguments).exec().to_string()
+        }
+        Ok(_) => "it has no package labkeeper, or is older than 3.11".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let remedy = "run `pip install labkeeper`, or name a Python that has it in LABKEEPER_PYTHON";
+    Err(CliError::usage(ErrorCode::BadRequest, format!("{}: {why}", python.display()), remedy))
+}
+
+/// What `labkeeper-drivers@.service` runs: standard input is a node's connection, on which it names the code.
+async fn keep_for_node() -> Result<(), CliError> {
+    labkeeper_host::init_logging();
+    let named = || -> std::io::Result<_> {
+        let (mut port, mut digest) = (UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?), [0; PythonOptions::DIGEST_LEN]);
+        port.set_nonblocking(false)?;
+        port.read_exact(&mut digest)?;
+        Ok((port, String::from_utf8_lossy(&digest).into_owned()))
+    };
+    let remedy = "this command is run by labkeeper-drivers.socket";
+    let (port, digest) =
+        named().map_err(|error| CliError::usage(ErrorCode::BadRequest, format!("no node has connected: {error}"), remedy))?;
+    keep(Installed::at(None), digest, port.into()).await;
+    Ok(())
+}
+
+/// Starts the twin of each device whose link is the node's, at its address. They end with this process.
+pub(super) fn twins(site: &SiteSpec) -> Vec<tokio::process::Child> {
+    let mut twins = vec![];
+    for (name, device) in &site.devices {
+        let Some(python) = device.python.as_ref().filter(|python| python.link == PythonLink::Tcp) else { continue };
+        let command = Installed::at(None).command(&python.digest, "labkeeper.driver._twin");
+        match command
+            .and_then(|mut twin| twin.args([&python.class, &device.address]).stdin(Stdio::piped()).stdout(std::io::stderr()).spawn())
+        {
+            Ok(twin) => twins.push(twin),
+            Err(error) => note(format!("{name} is not simulated: {error}")),
+        }
+    }
+    twins
+}
