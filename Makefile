@@ -25,7 +25,7 @@ SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time: three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
 
-.PHONY: help demo clean-demo ui ui-shots test setup lint build rules unit raft simulation system browser budgets fix deny advisories sim nights soak chaos bench
+.PHONY: help demo clean-demo package package-test ui ui-shots test setup lint build rules unit raft simulation system python python-airflow python-faults python-bench wheel browser budgets fix deny advisories sim nights soak chaos bench
 
 help: ## what there is
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 20
@@ -36,6 +36,17 @@ demo: ui ## a simulated lab and three nodes on this machine; DEMO="--nodes 5 --f
 
 clean-demo: ## removes what `make demo` wrote
 	rm -rf .demo
+
+package: ui ## .deb, tarball and container image, into target/package
+	@$(STEP) "build, optimised" scripts/package/build.sh
+	@$(STEP) "pack" scripts/package/all.sh target/package-build/release/labkeeper target/package
+
+package-test: ## tries what `make package` wrote: the .deb on a clean Debian 12, the image with deploy/compose; and the alerts (needs root)
+	@$(STEP) "programs" scripts/setup-server.sh lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
+	@$(STEP) ".deb" tests/deploy/deb.sh target/package/*.deb
+	@$(STEP) "image" unshare --net --pid --fork --mount-proc /usr/bin/python3 tests/deploy/image.py target/package/*.oci.tar
+	@$(STEP) "alerts" promtool test rules tests/deploy/alerts_test.yml
+	@$(STEP) "Ansible" ansible-playbook --syntax-check deploy/ansible/site.yml
 
 ui: ui/dist/index.html ## builds the web UI into ui/dist, if something of it has changed
 
@@ -49,11 +60,12 @@ ui-shots: ui ## pictures of every page at 360, 800 and 1280 px, light and dark, 
 	@$(STEP) "pictures" npm --prefix tests/browser run shots
 
 test: ## everything that CI checks; ends with a summary
-	@scripts/steps.sh setup +simulation build lint rules unit system +raft browser
+	@scripts/steps.sh setup +simulation build lint rules unit system python +raft browser
 
 setup: ## installs what the tests need and this machine lacks (Debian; apt needs root)
 	@$(STEP) "programs" scripts/setup-system.sh
 	@$(STEP) "Python packages" scripts/setup-python.sh
+	@$(STEP) "Python: the package" scripts/setup-package.sh
 	@$(STEP) "browser" tests/browser/setup.sh
 
 lint: build ## formatting, clippy and the UI's own checks; changes nothing
@@ -84,6 +96,34 @@ simulation: ## ownership in thousands of seeded worlds, and with each rule left 
 system: build ## real nodes, simulated devices, killed processes
 	@$(STEP) "system tests" $(TEST) $(addprefix --test ,$(SYSTEM)) -- --test-threads=$(SYSTEM_THREADS)
 
+IN_PYTHON := env -C python .venv/bin/python
+python: build ## the Python package: ruff, mypy, pytest against real nodes, the wheel, both Qt bindings, every example of the docs
+	@$(STEP) "Python: the package" scripts/setup-package.sh
+	@$(STEP) "Python: format" $(IN_PYTHON) -m ruff format --check
+	@$(STEP) "Python: ruff" $(IN_PYTHON) -m ruff check
+	@$(STEP) "Python: mypy" $(IN_PYTHON) -m mypy
+	@$(STEP) "Python: tests, with PySide6" env QT_API=pyside6 $(IN_PYTHON) -m pytest
+	@$(STEP) "Python: widgets with PyQt6" env QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py
+
+python-airflow: build ## the example for Airflow, which gets an environment of its own
+	@$(STEP) "Python: the package" scripts/setup-package.sh
+	@$(STEP) "Airflow" scripts/setup-python.sh python/.venv-airflow python/tests/requirements-airflow.txt
+	@$(STEP) "the DAG" $(IN_PYTHON) -m pytest tests/airflow_example.py
+
+python-faults python-bench: export LABKEEPER_BIN := $(CURDIR)/target/release/labkeeper
+python-faults: ## the Python client while nodes are killed, frozen and cut off: make python-faults MINUTES=10 WRITE=docs/benchmarks.md
+	@$(STEP) "Python: the package" scripts/setup-package.sh
+	@$(STEP) "build, optimised" cargo build --release -p labkeeper
+	@$(STEP) "faults" $(IN_PYTHON) tests/bench_client.py --faults $(MINUTES) $(if $(WRITE),--write $(abspath $(WRITE)))
+
+python-bench: ## the Python client beside grpcio: make python-bench WRITE=docs/benchmarks.md
+	@$(STEP) "Python: the package" scripts/setup-package.sh
+	@$(STEP) "build, optimised" cargo build --release -p labkeeper
+	@$(STEP) "client" $(IN_PYTHON) tests/bench_client.py $(if $(WRITE),--write $(abspath $(WRITE)))
+
+wheel: ## the Python package, into python/dist
+	@$(STEP) "wheel" python3 -m pip wheel --no-deps --wheel-dir python/dist ./python
+
 browser: build ## how every page looks, and all that an operator does, in a real browser while nodes are killed and frozen
 	@$(STEP) "look of the pages" npm --prefix tests/browser run look-alike
 	@$(STEP) "browser test" $(TEST) --test browser -- --nocapture --test-threads=1
@@ -93,9 +133,10 @@ budgets: build ## what the page costs with 10,000 tags, and how soon it shows th
 	@$(STEP) "build, optimised" cargo build --release --features require-ui -p labkeeper
 	@$(STEP) "budgets of the page" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test browser -- --ignored --nocapture
 
-fix: ## formats (Rust and the page), applies clippy's suggestions, rewrites the page of error codes
+fix: ## formats (Rust, Python and the page), applies clippy's suggestions, rewrites the page of error codes
 	cargo fmt --all
 	npm --prefix ui run fix
+	scripts/setup-package.sh && $(IN_PYTHON) -m ruff format
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	UPDATE=1 $(TEST) --test tidy
 
@@ -138,9 +179,11 @@ bench: ## setpoints per second and failover beside etcd, writes beside EPICS, a 
 	@$(STEP) "failover" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench failover --write docs/benchmarks.md
 	@$(STEP) "writes" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench writes --write docs/benchmarks.md
 	@$(STEP) "alarms" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench alarms --write docs/benchmarks.md
+	@$(STEP) "backup" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench backup --write docs/benchmarks.md
 	@$(STEP) "history" target/release/labkeeper-bench history --write docs/benchmarks.md
 	@$(STEP) "recording" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench recording --write docs/benchmarks.md
 	@$(STEP) "polling" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench polling --write docs/benchmarks.md
+	@$(STEP) "growth" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench growth --write docs/benchmarks.md
 	@$(STEP) "supervision" target/release/labkeeper-bench supervision --write docs/benchmarks.md
 	@$(STEP) "day" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench day --write docs/benchmarks.md
 	@$(STEP) "fan-out" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench fanout --write docs/benchmarks.md

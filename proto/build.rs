@@ -21,6 +21,7 @@ const FILES: &[&str] = &[
     "history_record",
     "audit",
     "notice",
+    "recovery",
     "record",
     "record_alarm",
     "record_authority",

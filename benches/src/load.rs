@@ -26,7 +26,7 @@ pub(crate) enum Client {
 
 impl Client {
     /// One write, answered when a majority has it on disk.
-    async fn write(&mut self, n: u64) -> anyhow::Result<()> {
+    pub(crate) async fn write(&mut self, n: u64) -> anyhow::Result<()> {
         match self {
             Self::Labkeeper(client, device) => {
                 let command = client.set_setpoint(request(device, n)).await?.into_inner().command.unwrap_or_default();

@@ -9,11 +9,13 @@
 //! builds everything optimised first.
 
 mod alarms;
+mod backup;
 mod day;
 mod epics;
 mod etcd;
 mod failover;
 mod fanout;
+mod growth;
 mod history;
 mod labkeeper;
 mod load;
@@ -41,6 +43,8 @@ enum Arguments {
     Writes(Writes),
     /// How long 10,000 alarms at once take to reach a subscriber
     Alarms(Alarms),
+    /// What a backup costs those who write meanwhile
+    Backup(backup::Backup),
     /// What live values to many subscribers cost, beside NATS and EPICS
     Fanout(Fanout),
     /// How fast a day of samples is taken, how much room it needs and how soon it is summed up, beside VictoriaMetrics, InfluxDB and DuckDB
@@ -49,6 +53,8 @@ enum Arguments {
     History(History),
     /// What recording everything costs those who drive devices: commits, leases, takeovers
     Recording(Recording),
+    /// How processor time, memory, disk and takeovers grow with devices and nodes
+    Growth(growth::Growth),
     /// What a poll costs and how punctual it is, beside libmodbus and pymodbus
     Polling(polling::Polling),
     /// One contestant of `polling`, which runs it
@@ -198,10 +204,12 @@ async fn main() -> anyhow::Result<()> {
         Arguments::Failover(arguments) => failover::run(&arguments).await,
         Arguments::Writes(arguments) => writes::run(&arguments).await,
         Arguments::Alarms(arguments) => alarms::run(&arguments).await,
+        Arguments::Backup(arguments) => backup::run(&arguments).await,
         Arguments::Fanout(arguments) => fanout::run(&arguments).await,
         Arguments::Day(arguments) => day::run(&arguments).await,
         Arguments::History(arguments) => history::run(&arguments).await,
         Arguments::Recording(arguments) => recording::run(&arguments).await,
+        Arguments::Growth(arguments) => growth::run(&arguments).await,
         Arguments::Polling(arguments) => polling::run(&arguments).await,
         Arguments::PollingBuses(arguments) => polling::buses::run(&arguments).await,
         Arguments::Supervision(arguments) => supervision::run(&arguments).await,

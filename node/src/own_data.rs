@@ -1,21 +1,38 @@
 //! A node's data while the node does not run, for the command line.
 
-use labkeeper_cli::NodeData;
+use crate::start;
+use labkeeper_cli::{Later, NodeData, OwnLog};
 use labkeeper_config::NodeConfig;
-use labkeeper_host::StartError;
+use labkeeper_host::{StartError, clock};
+use labkeeper_machine::{Machine, NodeInfo, Succession};
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_raft::OpenError;
 use labkeeper_raft::store::data_dir::DataDir;
-use std::path::PathBuf;
+use labkeeper_raft::succession::{self, Replayed};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
-struct Data(DataDir);
+struct Data(DataDir, NodeInfo);
 
 /// Opens the data directory of a node that does not run; it does not start as long as this lives.
 ///
 /// # Errors
 /// As the node's own start.
 pub fn open(config: &NodeConfig) -> Result<Box<dyn NodeData>, StartError> {
-    Ok(Box::new(Data(DataDir::open_to_leave(&config.data_dir, &config.name).map_err(refused)?)))
+    check_owner(&config.data_dir)?;
+    let dir = DataDir::open_to_leave(&config.data_dir, &config.name).map_err(refused)?;
+    let me = start::node_info(config, dir.instance());
+    Ok(Box::new(Data(dir, me)))
+}
+
+/// Refuses root in another user's directory: the node could not write to the files that are left there.
+fn check_owner(dir: &Path) -> Result<(), StartError> {
+    let Some(owner) = dir.metadata().ok().map(|dir| dir.uid()).filter(|owner| *owner != 0 && rustix::process::geteuid().is_root()) else {
+        return Ok(());
+    };
+    let what = format!("{} belongs to user {owner}: run this as that user, as with `runuser -u labkeeper -- labkeeper ...`", dir.display());
+    Err(StartError::new(ErrorCode::DataDirUnusable, what))
 }
 
 fn refused(error: OpenError) -> StartError {
@@ -23,6 +40,26 @@ fn refused(error: OpenError) -> StartError {
 }
 
 impl NodeData for Data {
+    fn node(&self) -> NodeInfo {
+        self.1.clone()
+    }
+
+    fn succeeded_at(&self) -> Option<String> {
+        self.0.succeeded_at()
+    }
+
+    fn replay(&self) -> Later<'_, OwnLog> {
+        Box::pin(async {
+            let Replayed { machine, end, votes } = succession::replay(&self.0).await.map_err(refused)?;
+            Ok(OwnLog { machine, end, votes })
+        })
+    }
+
+    fn succeed(self: Box<Self>, machine: &mut Machine, succession: Succession) -> Later<'_, Option<PathBuf>> {
+        let dir = self.0;
+        Box::pin(async { succession::found(dir, machine, succession, clock::now()).await.map_err(refused) })
+    }
+
     fn identity(&self) -> Option<(u64, String)> {
         self.0.identity().map(|identity| (identity.node_id, uuid_text(identity.site_id)))
     }

@@ -197,7 +197,7 @@ impl Replica {
 
     /// # Errors
     /// [`CodecError`]; nothing was applied.
-    fn apply(&self, log_id: &LogId, payload: &Payload) -> Result<Replies, CodecError> {
+    pub(crate) fn apply(&self, log_id: &LogId, payload: &Payload) -> Result<Replies, CodecError> {
         let (index, term) = (log_id.index, log_id.leader_id.term);
         let Payload::Normal(batch) = payload else {
             let mut machine = self.write();

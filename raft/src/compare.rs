@@ -148,6 +148,7 @@ impl Cluster {
         if agreement == before {
             return;
         }
+        self.shared.figures.mismatches.inc_by(u64::from(before == Agreement::Same));
         let names =
             |ids: &BTreeSet<NodeId>| self.read(|machine| ids.iter().map(|id| machine.node_name(*id)).collect::<Vec<_>>().join(", "));
         match &agreement {

@@ -8,6 +8,14 @@ use std::path::PathBuf;
 /// Why a data directory could not be opened. The node cannot start; a person must act.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
+    /// The site was recovered or restored without this node.
+    #[error("{path}: the site has gone on without this node, at {address}")]
+    Succeeded {
+        /// The directory.
+        path: PathBuf,
+        /// A node of the site that has taken its place.
+        address: String,
+    },
     /// Another process holds the directory's lock.
     #[error("{path}: another process has this data directory open")]
     InUse {
@@ -84,6 +92,7 @@ impl OpenError {
             Self::InUse { .. } => ErrorCode::DataDirInUse,
             Self::OtherNode { .. } => ErrorCode::DataDirOfOtherSite,
             Self::Newer { .. } => ErrorCode::DataDirNewer,
+            Self::Succeeded { .. } => ErrorCode::SiteSucceeded,
             Self::Differs { .. } => ErrorCode::ReplicaDiffers,
             Self::Corrupt { .. } => ErrorCode::DataDirCorrupt,
             Self::DiskFull { .. } => ErrorCode::DiskFull,

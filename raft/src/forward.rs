@@ -84,7 +84,10 @@ impl Cluster {
     /// # Errors
     /// [`ProposeError`]; [`ProposeError::NoLeader`] if this node does not lead.
     pub async fn propose_here(&self, command: Bytes, deadline: Instant) -> Result<Proposed, ProposeError> {
-        self.member()?.proposer.propose(command, deadline).await
+        let began = Instant::now();
+        let outcome = self.member()?.proposer.propose(command, deadline).await;
+        self.shared.figures.proposal.observe(began.elapsed().as_secs_f64());
+        outcome
     }
 
     /// `PeerService.Propose` as a whole.

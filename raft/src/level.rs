@@ -54,6 +54,9 @@ impl Cluster {
         let nodes: BTreeMap<NodeId, (String, String)> =
             self.read(|machine| machine.nodes().iter().map(|(id, node)| (*id, (node.name.to_string(), node.grpc.clone()))).collect());
         for write in [false, true] {
+            if write {
+                self.back_up_before(level).await?;
+            }
             let answers = nodes.iter().map(|(id, (name, grpc))| self.ask_level(*id == member.identity.node_id, name, grpc, level, write));
             let refusals: Vec<(ErrorCode, String)> = join_all(answers).await.into_iter().filter_map(Result::err).collect();
             if let Some((code, _)) = refusals.first() {
@@ -90,5 +93,15 @@ impl Cluster {
             },
             Err(_) => Err(silent("no answer in time")),
         }
+    }
+
+    /// Leaves the only way back to the lower level.
+    async fn back_up_before(&self, level: Level) -> Result<(), ClusterError> {
+        let Some(dir) = &self.shared.options.backup_dir else { return Ok(()) };
+        let path = dir.join(format!("before-level-{level}.lkb"));
+        self.back_up_to(path.clone()).await.map_err(|error| ClusterError::Remote {
+            code: ErrorCode::BackupFailed,
+            message: format!("the level stays as it is: {} on {}: {error}", path.display(), self.shared.options.name),
+        })
     }
 }

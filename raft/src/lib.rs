@@ -26,11 +26,13 @@
 
 pub mod applied;
 mod aside;
+pub mod backup;
 mod cluster;
 pub mod codec;
 mod compare;
 pub mod error;
 mod fault;
+mod figures;
 mod forward;
 mod insist;
 pub mod kept;
@@ -45,6 +47,7 @@ mod site_time;
 mod start;
 mod status;
 pub mod store;
+pub mod succession;
 pub mod types;
 mod whole;
 
@@ -53,6 +56,7 @@ pub use cluster::Cluster;
 pub use compare::Agreement;
 pub use error::{ClusterError, OpenError, ProposeError};
 pub use fault::Fault;
+pub use figures::Figures;
 pub use membership::JoinStage;
 pub use news::News;
 pub use options::{Options, Timing};

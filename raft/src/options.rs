@@ -15,6 +15,10 @@ pub struct Options {
     pub data_dir: PathBuf,
     /// Its name. A directory that was written under another name is refused.
     pub name: Name,
+    /// Addresses at which other nodes are looked for.
+    pub seeds: Vec<String>,
+    /// Where a backup is left before the level is raised; `None`: none is made.
+    pub backup_dir: Option<PathBuf>,
     /// Heartbeats and elections.
     pub timing: Timing,
     /// A snapshot is taken each time that this many entries have been applied since the last one. At 64 commands of 200 bytes
@@ -35,6 +39,8 @@ impl Options {
         Self {
             data_dir: data_dir.into(),
             name,
+            seeds: Vec::new(),
+            backup_dir: None,
             timing: Timing::default(),
             snapshot_every: 20_000,
             snapshot_keep: 5_000,

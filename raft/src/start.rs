@@ -61,16 +61,16 @@ async fn begin(shared: &Arc<Shared>, identity: Identity) -> Result<(), OpenError
     Ok(())
 }
 
-struct Opened {
-    log: LogStore<TokioRuntime>,
-    snapshots: Snapshots,
-    loaded: Option<(SnapshotMeta, Bytes)>,
-    writer: Arc<WriterThread>,
+pub(crate) struct Opened {
+    pub(crate) log: LogStore<TokioRuntime>,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) loaded: Option<(SnapshotMeta, Bytes)>,
+    pub(crate) writer: Arc<WriterThread>,
 }
 
 async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<Member, OpenError> {
     let task = shared.clone();
-    let opened = tokio::task::spawn_blocking(move || open_store(&task.dir, &task.faults)).await;
+    let opened = tokio::task::spawn_blocking(move || open_store(&task.dir, &task.faults, &task.figures)).await;
     let Opened { log, snapshots, loaded, writer } = opened.map_err(|e| OpenError::NotStarted(e.to_string()))??;
     if shared.dir.identity() != Some(identity) {
         shared.dir.settle(identity)?;
@@ -96,7 +96,7 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<Member, OpenEr
 }
 
 /// Opens log and snapshot. Whatever is damaged is set aside with everything else: half a directory is of no use to anybody.
-fn open_store(dir: &DataDir, faults: &Faults) -> Result<Opened, OpenError> {
+pub(crate) fn open_store(dir: &DataDir, faults: &Faults, figures: &crate::Figures) -> Result<Opened, OpenError> {
     let io_error = |error: io::Error| store_error(dir, &error);
     let sled = SledDisk::open(&dir.path().join("log")).map_err(io_error)?;
     check_birth(dir, &sled)?;
@@ -107,7 +107,8 @@ fn open_store(dir: &DataDir, faults: &Faults) -> Result<Opened, OpenError> {
     };
     let report = faults.clone();
     let failed = move |error: &io::Error| report.report_io("the log cannot be written", error);
-    let writer = Arc::new(WriterThread::start(disk.clone(), failed).map_err(io_error)?);
+    let timed = Arc::new(crate::figures::Timed(disk.clone(), figures.clone()));
+    let writer = Arc::new(WriterThread::start(timed, failed).map_err(io_error)?);
     let shared_writer: Arc<dyn Writer> = writer.clone();
     let (log, snapshot) = LogStore::open(disk, shared_writer.clone()).map_err(io_error)?;
     let report = faults.clone();

@@ -305,7 +305,8 @@ fn eprintln_test(text: &str) {
 /// # Errors
 /// When it is refused.
 pub async fn join(client: &Client, to: &str) -> anyhow::Result<String> {
-    let mut progress = client.cluster().join_cluster(v1::JoinClusterRequest { to: to.to_owned() }).await?.into_inner();
+    let mut progress =
+        client.cluster().join_cluster(v1::JoinClusterRequest { to: to.to_owned(), ..Default::default() }).await?.into_inner();
     let mut stage = String::new();
     while let Some(step) = progress.next().await {
         stage = step?.stage;

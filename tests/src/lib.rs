@@ -44,6 +44,7 @@ pub mod pager;
 pub mod plant;
 pub mod ports;
 pub mod postgres;
+pub mod procedure;
 pub mod process;
 pub mod promises;
 pub mod pymodbus;

@@ -163,6 +163,8 @@ impl Nemesis {
         let data_dir = cluster.nodes[at].data_dir();
         let kept = data_dir.with_extension("kept");
         std::fs::rename(&data_dir, &kept)?;
+        // It would not fit; a node that has only just started has none.
+        let _ = std::fs::remove_file(kept.join("reserve"));
         self.small.insert(at, SmallDisk::mount(&data_dir, mib)?);
         crate::disk::run("cp", &["-a", &format!("{}/.", kept.display()), &data_dir.display().to_string()])
     }

@@ -41,6 +41,8 @@ impl OldDisks {
         let data = cluster.nodes[at].data_dir();
         let dir = data.with_extension("copied");
         let _ = std::fs::remove_dir_all(&dir);
+        // Not worth copying, and it grows back; a node that has only just started has none.
+        let _ = std::fs::remove_file(data.join("reserve"));
         run("cp", &["-a", &data.display().to_string(), &dir.display().to_string()])?;
         self.copies.insert(at, Copy { dir, session: last_session(&cluster.nodes[at].log()), is_old: false });
         Ok(())

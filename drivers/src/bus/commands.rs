@@ -39,6 +39,7 @@ impl<D: Driver> Task<D> {
         let (device, tag, name) = (of.device, of.tag, of.name.clone());
         let next = of.next(self.shared.board.lock().last(device, tag).value.as_ref());
         if let Some(value) = next.filter(|_| (self.shared.options.permit)().is_ok())
+            && !(self.shared.options.is_held)(&self.units[device].name, &name)
             && self.prepare_write(device).await.is_ok()
         {
             let (order, departure) = (self.shared.order(device, tag, value), self.shared.permitted());

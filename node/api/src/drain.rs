@@ -50,7 +50,7 @@ impl Drain {
         let until = Instant::now() + if wait.is_zero() { WAIT_DEFAULT } else { wait };
         let node = cluster.read(|machine| {
             let node = id_of(machine, &request.node)?;
-            must_be_replaceable(machine, node, &request.node).map(|()| node)
+            if request.partly { Ok(node) } else { must_be_replaceable(machine, node, &request.node).map(|()| node) }
         })?;
         let command = Command::SetDraining { node, draining: true, actor: request.actor, reason: request.reason };
         let since = commit(cluster, once(&request.id, command)?).await?;

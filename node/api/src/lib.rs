@@ -25,6 +25,7 @@ pub mod notices;
 pub mod operate;
 mod page;
 pub mod ramp;
+mod replace;
 pub mod request;
 pub mod site;
 pub mod status;

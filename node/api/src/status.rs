@@ -14,7 +14,7 @@ use labkeeper_history::files::Tier;
 use labkeeper_host::{VERSION, clock};
 use labkeeper_machine::Level;
 use labkeeper_machine::command::NodeInfo;
-use labkeeper_model::{CommandId, ErrorCode, NodeId};
+use labkeeper_model::{CommandId, ErrorCode, NodeId, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, RaftStatus, Role};
 use labkeeper_recorder::Recorder;
@@ -52,6 +52,8 @@ pub struct StatusSource {
     pub tree: Arc<OnceLock<System>>,
     /// The fuller of its disks, as it was measured last: a disk that hangs must not hold up an answer.
     pub disk: Arc<Mutex<Option<v1::DiskSpace>>>,
+    /// When it last made a backup by itself.
+    pub backed_up: Mutex<Option<Timestamp>>,
     /// When it was elected.
     pub elections: Arc<elections::Elections>,
     /// Where the demonstration that started the node takes orders; empty if none did.
@@ -148,6 +150,7 @@ impl StatusSource {
         for (key, stats) in board::statistics(&self.board) {
             *devices_online.entry(key.segment).or_default() += u32::try_from(board::devices_online(&stats)).unwrap_or(u32::MAX);
         }
+        let members: Vec<NodeId> = self.cluster.read(|machine| machine.nodes().keys().copied().collect());
         v1::GetNodeStateResponse {
             node_id: identity.as_ref().map_or(0, |identity| identity.node_id),
             name: self.me.name.to_string(),
@@ -162,10 +165,12 @@ impl StatusSource {
             site_id: identity.map(|identity| CommandId(identity.site_id).to_string()).unwrap_or_default(),
             level: Level::NEWEST.number(),
             instance: CommandId(self.me.instance).to_string(),
-            members: self.cluster.read(|machine| machine.nodes().keys().copied().collect()),
+            unreached: members.iter().copied().filter(|id| raft.node_id != Some(*id) && self.peers.state(*id).is_none()).collect(),
+            members,
             history: history::told(self.recorder.kept()),
             clock_unix_ns: Some(clock::own().0),
             disk: *self.disk.lock(),
+            backup_unix_ms: self.backed_up.lock().map(Timestamp::as_millis),
             election: self.elections.last(),
             samples_from_day: self.recorder.oldest_day(Tier::Samples),
         }

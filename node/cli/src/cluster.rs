@@ -4,6 +4,7 @@ use super::client::{Client, ClientArgs, Repeat, connect};
 use super::error::CliError;
 use super::failure::Failure;
 use super::output::{Form, Output};
+use super::succession::recover;
 use super::{confirm, drain, level, status};
 use labkeeper_config::is_host_port;
 use labkeeper_model::ErrorCode;
@@ -34,6 +35,9 @@ pub(super) enum ClusterCommand {
     Level(level::LevelArgs),
     /// Say that a held tag was looked at and may be written again
     Confirm(confirm::ConfirmArgs),
+    /// Let the empty node of --endpoint take the place of the node of its name, dead or alive
+    Replace(ReplaceArgs),
+    Recover(recover::RecoverArgs),
 }
 
 /// Arguments of `join`.
@@ -55,14 +59,27 @@ pub(super) struct NodeArgs {
     client: ClientArgs,
 }
 
+/// Arguments of `replace`.
+#[derive(Debug, clap::Args)]
+pub(super) struct ReplaceArgs {
+    /// The name of both nodes
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    node: String,
+    /// Any node of the site; by default, one of the new node's seeds
+    #[arg(long, value_name = "HOST:PORT")]
+    to: Option<String>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
 /// Runs the command.
 ///
 /// # Errors
 /// The cluster refuses, or no node answers.
-pub(super) async fn run(command: ClusterCommand) -> Result<(), CliError> {
+pub(super) async fn run(command: ClusterCommand, program: crate::NodeProgram) -> Result<(), CliError> {
     match command {
         ClusterCommand::Init(args) => init(&args).await,
-        ClusterCommand::Join(args) => join(&args).await,
+        ClusterCommand::Join(args) => enter(&args.client, Some(&args.to), "").await,
         ClusterCommand::Leave(args) => leave(&args).await,
         ClusterCommand::Status(args) => status::run(&args).await,
         ClusterCommand::Transfer(args) => transfer(&args).await,
@@ -70,6 +87,8 @@ pub(super) async fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Undrain(args) => drain::undrain(&args).await,
         ClusterCommand::Level(args) => level::run(&args).await,
         ClusterCommand::Confirm(args) => confirm::run(&args).await,
+        ClusterCommand::Replace(args) => enter(&args.client, args.to.as_deref(), &args.node).await,
+        ClusterCommand::Recover(args) => recover::run(args, program).await,
     }
 }
 
@@ -89,17 +108,17 @@ async fn init(args: &ClientArgs) -> Result<(), CliError> {
 }
 
 /// Streams the stages. Joining again after a failure goes on where it stopped, so a broken stream loses nothing.
-async fn join(args: &JoinArgs) -> Result<(), CliError> {
-    let client = Client::new(&args.client)?;
+async fn enter(args: &ClientArgs, to: Option<&str>, replaces: &str) -> Result<(), CliError> {
+    let client = Client::new(args)?;
     let endpoint = client.only()?;
-    if !is_host_port(&args.to) {
-        return Err(CliError::usage(ErrorCode::BadRequest, format!("--to {:?} is not host:port", args.to), "write it like 10.1.0.5:7600"));
+    if let Some(to) = to.filter(|to| !is_host_port(to)) {
+        return Err(CliError::usage(ErrorCode::BadRequest, format!("--to {to:?} is not host:port"), "write it like 10.1.0.5:7600"));
     }
-    let output = Output { json: args.client.json };
+    let output = Output { json: args.json };
     // No overall time limit: copying a site's state takes as long as it takes, and each stage is shown.
     let channel = connect(endpoint, client.patience()).await?;
     let failed = |status| CliError::from(Failure::answered(endpoint, &status));
-    let request = v1::JoinClusterRequest { to: args.to.clone() };
+    let request = v1::JoinClusterRequest { to: to.unwrap_or_default().to_owned(), replaces: replaces.to_owned() };
     let mut stages = ClusterServiceClient::new(channel).join_cluster(request).await.map_err(failed)?.into_inner();
     while let Some(stage) = stages.message().await.map_err(failed)? {
         let v1::JoinClusterResponse { stage, node_id, message } = stage;

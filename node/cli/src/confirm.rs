@@ -1,10 +1,20 @@
-//! `labkeeper cluster confirm`: an operator has looked, and a held tag may be written again.
+//! `labkeeper cluster confirm`: an operator has looked, and held tags may be written again.
+//!
+//! | | the setpoint | the device |
+//! |---|---|---|
+//! | one tag, nothing else said | stays | is left alone |
+//! | `--adopt` | becomes what the tag reads | is left alone |
+//! | `--reassert` | is set again, as by `labkeeper set`: limits, ramps, control and interlocks apply | is written |
 
 use super::client::{Client, ClientArgs, Repeat};
+use super::consent::Consent;
 use super::error::CliError;
 use super::identity::new_id;
-use super::output::{Form, Output};
-use labkeeper_model::{ErrorCode, TagPath};
+use super::output::{Form, Output, columns, note, row};
+use super::{get, set, value};
+use labkeeper_host::clock;
+use labkeeper_model::{CommandState, ErrorCode, TagPath, WaitLevel};
+use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
 use serde_json::json;
@@ -12,13 +22,49 @@ use serde_json::json;
 /// Arguments of `confirm`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ConfirmArgs {
-    /// The tag as segment/device/tag
+    /// The tag as segment/device/tag; with --adopt or --reassert also a pattern, such as 'cryo/**'
     tag: String,
+    /// Make setpoints of what the held tags read; nothing is written
+    #[arg(long, conflicts_with = "reassert")]
+    adopt: bool,
+    /// Write the setpoints of the held tags again
+    #[arg(long)]
+    reassert: bool,
     /// Why
     #[arg(long, default_value = "")]
     reason: String,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     client: ClientArgs,
+}
+
+/// What is done about a held tag.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Release,
+    Adopt,
+    Reassert,
+}
+
+impl Step {
+    fn of(args: &ConfirmArgs, held: &v1::TagReading) -> Self {
+        use v1::CommandState::{Unknown, Verified, Written};
+        match &held.setpoint {
+            Some(_) if args.adopt && held.access() == v1::Access::ReadWrite => Self::Adopt,
+            // One that has failed, or whose ramp was stopped, is not what the device had.
+            Some(setpoint) if args.reassert && matches!(setpoint.state(), Written | Verified | Unknown) => Self::Reassert,
+            _ => Self::Release,
+        }
+    }
+
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Release => "released",
+            Self::Adopt => "adopted",
+            Self::Reassert => "reasserted",
+        }
+    }
 }
 
 /// Runs the command.
@@ -26,17 +72,85 @@ pub(super) struct ConfirmArgs {
 /// # Errors
 /// The tag is none, the cluster refuses, or no node answers.
 pub(super) async fn run(args: &ConfirmArgs) -> Result<(), CliError> {
-    if let Err(error) = TagPath::parse(&args.tag) {
-        let what = format!("{:?}: {error}", args.tag);
-        return Err(CliError::usage(ErrorCode::UnknownTag, what, "`labkeeper cluster status` names the tags that wait"));
+    let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
+    if args.adopt || args.reassert {
+        return confirm_all(&client, args, output).await;
     }
-    let request = v1::ConfirmHoldRequest { tag: args.tag.clone(), actor: args.client.actor(), reason: args.reason.clone(), id: new_id() };
-    Client::new(&args.client)?
-        .call(Repeat::Harmless, async |channel, _| ClusterServiceClient::new(channel).confirm_hold(request.clone()).await)
-        .await?;
-    let output = Output { json: args.client.json };
+    if let Err(error) = TagPath::parse(&args.tag) {
+        let remedy = "`labkeeper cluster status` names the tags that wait; a pattern needs --adopt or --reassert";
+        return Err(CliError::usage(ErrorCode::UnknownTag, format!("{:?}: {error}", args.tag), remedy));
+    }
+    release(&client, args, &args.tag, false).await?;
     if output.json {
         return output.json(&json!({ "tag": args.tag, "held": false }), Form::Document);
     }
     output.line(format!("{} may be written again", args.tag))
+}
+
+/// A tag that fails keeps none of the others waiting.
+async fn confirm_all(client: &Client, args: &ConfirmArgs, output: Output) -> Result<(), CliError> {
+    let pattern = std::slice::from_ref(&args.tag);
+    get::check_selectors(pattern)?;
+    let mut held = get::fetch_as_sent(client, pattern, true).await?;
+    held.retain(|tag| tag.hold.is_some());
+    if held.is_empty() {
+        note(format!("no tag of {} is held", args.tag));
+        return Ok(());
+    }
+    note(table(args, &held));
+    args.consent.ask()?;
+    let mut failed = 0;
+    for tag in &held {
+        let step = Step::of(args, tag);
+        let error = take(client, args, tag, step).await.err().map(|error| error.to_string());
+        failed += usize::from(error.is_some());
+        if output.json {
+            output.json(&json!({ "tag": tag.tag, "outcome": error.is_none().then(|| step.as_str()), "error": error }), Form::Line)?;
+        } else {
+            output.line(format!("{}: {}", tag.tag, error.as_deref().unwrap_or(step.as_str())))?;
+        }
+    }
+    if failed == 0 {
+        return Ok(());
+    }
+    let remedy = "`labkeeper get` shows which are still held; the others take `labkeeper set`";
+    Err(CliError::failed_with(ErrorCode::Held, format!("{failed} of {} tags have failed", held.len()), remedy))
+}
+
+fn table(args: &ConfirmArgs, held: &[v1::TagReading]) -> String {
+    let text = |wire: Option<v1::Value>| value::to_text(value_opt(wire).ok().flatten().as_ref());
+    let mut rows = vec![row(["TAG", "SETPOINT", "READS", "UNIT", "WILL BE"])];
+    for tag in held {
+        let reads = tag.sample.clone().filter(|sample| sample.quality() == v1::Quality::Good).and_then(|sample| sample.value);
+        let setpoint = tag.setpoint.clone().and_then(|setpoint| setpoint.value);
+        rows.push(row([&tag.tag, &text(setpoint), &text(reads), &tag.unit, Step::of(args, tag).as_str()]));
+    }
+    columns(&rows).join("\n")
+}
+
+async fn take(client: &Client, args: &ConfirmArgs, held: &v1::TagReading, step: Step) -> Result<(), CliError> {
+    release(client, args, &held.tag, step == Step::Adopt).await?;
+    let Some(setpoint) = held.setpoint.as_ref().filter(|_| step == Step::Reassert) else { return Ok(()) };
+    let request = v1::SetSetpointRequest {
+        id: new_id(),
+        tag: held.tag.clone(),
+        value: setpoint.value.clone(),
+        expected_revision: Some(setpoint.revision),
+        deadline_unix_ms: clock::now().saturating_add(client.patience()).as_millis(),
+        wait: v1::WaitLevel::Written.into(),
+        actor: args.client.actor(),
+        reason: args.reason.clone(),
+        ..Default::default()
+    };
+    let told = set::send(client, &request, WaitLevel::Written).await?;
+    // A ramp that has begun takes its time.
+    let is_under_way = told.json.state == Some(CommandState::Dispatched.as_str());
+    told.shortfall.filter(|_| !is_under_way).map_or(Ok(()), |error| Err(CliError::answered(&error)))
+}
+
+async fn release(client: &Client, args: &ConfirmArgs, tag: &str, adopt: bool) -> Result<(), CliError> {
+    let request =
+        v1::ConfirmHoldRequest { tag: tag.to_owned(), actor: args.client.actor(), reason: args.reason.clone(), id: new_id(), adopt };
+    client.call(Repeat::Harmless, async |channel, _| ClusterServiceClient::new(channel).confirm_hold(request.clone()).await).await?;
+    Ok(())
 }

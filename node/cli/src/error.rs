@@ -93,9 +93,11 @@ impl From<StartError> for CliError {
     /// What only another program, or a person, can mend is refused: the service manager then does not try it again.
     fn from(error: StartError) -> Self {
         match error.code {
-            ErrorCode::DataDirNewer | ErrorCode::ReplicaDiffers | ErrorCode::DataDirOld | ErrorCode::DataDirCopied => {
-                Self::usage(error.code, error.message, error.code.remedy())
-            }
+            ErrorCode::DataDirNewer
+            | ErrorCode::ReplicaDiffers
+            | ErrorCode::DataDirOld
+            | ErrorCode::DataDirCopied
+            | ErrorCode::SiteSucceeded => Self::usage(error.code, error.message, error.code.remedy()),
             code => Self::failed(code, error.message),
         }
     }

@@ -60,6 +60,11 @@ fn is_one_tag(texts: &[String]) -> bool {
 
 /// All pages of the tags that the globs select.
 pub(super) async fn fetch(client: &Client, tags: &[String], linearizable: bool) -> Result<Vec<Reading>, CliError> {
+    fetch_as_sent(client, tags, linearizable).await?.into_iter().map(Reading::try_from).collect()
+}
+
+/// As [`fetch`], in the form of the wire.
+pub(super) async fn fetch_as_sent(client: &Client, tags: &[String], linearizable: bool) -> Result<Vec<v1::TagReading>, CliError> {
     let mut request = v1::GetTagsRequest { selectors: tags.to_vec(), linearizable, page_size: PAGE, ..Default::default() };
     let mut readings = vec![];
     loop {
@@ -78,7 +83,7 @@ pub(super) async fn fetch(client: &Client, tags: &[String], linearizable: bool) 
     if readings.is_empty() {
         return Err(CliError::failed(ErrorCode::UnknownTag, format!("no tag matches {}", tags.join(" "))));
     }
-    readings.into_iter().map(Reading::try_from).collect()
+    Ok(readings)
 }
 
 #[cfg(test)]

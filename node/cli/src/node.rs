@@ -4,7 +4,11 @@ use super::error::CliError;
 use super::parent;
 use labkeeper_config::NodeConfig;
 use labkeeper_host::StartError;
-use std::path::PathBuf;
+use labkeeper_machine::{Machine, NodeInfo, Succession};
+use labkeeper_model::NodeId;
+use labkeeper_proto::v1;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 
 /// What runs a node until it is told to stop.
@@ -17,6 +21,41 @@ pub struct NodeProgram {
     pub run: RunNode,
     /// Opens its data directory, for as long as what is returned lives.
     pub open: fn(&NodeConfig) -> Result<Box<dyn NodeData>, StartError>,
+    /// Restores the bytes of a backup in memory, or says what is wrong with them.
+    pub verify_backup: fn(&[u8]) -> Result<Backup, String>,
+    /// Writes a backup, which gets its name once it is verified.
+    pub save_backup: fn(&Path, &v1::BackupRecord) -> std::io::Result<()>,
+}
+
+/// A backup, and the state in it.
+pub(super) type Backup = (v1::BackupRecord, Machine);
+
+/// Work on a node's disk.
+pub type Later<'a, T> = Pin<Box<dyn Future<Output = Result<T, StartError>> + 'a>>;
+
+/// What a node's whole log says.
+pub struct OwnLog {
+    /// The state behind its last entry.
+    pub machine: Machine,
+    /// That entry.
+    pub end: v1::GetLogEndResponse,
+    /// Who votes: two sets while that was being changed.
+    pub votes: Vec<BTreeSet<NodeId>>,
+}
+
+/// Which node a command about this machine's node means.
+#[derive(Debug, clap::Args)]
+pub(super) struct OwnNode {
+    /// What only this machine knows [default: node.toml if it is there, else /etc/labkeeper/node.toml]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl OwnNode {
+    pub(super) fn load(&self) -> Result<NodeConfig, CliError> {
+        let (here, installed) = (Path::new("node.toml"), Path::new("/etc/labkeeper/node.toml"));
+        Ok(NodeConfig::load(self.config.as_deref().unwrap_or(if here.exists() { here } else { installed }))?)
+    }
 }
 
 /// What a node has on its disk.
@@ -28,6 +67,14 @@ pub trait NodeData: Send + Sync {
     /// # Errors
     /// The disk's.
     fn begin_anew(&self, to: &str) -> Result<PathBuf, StartError>;
+    /// The node as it declares itself.
+    fn node(&self) -> NodeInfo;
+    /// The address of a node of the site that has taken the place of its own, if it has heard of one.
+    fn succeeded_at(&self) -> Option<String>;
+    /// Applies its log to the end.
+    fn replay(&self) -> Later<'_, OwnLog>;
+    /// Makes it the only node of a site that goes on from a state. Says where its former log is kept, if it had one.
+    fn succeed(self: Box<Self>, machine: &mut Machine, succession: Succession) -> Later<'_, Option<PathBuf>>;
 }
 
 /// Arguments of `node`.

@@ -75,6 +75,24 @@ pub(super) fn note(text: impl AsRef<str>) {
     let _ = writeln!(std::io::stderr().lock(), "{}", text.as_ref());
 }
 
+/// Asks the person at the terminal, on standard error: standard output may be read by a program.
+///
+/// # Errors
+/// The terminal is gone.
+pub(super) fn ask(question: &str) -> Result<String, CliError> {
+    let mut answer = String::new();
+    let read = write!(std::io::stderr(), "{question} ").and_then(|()| std::io::stdin().read_line(&mut answer));
+    read.map(|_| answer.trim().to_owned()).map_err(|error| CliError::internal(format!("the terminal: {error}")))
+}
+
+/// As [`ask`], for a yes.
+///
+/// # Errors
+/// As [`ask`].
+pub(super) fn agreed(question: &str) -> Result<bool, CliError> {
+    Ok(matches!(ask(&format!("{question} [y/N]"))?.as_str(), "y" | "Y" | "yes"))
+}
+
 /// Rows padded so that their columns line up, two spaces between, nothing at the ends.
 #[must_use]
 pub(super) fn columns(rows: &[Vec<String>]) -> Vec<String> {

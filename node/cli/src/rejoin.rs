@@ -10,7 +10,7 @@ use super::client::{Client, connect};
 use super::error::CliError;
 use super::failure::Failure;
 use super::identity::whoami;
-use super::node::NodeData;
+use super::node::{NodeData, OwnNode};
 use super::output::{Form, Output};
 use super::status;
 use labkeeper_config::NodeConfig;
@@ -20,7 +20,6 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
 use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
 use serde_json::json;
-use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -35,9 +34,8 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// Let the stopped node of this machine join its site as a new one; what it had is kept
 #[derive(Debug, clap::Args)]
 pub(super) struct RejoinArgs {
-    /// What only this machine knows
-    #[arg(long, value_name = "FILE", default_value = "node.toml")]
-    config: PathBuf,
+    #[command(flatten)]
+    node: OwnNode,
     /// A node of the site to join; by default, one of the seeds that belongs to the node's own
     #[arg(long, value_name = "HOST:PORT")]
     to: Option<String>,
@@ -51,14 +49,14 @@ pub(super) struct RejoinArgs {
 /// # Errors
 /// The node runs, no node of its site answers, or none can remove it.
 pub(super) async fn run(args: RejoinArgs, open: fn(&NodeConfig) -> Result<Box<dyn NodeData>, StartError>) -> Result<(), CliError> {
-    let config = NodeConfig::load(&args.config)?;
+    let config = args.node.load()?;
     // The node does not run, and does not start meanwhile.
     let data = open(&config)?;
     let Some((me, site)) = data.identity() else {
         let what = format!("{} belongs to no cluster", config.name);
         return Err(CliError::failed(ErrorCode::NotInitialised, what));
     };
-    let (to, state) = find(&config, &site, args.to).await?;
+    let (to, state) = find(&config, &site, args.to.or_else(|| data.succeeded_at())).await?;
     if state.site_id == site && (state.members.is_empty() || state.members.contains(&me)) {
         check_is_gone(&to, &config).await?;
         leave(&to, &config).await?;

@@ -65,7 +65,9 @@ fn standing(machine: &Machine, path: &TagPath, spec: &TagSpec) -> Standing {
         let has_tripped = standing.state.latched || matches!(standing.state.verdict, Some(Verdict::Tripped { .. }));
         standing.spec.stage.forces_safe() && standing.defeat().is_none() && has_tripped
     };
-    if was_driven() || machine.interlocks_of(path).any(|(_, interlock)| may_force(interlock)) {
+    if machine.is_restored(path) {
+        Standing::Held
+    } else if was_driven() || machine.interlocks_of(path).any(|(_, interlock)| may_force(interlock)) {
         Standing::Forced
     } else if machine.hold(path).is_some() {
         Standing::Held

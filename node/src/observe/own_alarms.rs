@@ -1,11 +1,11 @@
 //! What a node says about itself, as alarms: its clock is apart from the site's time, its disk is nearly full, states differ, its history has no
-//! room, its tags do not get to a broker.
+//! room, its tags do not get to a broker, its backup is old, its disk is slow.
 //!
 //! Level-triggered: what is found is compared with what the replicated state has, and said again until that agrees.
 
 use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
-use labkeeper_detect::{ClockWatch, DiskWatch, HistoryWatch, Now, apart_ms};
+use labkeeper_detect::{ClockWatch, DiskWatch, HistoryWatch, Now, SyncWatch, apart_ms};
 use labkeeper_field::ownership::tenure::Tenure;
 use labkeeper_history::files::{day_of, oldest_day};
 use labkeeper_host::clock;
@@ -28,6 +28,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const ENTRY_MAX: Duration = Duration::from_secs(1);
 /// How long one report may take; what is lost is said again at the next look.
 const ATTEMPT: Duration = Duration::from_secs(2);
+/// What the default lease leaves for a sync. A tighter timing does not make every disk a slow one.
+const SYNC_LIMIT_MIN: Duration = Duration::from_millis(40);
 
 /// What it needs from the node.
 #[derive(Clone)]
@@ -40,6 +42,8 @@ pub struct OwnAlarmsContext {
     pub config: Arc<NodeConfig>,
     /// Why its tags do not get to a broker, if they do not.
     pub unpublished: tokio::sync::watch::Receiver<Option<String>>,
+    /// Whether its last backup is too old, and why.
+    pub overdue: tokio::sync::watch::Receiver<Option<(bool, String)>>,
     /// Its history.
     pub recorder: Arc<Recorder>,
     /// Whether it has a session: a node that catches up compares nothing.
@@ -54,16 +58,24 @@ pub struct OwnAlarmsContext {
 /// None; a panic is its supervisor's to see.
 pub async fn run(context: OwnAlarmsContext, actor: Context) -> Result<(), ChildError> {
     actor.ready();
-    let Some([clock_id, disk_id, states_id, room_id, stuck_id, publish_id]) = ids(&context.config.name) else { return Ok(()) };
+    let Some([clock_id, disk_id, states_id, room_id, stuck_id, publish_id, backup_id, slow_id]) = ids(&context.config.name) else {
+        return Ok(());
+    };
     let [clock_said, disk_said, room_said] = [&clock_id, &disk_id, &room_id].map(|alarm| was_said(&context.cluster, alarm));
     let (mut clock, mut disk, mut room) = (ClockWatch::new(clock_said), DiskWatch::new(disk_said), HistoryWatch::new(room_said));
     // By how much is not said again while the alarm stands.
     let mut apart = clock_said.then_some(0.0);
+    let sync_limit = context.config.timing.lease_window().saturating_sub(context.config.timing.election_worst()).max(SYNC_LIMIT_MIN);
+    let mut syncs = SyncWatch::new(sync_limit, was_said(&context.cluster, &slow_id));
+    let slow = format!("for a minute, more than one write in a hundred has taken its disk over {sync_limit:?}: too long for the lease");
     let look = async {
         loop {
             sleep(LOOK_EVERY).await;
             let fullest = fullest([&context.config.data_dir, &context.config.history.dir]);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
+            let is_slow = syncs.handle(&context.cluster.figures().take_syncs());
+            let has_level = context.cluster.read(|machine| machine.level() >= Level::Two);
+            let overdue = context.overdue.borrow().clone().filter(|_| has_level);
             let Some(session) = *context.tenure.session().borrow() else { continue };
             apart = compared_with_others(&context, apart);
             let words = [
@@ -71,6 +83,8 @@ pub async fn run(context: OwnAlarmsContext, actor: Context) -> Result<(), ChildE
                 fullest.map(|(space, dir)| measured(space, dir, &mut disk)).map(|(found, text)| (disk_id.clone(), found, text)),
                 compared_states(&context.cluster).map(|(found, text)| (states_id.clone(), found, text)),
                 room_left(&context, &mut room).map(|(found, text)| (room_id.clone(), found, text)),
+                overdue.map(|(found, text)| (backup_id.clone(), found, text)),
+                has_level.then(|| (slow_id.clone(), is_slow, slow.clone())),
                 stuck(&context).map(|(found, text)| (stuck_id.clone(), found, text)),
                 Some(context.unpublished.borrow().clone()).map(|why| (publish_id.clone(), why.is_some(), why.unwrap_or_default())),
             ];
@@ -81,7 +95,7 @@ pub async fn run(context: OwnAlarmsContext, actor: Context) -> Result<(), ChildE
     Ok(())
 }
 
-fn ids(node: &Name) -> Option<[AlarmId; 6]> {
+fn ids(node: &Name) -> Option<[AlarmId; 8]> {
     let of_kind = |kind: &str| Some(AlarmId::system(&Name::new(kind).ok()?, node));
     Some([
         of_kind("clock")?,
@@ -90,6 +104,8 @@ fn ids(node: &Name) -> Option<[AlarmId; 6]> {
         of_kind("history-room")?,
         of_kind("not-recorded")?,
         of_kind("not-published")?,
+        of_kind("backup")?,
+        of_kind("slow-disk")?,
     ])
 }
 

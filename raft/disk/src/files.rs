@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 /// Writes a file under its name so that a power cut leaves the old one or the new one: written beside it, synced, renamed over
@@ -36,4 +37,26 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
     std::fs::create_dir_all(path)?;
     sync_dir(path)?;
     path.parent().map_or(Ok(()), |parent| if parent.as_os_str().is_empty() { Ok(()) } else { sync_dir(parent) })
+}
+
+/// As [`write()`], for a file that only its owner may read, and that gets its name only if `check` takes what is read back. A failure leaves
+/// nothing behind.
+///
+/// # Errors
+/// The operating system's, or that of `check`.
+pub fn write_checked(path: &Path, bytes: &[u8], check: impl FnOnce(&[u8]) -> io::Result<()>) -> io::Result<()> {
+    // Synced piece by piece, so that the log's own sync on the same disk never waits behind more: 3 ms at 400 MB/s.
+    const PIECE_BYTES: usize = 1 << 20;
+    if path.metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(io::Error::other("it is no plain file"));
+    }
+    let mut beside = path.as_os_str().to_owned();
+    beside.push(".part");
+    // Left by a crash, if it is there.
+    let _ = std::fs::remove_file(&beside);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
+    let written = bytes.chunks(PIECE_BYTES).try_for_each(|piece| file.write_all(piece).and_then(|()| file.sync_data()));
+    let named = written.and_then(|()| check(&std::fs::read(&beside)?)).and_then(|()| std::fs::rename(&beside, path));
+    named.inspect_err(|_| drop(std::fs::remove_file(&beside)))?;
+    sync_dir(path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))
 }

@@ -19,6 +19,8 @@ pub struct Dump {
     pub level: Level,
     /// The site's identity; `None` before it is founded.
     pub site_id: Option<[u8; 16]>,
+    /// The sites that it has taken the place of, oldest first.
+    pub predecessors: Vec<crate::Predecessor>,
     /// The declaration in force.
     pub site: Arc<SiteSpec>,
     /// Its version; 0 before the first.

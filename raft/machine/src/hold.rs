@@ -43,6 +43,9 @@ impl Machine {
     }
 
     fn why_hold(&self, path: &TagPath, device: &DeviceSpec, tag: &TagSpec, (former, cause): (Epoch, Cause)) -> Option<HoldReason> {
+        if self.is_restored(path) {
+            return Some(HoldReason::Restored);
+        }
         if tag.dangerous && device.fencing.rung() == Rung::F1 && cause.is_unplanned() {
             return Some(HoldReason::Dangerous);
         }

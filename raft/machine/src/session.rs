@@ -131,7 +131,7 @@ impl Machine {
     }
 
     /// Ends a session that is alive, and hands on what was owned under it.
-    fn close(&mut self, node: NodeId, cause: Cause, effects: &mut Vec<Effect>) {
+    pub(crate) fn close(&mut self, node: NodeId, cause: Cause, effects: &mut Vec<Effect>) {
         let Some(session) = self.sessions.get_mut(&node) else { return };
         (session.alive, session.ended) = (false, Some(self.time));
         let (last_renewal, ended) = (session.renewed, session.id);

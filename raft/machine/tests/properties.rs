@@ -97,6 +97,42 @@ proptest! {
         play(entries, |_, _| Ok(()))?;
     }
 
+    /// Whatever state a site is lost in, its successor is sound; and one that is old does nothing by itself.
+    #[test]
+    fn a_site_can_take_the_place_of_any_other(
+        entries in prop_oneof![history(MILLIS_STEP_OLD), tenure_history(), control_history(), alarm_history(), operate_history()],
+        from_backup in any::<bool>(),
+        minutes in 59_u64..63,
+    ) {
+        use labkeeper_machine::{Level, Source, Succession};
+        let mut machine = Machine::new();
+        entries.into_iter().for_each(|(stamp, command)| drop(machine.apply(stamp, command)));
+        let before = machine.dump();
+        let Some(node) = before.nodes.values().next().cloned() else { return Ok(()) };
+        let time = before.time.saturating_add(std::time::Duration::from_secs(60 * minutes));
+        let source = if from_backup { Source::Backup } else { Source::Log };
+        let succession = Succession { source, site_id: [0xee; 16], node, level: Level::NEWEST, actor: "ann".into() };
+        machine.succeed(Stamp { index: before.applied + 1, time, term: before.term + 1 }, succession);
+        let after = machine.dump();
+        prop_assert_eq!((machine.violations(), machine.audit_breach()), (vec![], None));
+        prop_assert_eq!((machine.first_site_id(), after.nodes.len(), after.sessions.len()), (before.site_id, 1, 0));
+        prop_assert!(before.ownerships.iter().all(|(segment, then)| after.ownerships[segment].epoch > then.epoch + 5_000_000));
+        prop_assert_eq!((&before.interlocks, before.deeds.len()), (&after.interlocks, after.deeds.len()));
+        if from_backup || minutes > 60 {
+            for (tag, then) in &before.setpoints {
+                let is_writable = after.site.tag(tag).is_some_and(|(_, spec)| spec.access.is_writable());
+                prop_assert_eq!((machine.is_restored(tag), after.setpoints[tag].revision), (is_writable, then.revision + 1_000));
+            }
+            for (id, then) in before.alarms.records().iter().filter(|(id, then)| id.area() != "system" && then.occurrence > 0) {
+                prop_assert_eq!(after.alarms.records()[id].occurrence, then.occurrence + 1_000);
+            }
+            prop_assert!(after.site.segments.keys().all(|segment| machine.outstanding(segment.as_str()).next().is_none()));
+            prop_assert!(after.authority.held.is_empty() && after.operate.ramps.is_empty());
+        } else {
+            prop_assert_eq!((&before.setpoints, &before.operate), (&after.setpoints, &after.operate));
+        }
+    }
+
     /// Deterministic, and a snapshot at any point, in the middle of an entry too, leaves no trace.
     #[test]
     fn a_restored_machine_goes_on_as_if_it_had_never_stopped(

@@ -48,6 +48,7 @@ pub(super) fn hold_to_wire(tag: &TagPath, hold: &Hold) -> v1::HoldRecord {
     v1::HoldRecord {
         tag: tag.to_string(),
         dangerous: hold.reason == HoldReason::Dangerous,
+        restored: hold.reason == HoldReason::Restored,
         epoch: hold.epoch,
         since_unix_ns: hold.since.0,
         actual: hold.actual.as_ref().map(Into::into),
@@ -56,7 +57,11 @@ pub(super) fn hold_to_wire(tag: &TagPath, hold: &Hold) -> v1::HoldRecord {
 
 /// A held tag as it was stored.
 pub(super) fn hold_from_wire(record: v1::HoldRecord) -> Result<(TagPath, Hold), ConvertError> {
-    let reason = if record.dangerous { HoldReason::Dangerous } else { HoldReason::Policy };
+    let reason = match (record.restored, record.dangerous) {
+        (true, _) => HoldReason::Restored,
+        (false, true) => HoldReason::Dangerous,
+        (false, false) => HoldReason::Policy,
+    };
     let hold = Hold { reason, epoch: record.epoch, since: Timestamp(record.since_unix_ns), actual: value_opt(record.actual)? };
     Ok((tag_path("holds.tag", &record.tag)?, hold))
 }
@@ -99,5 +104,5 @@ pub(super) fn quarantine_from_wire(record: v1::QuarantineRecord) -> Result<(Name
 }
 
 pub(super) fn release_to_wire(tag: &TagPath, actor: &str, reason: &str) -> v1::ReleaseHold {
-    v1::ReleaseHold { tag: tag.to_string(), actor: actor.to_owned(), reason: reason.to_owned() }
+    v1::ReleaseHold { tag: tag.to_string(), actor: actor.to_owned(), reason: reason.to_owned(), adopt: None }
 }

@@ -12,7 +12,7 @@ use super::tenure::{
 use super::{alarms, authority, interlocks, notices, operate};
 use bytes::Bytes;
 use labkeeper_machine::chain::{Hash, ORIGIN};
-use labkeeper_machine::{AuditEntry, Departures, Dump, Level, Setpoint};
+use labkeeper_machine::{AuditEntry, Departures, Dump, Level, Predecessor, Setpoint};
 use labkeeper_model::{TagPath, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id, command_state, required, tag_path, uuid};
 use labkeeper_proto::v1;
@@ -63,6 +63,7 @@ pub fn encode(dump: &Dump) -> Bytes {
         audit_next: dump.audit_next,
         audit_anchor: dump.audit_anchor.to_vec(),
         sessions: sessions_to_wire(&dump.sessions),
+        predecessors: dump.predecessors.iter().map(predecessor_to_wire).collect(),
         last_session_id: dump.last_session,
         draining_ids: dump.draining.iter().copied().collect(),
         reach: words_to_wire(&dump.words),
@@ -107,6 +108,7 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         nodes: all(snapshot.nodes, |state| Ok((state.id, node_from_wire(required("nodes.node", state.node)?)?)))?,
         ownerships: all(snapshot.ownerships, ownership_from_wire)?,
         sessions: all(snapshot.sessions, session_from_wire)?,
+        predecessors: all(snapshot.predecessors, predecessor_from_wire)?,
         last_session: snapshot.last_session_id,
         draining: snapshot.draining_ids.into_iter().collect(),
         words: words_from_wire(snapshot.reach),
@@ -130,6 +132,14 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         running: hash("running_hash", &snapshot.running_hash)?.unwrap_or(ORIGIN),
         departures: departures_from_wire(snapshot.departures),
     })
+}
+
+fn predecessor_to_wire(site: &Predecessor) -> v1::PredecessorRecord {
+    v1::PredecessorRecord { site_id: site.site_id.to_vec(), addresses: site.addresses.clone() }
+}
+
+fn predecessor_from_wire(record: v1::PredecessorRecord) -> Result<Predecessor, ConvertError> {
+    Ok(Predecessor { site_id: uuid("predecessors.site_id", &record.site_id)?, addresses: record.addresses })
 }
 
 fn all<W, M, C: FromIterator<M>>(wire: Vec<W>, convert: impl Fn(W) -> Result<M, ConvertError>) -> Result<C, ConvertError> {

@@ -11,6 +11,7 @@ use crate::status::Role;
 use crate::types::{self, ReadKind};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use labkeeper_machine::NodeInfo;
 use labkeeper_model::NodeId;
 use openraft::ChangeMembers;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -64,7 +65,7 @@ impl Cluster {
         let Ok(member) = self.leading() else { return Ok(()) };
         self.remember(member);
         if self.view(member).and_then(|view| view.due()).is_none() {
-            return Ok(());
+            return self.make_way(member).await;
         }
         // A new leader may not have applied yet what the site decided before: it would drop who was just admitted.
         if self.read_barrier(ReadKind::ReadIndex, Instant::now() + STEP_MAX).await.is_err() {
@@ -79,6 +80,18 @@ impl Cluster {
             Change::Drop(nodes) => ChangeMembers::RemoveNodes(nodes),
         };
         self.change_members(member, change).await
+    }
+
+    /// A node with a slow disk, and after that a witness, leads only while nobody else can: every command passes the leader.
+    async fn make_way(&self, member: &Member) -> Result<(), ClusterError> {
+        let Some(view) = self.view(member) else { return Ok(()) };
+        let better = self.read(|machine| {
+            let against = |node: &NodeInfo| (machine.has_slow_disk(&node.name), node.reach.is_empty());
+            view.better_leader(|id| machine.nodes().get(&id).map_or((true, true), against))
+        });
+        let Some(to) = better else { return Ok(()) };
+        tracing::info!(to, "handing leadership to a node that is better fit for it");
+        self.transfer(to).await.map(drop)
     }
 
     /// Remembers what each node has confirmed. Committed entries alone: others may be taken back from it.

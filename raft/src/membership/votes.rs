@@ -61,6 +61,12 @@ impl View {
         (more.len() > votes.len()).then_some(Change::Votes(more))
     }
 
+    /// The voter that should lead instead, if one is ready that has less against it. Equals never hand over, so leadership comes to rest.
+    pub(super) fn better_leader<R: Ord>(&self, against: impl Fn(NodeId) -> R) -> Option<NodeId> {
+        let [votes] = &self.votes[..] else { return None };
+        votes.intersection(&self.ready).copied().min_by_key(|id| against(*id)).filter(|id| against(*id) < against(self.leader))
+    }
+
     /// The same with every node there and up to date.
     pub(super) fn when_all_are_ready(&self) -> Self {
         Self { ready: self.votes.iter().flatten().chain(&self.learners).copied().collect(), ..self.clone() }

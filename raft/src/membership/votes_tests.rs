@@ -99,3 +99,12 @@ fn every_state_comes_to_rest_with_votes_where_they_should_be() {
         }
     }
 }
+
+#[test]
+fn leadership_goes_to_a_ready_voter_with_less_against_it_and_rests_there() {
+    let view =
+        |ready: &[NodeId]| View { leader: 1, votes: vec![[1, 2, 3].into()], ready: ready.iter().copied().collect(), ..View::default() };
+    assert_eq!(view(&[1, 3, 4]).better_leader(|id| id == 1), Some(3));
+    assert_eq!(view(&[1, 4]).better_leader(|id| id == 1), None, "the only other one has no vote");
+    assert_eq!(view(&[1, 2, 3]).better_leader(|_| true), None, "all disks are slow");
+}

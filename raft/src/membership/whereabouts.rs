@@ -17,6 +17,18 @@ impl Cluster {
         futures::future::join_all(seeds.iter().map(|seed| self.ask_seed(seed))).await;
     }
 
+    /// The first of this node's seeds at which another node answers that belongs to a site.
+    pub async fn seed_with_a_site(&self) -> Option<String> {
+        for seed in &self.shared.options.seeds {
+            let Ok(mut peer) = self.peer(seed) else { continue };
+            let state = call(seed, ANSWER_MAX, peer.get_node_state(v1::GetNodeStateRequest {})).await;
+            if state.is_ok_and(|state| !state.site_id.is_empty() && state.instance != uuid_text(self.instance())) {
+                return Some(seed.clone());
+            }
+        }
+        None
+    }
+
     async fn ask_seed(&self, seed: &str) {
         let Ok(mut peer) = self.peer(seed) else { return };
         let Ok(state) = call(seed, ANSWER_MAX, peer.get_node_state(v1::GetNodeStateRequest {})).await else { return };

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The newest format that this version reads.
-const FORMAT: u32 = Level::NEWEST.number();
+pub const FORMAT: u32 = Level::NEWEST.number();
 
 /// Who a node is, for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,8 +52,10 @@ impl DataDir {
     /// Every [`OpenError`] but those about consensus itself.
     pub fn open(path: &Path, name: &Name) -> Result<Self, OpenError> {
         let dir = Self::open_to_leave(path, name)?;
-        let condemned = dir.record.lock().condemned;
-        if condemned { Err(OpenError::Differs { path: path.into() }) } else { Ok(dir) }
+        if let Some(address) = dir.succeeded_at() {
+            return Err(OpenError::Succeeded { path: path.into(), address });
+        }
+        if dir.is_condemned() { Err(OpenError::Differs { path: path.into() }) } else { Ok(dir) }
     }
 
     /// As [`DataDir::open`], for [`DataDir::begin_anew`]: a directory that is never to run again is opened too.
@@ -63,6 +65,7 @@ impl DataDir {
     pub fn open_to_leave(path: &Path, name: &Name) -> Result<Self, OpenError> {
         files::create_dir(path).map_err(|e| OpenError::io(path, &e))?;
         let lock = lock(path)?;
+        move_in(path).map_err(|e| OpenError::io(path, &e))?;
         let record = match read_identity(path) {
             Ok(Some(record)) => record,
             Ok(None) if path.join("log").exists() => return Err(set_aside(path, "the identity file is missing")),
@@ -117,14 +120,7 @@ impl DataDir {
     /// # Errors
     /// The operating system's.
     pub fn raise(&self, level: Level) -> Result<(), OpenError> {
-        let mut record = self.record.lock();
-        if record.format >= level.number() {
-            return Ok(());
-        }
-        let raised = v1::DataDirRecord { format: level.number(), ..record.clone() };
-        write_identity(&self.path, &raised).map_err(|e| OpenError::io(&self.path, &e))?;
-        *record = raised;
-        Ok(())
+        if self.level() >= level { Ok(()) } else { self.rewrite(|record| record.format = record.format.max(level.number())) }
     }
 
     /// Writes down that what is in the directory differs from what the majority has: it is never opened again.
@@ -132,11 +128,46 @@ impl DataDir {
     /// # Errors
     /// The operating system's.
     pub fn condemn(&self) -> Result<(), OpenError> {
+        self.rewrite(|record| record.condemned = true)
+    }
+
+    pub(crate) fn is_condemned(&self) -> bool {
+        self.record.lock().condemned
+    }
+
+    /// Writes down that the site of the node at an address has taken the place of this node's: it never runs over this directory again.
+    pub(crate) fn give_way_to(&self, address: &str) -> Result<(), OpenError> {
+        self.rewrite(|record| address.clone_into(&mut record.succeeded_at))
+    }
+
+    /// The address of a node of the site that has taken the place of this node's, if one has.
+    #[must_use]
+    pub fn succeeded_at(&self) -> Option<String> {
+        Some(self.record.lock().succeeded_at.clone()).filter(|address| !address.is_empty())
+    }
+
+    /// Changes the identity file, durably.
+    fn rewrite(&self, change: impl FnOnce(&mut v1::DataDirRecord)) -> Result<(), OpenError> {
         let mut record = self.record.lock();
-        let condemned = v1::DataDirRecord { condemned: true, ..record.clone() };
-        write_identity(&self.path, &condemned).map_err(|e| OpenError::io(&self.path, &e))?;
-        *record = condemned;
+        let mut changed = record.clone();
+        change(&mut changed);
+        write_identity(&self.path, &changed).map_err(|e| OpenError::io(&self.path, &e))?;
+        *record = changed;
         Ok(())
+    }
+
+    /// An empty directory within this one, in which what is to take its place is prepared.
+    pub(crate) fn draft(&self, name: &Name) -> Result<Self, OpenError> {
+        let path = self.path.join(DRAFT);
+        unless_missing(std::fs::remove_dir_all(&path)).map_err(|e| OpenError::io(&path, &e))?;
+        Self::open(&path, name)
+    }
+
+    /// Puts the draft in the place of what the node had, and says where that is kept, if it had a log. One rename decides: after a crash before it
+    /// nothing has changed, and after one behind it the next opening does the rest.
+    pub(crate) fn take(self, draft: Self) -> Result<Option<PathBuf>, OpenError> {
+        let decided = std::fs::rename(draft.path, self.path.join(DECIDED)).and_then(|()| files::sync_dir(&self.path));
+        decided.and_then(|()| move_in(&self.path)).map_err(|e| OpenError::io(&self.path, &e))
     }
 
     /// Gives the node its identity, durably. Once.
@@ -144,11 +175,7 @@ impl DataDir {
     /// # Errors
     /// The operating system's.
     pub fn settle(&self, identity: Identity) -> Result<(), OpenError> {
-        let mut record = self.record.lock();
-        let settled = v1::DataDirRecord { site_id: identity.site_id.to_vec(), node_id: identity.node_id, ..record.clone() };
-        write_identity(&self.path, &settled).map_err(|e| OpenError::io(&self.path, &e))?;
-        *record = settled;
-        Ok(())
+        self.rewrite(|record| (record.site_id, record.node_id) = (identity.site_id.to_vec(), identity.node_id))
     }
 
     /// Moves what the node had out of the way, to be kept, and lets its next start join the site of the node at `to` as a new one.
@@ -198,6 +225,40 @@ impl DataDir {
 
 /// Where a node that begins anew finds its site.
 const JOINS: &str = "joins";
+/// What makes a node the one that it is. The identity is moved last.
+const PARTS: [&str; 4] = ["log", "entries", "snapshot", "identity"];
+/// The parts of a restored or recovered site: while they are written, once they are whole, and once the former ones are out of their way.
+const DRAFT: &str = "successor.draft";
+const DECIDED: &str = "successor.decided";
+const MOVING: &str = "successor.moving";
+
+/// Finishes [`DataDir::take`], from wherever it has got to.
+fn move_in(path: &Path) -> io::Result<Option<PathBuf>> {
+    let (decided, moving) = (path.join(DECIDED), path.join(MOVING));
+    let mut kept = None;
+    if decided.exists() {
+        if PARTS.iter().any(|part| *part != "identity" && path.join(part).exists()) {
+            kept = Some(keep_as(path, "before")?);
+        }
+        unless_missing(std::fs::remove_file(path.join(JOINS)))?;
+        std::fs::rename(decided, &moving)?;
+        files::sync_dir(path)?;
+    }
+    if moving.exists() {
+        move_parts(&moving, path)?;
+        std::fs::remove_dir_all(moving)?;
+    }
+    Ok(kept)
+}
+
+fn move_parts(from: &Path, to: &Path) -> io::Result<()> {
+    PARTS.iter().try_for_each(|part| unless_missing(std::fs::rename(from.join(part), to.join(part))))?;
+    files::sync_dir(to).and_then(|()| files::sync_dir(from))
+}
+
+fn unless_missing(done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
 
 fn lock(path: &Path) -> Result<File, OpenError> {
     let file = OpenOptions::new().write(true).create(true).truncate(false).open(path.join("lock"));
@@ -250,13 +311,7 @@ fn keep_as(path: &Path, why: &str) -> io::Result<PathBuf> {
     let free = (0..).map(|n: u32| path.join(if n == 0 { format!("{why}-{seconds}") } else { format!("{why}-{seconds}-{n}") }));
     let kept = free.into_iter().find(|kept| !kept.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
     std::fs::create_dir(&kept)?;
-    for part in ["log", "entries", "snapshot", "identity"] {
-        match std::fs::rename(path.join(part), kept.join(part)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-    }
-    files::sync_dir(path)?;
+    move_parts(path, &kept)?;
     Ok(kept)
 }
 

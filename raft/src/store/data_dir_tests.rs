@@ -130,3 +130,27 @@ fn a_path_that_is_a_file_is_unusable() {
     assert_eq!(refused(&dir.path().join("file")).0, ErrorCode::DataDirUnusable);
     assert_eq!(refused(&dir.path().join("file/below")).0, ErrorCode::DataDirUnusable);
 }
+
+#[test]
+fn a_crash_at_any_step_of_a_restore_leaves_the_former_directory_or_the_new_one() {
+    let (former, new) = (Identity { node_id: 1, site_id: [1; 16] }, Identity { node_id: 9, site_id: [9; 16] });
+    let mut renames = vec![(DRAFT.to_owned(), DECIDED.to_owned())];
+    renames.extend(PARTS.map(|part| (part.to_owned(), format!("before-0/{part}"))));
+    renames.push((DECIDED.to_owned(), MOVING.to_owned()));
+    renames.extend(PARTS.map(|part| (format!("{MOVING}/{part}"), part.to_owned())));
+    for done in 0..=renames.len() {
+        let place = tempfile::tempdir().expect("a directory");
+        let path = place.path();
+        let dir = DataDir::open(path, &name("a")).expect("a directory");
+        let draft = dir.draft(&name("a")).expect("a draft");
+        for (dir, identity) in [(dir, former), (draft, new)] {
+            dir.settle(identity).expect("room");
+            PARTS[..3].iter().for_each(|part| std::fs::write(dir.path().join(part), identity.site_id).expect("room"));
+        }
+        std::fs::create_dir(path.join("before-0")).expect("room");
+        renames[..done].iter().for_each(|(from, to)| std::fs::rename(path.join(from), path.join(to)).expect("a step"));
+        let expected = if done == 0 { former } else { new };
+        assert_eq!(DataDir::open(path, &name("a")).expect("it opens").identity(), Some(expected), "after {done} steps");
+        assert!(PARTS[..3].iter().all(|part| std::fs::read(path.join(part)).expect("a part") == expected.site_id), "after {done} steps");
+    }
+}

@@ -39,10 +39,10 @@ impl TagService for Services {
     }
 
     async fn watch_tags(&self, request: Request<v1::WatchTagsRequest>) -> Result<Response<Self::WatchTagsStream>, Status> {
-        let v1::WatchTagsRequest { selectors, rate_hz_max, page_size } = request.into_inner();
+        let v1::WatchTagsRequest { selectors, rate_hz_max, page_size, columns } = request.into_inner();
         let follower = self.tags.follow(selectors, rate_hz_max)?;
         let mut response = Response::new(futures::stream::empty());
-        response.extensions_mut().insert(Ready { follower, page_size, stop: self.stop.clone() });
+        response.extensions_mut().insert(Ready { follower, page_size, columns, stop: self.stop.clone() });
         Ok(response)
     }
 }
@@ -113,7 +113,7 @@ impl ClusterService for Services {
     async fn join_cluster(&self, request: Request<v1::JoinClusterRequest>) -> Result<Response<Self::JoinClusterStream>, Status> {
         let (out, stream) = mpsc::channel(JOIN_QUEUE);
         let membership = self.membership.clone();
-        tokio::spawn(async move { membership.join(&request.get_ref().to, &out).await });
+        tokio::spawn(async move { membership.enter(request.into_inner(), &out).await });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 

@@ -11,8 +11,10 @@ mod history;
 mod notices;
 mod peer;
 mod ready;
+mod recovery;
 mod tree;
 mod turns;
+mod web;
 
 use crate::cluster::Membership;
 use crate::commands::Commands;
@@ -33,6 +35,7 @@ use labkeeper_proto::v1::history_service_server::HistoryServiceServer;
 use labkeeper_proto::v1::interlock_service_server::InterlockServiceServer;
 use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
+use labkeeper_proto::v1::recovery_service_server::RecoveryServiceServer;
 use labkeeper_proto::v1::site_service_server::SiteServiceServer;
 use labkeeper_proto::v1::tag_service_server::TagServiceServer;
 use labkeeper_proto::v1::tree_service_server::TreeServiceServer;
@@ -113,6 +116,8 @@ async fn serve_all(services: Services, listener: TcpListener, stop: Cancellation
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .concurrency_limit_per_connection(REQUESTS_PER_CONNECTION_MAX)
+        .accept_http1(true)
+        .layer(web::layer(&services.cluster))
         .add_service(health_service)
         .add_service(reflection_v1)
         .add_service(reflection_v1alpha)
@@ -123,6 +128,7 @@ async fn serve_all(services: Services, listener: TcpListener, stop: Cancellation
         .add_service(ControlServiceServer::new(services.clone()))
         .add_service(InterlockServiceServer::new(services.clone()))
         .add_service(TreeServiceServer::new(services.clone()))
+        .add_service(RecoveryServiceServer::new(services.clone()))
         .add_service(DeviceServiceServer::new(services.clone()))
         .add_service(AlarmServiceServer::new(services.clone()))
         .add_service(AuditServiceServer::new(services.clone()))

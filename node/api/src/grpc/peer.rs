@@ -57,6 +57,10 @@ impl PeerService for Services {
         Ok(Response::new(v1::RaiseLevelToResponse { level: level.number() }))
     }
 
+    async fn compare_sites(&self, request: Request<v1::CompareSitesRequest>) -> Result<Response<v1::CompareSitesResponse>, Status> {
+        Ok(Response::new(self.cluster.serve_compare_sites(request.get_ref())))
+    }
+
     async fn compare(&self, request: Request<v1::CompareRequest>) -> Result<Response<v1::CompareResponse>, Status> {
         self.cluster.serve_compare(request.get_ref()).map(Response::new).map_err(|error| Cluster::to_status(&error))
     }

@@ -67,7 +67,9 @@ fn status(
         level: state.map_or(0, |state| state.level.max(1)),
         round_trip_ms: state.and(peers.round_trip(id)).map(|took| took.as_secs_f64() * 1e3),
         clock_ahead_ms: if raft.node_id == Some(id) { Some(0.0) } else { state.and(peers.clock(id)).map(|clock| clock.ahead_ms) },
+        unreached: names(machine, &state_or_nothing.unreached),
         disk: state_or_nothing.disk,
+        backup_unix_ms: state_or_nothing.backup_unix_ms,
         election: state_or_nothing.election,
     })
 }

@@ -98,7 +98,7 @@ async fn init(node: &NodePlan) -> Result<(), CliError> {
 async fn join(node: &NodePlan, to: &str) -> Result<(), CliError> {
     let failed = |status| CliError::from(Failure::answered(&node.grpc, &status));
     let channel = connect(&node.grpc, STEP_MAX).await?;
-    let request = v1::JoinClusterRequest { to: to.to_owned() };
+    let request = v1::JoinClusterRequest { to: to.to_owned(), ..Default::default() };
     let mut stages = ClusterServiceClient::new(channel).join_cluster(request).await.map_err(failed)?.into_inner();
     while stages.message().await.map_err(failed)?.is_some() {}
     Ok(())

@@ -61,6 +61,7 @@ pub(crate) fn hold_reason(number: i32) -> String {
 pub(super) fn hold_in_words(number: i32) -> &'static str {
     match v1::TagHoldReason::try_from(number).unwrap_or_default() {
         v1::TagHoldReason::Unspecified => "held after a takeover",
+        v1::TagHoldReason::Restored => "held since the site was restored",
         v1::TagHoldReason::Policy => "held after a takeover, as declared",
         v1::TagHoldReason::Dangerous => "held after a takeover: dangerous, and its device cannot tell an earlier owner's late write",
     }

@@ -87,6 +87,10 @@ impl Watch {
     }
 
     fn force(&mut self, tag: TagPath, safe: Value, interlock: Name) {
+        // The interlock may be last month's.
+        if self.segment.context.cluster.read(|machine| machine.is_restored(&tag)) {
+            return;
+        }
         let (Ok(device), Ok(name)) = (Name::new(tag.device()), Name::new(tag.tag())) else { return };
         let Some(handle) = self.segment.bus_of(&device).cloned() else { return };
         let spec = self.segment.site.tag(&tag).map(|(_, spec)| spec.clone());

@@ -78,6 +78,60 @@ pub(super) const TABLE: &[(ErrorCode, &str, &str, &str)] = &[
         "Give the copy an empty data_dir and a name of its own, and let it join with `labkeeper cluster join`.",
     ),
     (
+        ErrorCode::BackupInvalid,
+        "backup_invalid",
+        "The file is no backup, is damaged, or is of a newer version.",
+        "Take another copy or an earlier backup; `labkeeper backup verify FILE` checks one.",
+    ),
+    (
+        ErrorCode::BackupFailed,
+        "backup_failed",
+        "A backup cannot be written or read.",
+        "Check the path, its permissions, and the room on its disk.",
+    ),
+    (
+        ErrorCode::DataDirNotEmpty,
+        "data_dir_not_empty",
+        "The data directory belongs to a site; nothing was restored.",
+        "Give the node an empty data_dir, or add --set-aside: what it has is then kept in a folder below it.",
+    ),
+    (
+        ErrorCode::SiteAlive,
+        "site_alive",
+        "A node of the site that is to be given up still answers.",
+        "Switch it off or wipe it first: two sites must not drive the same devices.",
+    ),
+    (
+        ErrorCode::SiteSucceeded,
+        "site_succeeded",
+        "The site was recovered or restored without this node; it drives nothing and votes for nobody.",
+        "Run `labkeeper rejoin` on this machine and start the node again: it joins as a new one, and what it had is kept.",
+    ),
+    (
+        ErrorCode::RecoveryRefused,
+        "recovery_refused",
+        "Recovering here is not needed, or could lose what another survivor has; nothing was changed.",
+        "Run `labkeeper cluster recover --look` on each survivor, and recover on the newest.",
+    ),
+    (
+        ErrorCode::RestartRefused,
+        "restart_refused",
+        "Another node is not ready, or has the turn to restart; nothing was restarted.",
+        "Try again when `labkeeper cluster status` shows all nodes, and none of them drained.",
+    ),
+    (
+        ErrorCode::RestartFailed,
+        "restart_failed",
+        "The node was drained, and has not come back ready.",
+        "Look at its log; once it runs, `labkeeper cluster undrain NODE` gives it segments again.",
+    ),
+    (
+        ErrorCode::PassphraseWrong,
+        "passphrase_wrong",
+        "The passphrase for the keys in a backup is missing, too short or wrong.",
+        "Give the one that the backup was made with, or restore without --keys.",
+    ),
+    (
         ErrorCode::SiteInvalid,
         "site_invalid",
         "The site's declaration has an error; nothing of it was applied.",
@@ -252,6 +306,7 @@ pub(super) const TABLE: &[(ErrorCode, &str, &str, &str)] = &[
         "Select again, for the value that is meant.",
     ),
     (ErrorCode::SelectionNotTaken, "selection_not_taken", "The tag is written without a selection.", "Leave the selection out."),
+    (ErrorCode::WrongUnit, "wrong_unit", "The value's unit is not the tag's.", "Convert the value to the unit that the message names."),
     (
         ErrorCode::ControlTaken,
         "control_taken",

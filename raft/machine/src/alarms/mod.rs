@@ -133,6 +133,14 @@ pub enum AlarmCommand {
 }
 
 impl Machine {
+    /// Passes over so many occurrences of each alarm that has had one.
+    pub(crate) fn skip_occurrences(&mut self, count: u64) {
+        for (id, mut alarm) in self.alarms.records().clone().into_iter().filter(|(_, alarm)| alarm.occurrence > 0) {
+            Arc::make_mut(&mut alarm).occurrence = alarm.occurrence.saturating_add(count);
+            self.alarms.insert(id, alarm);
+        }
+    }
+
     pub(crate) fn alarms_command(&mut self, command: AlarmCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         match command {
             AlarmCommand::Report { node, segment, epoch, words } => self.report_conditions(node, &segment, epoch, words, effects),

@@ -10,6 +10,7 @@
 //! | `system/clock/NODE`, `system/disk/NODE` | the node says so of itself |
 //! | `system/states/NODE` | the node finds that states differ, and no majority has one; from level 2 on |
 //! | `system/history-room/NODE`, `system/not-recorded/NODE` | the node says so of its history; from level 2 on |
+//! | `system/backup/NODE`, `system/slow-disk/NODE` | the node says that its backup is old, or its disk slow; from level 2 on |
 //! | `system/not-published/NODE` | the node says that a broker does not take its tags; from level 2 on |
 //!
 //! Others (interlocks, notices) are raised by the part of the state that knows of them.
@@ -28,7 +29,7 @@ use std::time::Duration;
 const KEEPER_DELAY: Duration = Duration::from_secs(5);
 /// Most commands of unknown outcome that have an alarm each: more than anybody has ever looked into. What is beyond is in the audit.
 pub const OUTCOMES_MAX: usize = 1_000;
-/// Most words of a node about itself in one report: it knows of five kinds.
+/// Most words of a node about itself in one report: it knows of eight kinds.
 const SYSTEM_WORDS_MAX: usize = 16;
 
 const NODE_LOST: &str = "node-lost";
@@ -42,8 +43,10 @@ const OF_NODES: [&str; 2] = ["clock", "disk"];
 const STATES: &str = "states";
 /// Nothing of what is measured is kept.
 const NOT_RECORDED: &str = "not-recorded";
+/// Its disk is too slow for its lease.
+const SLOW_DISK: &str = "slow-disk";
 /// What it may say from level 2 on.
-const OF_NODES_LATER: [&str; 4] = [STATES, NOT_RECORDED, "history-room", "not-published"];
+const OF_NODES_LATER: [&str; 6] = [STATES, NOT_RECORDED, "history-room", "not-published", "backup", SLOW_DISK];
 
 /// The kind of a system alarm; empty for any other.
 fn kind(id: &AlarmId) -> &str {
@@ -97,6 +100,21 @@ impl Machine {
             Some((NO_KEEPER, segment)) => self.has_segment(segment),
             Some((NO_QUORUM, _)) => Self::no_quorum_alarm().as_ref() == Some(id),
             _ => false,
+        }
+    }
+
+    /// Whether a node says that its disk is too slow for its lease.
+    #[must_use]
+    pub fn has_slow_disk(&self, node: &Name) -> bool {
+        id(SLOW_DISK, node.as_str()).and_then(|alarm| self.alarms.get(&alarm)).is_some_and(|alarm| alarm.told().active.is_some())
+    }
+
+    /// Clears what nodes have said of themselves, when all of them are gone: nobody else would.
+    pub(crate) fn clear_words_of_nodes(&mut self, effects: &mut Vec<Effect>) {
+        for kind in OF_NODES.iter().chain(&OF_NODES_LATER) {
+            for alarm in self.alarms.below(&format!("system/{kind}/")) {
+                self.raise_internal(&alarm, false, priority(&alarm), "", effects);
+            }
         }
     }
 

@@ -100,6 +100,11 @@ pub struct Outbox {
 }
 
 impl Outbox {
+    /// Forgets the messages that wait.
+    pub(crate) fn drop_pending(&mut self) {
+        self.pending.clear();
+    }
+
     /// From the parts of a dump. Of too many, the newest are kept.
     #[must_use]
     pub fn restore(pending: Vec<Pending>, last: u64, given_up: Vec<Pending>, routes: BTreeMap<Name, RouteRecord>) -> Self {

@@ -86,6 +86,8 @@ pub enum HoldReason {
     Policy,
     /// It is dangerous, and only the lease keeps a lost owner's late write away from its device.
     Dangerous,
+    /// The site was restored: its setpoint and its safe value may be old. Not even an interlock drives it.
+    Restored,
 }
 
 impl HoldReason {
@@ -93,6 +95,7 @@ impl HoldReason {
     #[must_use]
     pub const fn in_words(self) -> &'static str {
         match self {
+            Self::Restored => "as an older state of the site had it, which was restored",
             Self::Policy => "declared to be held after a takeover",
             Self::Dangerous => "dangerous, and nothing but the lease keeps a lost owner's late write away",
         }

@@ -71,7 +71,8 @@ export function noticesOfTag({ unit, labels, hold, drift }: TagReading): string[
   const notices: string[] = [];
   if (hold) {
     const why = hold.reason === TagHoldReason.DANGEROUS ? 'It is dangerous, and only the lease keeps a lost node’s late write away.' : '';
-    notices.push(`Held since a takeover: it takes no setpoints before somebody has looked. ${why}`.trim());
+    const since = hold.reason === TagHoldReason.RESTORED ? 'restore' : 'takeover';
+    notices.push(`Held since a ${since}: it takes no setpoints before somebody has looked. ${why}`.trim());
   }
   if (drift) {
     const actual = `${formatValue(drift.actual, labels)} ${formatUnit(unit)}`.trim();

@@ -1,0 +1,45 @@
+//! What a site is brought back from: backups, and where a node's log ends.
+
+use super::Services;
+use crate::error::ApiError;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::recovery_service_server::RecoveryService;
+use labkeeper_raft::backup;
+use tokio::sync::Semaphore;
+use tonic::{Request, Response, Status};
+
+/// Bytes of a piece: a quarter of a second at 2 Mbit/s.
+const PIECE_BYTES: usize = 64 << 10;
+/// Backups that are made or on their way: four of the largest are 140 MB.
+static UNDER_WAY: Semaphore = Semaphore::const_new(4);
+
+#[tonic::async_trait]
+impl RecoveryService for Services {
+    type GetBackupStream = BoxStream<'static, Result<v1::GetBackupResponse, Status>>;
+
+    async fn get_backup(&self, _: Request<v1::GetBackupRequest>) -> Result<Response<Self::GetBackupStream>, Status> {
+        self.cluster.read(|machine| machine.site_id()).ok_or_else(no_site)?;
+        let turn = UNDER_WAY.try_acquire().map_err(|_| ApiError::new(ErrorCode::Overloaded, "other backups are under way at this node"))?;
+        let made = async {
+            let record = self.cluster.backup().await?;
+            std::io::Result::Ok(tokio::task::spawn_blocking(move || backup::encode(&record)).await?)
+        };
+        let file = made.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        let pieces = (0..file.len()).step_by(PIECE_BYTES).map(move |from| {
+            let _until_the_last_piece = &turn;
+            v1::GetBackupResponse { data: file[from..file.len().min(from + PIECE_BYTES)].to_vec(), total_bytes: file.len() as u64 }
+        });
+        Ok(Response::new(futures::stream::iter(pieces).map(Ok).boxed()))
+    }
+
+    async fn get_log_end(&self, _: Request<v1::GetLogEndRequest>) -> Result<Response<v1::GetLogEndResponse>, Status> {
+        Ok(Response::new(self.cluster.log_end().await.ok_or_else(no_site)?))
+    }
+}
+
+fn no_site() -> ApiError {
+    ApiError::new(ErrorCode::NotInitialised, "this node belongs to no cluster")
+}

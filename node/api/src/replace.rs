@@ -1,0 +1,92 @@
+//! A new machine takes the place of one of the site's nodes, dead or alive, under its name.
+//!
+//! ```text
+//!   joins as NAME-new, has the log ──► NAME is removed: one joint change moves its vote ──► NAME-new calls itself NAME
+//! ```
+//!
+//! So the site never has fewer votes than before. Each step is one that the site knows anyway, and asking again goes on where it ended.
+
+use crate::cluster::Membership;
+use crate::error::ApiError;
+use crate::wire::cluster_error;
+use labkeeper_machine::NodeInfo;
+use labkeeper_model::{ErrorCode, Name};
+use labkeeper_proto::v1;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+/// How long the new node's session is waited for, so that it can take the other's segments: it asks dead members for a second, then commits.
+const SESSION_MAX: Duration = Duration::from_secs(10);
+/// How much of a name is in the provisional one, which has to be a name too.
+const STEM_LEN: usize = 32;
+
+type Progress = mpsc::Sender<Result<v1::JoinClusterResponse, tonic::Status>>;
+
+impl Membership {
+    /// Joins, in another node's place if that is asked for, and tells of each stage.
+    pub(crate) async fn enter(&self, request: v1::JoinClusterRequest, out: &Progress) {
+        if request.replaces.is_empty() {
+            return self.join(&request.to, out).await;
+        }
+        if let Err(error) = self.replace(request, out).await {
+            let _ = out.send(Err(error)).await;
+        }
+    }
+
+    async fn replace(&self, mut request: v1::JoinClusterRequest, out: &Progress) -> Result<(), tonic::Status> {
+        let name = self.me.name.as_str();
+        let stand_in = self.stand_in(&request.replaces)?;
+        if request.to.is_empty() {
+            let nobody = || ApiError::new(ErrorCode::SeedUnreachable, "no node of a site answers at this node's seeds; name one with --to");
+            request.to = self.cluster.seed_with_a_site().await.ok_or_else(nobody)?;
+        }
+        let (stages, mut told) = mpsc::channel(out.max_capacity());
+        let joining = async move { stand_in.join(&request.to, &stages).await };
+        let telling = async {
+            while let Some(stage) = told.recv().await {
+                // What a join says about votes does not hold for a replacement. A client that is gone needs no stages.
+                let _ = out.try_send(Ok(v1::JoinClusterResponse { message: String::new(), ..stage? }));
+            }
+            Ok::<_, tonic::Status>(())
+        };
+        tokio::join!(joining, telling).1?;
+
+        let node_id = self.cluster.identity().map_or(0, |identity| identity.node_id);
+        let _ = timeout(SESSION_MAX, self.has_session(node_id)).await;
+        if self.bearer().is_some_and(|instance| instance != self.me.instance) {
+            self.leave(name, &format!("the new {name}")).await?;
+        }
+        self.cluster.announce(self.me.clone()).await.map_err(cluster_error)?;
+        let message = format!("it is {name} now, as node {node_id}; the former one is removed");
+        let _ = out.send(Ok(v1::JoinClusterResponse { stage: "replaced".to_owned(), node_id, message })).await;
+        Ok(())
+    }
+
+    /// This node under its provisional name.
+    fn stand_in(&self, replaced: &str) -> Result<Self, ApiError> {
+        let name = self.me.name.as_str();
+        if replaced != name {
+            let what = format!("this node is {name}; to replace {replaced}, its node.toml must give it that name");
+            return Err(ApiError::new(ErrorCode::BadRequest, what));
+        }
+        if self.bearer() == Some(self.me.instance) {
+            return Err(ApiError::new(
+                ErrorCode::AlreadyInitialised,
+                format!("this is the site's {name}; --endpoint names the new machine"),
+            ));
+        }
+        let name = Name::new(&format!("{name:.STEM_LEN$}-new")).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        Ok(Self { me: NodeInfo { name, ..self.me.clone() }, ..self.clone() })
+    }
+
+    /// The instance that has this node's name in the site.
+    fn bearer(&self) -> Option<[u8; 16]> {
+        self.cluster.read(|machine| machine.node_by_name(self.me.name.as_str()).map(|(_, node)| node.instance))
+    }
+
+    async fn has_session(&self, node_id: u64) {
+        let mut applied = self.cluster.applied();
+        while self.cluster.read(|machine| machine.session(node_id).is_none()) && applied.changed().await.is_ok() {}
+    }
+}

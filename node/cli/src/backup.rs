@@ -1,0 +1,169 @@
+//! `labkeeper backup`: fetches a backup from any node, verifies one, and shows what is in it.
+
+use super::client::{Client, ClientArgs, Repeat};
+use super::error::CliError;
+use super::node::{Backup, NodeProgram};
+use super::output::{Form, Output, note, row};
+use super::value;
+use labkeeper_config::to_toml;
+use labkeeper_host::clock;
+use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_proto::convert::uuid_text;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::recovery_service_client::RecoveryServiceClient;
+use serde_json::json;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// How much of a file is read: thirty times the largest backup, so that a disk's image that is named by mistake does not fill the memory.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+/// Between two words on how far it is.
+const TELL_EVERY: Duration = Duration::from_secs(2);
+/// How long a node may think before the next is asked too: it waits 2 s for a majority, and each that is asked does all the work.
+const NEXT_AFTER: Duration = Duration::from_secs(3);
+
+/// Save the site's state in a file, from any node; verify or show such a file
+#[derive(Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true, mut_arg("timeout", |timeout| timeout.default_value("30s")))]
+pub(super) struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+    /// Where to save it; a file of that name is replaced once the new one is verified
+    #[arg(required = true)]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum BackupCommand {
+    /// Restore a backup in memory, and check its SHA-256, its state and its audit
+    Verify(FileArgs),
+    /// Print a backup's declaration, setpoints and alarms
+    Show(FileArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct FileArgs {
+    /// The backup
+    file: PathBuf,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// No node answers, the file cannot be written or read, or it is no sound backup.
+pub(super) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), CliError> {
+    match args.command {
+        Some(BackupCommand::Verify(FileArgs { file, json })) => tell(Output { json }, &file, &read(&file, program)?),
+        Some(BackupCommand::Show(FileArgs { file, json })) => show(Output { json }, &file, &read(&file, program)?),
+        None => {
+            let file = args.file.unwrap_or_default();
+            let backup = (program.verify_backup)(&fetch(&args.client).await?);
+            let backup = backup.map_err(|flaw| CliError::failed(ErrorCode::BackupInvalid, format!("what the node has sent: {flaw}")))?;
+            (program.save_backup)(&file, &backup.0).map_err(|error| unusable(&file, &error))?;
+            tell(Output { json: args.client.json }, &file, &backup)
+        }
+    }
+}
+
+/// Reads and verifies a backup.
+pub(super) fn read(file: &Path, program: NodeProgram) -> Result<Backup, CliError> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(file).and_then(|open| open.take(FILE_BYTES_MAX).read_to_end(&mut bytes)).map_err(|error| unusable(file, &error))?;
+    let code = ErrorCode::BackupInvalid;
+    (program.verify_backup)(&bytes).map_err(|flaw| CliError::usage(code, format!("{}: {flaw}", file.display()), code.remedy()))
+}
+
+fn unusable(file: &Path, error: &std::io::Error) -> CliError {
+    CliError::failed(ErrorCode::BackupFailed, format!("{}: {error}", file.display()))
+}
+
+/// The time-out is for each piece: over a thin link the whole takes minutes.
+async fn fetch(args: &ClientArgs) -> Result<Vec<u8>, CliError> {
+    let mut client = Client::new(args)?;
+    client.next_after = NEXT_AFTER;
+    let asked =
+        client.call(Repeat::Harmless, async |channel, _| RecoveryServiceClient::new(channel).get_backup(v1::GetBackupRequest {}).await);
+    let mut pieces = asked.await?.into_inner();
+    let broken = |why: &str| CliError::failed(ErrorCode::NodeUnreachable, format!("the backup broke off, and nothing was written: {why}"));
+    let (mut bytes, mut told) = (Vec::new(), Instant::now());
+    loop {
+        let piece = timeout(args.timeout, pieces.message()).await.map_err(|_| broken("the node is silent"))?;
+        let Some(piece) = piece.map_err(|status| broken(status.message()))? else { return Ok(bytes) };
+        bytes.extend(piece.data);
+        if told.elapsed() >= TELL_EVERY {
+            note(format!("{} of {} kB", bytes.len() / 1_000, piece.total_bytes / 1_000));
+            told = Instant::now();
+        }
+    }
+}
+
+/// What a backup is of, in one line.
+pub(super) fn in_words((record, state): &Backup) -> String {
+    let (time, age) = (value::time(state.time()), value::span(clock::now().saturating_since(state.time())));
+    let (site, entry, level) = (&state.site().name, state.applied(), state.level());
+    format!("site {site:?} at entry {entry}, {time} ({age} old), level {level}, made by {} with {}", record.node, record.version)
+}
+
+fn facts(file: &Path, (record, state): &Backup) -> serde_json::Value {
+    json!({
+        "file": file.display().to_string(),
+        "site": state.site().name,
+        "site_id": state.site_id().map(uuid_text),
+        "site_version": state.site_version(),
+        "log_index": state.applied(),
+        "time": value::time(state.time()),
+        "level": state.level().number(),
+        "made": value::time(Timestamp(record.made_unix_ns)),
+        "node": record.node,
+        "version": record.version,
+        "confirmed": record.confirmed,
+        "keys": !record.sealed_keys.is_empty(),
+    })
+}
+
+fn tell(output: Output, file: &Path, backup: &Backup) -> Result<(), CliError> {
+    let (record, state) = backup;
+    if !record.confirmed {
+        let age = value::span(Timestamp(record.made_unix_ns).saturating_since(state.time()));
+        note(format!("warning: {} had no majority: its state was {age} old then, and other nodes may have a newer one", record.node));
+    }
+    if output.json {
+        return output.json(&facts(file, backup), Form::Document);
+    }
+    output.line(format!("{}: verified; {}", file.display(), in_words(backup)))
+}
+
+fn show(output: Output, file: &Path, backup: &Backup) -> Result<(), CliError> {
+    let state = &backup.1;
+    let alarms = state.alarm_records().filter(|(_, alarm)| !alarm.is_at_rest());
+    if output.json {
+        let mut all = facts(file, backup);
+        all["declaration"] = to_toml(state.site()).into();
+        let setpoints = state.setpoints().map(|(tag, set)| {
+            let value = value::to_json(Some(&set.value));
+            json!({ "tag": tag.as_str(), "value": value, "revision": set.revision, "state": set.state.as_str(), "by": set.actor })
+        });
+        all["setpoints"] = setpoints.collect();
+        all["alarms"] = alarms
+            .map(|(id, alarm)| json!({ "alarm": id.as_str(), "occurrence": alarm.occurrence, "state": alarm.state().to_string() }))
+            .collect();
+        return output.json(&all, Form::Document);
+    }
+    // All but the declaration is a comment, so that the output is a site file.
+    let mut rows = vec![row(["#"]), row(["# SETPOINT", "VALUE", "STATE", "BY"])];
+    rows.extend(state.setpoints().map(|(tag, set)| {
+        row([&format!("# {tag}"), &value::to_json(Some(&set.value)).to_string(), set.state.as_str(), &set.actor.escape_debug().to_string()])
+    }));
+    rows.extend([row(["#"]), row(["# ALARM", "OCCURRENCE", "STATE"])]);
+    rows.extend(alarms.map(|(id, alarm)| row([&format!("# {id}"), &alarm.occurrence.to_string(), &alarm.state().to_string()])));
+    output.line(format!("# {}", in_words(backup)))?;
+    output.table(&rows)?;
+    output.text(&format!("\n{}", to_toml(state.site())))
+}

@@ -1,0 +1,25 @@
+//! The question before what cannot be taken back. Whoever asks has said what will be done.
+
+use super::error::CliError;
+use super::output::agreed;
+use labkeeper_model::ErrorCode;
+use std::io::IsTerminal as _;
+
+/// Whether to ask.
+#[derive(Debug, clap::Args)]
+pub(super) struct Consent {
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Consent {
+    /// # Errors
+    /// The answer is no, or nobody is there to give one.
+    pub(super) fn ask(&self) -> Result<(), CliError> {
+        if self.yes || std::io::stdin().is_terminal() && agreed("go on?")? {
+            return Ok(());
+        }
+        Err(CliError::usage(ErrorCode::BadRequest, "nothing was changed, as nobody has agreed", "give --yes if that is meant"))
+    }
+}

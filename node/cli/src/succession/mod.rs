@@ -1,0 +1,54 @@
+//! `labkeeper restore` and `labkeeper cluster recover`: the stopped node of this machine becomes the only one of a site that takes
+//! another's place.
+//!
+//! ```text
+//!   a state, from a backup or the node's log ──► none of the nodes that are given up answers ──► say what follows, ask ──► write
+//! ```
+
+pub(super) mod recover;
+pub(super) mod restore;
+
+use super::client::{ClientArgs, connect};
+use super::error::CliError;
+use super::node::NodeData;
+use super::output::{Form, Output};
+use futures::future::join_all;
+use labkeeper_machine::{Level, Machine, Source, Succession};
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::convert::uuid_text;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
+use serde_json::json;
+use std::collections::BTreeSet;
+use tokio::time::timeout;
+
+/// Refuses while a node answers at one of the addresses that belongs to a site: to the one that is given up, or to one that has taken
+/// its place already.
+async fn check_are_gone(addresses: BTreeSet<&str>, args: &ClientArgs) -> Result<(), CliError> {
+    let ask = async |address: &str| {
+        let mut peer = PeerServiceClient::new(connect(address, args.timeout).await.ok()?);
+        let state = timeout(args.timeout, peer.get_node_state(v1::GetNodeStateRequest {})).await.ok()?.ok()?.into_inner();
+        (!state.site_id.is_empty()).then(|| format!("a node of site {} answers at {address}", state.site_id))
+    };
+    let alive: Vec<String> = join_all(addresses.into_iter().map(|address| ask(address))).await.into_iter().flatten().collect();
+    if alive.is_empty() { Ok(()) } else { Err(CliError::failed(ErrorCode::SiteAlive, alive.join(", "))) }
+}
+
+/// Writes the new site, and says what is to be done next.
+async fn go_on(data: Box<dyn NodeData>, mut state: Machine, source: Source, level: Level, args: &ClientArgs) -> Result<(), CliError> {
+    let (node, site_id) = (data.node(), uuid::Uuid::new_v4().into_bytes());
+    let kept = data.succeed(&mut state, Succession { source, site_id, node: node.clone(), level, actor: args.actor() }).await?;
+    let (site_id, held, kept) = (uuid_text(site_id), state.holds_waiting().count(), kept.map(|kept| kept.display().to_string()));
+    let output = Output { json: args.json };
+    if output.json {
+        return output.json(&json!({ "node": node.name.as_str(), "site_id": site_id, "held": held, "kept": kept }), Form::Document);
+    }
+    if let Some(kept) = kept {
+        output.line(format!("what {} had is kept in {kept}", node.name))?;
+    }
+    output.line(format!("{} is the only node of site {site_id}: start it", node.name))?;
+    if held > 0 {
+        output.line(format!("then look at the held tags ({held}): labkeeper cluster confirm '**' --adopt, or --reassert"))?;
+    }
+    output.line(format!("on each other machine that has its data: labkeeper rejoin --to {}", node.grpc))
+}

@@ -1,0 +1,124 @@
+//! `labkeeper cluster recover`: a site of one from the log of a node that has survived its majority.
+//!
+//! Every other node is accounted for: it is named as lost and does not answer, or it answers and its log is no newer than this one.
+
+use super::{check_are_gone, go_on};
+use crate::client::{Client, ClientArgs, Repeat};
+use crate::consent::Consent;
+use crate::error::CliError;
+use crate::node::{NodeProgram, OwnLog, OwnNode};
+use crate::output::{Form, Output, note};
+use crate::value;
+use labkeeper_config::NodeConfig;
+use labkeeper_host::clock;
+use labkeeper_machine::{Level, NodeInfo, STALE_AFTER, Source};
+use labkeeper_model::{ErrorCode, NodeId, Timestamp};
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::recovery_service_client::RecoveryServiceClient;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Go on with the node of this machine alone, when the majority is lost for good
+#[derive(Debug, clap::Args)]
+pub(crate) struct RecoverArgs {
+    /// Only show where this node's log ends; it may be running
+    #[arg(long, conflicts_with = "lost")]
+    look: bool,
+    /// The nodes that never come back as they were. Switch them off or wipe them first
+    #[arg(long, value_name = "NODES", value_delimiter = ',', required_unless_present = "look")]
+    lost: Vec<String>,
+    #[command(flatten)]
+    node: OwnNode,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The node runs, a lost one answers, a survivor does not or has more, or the survivors are a majority.
+pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), CliError> {
+    let config = args.node.load()?;
+    let data = match (program.open)(&config) {
+        Err(error) if args.look && error.code == ErrorCode::DataDirInUse => {
+            return look(&config, ask_end(&config.advertise_grpc, &args.client).await?, &args.client);
+        }
+        opened => opened?,
+    };
+    let Some((me, _)) = data.identity() else {
+        return Err(CliError::failed(ErrorCode::NotInitialised, format!("{} belongs to no cluster", config.name)));
+    };
+    note(format!("reading the log in {}", config.data_dir.display()));
+    let log = data.replay().await?;
+    if args.look {
+        return look(&config, log.end, &args.client);
+    }
+    let lost = lost_nodes(&log, me, &args.lost)?;
+    let successor = data.succeeded_at();
+    check_are_gone(lost.values().map(|node| node.grpc.as_str()).chain(successor.as_deref()).collect(), &args.client).await?;
+    for (_, survivor) in log.machine.nodes().iter().filter(|(id, _)| **id != me && !lost.contains_key(id)) {
+        check_has_no_more(survivor, log.end, &args.client).await?;
+    }
+    note(format!("{} will go on alone from {}", config.name, in_words(log.end)));
+    note(format!("{}: switch them off or wipe them first; cut off from here, they could drive devices", args.lost.join(", ")));
+    let is_stale = clock::now().saturating_since(log.machine.time()) > STALE_AFTER;
+    note(if is_stale { "that is over an hour ago, so setpoints are held" } else { "setpoints follow their `takeover`" });
+    args.consent.ask()?;
+    go_on(data, log.machine, Source::Log, Level::NEWEST, &args.client).await
+}
+
+/// The nodes of these names, if the site cannot go on without them.
+fn lost_nodes<'a>(log: &'a OwnLog, me: NodeId, names: &[String]) -> Result<BTreeMap<NodeId, &'a NodeInfo>, CliError> {
+    let node = |name: &String| {
+        log.machine.node_by_name(name.trim()).filter(|(id, _)| *id != me).ok_or_else(|| {
+            let others: Vec<_> = log.machine.nodes().iter().filter(|(id, _)| **id != me).map(|(_, node)| node.name.as_str()).collect();
+            CliError::usage(
+                ErrorCode::UnknownNode,
+                format!("{name:?} is no other node of the site"),
+                &format!("it has {}", others.join(", ")),
+            )
+        })
+    };
+    let lost: BTreeMap<_, _> = names.iter().map(node).collect::<Result<_, _>>()?;
+    let survives = |id: &&NodeId| log.machine.nodes().contains_key(id) && !lost.contains_key(id);
+    if log.votes.iter().all(|votes: &BTreeSet<NodeId>| 2 * votes.iter().filter(survives).count() > votes.len()) {
+        let remedy = "start them, and use `labkeeper cluster replace` or `leave`; or name all that are lost";
+        return Err(CliError::failed_with(ErrorCode::RecoveryRefused, "the nodes that are left are a majority", remedy));
+    }
+    Ok(lost)
+}
+
+async fn check_has_no_more(survivor: &NodeInfo, own: v1::GetLogEndResponse, args: &ClientArgs) -> Result<(), CliError> {
+    let name = &survivor.name;
+    let end = ask_end(&survivor.grpc, args).await.map_err(|error| {
+        let what = format!("{name} is not named as lost, and does not say where its log ends ({error})");
+        CliError::failed_with(ErrorCode::RecoveryRefused, what, "start it, or add it to --lost")
+    })?;
+    if (end.term, end.index) <= (own.term, own.index) {
+        return Ok(());
+    }
+    Err(CliError::failed(ErrorCode::RecoveryRefused, format!("{name} has more: {}; this node has {}", in_words(end), in_words(own))))
+}
+
+async fn ask_end(endpoint: &str, args: &ClientArgs) -> Result<v1::GetLogEndResponse, CliError> {
+    let client = Client::of(vec![endpoint.to_owned()], args.timeout)?;
+    let end =
+        client.call(Repeat::Harmless, async |channel, _| RecoveryServiceClient::new(channel).get_log_end(v1::GetLogEndRequest {}).await);
+    Ok(end.await?.into_inner())
+}
+
+fn in_words(end: v1::GetLogEndResponse) -> String {
+    format!("term {}, entry {}, {}", end.term, end.index, value::time(Timestamp::from_millis(end.time_unix_ms)))
+}
+
+fn look(config: &NodeConfig, end: v1::GetLogEndResponse, args: &ClientArgs) -> Result<(), CliError> {
+    let output = Output { json: args.json };
+    if output.json {
+        let time = value::time(Timestamp::from_millis(end.time_unix_ms));
+        return output
+            .json(&json!({ "node": config.name.as_str(), "term": end.term, "log_index": end.index, "time": time }), Form::Document);
+    }
+    output.line(format!("{}: {}\nthe newest survivor has the highest term, and in that the highest entry", config.name, in_words(end)))
+}

@@ -1,0 +1,55 @@
+//! `labkeeper restore`: a site of one from a backup.
+
+use super::{check_are_gone, go_on};
+use crate::backup;
+use crate::client::ClientArgs;
+use crate::consent::Consent;
+use crate::error::CliError;
+use crate::node::{NodeProgram, OwnNode};
+use crate::output::note;
+use labkeeper_machine::{Level, Source};
+use labkeeper_model::ErrorCode;
+use std::path::PathBuf;
+
+/// Make the stopped node of this machine a new site, from a backup; no device is written before `cluster confirm`
+#[derive(Debug, clap::Args)]
+pub(crate) struct RestoreArgs {
+    /// The backup
+    file: PathBuf,
+    /// If the data directory belongs to a site, move that into a folder below it
+    #[arg(long)]
+    set_aside: bool,
+    /// Stay at the backup's level, so that the older version can run again
+    #[arg(long)]
+    keep_level: bool,
+    #[command(flatten)]
+    node: OwnNode,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The file is no sound backup, the node runs or has data, or a node of the site answers.
+pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), CliError> {
+    let config = args.node.load()?;
+    let backup = backup::read(&args.file, program)?;
+    let data = (program.open)(&config)?;
+    if let Some((_, site)) = data.identity().filter(|_| !args.set_aside) {
+        return Err(CliError::failed(ErrorCode::DataDirNotEmpty, format!("{} belongs to site {site}", config.data_dir.display())));
+    }
+    let state = &backup.1;
+    let addresses = state.nodes().values().map(|node| &node.grpc).chain(&config.seeds);
+    check_are_gone(addresses.map(String::as_str).collect(), &args.client).await?;
+    let level = if args.keep_level { state.level() } else { Level::NEWEST };
+    note(format!("{} will go on alone from {}", config.name, backup::in_words(&backup)));
+    note("what was done since is lost; setpoints are held; that site's other nodes end when they meet this one");
+    if level < Level::Two {
+        note("warning: at level 1 the other nodes do not end, and safe values and heartbeats are written before anybody confirms");
+    }
+    args.consent.ask()?;
+    go_on(data, backup.1, Source::Backup, level, &args.client).await
+}

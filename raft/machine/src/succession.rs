@@ -1,0 +1,153 @@
+//! A site takes the place of another: of the one in a backup, or of one that has lost its majority for good.
+//!
+//! ```text
+//!   the state ──► another identity, one node, nobody owns anything ──┬─ a log that ended within the hour: as after any takeover
+//!                                                                    └─ a backup, or an older log: nothing goes on by itself
+//! ```
+//!
+//! This is no command: no majority is there to agree on one. It is done to one copy of the state, which all later nodes get as a snapshot.
+
+use crate::audit::Deed;
+use crate::authority::Authorities;
+use crate::operate::Operation;
+use crate::reply::Effect;
+use crate::state::{Cause, CommandKind, Hold, HoldReason};
+use crate::text::{ACTOR_LEN_MAX, cut};
+use crate::{Level, Machine, NodeInfo, Stamp};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, NodeId, TagPath};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A log that ended longer ago is trusted no more than a backup: within an hour people have begun to work the devices by hand.
+pub const STALE_AFTER: Duration = Duration::from_secs(3_600);
+/// Revisions and occurrences that are passed over, as clients may know some that the state has not: an alarm rises 30 times an hour at
+/// most, 720 times between two daily backups.
+const SKIPPED: u64 = 1_000;
+
+/// A site that this one has taken the place of.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Predecessor {
+    /// Its identity.
+    pub site_id: [u8; 16],
+    /// Where its nodes were, and may come back.
+    pub addresses: Vec<String>,
+}
+
+/// Where a state is from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A backup: the site has gone on after it.
+    Backup,
+    /// The whole log of a surviving node.
+    Log,
+}
+
+/// How a site goes on.
+#[derive(Clone, Debug)]
+pub struct Succession {
+    /// Where the state is from.
+    pub source: Source,
+    /// The new identity, random.
+    pub site_id: [u8; 16],
+    /// The only node.
+    pub node: NodeInfo,
+    /// The level from here on, unless the state has a higher one. Level 1 knows neither predecessors nor holds that stop interlocks.
+    pub level: Level,
+    /// Who does it.
+    pub actor: String,
+}
+
+impl Machine {
+    /// The sites that this one has taken the place of, oldest first.
+    #[must_use]
+    pub fn predecessors(&self) -> &[Predecessor] {
+        &self.predecessors
+    }
+
+    /// The identity that the site was founded with, which outlasts restores and recoveries.
+    #[must_use]
+    pub fn first_site_id(&self) -> Option<[u8; 16]> {
+        self.predecessors.first().map(|first| first.site_id).or(self.site_id)
+    }
+
+    /// Whether a tag is held since a restore: nothing at all is written to it.
+    #[must_use]
+    pub fn is_restored(&self, tag: &TagPath) -> bool {
+        self.holds.get(tag).is_some_and(|hold| hold.reason == HoldReason::Restored)
+    }
+
+    /// Makes this the state of a new site of one node, as of an entry behind the last one. The node's number is that entry's index.
+    pub fn succeed(&mut self, at: Stamp, succession: Succession) {
+        let Succession { source, site_id, node, level, actor } = succession;
+        let is_stale = source == Source::Backup || at.time.saturating_since(self.time) > STALE_AFTER;
+        let former = self.site_id.replace(site_id).unwrap_or_default();
+        let detail = format!("site {} at entry {} goes on as {} on {}", CommandId(former), self.applied, CommandId(site_id), node.name);
+        self.advance(at);
+        self.level = self.level.max(level);
+        if self.level >= Level::Two {
+            let addresses = self.nodes.values().map(|node| node.grpc.clone()).collect();
+            self.predecessors.push(Predecessor { site_id: former, addresses });
+        }
+        let action = if source == Source::Backup { "restore" } else { "recover" };
+        self.note(Deed { actor: &cut(actor, ACTOR_LEN_MAX), action, target: "site", detail, reason: "" });
+        let effects = &mut vec![Effect::NodesChanged];
+        self.dismiss_nodes(effects);
+        self.nodes.insert(self.applied, node);
+        self.review(effects);
+        if is_stale {
+            self.end_commands(effects);
+            self.hold_what_is_driven();
+            self.skip_occurrences(SKIPPED);
+            self.notices.drop_pending();
+            (self.authority, self.operate) = (Authorities::default(), Operation::default());
+        }
+        self.watch_itself(effects);
+    }
+
+    /// All nodes go as if they were lost: any of them may have been in the middle of a write.
+    fn dismiss_nodes(&mut self, effects: &mut Vec<Effect>) {
+        self.nodes.clear();
+        self.draining.clear();
+        self.words.clear();
+        self.cooldowns.clear();
+        for node in self.sessions.keys().copied().collect::<Vec<NodeId>>() {
+            self.close(node, Cause::SessionExpired, effects);
+        }
+        let least = self.least_epoch();
+        for ownership in self.ownerships.values_mut() {
+            ownership.epoch = ownership.epoch.max(least);
+        }
+        self.clear_words_of_nodes(effects);
+    }
+
+    fn end_commands(&mut self, effects: &mut Vec<Effect>) {
+        let open: Vec<_> = self.commands.iter().filter(|record| self.commands.is_outstanding(record)).cloned().collect();
+        for record in open {
+            let (state, code) = match record.kind {
+                CommandKind::Action if record.state() != CommandState::Committed => (CommandState::Unknown, ErrorCode::OutcomeUnknown),
+                _ if self.operate.ramps.contains_key(&record.tag) => (CommandState::Cancelled, ErrorCode::Cancelled),
+                _ => (CommandState::Failed, ErrorCode::WriteFailed),
+            };
+            self.end(&record.id, state, (code, "it was open in the state that the site was restored from".to_owned()), effects);
+        }
+    }
+
+    /// Holds every tag that could be written without a new command: for its setpoint, for its safe value, or as a heartbeat.
+    fn hold_what_is_driven(&mut self) {
+        for setpoint in self.setpoints.values_mut().map(Arc::make_mut) {
+            setpoint.revision = setpoint.revision.saturating_add(SKIPPED);
+            // Nobody knows whether the device still has it, and no takeover reasserts what is unknown.
+            if matches!(setpoint.state, CommandState::Written | CommandState::Verified) {
+                setpoint.state = CommandState::Unknown;
+            }
+        }
+        let reason = if self.level >= Level::Two { HoldReason::Restored } else { HoldReason::Policy };
+        for (path, device, tag) in Arc::clone(&self.site).tags().filter(|(.., tag)| tag.access.is_writable()) {
+            let beats = device.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.tag.as_str() == path.tag());
+            if beats || tag.safe.is_some() || self.setpoints.contains_key(&path) {
+                let epoch = self.recorded(path.segment()).epoch;
+                self.holds.insert(path, Hold { reason, epoch, since: self.time, actual: None });
+            }
+        }
+    }
+}

@@ -1,0 +1,2 @@
+# on lab-a
+labkeeper cluster leave lab-c

@@ -1,0 +1,3 @@
+# on lab-a
+labkeeper cluster level
+labkeeper cluster level raise

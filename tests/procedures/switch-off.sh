@@ -1,0 +1,3 @@
+# on lab-a
+labkeeper cluster transfer lab-b
+systemctl stop labkeeper

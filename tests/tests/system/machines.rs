@@ -1,0 +1,190 @@
+//! The machines of a site over the years: replaced, restarted, upgraded, moved, and full.
+
+use crate::backups::{CRYO, LOAD, journal_says, reads, refused};
+use anyhow::{Context as _, ensure};
+use labkeeper_proto::v1::GrantCause;
+use labkeeper_tests::cluster::join;
+use labkeeper_tests::outage::drive;
+use labkeeper_tests::procedure::{follow, typed};
+use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Node, Oracle, Setup, Step, Who, cli, load, released, repo, wait};
+use std::collections::BTreeSet;
+use tokio::sync::watch;
+
+const ALL: [&str; 3] = ["lab-a", "lab-b", "lab-c"];
+
+pub(crate) async fn votes(client: &Client, names: &[&str]) -> anyhow::Result<()> {
+    wait::until(&format!("the votes of {names:?}"), wait::SOON, || async {
+        let voters = client.status().await?.voters;
+        ensure!(voters == names, "{voters:?}");
+        Ok(())
+    })
+    .await
+}
+
+#[test]
+fn the_procedures_of_the_manual_are_the_scripts_that_tests_follow() -> anyhow::Result<()> {
+    let page = std::fs::read_to_string(repo::root().join("docs/operations.md"))?;
+    let blocks = page.split("```sh\n").filter_map(|block| Some(block.split_once("```")?.0));
+    let mut shown: BTreeSet<&str> = blocks.filter(|block| block.starts_with("# on ")).collect();
+    let tests = repo::files_ending(&[".rs"])?;
+    for script in repo::files_ending(&[".sh"])? {
+        let Some(name) = script.path.strip_prefix("tests/procedures/").and_then(|name| name.strip_suffix(".sh")) else { continue };
+        assert!(shown.remove(script.text.as_str()), "docs/operations.md does not show {} as it is", script.path);
+        assert!(tests.iter().any(|test| test.text.contains(&format!("cluster, \"{name}\")"))), "no test follows {}", script.path);
+    }
+    assert!(shown.is_empty(), "these have no script in tests/procedures: {shown:#?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_machine_is_replaced_under_its_name_dead_or_alive() -> anyhow::Result<()> {
+    let mut cluster = Cluster::with_lab(3, Lab::standard()?.homes_return_after("1s")).await?;
+    refused(&mut cluster, 1, "labkeeper cluster replace lab-b --to lab-a:7600", (1, "names the new machine")).await?;
+    refused(&mut cluster, 2, "labkeeper cluster replace lab-b --to lab-a:7600", (1, "this node is lab-c")).await?;
+    cluster.nodes[1].kill9()?;
+    std::fs::remove_dir_all(cluster.nodes[1].data_dir())?;
+    refused(&mut cluster, 1, "systemctl start labkeeper && labkeeper cluster replace lab-b", (1, "LAB1009")).await?;
+    follow(&mut cluster, "replace").await?;
+    votes(&cluster.nodes[0].client, &ALL).await?;
+    cluster.at_home().await?;
+
+    // Now one that runs and leads, by a machine that knows only seeds.
+    typed(&mut cluster, 0, "labkeeper cluster transfer lab-c").await?.with_code(0)?;
+    let elsewhere = cluster.dir().join("new");
+    std::fs::create_dir(&elsewhere)?;
+    let new = Node::prepare("lab-c", &elsewhere)?;
+    std::fs::write(new.config(), new.config_text(&new.data_dir(), &format!("[cluster]\nseeds = [\"{}\"]\n", cluster.nodes[0].peers)))?;
+    let old = std::mem::replace(&mut cluster.nodes[2], new);
+    typed(&mut cluster, 2, "systemctl start labkeeper && labkeeper cluster replace lab-c").await?.with_code(0)?;
+    votes(&cluster.nodes[0].client, &ALL).await?;
+    old.logged("the site has removed this node").await?;
+    let logs: String = cluster.nodes.iter().chain([&old]).map(Node::log).collect();
+    let counts: BTreeSet<_> = logs.split("Votes({").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0.split(',').count())).collect();
+    assert_eq!(counts, [3].into(), "there were three votes all the time");
+    cluster.nodes[0].kill9()?;
+    drive(&cluster.clients_but(0), CRYO, 1..2).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn two_machines_have_one_vote_and_with_a_witness_that_does_not_lead_three() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(2).await?;
+    let second = [cluster.nodes[1].client.clone()];
+    let restart = typed(&mut cluster, 0, "labkeeper restart").await?.with_code(0)?;
+    assert!(restart.err.contains("handing the vote to lab-b"), "{restart:?}");
+    votes(&second[0], &["lab-a"]).await?;
+    follow(&mut cluster, "switch-off").await?;
+    drive(&second, CRYO, 1..2).await?;
+    follow(&mut cluster, "move-data").await?;
+    cluster.settled().await?;
+
+    let witness = Node::prepare("lab-c", cluster.dir())?;
+    std::fs::write(witness.config(), witness.config_text(&witness.data_dir(), "").replace("[\"*\"]", "[]"))?;
+    cluster.nodes.push(witness);
+    follow(&mut cluster, "join").await?;
+    votes(&second[0], &ALL).await?;
+    // Only the witness has the whole log, so only it can be elected.
+    cluster.nodes[0].stop().await?;
+    drive(&second, CRYO, 2..3).await?;
+    cluster.nodes[1].kill9()?;
+    cluster.nodes[0].start().await?;
+    wait::until("lab-a to lead", wait::SOON, || async { cluster.leads(0).await.then_some(()).context("it does not") }).await?;
+    drive(&cluster.clients_but(1), CRYO, 3..4).await?;
+    follow(&mut cluster, "leave").await?;
+    votes(&cluster.nodes[0].client, &["lab-a"]).await?;
+    cluster.finish()
+}
+
+/// No command is lost, and each node had handed its segment over before it stopped.
+async fn upgrade_under_load(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let (clients, (done, is_done), mut oracle) = (cluster.clients(), watch::channel(false), Oracle::default());
+    let (told, printed) = tokio::join!(LOAD.run(&clients, is_done), load::beside(done, follow(cluster, "upgrade")));
+    ensure!(printed?.matches("is ready again").count() == 3);
+    told?.into_iter().try_for_each(|command| oracle.told(command).map(drop)).map_err(anyhow::Error::msg)?;
+    cluster.applied(oracle.commands().map(|command| command.log_index).max().context("a command")?).await?;
+    oracle.ask_for_commands(&clients).await?;
+    let causes: Vec<_> = clients[0].status().await?.takeovers.iter().map(|takeover| takeover.cause()).collect();
+    ensure!(causes.contains(&GrantCause::Drained) && !causes.contains(&GrantCause::SessionEnded), "{causes:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn nodes_restart_in_turn_and_never_two_at_once() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(3).await?;
+    upgrade_under_load(&mut cluster).await?;
+    // Whoever gets the turn has it for two seconds, and gives it back as its restart fails.
+    let with = format!("cd {}; mkdir turn || touch both; sleep 2; rmdir turn; false", cluster.dir().display());
+    let restart = async |node: &Node| cli::run("", &["restart", "--config", &node.config().display().to_string(), "--with", &with]).await;
+    let (a, b) = tokio::join!(restart(&cluster.nodes[0]), restart(&cluster.nodes[1]));
+    let both = [a?.with_code(1)?, b?.with_code(1)?];
+    assert!(!cluster.dir().join("both").exists(), "{both:#?}");
+    refused(&mut cluster, 2, "labkeeper restart --with false", (1, "LAB1021")).await?;
+    cluster.nodes[2].stop().await?;
+    refused(&mut cluster, 0, "labkeeper restart", (1, "restart_refused: lab-c is not ready;")).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn the_released_version_is_upgraded_under_load_and_its_backup_leads_back() -> anyhow::Result<()> {
+    let Some(released) = released::program() else { return Ok(()) };
+    let mut cluster = Setup::new(3, Lab::standard()?).run_by(&released).start().await?;
+    upgrade_under_load(&mut cluster).await?;
+    drive(&cluster.clients(), CRYO, 1..2).await?;
+    follow(&mut cluster, "raise-level").await?;
+    cluster.nodes.iter_mut().try_for_each(Node::kill9)?;
+    let at = cluster.nodes.iter().position(|node| node.data_dir().join("backup/before-level-2.lkb").exists()).context("a backup")?;
+    let back = "labkeeper restore /var/lib/labkeeper/backup/before-level-2.lkb --keep-level --set-aside --yes";
+    typed(&mut cluster, at, back).await?.with_code(0)?;
+    let other = (at + 1) % 3;
+    std::fs::remove_dir_all(cluster.nodes[other].data_dir())?;
+    for at in [at, other] {
+        cluster.nodes[at].run_by(Some(&released));
+        cluster.nodes[at].start().await?;
+    }
+    reads(&cluster.nodes[at].client, CRYO, 1).await?;
+    join(&cluster.nodes[other].client, &cluster.nodes[at].peers.to_string()).await?;
+    assert!(reads(&cluster.nodes[other].client, CRYO, 1).await?.hold.is_some());
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn control_goes_on_when_all_disks_are_full_at_once() -> anyhow::Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        println!("SKIPPED: mounting a small file system needs root");
+        return Ok(());
+    }
+    let (mut cluster, mut nemesis) = (Cluster::start(3).await?, Nemesis::default());
+    for at in 0..3 {
+        cluster.nodes[at].kill9()?;
+        nemesis.small_disk(&cluster, at, 150)?;
+    }
+    nemesis.take(&mut cluster, &[Step::Restart, Step::Settle]).await?;
+    let reserve = |node: &Node| node.data_dir().join("reserve").metadata().map_or(0, |file| file.len());
+    wait::until("reserves", 2 * wait::SOON, || async {
+        cluster.nodes.iter().all(|node| reserve(node) >= 6 << 20).then_some(()).context("less")
+    })
+    .await?;
+    // To the last byte, and faster than any node can look.
+    let fill = |node: &Node, name| assert!(std::fs::write(node.data_dir().join(name), vec![0; 150 << 20]).is_err());
+    cluster.nodes.iter_mut().try_for_each(Node::kill9)?;
+    cluster.nodes.iter().for_each(|node| fill(node, "first"));
+    nemesis.take(&mut cluster, &[Step::Restart, Step::Settle]).await?;
+    let clients = cluster.clients();
+    drive(&clients, CRYO, 1..10).await?;
+    journal_says(&clients[1], "system/disk/lab-a", "RAISED").await?;
+
+    // With the reserve used up too, a node waits, and goes on by itself.
+    cluster.nodes[0].kill9()?;
+    fill(&cluster.nodes[0], "second");
+    cluster.nodes[0].launch()?;
+    cluster.nodes[0].logged("goes on once there is room").await?;
+    std::fs::remove_file(cluster.nodes[0].data_dir().join("first"))?;
+    journal_says(&clients[0], "system/disk/lab-a", "CLEARED").await?;
+
+    // The reserve grows back, and a node that runs gives it up as well.
+    wait::until("a reserve", wait::SOON, || async { (reserve(&cluster.nodes[0]) > 1 << 20).then_some(()).context("none") }).await?;
+    nemesis.take(&mut cluster, &[Step::DiskFull(Who::Node(0))]).await?;
+    wait::until("no reserve", wait::SOON, || async { (reserve(&cluster.nodes[0]) == 0).then_some(()).context("it is there") }).await?;
+    drive(&clients[..1], CRYO, 10..12).await?;
+    cluster.finish()
+}
