@@ -18,7 +18,7 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use serde::Serialize;
-use std::io::{BufRead as _, IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use tonic::Response;
 
 /// Say what is about to be written to a tag, before the command that writes it
@@ -124,7 +124,7 @@ impl SelectFirst {
             value::to_text(selected.value.as_ref()),
             value::time(selected.until)
         ));
-        if self.yes || agreed()? {
+        if self.yes || super::output::agreed("go on?")? {
             return Ok(true);
         }
         give_up(client, of(&request)).await?;
@@ -169,16 +169,6 @@ async fn reading(client: &Client, tag: &str) -> Result<String, CliError> {
     let tags = client.call(Repeat::Harmless, call).await?.tags;
     let first = tags.into_iter().next().ok_or_else(|| bad_answer(&"it has no reading"))?;
     Ok(Reading::try_from(first)?.row(clock::now()).into_iter().filter(|cell| !cell.is_empty()).collect::<Vec<_>>().join("  "))
-}
-
-/// Asks the person at the terminal, on standard error: standard output may be read by a program.
-fn agreed() -> Result<bool, CliError> {
-    let broken = |error| CliError::internal(format!("the terminal: {error}"));
-    let mut err = std::io::stderr().lock();
-    err.write_all(b"go on? [y/N] ").and_then(|()| err.flush()).map_err(broken)?;
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer).map_err(broken)?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
 /// This run of the program, as others see it who want to write to the tag.

@@ -20,7 +20,7 @@ use labkeeper_proto::convert::add_site_page;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::site_service_client::SiteServiceClient;
 use prost::Message as _;
-use std::io::{BufRead as _, IsTerminal as _};
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::Duration;
 use tonic::Response;
@@ -139,7 +139,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
         return if output.json { output.json(&ApplyJson::new(plan, answer), Form::Document) } else { Ok(()) };
     }
     let asks = !args.yes && !output.json && std::io::stdin().is_terminal();
-    if asks && !confirmed()? {
+    if asks && !super::output::agreed("apply?")? {
         return output.line("nothing was applied");
     }
     let request = v1::ApplySiteRequest {
@@ -210,15 +210,6 @@ fn print_plan(output: Output, plan: &v1::PlanSiteResponse) -> Result<(), CliErro
             output.line(format!("{count} changes to version {}", plan.base_version))
         }
     }
-}
-
-/// Asks the person at the terminal.
-fn confirmed() -> Result<bool, CliError> {
-    Output { json: false }.text("apply? [y/N] ")?;
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    read.map_err(|error| CliError::internal(format!("standard input: {error}")))?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
 async fn show(args: &ClientArgs) -> Result<(), CliError> {

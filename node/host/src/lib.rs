@@ -1,11 +1,13 @@
 //! What a process of ours gets from the machine that it runs on: its clocks, the signal to stop, a place for its log.
 
 pub mod clock;
+mod disk;
 mod logging;
 mod signal;
 mod start_error;
 pub mod tail;
 
+pub use disk::slowest_sync;
 pub use logging::init_logging;
 pub use signal::told_to_stop;
 pub use start_error::StartError;

@@ -59,7 +59,7 @@ fn only_lacks_a_value(alarm: &v1::AlarmStatus) -> bool {
 }
 
 /// Those that have something to say, or all that there are, by identity.
-fn statuses(machine: &Machine, all: bool) -> Vec<v1::AlarmStatus> {
+pub(crate) fn statuses(machine: &Machine, all: bool) -> Vec<v1::AlarmStatus> {
     if all {
         return machine.alarms().iter().map(|(id, alarm)| wire::status_of(machine, id, alarm)).collect();
     }

@@ -25,7 +25,7 @@ use dir::{Content, Dir};
 use labkeeper_config::SiteFile;
 use labkeeper_model::ErrorCode;
 use plan::Plan;
-use std::io::{BufRead as _, IsTerminal as _};
+use std::io::IsTerminal as _;
 use std::net::TcpListener;
 use std::path::PathBuf;
 
@@ -106,12 +106,8 @@ fn nothing_to_resume(args: &DemoArgs) -> CliError {
 
 /// Asks the person at the terminal what to do with an earlier demonstration.
 fn asks_for_fresh(args: &DemoArgs, there: Plan) -> Result<bool, CliError> {
-    let question = format!("{} has a demonstration with {} nodes. [R]esume it or start [f]resh? ", args.dir.display(), there.nodes);
-    Output { json: false }.text(&question)?;
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    read.map_err(|error| CliError::internal(format!("standard input: {error}")))?;
-    Ok(answer.trim().to_lowercase().starts_with('f'))
+    let question = format!("{} has a demonstration with {} nodes. [R]esume it or start [f]resh?", args.dir.display(), there.nodes);
+    Ok(super::output::ask(&question)?.to_lowercase().starts_with('f'))
 }
 
 /// The addresses of a site's devices.

@@ -1,0 +1,96 @@
+//! `labkeeper doctor`: what is wrong with this machine and with its site, each with its remedy. It changes nothing, and connects to no device:
+//! a second connection could throw the owner off.
+
+mod machine;
+mod site;
+
+use super::error::CliError;
+use super::here::{self, HereArgs};
+use super::output::{Form, Output, row};
+use super::status;
+use labkeeper_config::NodeConfig;
+use labkeeper_model::ErrorCode;
+use serde::Serialize;
+
+/// Say what is wrong with this machine's ports, clock and disk, and with its site: ends with 1 if anything is at fault
+#[derive(Debug, clap::Args)]
+pub(super) struct DoctorArgs {
+    #[command(flatten)]
+    here: HereArgs,
+    /// Print JSON with stable keys
+    #[arg(long)]
+    json: bool,
+}
+
+/// What one look has shown. Its keys are a promise.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Finding {
+    check: &'static str,
+    /// "ok", "warning" or "fault".
+    verdict: &'static str,
+    text: String,
+    remedy: String,
+    #[serde(skip)]
+    code: Option<ErrorCode>,
+}
+
+impl Finding {
+    fn ok(check: &'static str, text: impl Into<String>) -> Self {
+        Self { check, verdict: "ok", text: text.into(), remedy: String::new(), code: None }
+    }
+
+    /// It works today.
+    fn warning(check: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { verdict: "warning", remedy: remedy.into(), ..Self::ok(check, text) }
+    }
+
+    fn fault(check: &'static str, code: ErrorCode, text: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { verdict: "fault", code: Some(code), ..Self::warning(check, text, remedy) }
+    }
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// node.toml is refused, or something is at fault.
+pub(super) async fn run(args: DoctorArgs) -> Result<(), CliError> {
+    let (path, output) = (&args.here.config, Output { json: args.json });
+    if path.try_exists().is_ok_and(|exists| !exists) {
+        let none = Finding::warning("configuration", format!("there is no {}", path.display()), "`labkeeper setup` writes it");
+        return tell(output, &[vec![none], before_setup(&super::setup::usual()?)].concat());
+    }
+    let config = NodeConfig::load(path)?;
+    let mut findings = vec![Finding::ok("configuration", format!("{} is that of {}", path.display(), config.name))];
+    findings.extend(machine::findings(&config));
+    match status::fetch(&here::client(&config)?).await {
+        Ok(status) if status.answered_by == config.name.as_str() => {
+            findings.extend(site::findings(&status, labkeeper_host::clock::own().as_millis()));
+        }
+        other => {
+            let why = other.map_or_else(|failure| failure.error.message, |status| format!("{} answers in its place", status.answered_by));
+            let remedy = "ask as root; if the node does not run, `journalctl -u labkeeper` says why";
+            findings.push(Finding::fault("node", ErrorCode::NodeUnreachable, why, remedy));
+            findings.extend(machine::ports(&config));
+        }
+    }
+    tell(output, &findings)
+}
+
+/// What can be told of a node that has never run.
+pub(super) fn before_setup(config: &NodeConfig) -> Vec<Finding> {
+    [machine::findings(config), machine::ports(config), machine::seeds(config)].concat()
+}
+
+/// Prints findings.
+///
+/// # Errors
+/// The first fault among them.
+pub(super) fn tell(output: Output, findings: &[Finding]) -> Result<(), CliError> {
+    if output.json {
+        output.json(&findings, Form::Document)?;
+    } else {
+        let rows = findings.iter().flat_map(|found| [row([found.verdict, found.check, &found.text]), row(["", "", &found.remedy])]);
+        output.table(&rows.filter(|row| !row[2].is_empty()).collect::<Vec<_>>())?;
+    }
+    findings.iter().find_map(|found| Some(CliError::failed_with(found.code?, &found.text, &found.remedy))).map_or(Ok(()), Err)
+}

@@ -1,0 +1,147 @@
+//! What is found in the status of the site, as this machine's node tells it. Pure.
+
+use super::Finding;
+use labkeeper_host::VERSION;
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1::{self, GetClusterStatusResponse as Status, NodeStatus};
+
+/// From where on a clock has an alarm, too.
+const CLOCK_APART_MS: f64 = 100.0;
+/// Twice the room below which the history stops.
+const FREE_BYTES_MIN: u64 = 4 << 30;
+const HOUR_MS: i64 = 3_600_000;
+/// Two daily backups are missing.
+const BACKUP_AGE_MS_MAX: i64 = 48 * HOUR_MS;
+
+pub(super) fn findings(status: &Status, now_ms: i64) -> Vec<Finding> {
+    if !status.initialised {
+        return vec![Finding::fault("node", ErrorCode::NotInitialised, "it belongs to no site", "`labkeeper setup` founds or joins one")];
+    }
+    if status.removed {
+        return vec![Finding::fault("node", ErrorCode::NodeRemoved, "the site has removed it", "stop it, and `labkeeper rejoin`")];
+    }
+    let of_nodes = |look: &dyn Fn(&NodeStatus) -> Option<Finding>| status.nodes.iter().filter(|node| answers(node)).filter_map(look).collect();
+    let checks = [
+        ("members", members(status), "each node reaches each other".to_owned()),
+        ("votes", votes(status).into_iter().collect(), format!("{} of {} voters may be lost", status.may_lose, status.voters.len())),
+        ("clock", of_nodes(&clock), format!("none is more than {CLOCK_APART_MS} ms off the others")),
+        ("disk", of_nodes(&room), "no node is short of room".to_owned()),
+        ("versions", [of_nodes(&version), level(status).into_iter().collect()].concat(), format!("{VERSION}, level {}", status.level)),
+        ("backups", of_nodes(&|node| backup(node, now_ms)), "none is overdue".to_owned()),
+        ("devices", status.segments.iter().filter_map(devices).collect(), "none is silent to its owner".to_owned()),
+    ];
+    checks.into_iter().flat_map(|(check, found, well)| if found.is_empty() { vec![Finding::ok(check, well)] } else { found }).collect()
+}
+
+fn answers(node: &NodeStatus) -> bool {
+    node.role() != v1::NodeRole::Unreachable
+}
+
+/// A node that some reach and others do not runs, so something stands in between.
+fn members(status: &Status) -> Vec<Finding> {
+    let of = |node: &NodeStatus| {
+        let answering = || status.nodes.iter().filter(|other| answers(other));
+        let deaf: Vec<&str> = answering().filter(|other| other.unreached.contains(&node.name)).map(|other| other.name.as_str()).collect();
+        let remedy = if deaf.len() < answering().count() {
+            "it runs: open that port in its firewall and on the way, and see that [advertise] is right"
+        } else {
+            "run `labkeeper doctor` there; if it runs, open that port in its firewall"
+        };
+        let text = format!("{} at {} is not reached from {}", node.name, node.grpc, deaf.join(", "));
+        (!deaf.is_empty()).then(|| Finding::fault("members", ErrorCode::NodeUnreachable, text, remedy))
+    };
+    status.nodes.iter().filter_map(of).collect()
+}
+
+fn votes(status: &Status) -> Option<Finding> {
+    let voters = status.voters.join(", ");
+    if status.leader.is_empty() {
+        let remedy = "bring the others back; if they are lost for good, `labkeeper cluster recover --look`";
+        return Some(Finding::fault("votes", ErrorCode::NoLeader, format!("there is no majority of {voters}: nothing is driven"), remedy));
+    }
+    let remedy = if status.voters.len() < 3 { "three machines survive the loss of any one" } else { "bring back or replace those that are away" };
+    (status.may_lose == 0).then(|| Finding::warning("votes", format!("the site stands still if it loses a voter ({voters})"), remedy))
+}
+
+fn clock(node: &NodeStatus) -> Option<Finding> {
+    let ahead_ms = node.clock_ahead_ms.filter(|ms| ms.abs() > CLOCK_APART_MS)?;
+    let text = format!("that of {} is {:+.2} s off the others", node.name, ahead_ms / 1e3);
+    Some(Finding::warning("clock", text, "give all machines the same time server: `timedatectl timesync-status`, `chronyc tracking`"))
+}
+
+fn room(node: &NodeStatus) -> Option<Finding> {
+    let free = node.disk.filter(|disk| disk.free_bytes < FREE_BYTES_MIN)?.free_bytes;
+    let text = format!("{} has {} MiB free, and records nothing below 2048", node.name, free >> 20);
+    Some(Finding::warning("disk", text, "make room, or lower `keep` or `disk` in [history]"))
+}
+
+fn version(node: &NodeStatus) -> Option<Finding> {
+    let text = format!("{} runs {}, and {VERSION} is installed here", node.name, node.version);
+    (node.version != VERSION).then(|| Finding::warning("versions", text, "install the newer one everywhere, and `labkeeper restart` each in turn"))
+}
+
+fn level(status: &Status) -> Option<Finding> {
+    let known = status.nodes.iter().map(|node| node.level).min().filter(|known| *known > status.level)?;
+    let text = format!("the site is at level {}, and all nodes know {known}", status.level);
+    Some(Finding::warning("versions", text, "`labkeeper cluster level raise`, once you will not go back"))
+}
+
+fn backup(node: &NodeStatus, now_ms: i64) -> Option<Finding> {
+    let text = match node.backup_unix_ms.map(|made| now_ms - made) {
+        Some(age_ms @ BACKUP_AGE_MS_MAX..) => format!("the last of {} is {} h old", node.name, age_ms / HOUR_MS),
+        None if node.uptime_ms > HOUR_MS.unsigned_abs() => format!("{} has none", node.name),
+        _ => return None,
+    };
+    Some(Finding::warning("backups", text, "its log says why; see [backup] in its node.toml"))
+}
+
+fn devices(segment: &v1::SegmentStatus) -> Option<Finding> {
+    let v1::SegmentStatus { name, owner, devices, devices_online, .. } = segment;
+    if owner.is_empty() {
+        return Some(Finding::warning("devices", format!("nobody drives {name}"), "`labkeeper cluster status --why` says what each node lacks"));
+    }
+    let text = format!("{devices_online} of {devices} in {name} answer {owner}");
+    (devices_online < devices).then(|| Finding::warning("devices", text, format!("`labkeeper get '{name}/**'` says why")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What is not well with three nodes after a change.
+    fn after(change: impl FnOnce(&mut Status)) -> String {
+        let voters: Vec<String> = ["a", "b", "c"].map(Into::into).into();
+        let node = |name: &String| NodeStatus { name: name.clone(), grpc: format!("{name}:1"), version: VERSION.into(), level: 2, ..Default::default() };
+        let nodes = voters.iter().map(node).collect();
+        let mut status = Status { initialised: true, leader: "a".into(), nodes, voters, may_lose: 1, level: 2, ..Default::default() };
+        change(&mut status);
+        let unwell = findings(&status, 50 * HOUR_MS).into_iter().filter(|found| found.verdict != "ok");
+        unwell.map(|found| format!("{}: {}; {}\n", found.verdict, found.text, found.remedy)).collect()
+    }
+
+    #[test]
+    fn each_trouble_is_told_once_and_a_site_that_is_well_has_none() {
+        assert_eq!(after(|_| ()), "");
+        let dead = |status: &mut Status| {
+            status.nodes[..2].iter_mut().for_each(|node| node.unreached = vec!["c".into()]);
+            status.nodes[2] = NodeStatus { role: v1::NodeRole::Unreachable.into(), version: String::new(), ..status.nodes[2].clone() };
+        };
+        let cryo = v1::SegmentStatus { name: "cryo".into(), owner: "b".into(), devices: 3, devices_online: 2, ..Default::default() };
+        for (told, wanted) in [
+            (after(|status| status.nodes[1].unreached = vec!["a".into()]), "fault: a at a:1 is not reached from b; it runs"),
+            (after(dead), "fault: c at c:1 is not reached from a, b; run `labkeeper doctor` there"),
+            (after(|status| status.leader.clear()), "fault: there is no majority of a, b, c"),
+            (after(|status| status.removed = true), "fault: the site has removed it"),
+            (after(|status| status.may_lose = 0), "warning: the site stands still"),
+            (after(|status| status.level = 1), "warning: the site is at level 1, and all nodes know 2"),
+            (after(|status| status.nodes[1].clock_ahead_ms = Some(-300.0)), "warning: that of b is -0.30 s off"),
+            (after(|status| status.nodes[1].disk = Some(v1::DiskSpace::default())), "warning: b has 0 MiB free"),
+            (after(|status| status.nodes[1].version = "0.1.0".into()), "warning: b runs 0.1.0"),
+            (after(|status| status.nodes[1].backup_unix_ms = Some(HOUR_MS)), "warning: the last of b is 49 h old"),
+            (after(|status| status.nodes[1].uptime_ms = u64::MAX), "warning: b has none"),
+            (after(|status| status.segments.push(cryo)), "warning: 2 of 3 in cryo answer b"),
+        ] {
+            assert!(told.starts_with(wanted) && told.lines().count() == 1, "{wanted}\n{told}");
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The node of this machine, for commands that look after it: its node.toml says where it is asked.
+
+use super::client::Client;
+use super::error::CliError;
+use labkeeper_config::NodeConfig;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+/// How long a node on the same machine may take to answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Which node is this machine's.
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct HereArgs {
+    /// The node's own file
+    #[arg(long, value_name = "FILE", default_value = "/etc/labkeeper/node.toml")]
+    pub(super) config: PathBuf,
+}
+
+/// Its `admin.sock`, which takes no token; its port for whoever does not see that.
+fn endpoint(config: &NodeConfig) -> String {
+    let socket = config.data_dir.join("admin.sock").canonicalize();
+    socket.map_or_else(|_| reached_at(config.listen_grpc).to_string(), |socket| socket.display().to_string())
+}
+
+/// Where this machine itself reaches what listens at an address.
+pub(super) fn reached_at(listens: SocketAddr) -> SocketAddr {
+    match listens {
+        _ if !listens.ip().is_unspecified() => listens,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, listens.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, listens.port()).into(),
+    }
+}
+
+/// A client of that node alone.
+pub(super) fn client(config: &NodeConfig) -> Result<Client, CliError> {
+    Client::of(vec![endpoint(config)], PATIENCE)
+}
+
+/// Another command of this program, aimed at that node.
+pub(super) fn command(config: &NodeConfig, words: &[&str]) -> Command {
+    let mut command = Command::new(std::env::current_exe().unwrap_or_else(|_| "labkeeper".into()));
+    command.args(words).env("LABKEEPER_ENDPOINTS", endpoint(config));
+    command
+}

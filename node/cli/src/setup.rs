@@ -1,0 +1,242 @@
+//! `labkeeper setup`: from an installed program to a node of a site.
+//!
+//! ```text
+//! three questions ─► doctor ─► node.toml ─► start ─► found, or join ─► the line for the next machine
+//! ```
+//!
+//! It overwrites nothing. Run again, it goes on with the first step that is not done.
+
+use super::error::CliError;
+use super::here::{self, HereArgs};
+use super::output::{Output, agreed, ask, note};
+use super::{doctor, status};
+use labkeeper_config::NodeConfig;
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1;
+use std::io::{IsTerminal as _, Write as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// How long the node may take to answer: somebody may have to start it in another terminal.
+const START_MAX: Duration = Duration::from_secs(120);
+const DATA_DIR: &str = "/var/lib/labkeeper";
+const PORTS: [u16; 2] = [7600, 7680];
+const OUTPUT: Output = Output { json: false };
+
+/// Make this machine a node: write its node.toml, start it, and found a site or join one
+#[derive(Debug, clap::Args)]
+pub(super) struct SetupArgs {
+    /// What the site calls this node, such as cryo-a
+    #[arg(long)]
+    name: Option<String>,
+    /// By which the other machines reach this one, without a port
+    #[arg(long, value_name = "HOST")]
+    address: Option<String>,
+    /// Segments whose devices it reaches: cryo,furnace; * for all; "none" for a witness
+    #[arg(long, value_name = "SEGMENTS")]
+    reach: Option<String>,
+    /// Found a new site, and do not ask whether that is meant
+    #[arg(long, conflicts_with = "to")]
+    found: bool,
+    /// Join with this code, from the last machine's setup or from `cluster invite`
+    #[arg(long, value_name = "CODE", requires = "to", conflicts_with = "open")]
+    join: Option<String>,
+    /// A node of the site to join
+    #[arg(long, value_name = "HOST:PORT")]
+    to: Option<String>,
+    /// The site is open: whoever reaches a node drives its devices
+    #[arg(long)]
+    open: bool,
+    /// The first admin of a new site
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["to", "open"])]
+    admin: Option<String>,
+    /// For clients and nodes, and for browsers
+    #[arg(long, num_args = 2, value_names = ["GRPC", "HTTP"], default_values_t = PORTS)]
+    ports: Vec<u16>,
+    /// Where the node keeps its data
+    #[arg(long, value_name = "DIR", default_value = DATA_DIR)]
+    data_dir: String,
+    /// Leave starting the node to somebody else, as on a machine without systemd
+    #[arg(long)]
+    no_start: bool,
+    #[command(flatten)]
+    here: HereArgs,
+}
+
+/// What a node.toml is made from.
+struct Answers<'a> {
+    name: &'a str,
+    address: &'a str,
+    reach: &'a str,
+    ports: [u16; 2],
+    data_dir: &'a str,
+    closed: bool,
+    seed: Option<&'a str>,
+}
+
+impl Answers<'_> {
+    fn text(&self) -> String {
+        let Self { ports: [grpc, http], closed, .. } = *self;
+        let (host, listens) = match self.address.parse::<IpAddr>() {
+            Ok(ip @ IpAddr::V6(_)) => (format!("[{ip}]"), if ip.is_loopback() { ip } else { Ipv6Addr::UNSPECIFIED.into() }),
+            ip => (self.address.to_owned(), ip.ok().filter(IpAddr::is_loopback).unwrap_or(Ipv4Addr::UNSPECIFIED.into())),
+        };
+        let quoted = |text: &str| toml::Value::from(text);
+        let reach = toml::Value::from(self.reach.split([',', ' ']).filter(|word| !["", "none"].contains(word)).collect::<Vec<_>>());
+        [
+            format!("[node]\nname = {}\ndata_dir = {}\nreach = {reach}\nclosed = {closed}\n", quoted(self.name), quoted(self.data_dir)),
+            format!("[listen]\ngrpc = \"{}\"\nhttp = \"{}\"\n", SocketAddr::new(listens, grpc), SocketAddr::new(listens, http)),
+            format!("[advertise]\ngrpc = {}\nhttp = {}\n", quoted(&format!("{host}:{grpc}")), quoted(&format!("http://{host}:{http}"))),
+            format!("[cluster]\nseeds = {}\n", toml::Value::from(Vec::from_iter(self.seed))),
+        ]
+        .join("\n")
+    }
+}
+
+/// The node that would be set up here if nothing else were said.
+pub(super) fn usual() -> Result<NodeConfig, CliError> {
+    let address = own_address().unwrap_or_else(|| "localhost".to_owned());
+    let answers = Answers { name: "node", address: &address, reach: "*", ports: PORTS, data_dir: DATA_DIR, closed: true, seed: None };
+    Ok(NodeConfig::parse(&answers.text(), "node.toml")?)
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// An answer is missing or refused, the doctor finds a fault, or a step fails.
+pub(super) async fn run(args: SetupArgs) -> Result<(), CliError> {
+    if args.to.is_some() && args.join.is_none() && !args.open {
+        return Err(usage("--to needs --join CODE, or --open", "`labkeeper cluster invite` at the site prints a code"));
+    }
+    let path = &args.here.config;
+    if !path.exists() {
+        configure(&args)?;
+    }
+    let config = NodeConfig::load(path)?;
+    if let Some(flag) = contradicted(&args, &config)? {
+        return Err(usage(&format!("{} is there, and does not agree with {flag}", path.display()), "edit that file, or leave the flag out"));
+    }
+    if !started(&args, &config).await?.initialised {
+        step(here::command(&config, &entry(&args)?).stdout(Stdio::inherit()))?;
+    }
+    let how = if config.closed {
+        let invited = step(&mut here::command(&config, &["cluster", "invite", "--json"]))?;
+        let invited: serde_json::Value = serde_json::from_slice(&invited).map_err(|error| CliError::internal(error.to_string()))?;
+        format!("--join {}", invited["code"].as_str().unwrap_or_default())
+    } else {
+        "--open".to_owned()
+    };
+    let within = if config.closed { ", within an hour" } else { "" };
+    OUTPUT.line(format!("\n{} runs; its page is at {}. On the next machine{within}:\n", config.name, config.advertise_http))?;
+    OUTPUT.line(format!("    labkeeper setup {how} --to {}", config.advertise_grpc))
+}
+
+impl SetupArgs {
+    fn answers<'a>(&'a self, name: &'a str, address: &'a str, reach: &'a str) -> Answers<'a> {
+        let ports = self.ports.last_chunk().copied().unwrap_or(PORTS);
+        Answers { name, address, reach, ports, data_dir: &self.data_dir, closed: !self.open, seed: self.to.as_deref() }
+    }
+}
+
+fn configure(args: &SetupArgs) -> Result<(), CliError> {
+    let host = rustix::system::uname().nodename().to_string_lossy().split('.').next().map(str::to_lowercase);
+    let name = answer(args.name.as_ref(), "--name", "What is this node called?", host)?;
+    let address = answer(args.address.as_ref(), "--address", "By which address do the other machines reach it?", own_address())?;
+    let reach = answer(args.reach.as_ref(), "--reach", "Which segments' devices does it reach (names, * or none)?", Some("*".into()))?;
+    let (path, text) = (&args.here.config, args.answers(&name, &address, &reach).text());
+    OUTPUT.line(format!("# {}\n{text}", path.display()))?;
+    doctor::tell(OUTPUT, &doctor::before_setup(&NodeConfig::parse(&text, &path.display().to_string())?))?;
+    let write = || {
+        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        let mut file = std::fs::File::create_new(path)?;
+        // Whatever root's umask: the node reads it as another user, and it has no secret.
+        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
+        file.write_all(text.as_bytes()).and_then(|()| file.sync_all())
+    };
+    write().map_err(|error| CliError::failed_with(ErrorCode::ConfigUnreadable, format!("{}: {error}", path.display()), "run this as root"))
+}
+
+/// A flag that asks for something else than the file has.
+fn contradicted(args: &SetupArgs, has: &NodeConfig) -> Result<Option<&'static str>, CliError> {
+    let [name, address, reach] = [&args.name, &args.address, &args.reach].map(|given| given.as_deref().unwrap_or("any"));
+    let wanted = NodeConfig::parse(&args.answers(name, address, reach).text(), "the flags")?;
+    let flags = [
+        ("--name", args.name.is_some() && wanted.name != has.name),
+        ("--address", args.address.is_some() && wanted.advertise_grpc != has.advertise_grpc),
+        ("--reach", args.reach.is_some() && wanted.reach != has.reach),
+        ("--open", args.open && has.closed),
+    ];
+    Ok(flags.into_iter().find_map(|(flag, differs)| differs.then_some(flag)))
+}
+
+fn answer(given: Option<&String>, flag: &str, question: &str, usual: Option<String>) -> Result<String, CliError> {
+    let missing = || usage(&format!("{flag} is missing"), "give it, or answer the questions at a terminal");
+    if given.is_some() || !std::io::stdin().is_terminal() {
+        return given.cloned().ok_or_else(missing);
+    }
+    let typed = ask(&format!("{question} [{}]", usual.as_deref().unwrap_or_default()))?;
+    if typed.is_empty() { usual.ok_or_else(missing) } else { Ok(typed) }
+}
+
+fn own_address() -> Option<String> {
+    let listed = Command::new("hostname").arg("-I").output().ok()?;
+    String::from_utf8_lossy(&listed.stdout).split_whitespace().next().map(str::to_owned)
+}
+
+async fn started(args: &SetupArgs, config: &NodeConfig) -> Result<v1::GetClusterStatusResponse, CliError> {
+    if args.no_start || !Path::new("/run/systemd/system").exists() {
+        note(format!("waiting for the node; this starts it: labkeeper node --config {}", args.here.config.display()));
+    } else {
+        step(Command::new("systemctl").args(["enable", "--now", "labkeeper.service"]))?;
+    }
+    let began = Instant::now();
+    loop {
+        match status::fetch(&here::client(config)?).await {
+            Err(_) if began.elapsed() < START_MAX => tokio::time::sleep(Duration::from_millis(100)).await,
+            answer => return answer.map_err(|failure| CliError::answered(&failure.error)),
+        }
+    }
+}
+
+/// The command by which the node comes into a site.
+fn entry(args: &SetupArgs) -> Result<Vec<&str>, CliError> {
+    if let Some(to) = &args.to {
+        return Ok(["cluster", "join", "--to", to].into_iter().chain(args.join.iter().flat_map(|code| ["--code", code])).collect());
+    }
+    if !(args.found || std::io::stdin().is_terminal() && agreed("Found a new site, with this as its first machine?")?) {
+        return Err(usage("the node runs, and belongs to no site", "run this again with --found, or by the line that the last machine printed"));
+    }
+    let admin = args.admin.iter().flat_map(|name| ["--admin", name]);
+    Ok(["cluster", "init"].into_iter().chain((!args.open).then_some("--closed")).chain(admin).collect())
+}
+
+/// Runs another program, which tells its own errors; what it has printed.
+fn step(command: &mut Command) -> Result<Vec<u8>, CliError> {
+    let ran = command.stderr(Stdio::inherit()).output();
+    let ran = ran.map_err(|error| CliError::internal(format!("{}: {error}", command.get_program().display())))?;
+    let unfinished = || CliError::failed_with(ErrorCode::NotInitialised, "the setup is not finished", "mend that, and run it again");
+    ran.status.success().then_some(ran.stdout).ok_or_else(unfinished)
+}
+
+fn usage(what: &str, remedy: &str) -> CliError {
+    CliError::usage(ErrorCode::BadRequest, what, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_become_the_file_and_stay_text_in_it() {
+        let of = |name, address, reach| {
+            NodeConfig::parse(&Answers { name, address, reach, ports: PORTS, data_dir: DATA_DIR, closed: true, seed: None }.text(), "f")
+        };
+        let config = of("cryo-a", "fd00::5", "cryo, furnace").expect("a node");
+        assert_eq!((config.advertise_grpc.as_str(), config.listen_http.to_string().as_str()), ("[fd00::5]:7600", "[::]:7680"));
+        assert_eq!((config.reach, config.closed), (vec!["cryo".to_owned(), "furnace".to_owned()], true));
+        assert!(of("witness", "w.lab.example", "none").expect("a node").reach.is_empty());
+        assert!(of("a\" # b", "10.1.0.5", "*").is_err());
+    }
+}
