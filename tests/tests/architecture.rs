@@ -99,6 +99,7 @@ const OURS: &[(&str, &[&str], &str)] = &[
         &[
             "labkeeper-alarm",
             "labkeeper-config",
+            "labkeeper-expression",
             "labkeeper-field",
             "labkeeper-history",
             "labkeeper-host",

@@ -3,6 +3,7 @@
 use crate::commit::{Admitted, COMMIT_MAX, Entrance};
 use crate::error::ApiError;
 use crate::{request, wire};
+use labkeeper_expression::Unit;
 use labkeeper_host::clock;
 use labkeeper_machine::OperateCommand;
 use labkeeper_machine::command::Command;
@@ -34,9 +35,27 @@ impl Commands {
         let admitted = self.cluster.admit()?;
         let wait = wire::wait_level(request.wait)?;
         let wait_until = request::wait_until(request.wait_ms_max)?;
+        self.check_unit(&request).await?;
         let setpoint = request::setpoint(request, clock::now())?;
         let record = Self::commit(&admitted, Command::SubmitSetpoint(setpoint)).await?;
         Ok(self.answer(&*self.wait_for(record, wait, wait_until).await))
+    }
+
+    /// Refuses a value that is meant in another unit than its tag's. A command that is known keeps its outcome, whatever the unit is by now.
+    async fn check_unit(&self, request: &v1::SetSetpointRequest) -> Result<(), ApiError> {
+        if request.unit.is_empty() {
+            return Ok(());
+        }
+        let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
+        // This node may lag behind a new declaration.
+        self.cluster.read_barrier(labkeeper_raft::ReadKind::ReadIndex, Instant::now() + COMMIT_MAX).await.map_err(wire::propose_error)?;
+        self.cluster.read(|machine| match machine.site().tag(&tag) {
+            Some((_, spec)) if machine.command(&id).is_none() && Unit::new(&spec.unit) != Unit::new(&request.unit) => {
+                let has = if spec.unit.is_empty() { "has no unit".to_owned() } else { format!("is in {}", spec.unit) };
+                Err(ApiError::new(ErrorCode::WrongUnit, format!("{tag} {has}, and the value is in {:.40}", request.unit)))
+            }
+            _ => Ok(()),
+        })
     }
 
     /// Has an action carried out and waits as far as asked; a written one has ended where nothing verifies it. A rejected command is an

@@ -69,6 +69,7 @@ pub(super) async fn run(args: SetArgs) -> Result<(), CliError> {
         actor: args.client.actor(),
         reason: args.reason,
         ramp_per_s: args.ramp,
+        unit: String::new(),
     };
     let about = SelectFor { id: &request.id, tag: &request.tag, value: request.value.clone(), actor: &request.actor };
     if !args.first.confirmed(&client, about).await? {

@@ -24,6 +24,8 @@ pub(super) struct Ready {
     pub follower: Follower,
     /// In messages of at most so many entries; 0 for any number.
     pub page_size: u32,
+    /// Whether samples are in columns.
+    pub columns: bool,
     /// Ends the stream.
     pub stop: CancellationToken,
 }
@@ -36,8 +38,8 @@ pub(super) fn fill(mut response: Response<tonic::body::Body>) -> Response<tonic:
 }
 
 /// The bytes of a follower's messages. Its connection asks for the next piece when it has room.
-fn pieces(Ready { follower, page_size, stop }: Ready) -> impl Stream<Item = Result<Bytes, Infallible>> {
-    let told = stream::unfold(follower, move |mut follower| async move { Some((follower.next(page_size).await?, follower)) });
+fn pieces(Ready { follower, page_size, columns, stop }: Ready) -> impl Stream<Item = Result<Bytes, Infallible>> {
+    let told = stream::unfold(follower, move |mut follower| async move { Some((follower.next(page_size, columns).await?, follower)) });
     told.take_until(stop.cancelled_owned()).flat_map(|Told { messages, skipped }| {
         let count = messages.len();
         stream::iter((0..count).flat_map(move |n| [head(&messages[n], skipped), messages[n].clone()]).map(Ok))

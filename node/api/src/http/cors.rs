@@ -37,7 +37,7 @@ fn is_own(state: &HttpState, headers: &HeaderMap, origin: &HeaderValue) -> bool 
 }
 
 /// An address without what stands behind the host: a node may be below a path of a proxy.
-fn origin_of(url: &str) -> &str {
+pub(crate) fn origin_of(url: &str) -> &str {
     let host = url.find("://").map_or(0, |at| at + 3);
     url[host..].find('/').map_or(url, |path| &url[..host + path])
 }

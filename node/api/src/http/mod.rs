@@ -27,7 +27,7 @@ mod alarms;
 mod assets;
 mod cluster;
 mod control;
-mod cors;
+pub(crate) mod cors;
 mod exposition;
 mod health;
 mod history;

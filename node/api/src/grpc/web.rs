@@ -1,0 +1,31 @@
+//! gRPC-Web: the same services over HTTP/1.1, for clients that have no HTTP/2, such as the one in Python.
+//!
+//! A browser speaks it too, and would lend a foreign page its reach into the lab. This port serves no page, so an `Origin` that equals the `Host` proves
+//! nothing here: only the advertised pages of the site's nodes pass, and programs, which send no `Origin`.
+
+use crate::error::ApiError;
+use crate::http::cors::origin_of;
+use labkeeper_model::ErrorCode;
+use labkeeper_raft::Cluster;
+use tonic::service::{Interceptor, InterceptorLayer};
+use tonic::{Request, Status};
+use tonic_web::GrpcWebLayer;
+
+/// Translates gRPC-Web for what is behind it, and refuses foreign pages. The server must accept HTTP/1.
+pub(super) fn layer(cluster: &Cluster) -> (GrpcWebLayer, InterceptorLayer<OwnPages>) {
+    (GrpcWebLayer::new(), InterceptorLayer::new(OwnPages(cluster.clone())))
+}
+
+/// Lets programs pass, and the site's own pages.
+#[derive(Clone)]
+pub(super) struct OwnPages(Cluster);
+
+impl Interceptor for OwnPages {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        let Some(origin) = request.metadata().get("origin") else { return Ok(request) };
+        if self.0.read(|machine| machine.nodes().values().any(|node| origin_of(&node.http).as_bytes() == origin.as_bytes())) {
+            return Ok(request);
+        }
+        Err(ApiError::new(ErrorCode::BadRequest, format!("a page from {origin:?} is not one of this site's")).into())
+    }
+}
