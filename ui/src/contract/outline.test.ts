@@ -1,5 +1,4 @@
 import type { DescFile } from '@bufbuild/protobuf';
-import { file_google_protobuf_any, file_google_protobuf_struct } from '@bufbuild/protobuf/wkt';
 import { expect, it } from 'vitest';
 import { fromOutline } from './outline';
 import { outlineOf } from './plugin';
@@ -16,7 +15,13 @@ function known(file: DescFile): string {
 
 it('the bundle knows of every message what the generated code does', () => {
   expect(OURS.length).toBeGreaterThan(10);
-  for (const file of [...OURS, file_google_protobuf_any, file_google_protobuf_struct]) {
+  for (const file of OURS) {
     expect(known(fromOutline(outlineOf(file.proto), file.dependencies))).toBe(known(file));
+  }
+});
+
+it('the contract has nothing of what the bundle leaves out of the library', () => {
+  for (const { name, proto, extensions } of OURS) {
+    expect([proto.syntax, extensions, proto.dependency.filter((file) => !file.startsWith('labkeeper/'))], name).toEqual(['proto3', [], []]);
   }
 });

@@ -17,8 +17,7 @@ export const outlines: Plugin = {
   name: 'outlines',
   apply: 'build',
   transform: {
-    // Ours, and the two of its own that the library needs for JSON.
-    filter: { id: /(gen\/labkeeper\/v1\/\w+|google\/protobuf\/(any|struct))_pb\.js$/ },
+    filter: { id: /gen\/labkeeper\/v1\/\w+_pb\.js$/ },
     handler(code) {
       const call = (_: string, base64: string) =>
         `fromOutline(${JSON.stringify(outlineOf(fromBinary(FileDescriptorProtoSchema, base64Decode(base64))))}`;

@@ -5,12 +5,13 @@
   import type { Page } from '../../state/page.svelte';
   import type { Route } from '../route';
 
-  interface Props extends HTMLAnchorAttributes {
+  // Each is named: to spread any attributes takes 2 kB of the bundle.
+  interface Props extends Pick<HTMLAnchorAttributes, 'class' | 'title' | 'tabindex' | 'aria-current'> {
     page: Page;
     to: Partial<Route>;
     children: Snippet;
   }
-  let { page, to, children, ...rest }: Props = $props();
+  let { page, to, children, class: kind, title, tabindex, 'aria-current': current }: Props = $props();
 
   function onclick(event: MouseEvent) {
     // Another tab or window is the browser's to open.
@@ -20,4 +21,4 @@
   }
 </script>
 
-<a href={page.address.to(to)} {onclick} {...rest}>{@render children()}</a>
+<a href={page.address.to(to)} {onclick} class={kind} {title} {tabindex} aria-current={current}>{@render children()}</a>
