@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::codec::command;
 use crate::error::ClusterError;
 use futures::future::join_all;
-use labkeeper_machine::{Command, Level};
+use labkeeper_machine::{Deed, Level, Origin};
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +62,7 @@ impl Cluster {
             }
         }
         let members: BTreeSet<NodeId> = nodes.into_keys().collect();
-        let raise = command::encode(&Command::RaiseLevel { level, members, actor: actor.to_owned() });
+        let raise = command::encode(&Deed::RaiseLevel { level, members }.of(Origin::new(actor.to_owned(), "")));
         let proposed = member.proposer.propose_unchecked(raise, false, Instant::now() + ENTRY_MAX).await?;
         proposed.reply.map_err(ClusterError::Rejected)?;
         Ok(level)

@@ -9,8 +9,8 @@ mod file;
 
 use file::{check, golden};
 use labkeeper_machine::{
-    AuditEntry, Cause, Command, CommandRecord, CommandReport, Cooldown, Drift, Dump, Hold, HoldReason, Level, Machine, NodeInfo,
-    NoticeCommand, Ownership, Quarantine, ReachWord, Reconciled, Rejection, Reply, Session, SetpointRequest, Stamp, TakeoverRecord,
+    AuditEntry, Cause, Command, CommandRecord, CommandReport, Cooldown, Deed, Drift, Dump, Hold, HoldReason, Level, Machine, NodeInfo,
+    NoticeCommand, Origin, Ownership, Quarantine, ReachWord, Reconciled, Rejection, Reply, Session, SetpointRequest, Stamp, TakeoverRecord,
     TakeoverReport, Vacancy, state::Setpoint,
 };
 use labkeeper_model::site::{
@@ -105,16 +105,15 @@ fn site() -> SiteSpec {
 }
 
 fn first_commands() -> [(&'static str, Command); 8] {
-    let submit = SetpointRequest {
+    let submit = Deed::Setpoint(SetpointRequest {
         id: CommandId(*b"command-of-16-by"),
         tag: path(),
         value: Value::F64(-12.25),
         expected_revision: Some(3),
         deadline: Timestamp(1_800_000_000_000_000_000),
-        actor: "ann".into(),
-        reason: "warm up".into(),
         ramp_per_s: None,
-    };
+    })
+    .of(Origin::new("ann", "warm up"));
     let report = CommandReport {
         id: CommandId(*b"command-of-16-by"),
         epoch: 5,
@@ -127,12 +126,9 @@ fn first_commands() -> [(&'static str, Command); 8] {
         ("command-found-site.v1", Command::FoundSite { level: Level::One, site_id: *b"site-of-16-bytes", node: node() }),
         ("command-admit-node.v1", Command::AdmitNode { level: Level::One, node: node() }),
         ("command-update-node.v1", Command::UpdateNode { id: 17, node: node() }),
-        ("command-remove-node.v1", Command::RemoveNode { id: 17, actor: "ann".into() }),
-        (
-            "command-apply-site.v1",
-            Command::ApplySite { site: site(), expected_version: Some(2), actor: "ann".into(), reason: "why".into() },
-        ),
-        ("command-submit-setpoint.v1", Command::SubmitSetpoint(submit)),
+        ("command-remove-node.v1", Deed::RemoveNode { id: 17 }.of(Origin::new("ann", ""))),
+        ("command-apply-site.v1", Deed::ApplySite { site: site(), expected_version: Some(2) }.of(Origin::new("ann", "why"))),
+        ("command-submit-setpoint.v1", submit),
         ("command-report-commands.v1", Command::ReportCommands { node: 17, reports: vec![report] }),
         ("command-expire-commands.v1", Command::ExpireCommands),
     ]
@@ -161,7 +157,7 @@ fn tenure_commands() -> [(&'static str, Command); 12] {
         ("command-expire-session.v1", Command::ExpireSession { node: 17, session: 5, seq: 6 }),
         ("command-end-session.v1", Command::EndSession { node: 17, session: 5 }),
         ("command-release-segment.v1", Command::ReleaseSegment { node: 17, session: 5, segment: segment.clone(), epoch: 7 }),
-        ("command-set-draining.v1", Command::SetDraining { node: 17, draining: true, actor: "ann".into(), reason: "why".into() }),
+        ("command-set-draining.v1", Deed::SetDraining { node: 17, draining: true }.of(Origin::new("ann", "why"))),
         ("command-place-segments.v1", Command::PlaceSegments),
         (
             "command-report-reach.v1",
@@ -184,7 +180,7 @@ fn tenure_commands() -> [(&'static str, Command); 12] {
             "command-report-reconciled.v1",
             Command::ReportReconciled { node: 17, segment, epoch: 7, outcomes: outcomes.map(|outcome| (path(), outcome)).into() },
         ),
-        ("command-release-hold.v1", Command::ReleaseHold { tag: path(), actor: "ann".into(), reason: "why".into() }),
+        ("command-release-hold.v1", Deed::ReleaseHold { tag: path() }.of(Origin::new("ann", "why"))),
         (
             "command-set-quarantine.v1",
             Command::SetQuarantine { node: 17, device: name("chiller-1"), epoch: 7, reason: Some("five crashes in a minute".into()) },
@@ -194,11 +190,11 @@ fn tenure_commands() -> [(&'static str, Command); 12] {
 
 fn notice_commands() -> [(&'static str, Command); 3] {
     let failed = NoticeCommand::Failed { number: 4, attempt: 2, why: "the server answered 503".into() };
-    let test = NoticeCommand::Test { route: name("ops"), actor: "ann".into(), reason: "commissioning".into() };
+    let test = Deed::TestRoute { route: name("ops") }.of(Origin::new("ann", "commissioning"));
     [
         ("command-notices-sent.v1", Command::Notice(NoticeCommand::Sent { numbers: vec![3, u64::MAX] })),
         ("command-notice-failed.v1", Command::Notice(failed)),
-        ("command-notice-test.v1", Command::Notice(test)),
+        ("command-notice-test.v1", test),
     ]
 }
 

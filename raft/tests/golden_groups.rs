@@ -8,8 +8,8 @@ use file::{check, golden};
 use labkeeper_alarm::Word;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{
-    ActionRequest, AlarmCommand, AuthorityCommand, Command, CommandReport, ConditionWord, Dump, InterlockCommand, Level, Machine, NodeInfo,
-    OperateCommand, RampProgress, Reply, SelectionRequest, SetpointRequest, Stamp, Steer,
+    ActionRequest, AlarmCommand, AlarmDeed, Command, CommandReport, ConditionWord, ControlDeed, Deed, Dump, InterlockCommand,
+    InterlockDeed, Level, Machine, NodeInfo, OperateCommand, Origin, RampProgress, Reply, SelectionRequest, SetpointRequest, Stamp, Steer,
 };
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmKind, AlarmSpec, DeviceSpec, InterlockSpec, Levels, Register, RouteSpec, SegmentSpec, SiteSpec, Stage, Table,
@@ -74,57 +74,59 @@ fn of_alarms() -> Vec<Named> {
     let (alarm, actor) = (alarm(), ann());
     let until = Some(DEADLINE);
     let told = [
-        ("command-alarm-report.v3", AlarmCommand::Report { node: NODE, segment: "cryo".into(), epoch: EPOCH, words }),
+        ("command-alarm-report.v3", Command::Alarm(AlarmCommand::Report { node: NODE, segment: "cryo".into(), epoch: EPOCH, words })),
         (
             "command-alarm-acknowledge.v3",
-            AlarmCommand::Acknowledge { alarm: alarm.clone(), occurrence: 1, actor: actor.clone(), comment: why() },
+            Deed::Alarm(alarm.clone(), AlarmDeed::Acknowledge { occurrence: 1 }).of(Origin::new(actor.clone(), why())),
         ),
-        ("command-alarm-shelve.v3", AlarmCommand::Shelve { alarm: alarm.clone(), until, actor: actor.clone(), reason: why() }),
-        ("command-alarm-comment.v3", AlarmCommand::Comment { alarm, actor, text: "seen".into() }),
+        ("command-alarm-shelve.v3", Deed::Alarm(alarm.clone(), AlarmDeed::Shelve { until }).of(Origin::new(actor.clone(), why()))),
+        ("command-alarm-comment.v3", Deed::Alarm(alarm, AlarmDeed::Comment).of(Origin::new(actor, "seen"))),
     ];
-    told.into_iter().map(|(file, command)| (file, Command::Alarm(command))).collect()
+    told.into()
 }
 
 fn of_commands() -> Vec<Named> {
     let (tag, command) = (path("setpoint"), id(2));
-    let setpoint = SetpointRequest {
+    let setpoint = Deed::Setpoint(SetpointRequest {
         id: command,
         tag: tag.clone(),
         value: Value::F64(12.5),
         expected_revision: None,
         deadline: DEADLINE,
-        actor: ann(),
-        reason: why(),
         ramp_per_s: Some(0.5),
-    };
+    })
+    .of(Origin::new(ann(), why()));
     let started = CommandReport { id: command, epoch: EPOCH, state: CommandState::Dispatched, time: Timestamp(9), error: None, mark: None };
     let progress = RampProgress::Started(Value::F64(20.0));
     let begun = OperateCommand::ReportRamp { node: NODE, segment: "cryo".into(), epoch: EPOCH, tag: tag.clone(), command, progress };
-    let action = ActionRequest { id: id(1), tag: path("start"), value: None, deadline: DEADLINE, actor: ann(), reason: why() };
-    let select = SelectionRequest { id: id(3), tag: path("valve"), value: Some(Value::Bool(true)), actor: ann(), client: "cli".into() };
+    let action =
+        Deed::Action(ActionRequest { id: id(1), tag: path("start"), value: None, deadline: DEADLINE }).of(Origin::new(ann(), why()));
+    let select =
+        Deed::Select(SelectionRequest { id: id(3), tag: path("valve"), value: Some(Value::Bool(true)) })
+            .of(Origin::new(ann(), "").through("cli"));
     vec![
-        ("command-setpoint-ramp.v3", Command::SubmitSetpoint(setpoint)),
+        ("command-setpoint-ramp.v3", setpoint),
         ("command-report-dispatched.v3", Command::ReportCommands { node: NODE, reports: vec![started] }),
         ("command-ramp-report.v3", Command::Operate(begun)),
-        ("command-ramp-steer.v3", Command::Operate(OperateCommand::Steer { tag, how: Steer::Hold, actor: "bob".into(), reason: why() })),
-        ("command-action.v3", Command::Operate(OperateCommand::SubmitAction(action))),
-        ("command-select.v3", Command::Operate(OperateCommand::Select(select))),
+        ("command-ramp-steer.v3", Deed::Steer { tag, how: Steer::Hold }.of(Origin::new("bob", why()))),
+        ("command-action.v3", action),
+        ("command-select.v3", select),
     ]
 }
 
 fn of_people() -> Vec<Named> {
     let scope = Scope::Segment(name("cryo"));
     let hold = Duration::from_secs(30);
-    let take = AuthorityCommand::Take { scope: scope.clone(), actor: ann(), client: "cli".into(), reason: why(), hold };
-    let ask = AuthorityCommand::Ask { scope, actor: "bob".into(), reason: why() };
-    let remark = AlarmCommand::Comment { alarm: alarm(), actor: ann(), text: why() };
-    let defeat = InterlockCommand::Defeat { interlock: name("lid"), until: DEADLINE, actor: ann(), reason: why() };
+    let take = Deed::Control(scope.clone(), ControlDeed::Take { hold }).of(Origin::new(ann(), why()).through("cli"));
+    let ask = Deed::Control(scope, ControlDeed::Ask).of(Origin::new("bob", why()));
+    let remark = Deed::Alarm(alarm(), AlarmDeed::Comment).of(Origin::new(ann(), why()));
+    let defeat = Deed::Interlock(name("lid"), InterlockDeed::Defeat { until: DEADLINE }).of(Origin::new(ann(), why()));
     vec![
-        ("command-interlock-defeat.v3", Command::Interlock(defeat)),
-        ("command-control-take.v3", Command::Authority(take)),
-        ("command-control-ask.v3", Command::Authority(ask)),
-        ("command-cancel.v3", Command::Operate(OperateCommand::Cancel { id: id(1), actor: ann(), reason: why() })),
-        ("command-once.v4", Command::Once { id: id(9), deed: Box::new(Command::Alarm(remark)) }),
+        ("command-interlock-defeat.v3", defeat),
+        ("command-control-take.v3", take),
+        ("command-control-ask.v3", ask),
+        ("command-cancel.v3", Deed::Cancel { id: id(1) }.of(Origin::new(ann(), why()))),
+        ("command-once.v4", remark.once(id(9))),
     ]
 }
 
@@ -175,7 +177,7 @@ fn machine() -> Machine {
         NodeInfo { name: name("lab-a"), instance: [7; 16], grpc: "a:1".into(), http: "http://a:2".into(), reach: vec!["*".into()] };
     let begin = [
         Command::FoundSite { level: Level::One, site_id: *b"site-of-16-bytes", node: founder },
-        Command::ApplySite { site: site(), expected_version: None, actor: "ann".into(), reason: String::new() },
+        Deed::ApplySite { site: site(), expected_version: None }.of(Origin::new("ann", "")),
         Command::OpenSession { node: 1, after: 0, terms: LeaseTerms::default() },
     ];
     let mut machine = Machine::new();

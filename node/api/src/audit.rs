@@ -88,7 +88,7 @@ fn to_wire(entry: &AuditEntry) -> v1::AuditEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_machine::{AUDIT_MAX, Command, Level, NodeInfo, Stamp};
+    use labkeeper_machine::{AUDIT_MAX, Command, Deed, Level, NodeInfo, Origin, Stamp};
     use labkeeper_model::{Name, NodeId, Timestamp};
 
     /// A machine with five entries: a founding, and four nodes that could not be drained.
@@ -105,7 +105,7 @@ mod tests {
         machine.apply(at(1), Command::FoundSite { level: Level::One, site_id: [7; 16], node }).reply.expect("a site");
         for index in 2..6 {
             let node: NodeId = 90 + index;
-            let drain = Command::SetDraining { node, draining: true, actor: "ann".into(), reason: String::new() };
+            let drain = Deed::SetDraining { node, draining: true }.of(Origin::new("ann", ""));
             machine.apply(at(index), drain).reply.expect_err("a refusal");
         }
         machine
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(list(&machine, &v1::ListAuditRequest::default()).kept_from_unix_ms, None, "nothing has left");
         // Entry n is of millisecond n; the first nine leave.
         for index in 6..AUDIT_MAX as u64 + 10 {
-            let drain = Command::SetDraining { node: 90 + index % 10, draining: true, actor: "ann".into(), reason: String::new() };
+            let drain = Deed::SetDraining { node: 90 + index % 10, draining: true }.of(Origin::new("ann", ""));
             let time = Timestamp(i64::try_from(index).expect("a small number") * 1_000_000);
             machine.apply(Stamp { index, time, term: 1 }, drain).reply.expect_err("a refusal");
         }
@@ -166,7 +166,7 @@ mod tests {
     fn what_is_told_at_once_fits_between_two_heartbeats() {
         let mut machine = machine();
         for index in 6..90 {
-            let drain = Command::SetDraining { node: 99, draining: true, actor: "ann".into(), reason: "r".repeat(500) };
+            let drain = Deed::SetDraining { node: 99, draining: true }.of(Origin::new("ann", "r".repeat(500)));
             machine.apply(Stamp { index, time: Timestamp(1), term: 1 }, drain).reply.expect_err("a refusal");
         }
         let (mut from, mut numbers) = (1, vec![]);

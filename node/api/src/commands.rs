@@ -4,10 +4,10 @@ use crate::commit::{Admitted, COMMIT_MAX, Entrance};
 use crate::error::ApiError;
 use crate::{request, wire};
 use labkeeper_host::clock;
-use labkeeper_machine::OperateCommand;
 use labkeeper_machine::command::Command;
 use labkeeper_machine::reply::Reply;
 use labkeeper_machine::state::CommandRecord;
+use labkeeper_machine::{Deed, Origin};
 use labkeeper_model::{ErrorCode, WaitLevel};
 use labkeeper_proto::v1;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ impl Commands {
         let admitted = self.cluster.admit()?;
         let wait = wire::wait_level(request.wait)?;
         let wait_until = request::wait_until(request.wait_ms_max)?;
-        let setpoint = request::setpoint(request, clock::now())?;
-        let record = Self::commit(&admitted, Command::SubmitSetpoint(setpoint)).await?;
+        let (setpoint, origin) = request::setpoint(request, clock::now())?;
+        let record = Self::commit(&admitted, Deed::Setpoint(setpoint).of(origin)).await?;
         Ok(self.answer(&*self.wait_for(record, wait, wait_until).await))
     }
 
@@ -48,10 +48,10 @@ impl Commands {
         let admitted = self.cluster.admit()?;
         let wait = wire::wait_level(request.wait)?;
         let wait_until = request::wait_until(request.wait_ms_max)?;
-        let action = request::action(request, clock::now())?;
+        let (action, origin) = request::action(request, clock::now())?;
         let is_verified = self.cluster.read(|machine| machine.site().tag(&action.tag).is_some_and(|(_, spec)| spec.verify.is_some()));
         let wait = if is_verified { wait } else { wait.min(WaitLevel::Written) };
-        let record = Self::commit(&admitted, Command::Operate(OperateCommand::SubmitAction(action))).await?;
+        let record = Self::commit(&admitted, Deed::Action(action).of(origin)).await?;
         Ok(self.answer(&*self.wait_for(record, wait, wait_until).await))
     }
 
@@ -62,7 +62,7 @@ impl Commands {
     pub async fn cancel(&self, request: v1::CancelCommandRequest) -> Result<v1::Command, ApiError> {
         let admitted = self.cluster.admit()?;
         let (id, actor, reason) = (request::id(&request.id)?, request.actor, request.reason);
-        let record = Self::commit(&admitted, Command::Operate(OperateCommand::Cancel { id, actor, reason })).await?;
+        let record = Self::commit(&admitted, Deed::Cancel { id }.of(Origin::new(actor, reason))).await?;
         Ok(self.answer(&record))
     }
 

@@ -74,7 +74,7 @@ impl Admitted<'_> {
 /// The id is malformed.
 pub(super) fn once(id: &str, deed: Command) -> Result<Command, ApiError> {
     let id = if id.is_empty() { CommandId(uuid::Uuid::now_v7().into_bytes()) } else { request::id(id)? };
-    Ok(Command::Once { id, deed: Box::new(deed) })
+    Ok(deed.once(id))
 }
 
 /// Brings a command into the log; the entry.

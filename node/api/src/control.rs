@@ -5,7 +5,7 @@
 use super::commit::{Entrance, commit_and_see, once};
 use crate::error::ApiError;
 use labkeeper_machine::authority::{Control, HOLD_DEFAULT, Loss, Lost};
-use labkeeper_machine::{AuthorityCommand, Command, Machine};
+use labkeeper_machine::{Command, ControlDeed, Deed, Machine, Origin};
 use labkeeper_model::{ErrorCode, Scope};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -39,8 +39,8 @@ pub async fn take(cluster: &Entrance, request: v1::TakeControlRequest) -> Result
     let scope = scope(&request.scope)?;
     let hold = if request.hold_ms == 0 { HOLD_DEFAULT } else { Duration::from_millis(request.hold_ms.into()) };
     let (actor, client, reason) = (request.actor, request.client, request.reason);
-    let command = AuthorityCommand::Take { scope: scope.clone(), actor, client, reason, hold };
-    done(cluster, &scope, once(&request.id, Command::Authority(command))?).await
+    let command = Deed::Control(scope.clone(), ControlDeed::Take { hold }).of(Origin::new(actor, reason).through(client));
+    done(cluster, &scope, once(&request.id, command)?).await
 }
 
 /// Says that the holder is still there.
@@ -50,8 +50,8 @@ pub async fn take(cluster: &Entrance, request: v1::TakeControlRequest) -> Result
 pub async fn renew(cluster: &Entrance, request: v1::RenewControlRequest) -> Result<v1::ControlResponse, ApiError> {
     let scope = scope(&request.scope)?;
     // Twice is once: it lasts from the later one.
-    let command = AuthorityCommand::Renew { scope: scope.clone(), actor: request.actor, client: request.client };
-    done(cluster, &scope, Command::Authority(command)).await
+    let command = Deed::Control(scope.clone(), ControlDeed::Renew).of(Origin::new(request.actor, "").through(request.client));
+    done(cluster, &scope, command).await
 }
 
 /// Gives control back, asks for it, or breaks it.
@@ -62,11 +62,11 @@ pub async fn plain(cluster: &Entrance, what: Plain, request: v1::ControlDeedRequ
     let scope = scope(&request.scope)?;
     let (of, actor, reason) = (scope.clone(), request.actor, request.reason);
     let command = match what {
-        Plain::Give => AuthorityCommand::Give { scope: of, actor },
-        Plain::Ask => AuthorityCommand::Ask { scope: of, actor, reason },
-        Plain::Break => AuthorityCommand::Break { scope: of, actor, reason },
+        Plain::Give => Deed::Control(of, ControlDeed::Give).of(Origin::new(actor, "")),
+        Plain::Ask => Deed::Control(of, ControlDeed::Ask).of(Origin::new(actor, reason)),
+        Plain::Break => Deed::Control(of, ControlDeed::Break).of(Origin::new(actor, reason)),
     };
-    done(cluster, &scope, once(&request.id, Command::Authority(command))?).await
+    done(cluster, &scope, once(&request.id, command)?).await
 }
 
 async fn done(cluster: &Entrance, scope: &Scope, command: Command) -> Result<v1::ControlResponse, ApiError> {

@@ -11,7 +11,7 @@ use super::commit::{Entrance, commit, once};
 use super::request::tag;
 use super::status::takeovers;
 use crate::error::ApiError;
-use labkeeper_machine::{Command, Machine, Why};
+use labkeeper_machine::{Deed, Machine, Origin, Why};
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -52,7 +52,7 @@ impl Drain {
             let node = id_of(machine, &request.node)?;
             must_be_replaceable(machine, node, &request.node).map(|()| node)
         })?;
-        let command = Command::SetDraining { node, draining: true, actor: request.actor, reason: request.reason };
+        let command = Deed::SetDraining { node, draining: true }.of(Origin::new(request.actor, request.reason));
         let since = commit(cluster, once(&request.id, command)?).await?;
         Ok(Self { cluster: Cluster::clone(cluster), node, since, until })
     }
@@ -95,7 +95,7 @@ impl Drain {
 /// No such node, or no majority confirmed it in time.
 pub async fn undrain(cluster: &Entrance, request: v1::UndrainNodeRequest) -> Result<(), ApiError> {
     let node = cluster.read(|machine| id_of(machine, &request.node))?;
-    let command = Command::SetDraining { node, draining: false, actor: request.actor, reason: request.reason };
+    let command = Deed::SetDraining { node, draining: false }.of(Origin::new(request.actor, request.reason));
     commit(cluster, once(&request.id, command)?).await.map(drop)
 }
 
@@ -105,7 +105,7 @@ pub async fn undrain(cluster: &Entrance, request: v1::UndrainNodeRequest) -> Res
 /// No such tag, or no majority confirmed it in time.
 pub async fn confirm(cluster: &Entrance, request: v1::ConfirmHoldRequest) -> Result<(), ApiError> {
     let tag = tag(&request.tag)?;
-    let command = Command::ReleaseHold { tag, actor: request.actor, reason: request.reason };
+    let command = Deed::ReleaseHold { tag }.of(Origin::new(request.actor, request.reason));
     commit(cluster, once(&request.id, command)?).await.map(drop)
 }
 

@@ -1,6 +1,6 @@
 use super::*;
 use labkeeper_config::SiteFile;
-use labkeeper_machine::{Level, NodeInfo, Stamp, TakeoverReport};
+use labkeeper_machine::{Command, Deed, Level, NodeInfo, Origin, Stamp, TakeoverReport};
 use labkeeper_model::{LeaseTerms, Name, Timestamp};
 
 /// A site of two nodes that reach both of its segments, each at home on one of them.
@@ -18,7 +18,7 @@ impl Site {
         site.apply(Command::FoundSite { level: Level::One, site_id: [7; 16], node: node("lab-a") });
         site.nodes[1] = site.apply(Command::AdmitNode { level: Level::One, node: node("lab-b") });
         let declared = SiteFile::parse(SITE, "site.toml").expect("a site").site;
-        site.apply(Command::ApplySite { site: declared, expected_version: None, actor: String::new(), reason: String::new() });
+        site.apply(Deed::ApplySite { site: declared, expected_version: None }.of(Origin::new("", "")));
         site
     }
 
@@ -35,7 +35,7 @@ impl Site {
     }
 
     fn drain(&mut self, node: usize) -> LogIndex {
-        self.apply(Command::SetDraining { node: self.nodes[node], draining: true, actor: String::new(), reason: String::new() })
+        self.apply(Deed::SetDraining { node: self.nodes[node], draining: true }.of(Origin::new("", "")))
     }
 
     fn release(&mut self, node: usize, segment: &str) {

@@ -9,7 +9,7 @@ use crate::tags::Tags;
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::explain::{Reason, Weight};
 use labkeeper_machine::interlocks::Standing;
-use labkeeper_machine::{Command, InterlockCommand};
+use labkeeper_machine::{Command, Deed, InterlockDeed, Origin};
 use labkeeper_model::{ErrorCode, Name, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -27,7 +27,7 @@ pub fn list(cluster: &Cluster) -> v1::ListInterlocksResponse {
 /// There is no such interlock, its requirement does not hold, or no majority confirmed it in time.
 pub async fn reset(cluster: &Entrance, request: v1::ResetInterlockRequest) -> Result<v1::InterlockResponse, ApiError> {
     let interlock = name(&request.interlock)?;
-    let command = InterlockCommand::Reset { interlock: interlock.clone(), actor: request.actor, reason: request.reason };
+    let command = Deed::Interlock(interlock.clone(), InterlockDeed::Reset).of(Origin::new(request.actor, request.reason));
     done(cluster, &request.id, &interlock, command).await
 }
 
@@ -38,7 +38,7 @@ pub async fn reset(cluster: &Entrance, request: v1::ResetInterlockRequest) -> Re
 pub async fn defeat(cluster: &Entrance, request: v1::DefeatInterlockRequest) -> Result<v1::InterlockResponse, ApiError> {
     let interlock = name(&request.interlock)?;
     let until = Timestamp::from_millis(request.until_unix_ms);
-    let command = InterlockCommand::Defeat { interlock: interlock.clone(), until, actor: request.actor, reason: request.reason };
+    let command = Deed::Interlock(interlock.clone(), InterlockDeed::Defeat { until }).of(Origin::new(request.actor, request.reason));
     done(cluster, &request.id, &interlock, command).await
 }
 
@@ -48,7 +48,7 @@ pub async fn defeat(cluster: &Entrance, request: v1::DefeatInterlockRequest) -> 
 /// There is no such interlock, or no majority confirmed it in time.
 pub async fn restore(cluster: &Entrance, request: v1::RestoreInterlockRequest) -> Result<v1::InterlockResponse, ApiError> {
     let interlock = name(&request.interlock)?;
-    let command = InterlockCommand::EndDefeat { interlock: interlock.clone(), actor: request.actor, reason: request.reason };
+    let command = Deed::Interlock(interlock.clone(), InterlockDeed::EndDefeat).of(Origin::new(request.actor, request.reason));
     done(cluster, &request.id, &interlock, command).await
 }
 
@@ -72,8 +72,8 @@ fn not_read(readings: &Readings<'_>, tag: &TagPath) -> Option<Reason> {
     Some(Reason { weight: Weight::Tells, about: "device", code: None, message: format!("{tag} reads {quality}: {why}") })
 }
 
-async fn done(cluster: &Entrance, id: &str, interlock: &Name, command: InterlockCommand) -> Result<v1::InterlockResponse, ApiError> {
-    commit_and_see(cluster, once(id, Command::Interlock(command))?).await?;
+async fn done(cluster: &Entrance, id: &str, interlock: &Name, command: Command) -> Result<v1::InterlockResponse, ApiError> {
+    commit_and_see(cluster, once(id, command)?).await?;
     let after = cluster.read(|machine| machine.interlock(interlock.as_str()).map(|standing| status(interlock, &standing)));
     Ok(v1::InterlockResponse { interlock: after })
 }

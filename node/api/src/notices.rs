@@ -3,7 +3,7 @@
 use super::commit::{Entrance, commit_and_see};
 use crate::error::ApiError;
 use labkeeper_machine::notices::{Pending, RouteRecord, TEST};
-use labkeeper_machine::{Command, Machine, NoticeCommand};
+use labkeeper_machine::{Deed, Machine, Origin};
 use labkeeper_model::site::RouteSpec;
 use labkeeper_model::{AlarmId, ErrorCode, Name, Timestamp};
 use labkeeper_proto::v1;
@@ -26,8 +26,8 @@ pub fn list(cluster: &Cluster) -> v1::ListNoticesResponse {
 pub async fn test(cluster: &Entrance, request: v1::TestNoticeRouteRequest) -> Result<v1::TestNoticeRouteResponse, ApiError> {
     let unknown = |error| ApiError::new(ErrorCode::UnknownRoute, format!("{:?}: {error}", request.route));
     let route = Name::new(&request.route).map_err(unknown)?;
-    let command = NoticeCommand::Test { route: route.clone(), actor: request.actor, reason: request.reason };
-    let log_index = commit_and_see(cluster, Command::Notice(command)).await?;
+    let command = Deed::TestRoute { route: route.clone() }.of(Origin::new(request.actor, request.reason));
+    let log_index = commit_and_see(cluster, command).await?;
     Ok(v1::TestNoticeRouteResponse { key: Pending::key_of(&AlarmId::notify_test(&route), 0, TEST, &route, log_index) })
 }
 

@@ -5,7 +5,7 @@
 use super::commit::{Entrance, commit_and_see, once};
 use super::{request, wire};
 use crate::error::ApiError;
-use labkeeper_machine::{Command, Machine, OperateCommand, RampState, SelectionRequest, Steer};
+use labkeeper_machine::{Deed, Machine, Origin, RampState, SelectionRequest, Steer};
 use labkeeper_model::{ErrorCode, TagPath};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
@@ -25,7 +25,7 @@ pub async fn steer(cluster: &Entrance, request: v1::SteerRampRequest) -> Result<
         v1::RampSteer::Unspecified => return Err(ApiError::new(ErrorCode::BadRequest, "how: hold, resume or stop is missing")),
     };
     let (actor, reason) = (request.actor, request.reason);
-    let steer = Command::Operate(OperateCommand::Steer { tag: tag.clone(), how, actor, reason });
+    let steer = Deed::Steer { tag: tag.clone(), how }.of(Origin::new(actor, reason));
     commit_and_see(cluster, once(&request.id, steer)?).await?;
     let is_stopping = || cluster.read(|machine| machine.ramp(&tag).is_some_and(|ramp| ramp.state == RampState::Stopping));
     let mut applied = cluster.applied();
@@ -51,8 +51,8 @@ pub async fn select(cluster: &Entrance, request: v1::SelectTagRequest) -> Result
     let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
     let bad = |error| ApiError::new(ErrorCode::BadRequest, format!("value: {error}"));
     let value = value_opt(request.value).map_err(bad)?;
-    let wish = SelectionRequest { id, tag: tag.clone(), value, actor: request.actor, client: request.client };
-    commit_and_see(cluster, Command::Operate(OperateCommand::Select(wish))).await?;
+    let wish = SelectionRequest { id, tag: tag.clone(), value };
+    commit_and_see(cluster, Deed::Select(wish).of(Origin::new(request.actor, "").through(request.client))).await?;
     let made = cluster.read(|machine| machine.selection(&tag).filter(|selection| selection.id == id).cloned());
     let void = || ApiError::new(ErrorCode::StaleSelection, format!("the selection of {tag} was void before it could be told"));
     let made = made.ok_or_else(void)?;
@@ -65,6 +65,6 @@ pub async fn select(cluster: &Entrance, request: v1::SelectTagRequest) -> Result
 /// It is somebody else's, or no majority confirmed it in time.
 pub async fn deselect(cluster: &Entrance, request: v1::DeselectTagRequest) -> Result<v1::DeselectTagResponse, ApiError> {
     let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
-    commit_and_see(cluster, Command::Operate(OperateCommand::Deselect { id, tag, actor: request.actor })).await?;
+    commit_and_see(cluster, Deed::Deselect { id, tag }.of(Origin::new(request.actor, ""))).await?;
     Ok(v1::DeselectTagResponse {})
 }

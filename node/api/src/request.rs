@@ -1,8 +1,8 @@
 //! What clients ask for, taken from their messages: what is malformed is refused with the field's name.
 
 use crate::error::ApiError;
-use labkeeper_machine::ActionRequest;
 use labkeeper_machine::command::SetpointRequest;
+use labkeeper_machine::{ActionRequest, Origin};
 use labkeeper_model::{CommandId, ErrorCode, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use std::time::Duration;
@@ -55,31 +55,29 @@ fn bad(what: String) -> ApiError {
 ///
 /// # Errors
 /// Its id, tag or value is malformed.
-pub fn setpoint(request: v1::SetSetpointRequest, now: Timestamp) -> Result<SetpointRequest, ApiError> {
+pub fn setpoint(request: v1::SetSetpointRequest, now: Timestamp) -> Result<(SetpointRequest, Origin), ApiError> {
     let value = request.value.ok_or_else(|| bad("value: missing".into()))?;
-    Ok(SetpointRequest {
+    let asked = SetpointRequest {
         id: id(&request.id)?,
         tag: tag(&request.tag)?,
         value: value.try_into().map_err(|error| bad(format!("value: {error}")))?,
         expected_revision: request.expected_revision,
         deadline: deadline(request.deadline_unix_ms, now),
-        actor: request.actor,
-        reason: request.reason,
         ramp_per_s: request.ramp_per_s,
-    })
+    };
+    Ok((asked, Origin::new(request.actor, request.reason)))
 }
 
 /// An action as a client asks for it at this time.
 ///
 /// # Errors
 /// Its id, tag or value is malformed.
-pub fn action(request: v1::RunActionRequest, now: Timestamp) -> Result<ActionRequest, ApiError> {
-    Ok(ActionRequest {
+pub fn action(request: v1::RunActionRequest, now: Timestamp) -> Result<(ActionRequest, Origin), ApiError> {
+    let asked = ActionRequest {
         id: id(&request.id)?,
         tag: tag(&request.tag)?,
         value: request.value.map(TryInto::try_into).transpose().map_err(|error| bad(format!("value: {error}")))?,
         deadline: deadline(request.deadline_unix_ms, now),
-        actor: request.actor,
-        reason: request.reason,
-    })
+    };
+    Ok((asked, Origin::new(request.actor, request.reason)))
 }

@@ -3,8 +3,8 @@
 use super::{page, wire};
 use crate::commit::Entrance;
 use crate::error::ApiError;
-use labkeeper_machine::command::Command;
 use labkeeper_machine::reply::Reply;
+use labkeeper_machine::{Deed, Origin};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::time::transfer_max;
@@ -59,7 +59,7 @@ pub async fn apply(cluster: &Entrance, request: v1::ApplySiteRequest) -> Result<
         let warnings = labkeeper_model::site::check(&site).iter().map(Into::into).collect();
         Ok::<_, ApiError>((site, warnings))
     })?;
-    let command = Command::ApplySite { site, expected_version: request.expected_version, actor: request.actor, reason: request.reason };
+    let command = Deed::ApplySite { site, expected_version: request.expected_version }.of(Origin::new(request.actor, request.reason));
     let proposed = cluster.propose(command, Instant::now() + longest).await.map_err(wire::propose_error)?;
     let log_index = proposed.log_index;
     Ok(match proposed.reply {

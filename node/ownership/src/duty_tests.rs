@@ -1,5 +1,5 @@
 use super::*;
-use labkeeper_machine::{Command, Level, NodeInfo, SetpointRequest, Stamp};
+use labkeeper_machine::{Command, Deed, Level, NodeInfo, Origin, SetpointRequest, Stamp};
 use labkeeper_model::site::{
     Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
 };
@@ -123,7 +123,7 @@ fn lab() -> (Machine, NodeId, NodeId) {
     };
     apply(&mut machine, Command::FoundSite { level: Level::One, site_id: [1; 16], node: node("a") });
     apply(&mut machine, Command::AdmitNode { level: Level::One, node: node("b") });
-    apply(&mut machine, Command::ApplySite { site: site(), expected_version: None, actor: "ann".into(), reason: String::new() });
+    apply(&mut machine, Deed::ApplySite { site: site(), expected_version: None }.of(Origin::new("ann", "")));
     let nodes: Vec<NodeId> = machine.nodes().keys().copied().collect();
     open(&mut machine, nodes[1]);
     open(&mut machine, nodes[0]);
@@ -155,7 +155,7 @@ fn only_what_is_granted_to_the_very_session_is_a_duty() {
 #[test]
 fn a_drained_node_hands_over_and_so_does_the_owner_of_a_segment_that_left_the_site() {
     let (mut machine, _, b) = lab();
-    let drain = Command::SetDraining { node: b, draining: true, actor: "ann".into(), reason: String::new() };
+    let drain = Deed::SetDraining { node: b, draining: true }.of(Origin::new("ann", ""));
     apply(&mut machine, drain);
     let owned = stances(&machine, b, session(&machine, b));
     assert!(!owned.is_empty() && owned.iter().all(|(_, stance)| *stance == Stance::HandOver), "{owned:?}");
@@ -163,7 +163,7 @@ fn a_drained_node_hands_over_and_so_does_the_owner_of_a_segment_that_left_the_si
 
     let (mut machine, a, b) = lab();
     let gone = SiteSpec { segments: [(name("hall"), SegmentSpec::default())].into(), ..SiteSpec::default() };
-    apply(&mut machine, Command::ApplySite { site: gone, expected_version: None, actor: "ann".into(), reason: String::new() });
+    apply(&mut machine, Deed::ApplySite { site: gone, expected_version: None }.of(Origin::new("ann", "")));
     let owner = machine.ownership("cryo").owner.expect("it is not released");
     assert!([a, b].contains(&owner));
     assert!(stances(&machine, owner, session(&machine, owner)).contains(&("cryo".into(), Stance::HandOver)));
@@ -173,16 +173,15 @@ fn a_drained_node_hands_over_and_so_does_the_owner_of_a_segment_that_left_the_si
 fn commands_wait_for_their_device_and_for_the_operator() {
     let (mut machine, ..) = lab();
     let set = |number: u8, tag: &str| {
-        Command::SubmitSetpoint(SetpointRequest {
+        Deed::Setpoint(SetpointRequest {
             id: CommandId([number; 16]),
             tag: path(tag),
             value: Value::F64(f64::from(number)),
             expected_revision: None,
             deadline: Timestamp::from_millis(9_000),
-            actor: "ann".into(),
-            reason: String::new(),
             ramp_per_s: None,
         })
+        .of(Origin::new("ann", ""))
     };
     apply(&mut machine, set(1, "cryo/chiller/setpoint"));
     apply(&mut machine, set(2, "cryo/chiller/laser"));

@@ -53,7 +53,7 @@ impl ReadOn {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_machine::{Command, Level, NodeInfo, Stamp};
+    use labkeeper_machine::{Command, Deed, Level, NodeInfo, Origin, Stamp};
     use labkeeper_model::site::{SegmentSpec, SiteSpec};
     use labkeeper_model::{Name, Timestamp};
 
@@ -68,7 +68,7 @@ mod tests {
         let node = NodeInfo { name: name("a"), instance: [1; 16], grpc: "a:1".into(), http: "http://a:2".into(), reach: vec!["*".into()] };
         apply(Command::FoundSite { level: Level::One, site_id: [1; 16], node });
         let site = SiteSpec { segments: [(name("cryo"), SegmentSpec::default())].into(), ..SiteSpec::default() };
-        apply(Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() });
+        apply(Deed::ApplySite { site, expected_version: None }.of(Origin::new("ann", "")));
         apply(Command::OpenSession { node: 1, after: 0, terms: LeaseTerms::default() });
         let epoch = machine.ownership("cryo").epoch;
 

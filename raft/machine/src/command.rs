@@ -1,17 +1,15 @@
 //! Everything that can be asked of the machine. What is not here cannot change the replicated state.
 
 use crate::alarms::AlarmCommand;
-use crate::authority::AuthorityCommand;
 use crate::interlocks::InterlockCommand;
 use crate::level::Level;
 use crate::notices::NoticeCommand;
 use crate::operate::OperateCommand;
 use crate::state::Reconciled;
-use labkeeper_model::site::SiteSpec;
+use crate::wish::Wish;
 use labkeeper_model::{
     CommandId, CommandState, Epoch, ErrorCode, LeaseTerms, LogIndex, Name, NodeId, Revision, SessionId, TagPath, Timestamp, Value,
 };
-use std::collections::BTreeSet;
 
 /// Where and when an entry was committed. The time is the proposing leader's; the machine uses the larger of it and
 /// the last one, so that its time never runs backwards.
@@ -53,10 +51,6 @@ pub struct SetpointRequest {
     pub expected_revision: Option<Revision>,
     /// The owner never begins it later than this.
     pub deadline: Timestamp,
-    /// Who asks.
-    pub actor: String,
-    /// Why.
-    pub reason: String,
     /// How fast the value is to be approached at most, in units per second.
     pub ramp_per_s: Option<f64>,
 }
@@ -81,6 +75,8 @@ pub struct CommandReport {
 /// A change of the replicated state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
+    /// What a person or a program asks for. All others are the nodes' own.
+    Wish(Box<Wish>),
     /// Founds the site; the node gets number 1. First command of every log.
     FoundSite {
         /// The site's identity, random.
@@ -104,35 +100,6 @@ pub enum Command {
         /// The node.
         node: NodeInfo,
     },
-    /// Removes a node for good.
-    RemoveNode {
-        /// Its number.
-        id: NodeId,
-        /// Who asks.
-        actor: String,
-    },
-    /// Raises the site's level.
-    RaiseLevel {
-        /// To which.
-        level: Level,
-        /// The nodes that have said that they know it.
-        members: BTreeSet<NodeId>,
-        /// Who asks.
-        actor: String,
-    },
-    /// Puts a declaration in force as a whole, or refuses it as a whole.
-    ApplySite {
-        /// The declaration.
-        site: SiteSpec,
-        /// Refuse unless this version is in force.
-        expected_version: Option<u64>,
-        /// Who asks.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// Sets a setpoint.
-    SubmitSetpoint(SetpointRequest),
     /// An owner's reports; each is judged on its own.
     ReportCommands {
         /// The reporting node.
@@ -189,17 +156,6 @@ pub enum Command {
         /// The epoch under which it owned it.
         epoch: Epoch,
     },
-    /// Hands a node's segments over as planned and gives it no others, or ends that.
-    SetDraining {
-        /// The node.
-        node: NodeId,
-        /// Whether to drain it.
-        draining: bool,
-        /// Who asks.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
     /// Looks again at who should own what, since time has passed.
     PlaceSegments,
     /// A node says how many of a segment's devices it reaches.
@@ -247,15 +203,6 @@ pub enum Command {
         /// Tag by tag.
         outcomes: Vec<(TagPath, Reconciled)>,
     },
-    /// An operator confirms that a tag may be written again.
-    ReleaseHold {
-        /// Which tag.
-        tag: TagPath,
-        /// Who asks.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
     /// An owner says that it leaves a device alone, or does not any more.
     SetQuarantine {
         /// The owner.
@@ -269,21 +216,12 @@ pub enum Command {
     },
     /// About alarms.
     Alarm(AlarmCommand),
-    /// About who has taken control of what.
-    Authority(AuthorityCommand),
     /// About interlocks.
     Interlock(InterlockCommand),
-    /// About actions, selections and ramps.
+    /// About ramps.
     Operate(OperateCommand),
     /// About what somebody is told.
     Notice(NoticeCommand),
-    /// What a person does, once however often it is sent.
-    Once {
-        /// Made by whoever does it.
-        id: CommandId,
-        /// About alarms, control, interlocks, ramps, holds or drains.
-        deed: Box<Command>,
-    },
     /// Does what has become due.
     FireTimers,
     /// An owner drives by this version of the declaration, or a later one: it has let go of what is not in it.

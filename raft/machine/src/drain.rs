@@ -4,7 +4,7 @@
 //! outlives restarts of the node, as maintenance does.
 
 use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::nodes::unknown;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
@@ -25,7 +25,7 @@ impl Machine {
         let changed = if draining { self.draining.insert(node) } else { self.draining.remove(&node) };
         if changed {
             let detail = if draining { "hands its segments over" } else { "takes segments again" };
-            self.note(Deed { actor, action: "drain", target: &name, detail: detail.to_owned(), reason });
+            self.note(Note { actor, action: "drain", target: &name, detail: detail.to_owned(), reason });
             effects.push(Effect::NodesChanged);
             self.review(effects);
         }

@@ -15,7 +15,7 @@
 //! move the former owner has closed its connections, and there is nothing to fear.
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Cause, Hold, HoldReason};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
@@ -34,7 +34,7 @@ impl Machine {
         let epoch = self.recorded(segment).epoch;
         let names: Vec<&str> = held.iter().map(|(tag, _)| tag.as_str()).collect();
         let detail = format!("held under epoch {epoch} until an operator confirms: {}", names.join(" "));
-        self.note(Deed { actor: SELF, action: "hold", target: segment, detail, reason: cause.in_words() });
+        self.note(Note { actor: SELF, action: "hold", target: segment, detail, reason: cause.in_words() });
         for (tag, reason) in held {
             let since = self.holds.get(&tag).map_or(self.time, |earlier| earlier.since);
             self.holds.insert(tag.clone(), Hold { reason, epoch, since, actual: None });
@@ -63,7 +63,7 @@ impl Machine {
         let Some(hold) = self.holds.remove(tag) else { return Ok(Reply::Done) };
         let actual = hold.actual.as_ref().map_or_else(|| "not read".to_owned(), |actual| format!("reading {}", crate::text::value(actual)));
         let detail = format!("released ({actual}); it was {}", hold.reason.in_words());
-        self.note(Deed { actor, action: "hold", target: tag.as_str(), detail, reason });
+        self.note(Note { actor, action: "hold", target: tag.as_str(), detail, reason });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
     }

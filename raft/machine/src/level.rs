@@ -11,7 +11,7 @@
 //! made (`codec/levels.rs` in the crate around this one).
 
 use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len};
 use labkeeper_model::{ErrorCode, NodeId};
@@ -79,7 +79,7 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::MembershipChanging, "a node joined or left while the others were asked; ask again"));
         }
         let detail = format!("{} -> {level}", self.level);
-        self.note(Deed { actor, action: "level", target: "site", detail, reason: "" });
+        self.note(Note { actor, action: "level", target: "site", detail, reason: "" });
         self.level = level;
         effects.push(Effect::NodesChanged);
         Ok(Reply::Done)

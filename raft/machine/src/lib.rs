@@ -65,15 +65,16 @@ pub mod text;
 mod timers;
 mod view;
 mod violations;
+mod wish;
 
-pub use alarms::{AlarmCommand, ConditionWord, DeclaredAlarm, Flood, JOURNAL_MAX, JournalEntry};
+pub use alarms::{AlarmCommand, AlarmDeed, ConditionWord, DeclaredAlarm, Flood, JOURNAL_MAX, JournalEntry};
 pub use audit::{AUDIT_MAX, chain};
-pub use authority::AuthorityCommand;
+pub use authority::ControlDeed;
 pub use command::{Command, CommandReport, NodeInfo, SetpointRequest, Stamp};
 pub use commands::{COMMANDS_MAX, DEADLINE_AHEAD_MAX, RETENTION};
 pub use departures::Departures;
 pub use dump::Dump;
-pub use interlocks::InterlockCommand;
+pub use interlocks::{InterlockCommand, InterlockDeed};
 pub use invariant::{Fault, Faults, Invariant};
 pub use level::Level;
 pub use nodes::NODES_MAX;
@@ -88,8 +89,8 @@ pub use state::{
     Session, Setpoint, TakeoverRecord, TakeoverReport, Vacancy,
 };
 pub use takeover::TAKEOVERS_MAX;
+pub use wish::{Deed, Origin, Wish};
 
-use audit::Wish;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, LogIndex, Name, NodeId, SessionId, TagPath, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -153,14 +154,10 @@ impl Machine {
         self.advance(at);
         let passed = (self.applied, self.time);
         let mut effects = Vec::new();
-        let wish = Wish::of(&command);
         let silence = self.silence_before(&command);
         let reply = self.decide(command, &mut effects);
         if let (Some(since), Ok(_)) = (silence, &reply) {
             self.tell_silence(since, &mut effects);
-        }
-        if let (Some(wish), Err(rejection), true) = (&wish, &reply, self.site_id.is_some()) {
-            self.note_wish(wish, rejection);
         }
         self.watch_itself(&mut effects);
         self.watch_routes(&mut effects);
@@ -182,14 +179,10 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::NotInitialised, "the site has not been founded"));
         }
         match command {
+            Command::Wish(wish) => self.answer(*wish, effects),
             Command::FoundSite { site_id, node, level } => self.found_site(site_id, node, level, effects),
             Command::AdmitNode { node, level } => self.admit_node(node, level, effects),
             Command::UpdateNode { id, node } => self.update_node(id, node, effects),
-            Command::RemoveNode { id, actor } => self.remove_node(id, &actor, effects),
-            Command::ApplySite { site, expected_version, actor, reason } => {
-                self.apply_site(site, expected_version, &actor, &reason, effects)
-            }
-            Command::SubmitSetpoint(request) => self.submit_setpoint(request, effects),
             Command::ReportCommands { node, reports } => Ok(self.report_commands(node, &reports, effects)),
             Command::ExpireCommands => Ok(self.expire_commands(effects)),
             Command::OpenSession { node, after, terms } => self.open_session(node, after, terms, effects),
@@ -197,7 +190,6 @@ impl Machine {
             Command::ExpireSession { node, session, seq } => Ok(self.expire_session(node, session, seq, effects)),
             Command::EndSession { node, session } => self.end_session(node, session, effects),
             Command::ReleaseSegment { node, session, segment, epoch } => self.release_segment(node, session, &segment, epoch, effects),
-            Command::SetDraining { node, draining, actor, reason } => self.set_draining(node, draining, &actor, &reason, effects),
             Command::PlaceSegments => Ok(self.place_segments(effects)),
             Command::ReportReach { node, session, segment, epoch, reached, of } => {
                 self.report_reach(&reach::Word { node, session, segment: &segment, epoch, reached, of }, effects)
@@ -209,15 +201,11 @@ impl Machine {
             Command::ReportReconciled { node, segment, epoch, outcomes } => {
                 self.report_reconciled(node, &segment, epoch, outcomes, effects)
             }
-            Command::ReleaseHold { tag, actor, reason } => self.release_hold(&tag, &actor, &reason, effects),
             Command::SetQuarantine { node, device, epoch, reason } => self.set_quarantine(node, device, epoch, reason, effects),
             Command::Alarm(command) => self.alarms_command(command, effects),
-            Command::Authority(command) => self.authority_command(command, effects),
             Command::Interlock(command) => self.interlocks_command(command, effects),
             Command::Operate(command) => self.operate_command(command, effects),
             Command::Notice(command) => self.notices_command(command),
-            Command::Once { id, deed } => self.once(id, *deed, effects),
-            Command::RaiseLevel { level, members, actor } => self.raise_level(level, &members, &actor, effects),
             Command::FireTimers => Ok(self.fire_timers(effects)),
             Command::ConfirmSite { node, session, version } => self.confirm_site(node, session, version, effects),
         }

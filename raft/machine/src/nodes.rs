@@ -10,7 +10,7 @@
 //! Knows nothing of voters and learners: membership of the consensus is the shell's.
 
 use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::command::NodeInfo;
 use crate::level::Level;
 use crate::reply::{Effect, Rejection, Reply};
@@ -122,7 +122,7 @@ impl Machine {
     }
 
     fn note_node(&mut self, node: &NodeInfo, actor: &str, detail: String) {
-        self.note(Deed { actor, action: "node", target: node.name.as_str(), detail, reason: "" });
+        self.note(Note { actor, action: "node", target: node.name.as_str(), detail, reason: "" });
     }
 
     /// Refuses a name that a node other than `own` has.

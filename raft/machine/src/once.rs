@@ -1,7 +1,7 @@
 //! What people do to alarms, control, interlocks, ramps and nodes is done once, however often it is sent.
 //!
 //! ```text
-//!   Once{id, deed} --+-- the id is new ----------> decided --+-- done: remembered with what it was
+//!   a deed, its id --+-- the id is new ----------> decided --+-- done: remembered with what it was
 //!                    |                                       '-- refused: nothing changed, nothing to remember
 //!                    +-- the same deed was done --> done; nothing happens
 //!                    '-- another deed was done ---> refused
@@ -13,12 +13,9 @@
 //! Setpoints, actions and selections have ids of their own, with an outcome to be asked for; see `commands` and `operate`.
 
 use crate::Machine;
-use crate::alarms::AlarmCommand;
-use crate::authority::AuthorityCommand;
-use crate::command::Command;
-use crate::interlocks::InterlockCommand;
-use crate::operate::OperateCommand;
+use crate::authority::ControlDeed;
 use crate::reply::{Effect, Rejection, Reply};
+use crate::wish::{Deed, Wish};
 use labkeeper_model::{CommandId, ErrorCode};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,20 +27,20 @@ pub const DEEDS_MAX: usize = 4_096;
 /// The deeds that were done, by their ids.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Deeds {
-    by_id: BTreeMap<CommandId, Arc<Command>>,
+    by_id: BTreeMap<CommandId, Arc<Wish>>,
     /// Oldest first; each id that is in the map, once.
     order: VecDeque<CommandId>,
 }
 
 impl Deeds {
     /// Oldest first.
-    pub fn iter(&self) -> impl Iterator<Item = (&CommandId, &Arc<Command>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&CommandId, &Arc<Wish>)> {
         self.order.iter().filter_map(|id| Some((id, self.by_id.get(id)?)))
     }
 
     /// What was done under an id.
     #[must_use]
-    pub fn get(&self, id: &CommandId) -> Option<&Command> {
+    pub fn get(&self, id: &CommandId) -> Option<&Wish> {
         self.by_id.get(id).map(Arc::as_ref)
     }
 
@@ -59,7 +56,7 @@ impl Deeds {
         self.order.is_empty()
     }
 
-    fn remember(&mut self, id: CommandId, deed: Arc<Command>) {
+    fn remember(&mut self, id: CommandId, deed: Arc<Wish>) {
         if self.by_id.insert(id, deed).is_none() {
             self.order.push_back(id);
         }
@@ -71,8 +68,8 @@ impl Deeds {
     }
 }
 
-impl FromIterator<(CommandId, Arc<Command>)> for Deeds {
-    fn from_iter<I: IntoIterator<Item = (CommandId, Arc<Command>)>>(deeds: I) -> Self {
+impl FromIterator<(CommandId, Arc<Wish>)> for Deeds {
+    fn from_iter<I: IntoIterator<Item = (CommandId, Arc<Wish>)>>(deeds: I) -> Self {
         let mut all = Self::default();
         deeds.into_iter().for_each(|(id, deed)| all.remember(id, deed));
         all
@@ -86,16 +83,18 @@ impl Machine {
         &self.deeds
     }
 
-    pub(crate) fn once(&mut self, id: CommandId, deed: Command, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        if !is_deed(&deed) {
+    /// Carries a wish out, unless that was done under its id.
+    pub(crate) fn once(&mut self, mut wish: Wish, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        let Some(id) = wish.origin.id.take() else { return self.carry_out(wish, effects) };
+        if !takes_an_id(&wish.deed) {
             return Err(Rejection::new(ErrorCode::BadRequest, "only what people do that has no id of its own is done once by an id"));
         }
         match self.deeds.get(&id) {
-            Some(done) if *done == deed => Ok(Reply::Done),
+            Some(done) if *done == wish => Ok(Reply::Done),
             Some(_) => Err(Rejection::new(ErrorCode::CommandIdReused, format!("another deed was done under the id {id}"))),
             None => {
-                let kept = Arc::new(deed.clone());
-                let reply = self.decide(deed, effects)?;
+                let kept = Arc::new(wish.clone());
+                let reply = self.carry_out(wish, effects)?;
                 self.deeds.remember(id, kept);
                 Ok(reply)
             }
@@ -103,14 +102,11 @@ impl Machine {
     }
 }
 
-/// Whether a command is what a person does, and nothing else tells a second attempt at it from a second deed.
-fn is_deed(command: &Command) -> bool {
-    match command {
-        Command::Alarm(command) => !matches!(command, AlarmCommand::Report { .. } | AlarmCommand::ReportSystem { .. }),
-        Command::Authority(command) => !matches!(command, AuthorityCommand::Renew { .. }),
-        Command::Interlock(command) => !matches!(command, InterlockCommand::Report { .. }),
-        Command::Operate(command) => matches!(command, OperateCommand::Steer { .. }),
-        Command::SetDraining { .. } | Command::ReleaseHold { .. } => true,
+/// Whether nothing else tells a second attempt at a deed from a second deed.
+fn takes_an_id(deed: &Deed) -> bool {
+    match deed {
+        Deed::Control(_, deed) => *deed != ControlDeed::Renew,
+        Deed::Alarm(..) | Deed::Interlock(..) | Deed::Steer { .. } | Deed::SetDraining { .. } | Deed::ReleaseHold { .. } => true,
         _ => false,
     }
 }

@@ -21,7 +21,7 @@
 //! Where a segment should be is decided in `placement`; before the first session of a site, in `sessionless`.
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::command::NodeInfo;
 use crate::invariant::Invariant;
 use crate::level::Level;
@@ -237,7 +237,7 @@ impl Machine {
     fn note_grant(&mut self, segment: &str, before: Ownership, after: Ownership, left: Option<Vacancy>) {
         let cause = left.map_or(Cause::First, |left| left.cause);
         let detail = format!("{} -> {} (epoch {}): {cause}", self.in_words(before.owner), self.in_words(after.owner), after.epoch);
-        self.note(Deed { actor: SELF, action: "ownership", target: segment, detail, reason: "" });
+        self.note(Note { actor: SELF, action: "ownership", target: segment, detail, reason: "" });
     }
 
     pub(crate) fn has_segment(&self, segment: &str) -> bool {

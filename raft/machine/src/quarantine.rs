@@ -3,7 +3,7 @@
 //! Quarantine is the owner's decision and holds under its epoch: another owner, or the same one started again, tries anew.
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::Quarantine;
 use crate::text::{MESSAGE_LEN_MAX, cut};
@@ -51,6 +51,6 @@ impl Machine {
     }
 
     fn note_quarantine(&mut self, device: &Name, detail: String) {
-        self.note(Deed { actor: SELF, action: "quarantine", target: device.as_str(), detail, reason: "" });
+        self.note(Note { actor: SELF, action: "quarantine", target: device.as_str(), detail, reason: "" });
     }
 }

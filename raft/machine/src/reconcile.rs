@@ -11,7 +11,7 @@
 //! that the site does not have, is only counted.
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, Reconciled};
 use crate::text::{VALUE_LEN_MAX, value};
@@ -101,7 +101,7 @@ impl Machine {
             let actual = outcome.actual().map_or_else(|| "no reading".to_owned(), value);
             detail.push_str(&format!("\n{tag}: {}, {actual} for {wanted}", outcome.as_str()));
         }
-        self.note(Deed { actor: SELF, action: "reconcile", target: segment, detail, reason: "" });
+        self.note(Note { actor: SELF, action: "reconcile", target: segment, detail, reason: "" });
     }
 }
 

@@ -25,7 +25,7 @@
 //! [`Command::ExpireSession`]: crate::Command::ExpireSession
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::invariant::Invariant;
 use crate::nodes::unknown;
 use crate::ownership::{Leaving, reaches};
@@ -157,7 +157,7 @@ impl Machine {
     }
 
     fn note_session(&mut self, node: &str, detail: String) {
-        self.note(Deed { actor: SELF, action: "session", target: node, detail, reason: "" });
+        self.note(Note { actor: SELF, action: "session", target: node, detail, reason: "" });
     }
 }
 

@@ -13,7 +13,7 @@
 //! Nobody drives a device by such an assignment: [`Machine::ownership`] does not show it. It only says whose reports were true.
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::ownership::reaches;
 use crate::reply::Effect;
 use crate::state::Ownership;
@@ -82,7 +82,7 @@ impl Machine {
         // changes of one segment: half a million years at one per microsecond.
         let after = Ownership { owner, epoch: before.epoch.saturating_add(1), ..Ownership::default() };
         let detail = format!("{} -> {} (epoch {})", self.in_words(before.owner), self.in_words(owner), after.epoch);
-        self.note(Deed { actor: SELF, action: "ownership", target: &segment, detail, reason: "" });
+        self.note(Note { actor: SELF, action: "ownership", target: &segment, detail, reason: "" });
         self.ownerships.insert(segment.clone(), after);
         effects.push(Effect::OwnershipChanged { segment });
     }

@@ -18,7 +18,7 @@ use crate::invariant::Invariant;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, CommandRecord, Setpoint};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
-use crate::{Machine, SetpointRequest};
+use crate::{Machine, Origin, SetpointRequest};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Revision, TagPath, Value};
 use std::sync::Arc;
 
@@ -30,25 +30,30 @@ pub(crate) struct Refusal {
 }
 
 impl Machine {
-    pub(crate) fn submit_setpoint(&mut self, request: SetpointRequest, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn submit_setpoint(
+        &mut self,
+        request: SetpointRequest,
+        origin: Origin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         if request.id == CommandId([0; 16]) {
             return Err(Rejection::new(ErrorCode::BadCommandId, "a command's id cannot be all zeros"));
         }
         if let Some(known) = self.commands.get(&request.id) {
             return repeated(known, &request).map(Reply::Command);
         }
-        check_texts(&request)?;
-        let judged = self.judge(&request);
+        check_texts(&request, &origin)?;
+        let judged = self.judge(&request, &origin);
         self.use_selection(&request.tag, &request.id);
         let record = match judged {
-            Ok(accepted) => self.commit(request, accepted, effects),
-            Err(refusal) => self.refuse(request, refusal, effects),
+            Ok(accepted) => self.commit(request, origin, accepted, effects),
+            Err(refusal) => self.refuse(request, origin, refusal, effects),
         };
         Ok(Reply::Command(record))
     }
 
     /// The value as the tag takes it, or why it does not.
-    fn judge(&self, request: &SetpointRequest) -> Result<Value, Refusal> {
+    fn judge(&self, request: &SetpointRequest, origin: &Origin) -> Result<Value, Refusal> {
         let rejected = |code, message| Refusal { state: CommandState::Rejected, code, message };
         let tag = &request.tag;
         let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, format!("the site has no tag {tag}")))?;
@@ -60,8 +65,8 @@ impl Machine {
         {
             return Err(rejected(ErrorCode::BadRamp, format!("{tag} cannot be approached at that rate")));
         }
-        let accepted = self.admit((tag, spec), &request.value, &request.actor).map_err(|(code, message)| rejected(code, message))?;
-        self.check_selection((tag, spec), &request.id, &accepted, &request.actor).map_err(|(code, message)| rejected(code, message))?;
+        let accepted = self.admit((tag, spec), &request.value, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
+        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
         let revision = self.setpoints.get(tag).map_or(0, |setpoint| setpoint.revision);
         if let Some(expected) = request.expected_revision.filter(|expected| *expected != revision) {
             return Err(rejected(ErrorCode::RevisionConflict, format!("the setpoint of {tag} has revision {revision}, not {expected}")));
@@ -77,7 +82,7 @@ impl Machine {
         Ok(accepted)
     }
 
-    fn commit(&mut self, request: SetpointRequest, accepted: Value, effects: &mut Vec<Effect>) -> Arc<CommandRecord> {
+    fn commit(&mut self, request: SetpointRequest, origin: Origin, accepted: Value, effects: &mut Vec<Effect>) -> Arc<CommandRecord> {
         if let Some(id) = self.outstanding_of(&request.tag) {
             let error = (ErrorCode::Superseded, format!("command {} took its place", request.id));
             self.end(&id, CommandState::Superseded, error, effects);
@@ -89,8 +94,8 @@ impl Machine {
             value: accepted.clone(),
             revision,
             command_id: request.id,
-            actor: request.actor.clone(),
-            reason: request.reason.clone(),
+            actor: origin.actor.clone(),
+            reason: origin.reason.clone(),
             state: CommandState::Committed,
         };
         let detail = self.change_in_words(&request.tag, older.as_deref(), &accepted);
@@ -100,15 +105,15 @@ impl Machine {
         });
         self.end_drift(&request.tag, effects);
         self.operate.ramps.remove(&request.tag);
-        let record = self.remember(request, Ok((accepted, revision)), effects);
+        let record = self.remember(request, origin, Ok((accepted, revision)), effects);
         self.note_command(&record, older.as_ref().map(|older| &older.value), detail);
         record
     }
 
-    fn refuse(&mut self, request: SetpointRequest, refusal: Refusal, effects: &mut Vec<Effect>) -> Arc<CommandRecord> {
+    fn refuse(&mut self, request: SetpointRequest, origin: Origin, refusal: Refusal, effects: &mut Vec<Effect>) -> Arc<CommandRecord> {
         let refusal = Refusal { message: text::cut(refusal.message, MESSAGE_LEN_MAX), ..refusal };
         let message = refusal.message.clone();
-        let record = self.remember(request, Err(refusal), effects);
+        let record = self.remember(request, origin, Err(refusal), effects);
         self.note_command(&record, None, message);
         record
     }
@@ -117,6 +122,7 @@ impl Machine {
     fn remember(
         &mut self,
         request: SetpointRequest,
+        origin: Origin,
         outcome: Result<(Value, Revision), Refusal>,
         effects: &mut Vec<Effect>,
     ) -> Arc<CommandRecord> {
@@ -133,8 +139,8 @@ impl Machine {
             revision,
             expected_revision: request.expected_revision,
             deadline: request.deadline,
-            actor: request.actor,
-            reason: request.reason,
+            actor: origin.actor,
+            reason: origin.reason,
             log_index: self.applied,
             steps: vec![(state, self.time)],
             error,
@@ -158,9 +164,9 @@ impl Machine {
 }
 
 /// Refuses what is too long to keep; the id stays free.
-fn check_texts(request: &SetpointRequest) -> Result<(), Rejection> {
-    text::check_len("the actor", &request.actor, ACTOR_LEN_MAX)?;
-    text::check_len("the reason", &request.reason, REASON_LEN_MAX)?;
+fn check_texts(request: &SetpointRequest, origin: &Origin) -> Result<(), Rejection> {
+    text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
+    text::check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
     match &request.value {
         Value::Text(value) => text::check_len("the value", value, VALUE_LEN_MAX),
         _ => Ok(()),

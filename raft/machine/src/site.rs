@@ -4,7 +4,7 @@
 //! value. A tag that is gone takes its setpoint with it, and what its owner had not finished is cancelled: if a tag of the same
 //! name comes back, it starts from nothing, at revision 1.
 
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::ownership::Leaving;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::Cause;
@@ -62,7 +62,7 @@ impl Machine {
         effects.push(Effect::SiteChanged);
         let detail = self.site_in_words(&changes);
         let versions = [self.site_version.saturating_sub(1), self.site_version].map(|version| format!("version {version}"));
-        self.note_change(Deed { actor, action: "site", target: "site", detail, reason }, &versions[0], &versions[1]);
+        self.note_change(Note { actor, action: "site", target: "site", detail, reason }, &versions[0], &versions[1]);
         self.drop_removed_tags(effects);
         self.forget_what_is_gone();
         self.review_controls(effects);

@@ -6,7 +6,7 @@
 //! Knows nothing of how a device is taken over.
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Cause, TakeoverRecord, TakeoverReport, Vacancy};
 use labkeeper_model::{Epoch, NodeId, Timestamp};
@@ -92,7 +92,7 @@ impl Machine {
             report.devices_reached,
             report.devices,
         );
-        self.note(Deed { actor: SELF, action: "takeover", target: &done.segment, detail, reason: "" });
+        self.note(Note { actor: SELF, action: "takeover", target: &done.segment, detail, reason: "" });
     }
 }
 

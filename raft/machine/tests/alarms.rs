@@ -2,7 +2,7 @@
 
 use labkeeper_alarm::{Quality, Transition, Word};
 use labkeeper_machine::state::Session;
-use labkeeper_machine::{AlarmCommand, Command, ConditionWord, Level, Machine, NodeInfo, Reply, Stamp};
+use labkeeper_machine::{AlarmCommand, AlarmDeed, Command, ConditionWord, Deed, Level, Machine, NodeInfo, Origin, Reply, Stamp};
 use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, Levels, Register, RouteSpec, SegmentSpec, SiteSpec, TagSpec};
 use labkeeper_model::{AlarmId, Epoch, LeaseTerms, Name, NodeId, Timestamp};
 
@@ -67,7 +67,7 @@ impl Lab {
         };
         lab.apply(Command::FoundSite { level: Level::One, site_id: [1; 16], node: node("a", 1) });
         lab.apply(Command::AdmitNode { level: Level::One, node: node("b", 2) });
-        lab.apply(Command::ApplySite { site: site(alarms), expected_version: None, actor: "ann".into(), reason: String::new() });
+        lab.apply(Deed::ApplySite { site: site(alarms), expected_version: None }.of(Origin::new("ann", "")));
         for (node, after) in [(1, 0), (2, 0)] {
             lab.apply(Command::OpenSession { node, after, terms: LeaseTerms::default() });
         }
@@ -200,7 +200,7 @@ fn a_timed_shelf_expires_once_on_another_leader() {
     let mut lab = Lab::new(1);
     lab.say([high(0)].into_iter(), &active());
     let until = Some(Timestamp::from_millis(lab.millis + 60_000));
-    lab.apply(Command::Alarm(AlarmCommand::Shelve { alarm: high(0), until, actor: "ann".into(), reason: "works".into() }));
+    lab.apply(Deed::Alarm(high(0), AlarmDeed::Shelve { until }).of(Origin::new("ann", "works")));
     lab.another_leader(30_000);
     assert_eq!(lab.rows(Transition::UnshelvedAuto).len(), 0, "not before its time");
     let due = lab.machine.next_timer();
@@ -216,7 +216,7 @@ fn a_timed_shelf_expires_once_on_another_leader() {
 fn an_acknowledgement_survives_leader_and_owner() {
     let mut lab = Lab::new(1);
     lab.say([high(0)].into_iter(), &active());
-    lab.apply(Command::Alarm(AlarmCommand::Acknowledge { alarm: high(0), occurrence: 1, actor: "ann".into(), comment: String::new() }));
+    lab.apply(Deed::Alarm(high(0), AlarmDeed::Acknowledge { occurrence: 1 }).of(Origin::new("ann", "")));
     lab.another_leader(0);
     lab.take_over([high(0)].into_iter());
     let alarm = lab.machine.alarm(&high(0)).expect("an alarm");
@@ -251,16 +251,16 @@ fn a_repeated_deed_is_one() {
     lab.say([high(0)].into_iter(), &active());
     let until = Some(Timestamp::from_millis(lab.millis + 60_000));
     let deeds = [
-        AlarmCommand::Acknowledge { alarm: high(0), occurrence: 1, actor: "ann".into(), comment: "seen".into() },
-        AlarmCommand::Shelve { alarm: high(0), until, actor: "ann".into(), reason: "works".into() },
-        AlarmCommand::OutOfService { alarm: high(0), actor: "ann".into(), reason: "repair".into() },
-        AlarmCommand::ReturnToService { alarm: high(0), actor: "ann".into(), reason: "repaired".into() },
-        AlarmCommand::Unshelve { alarm: high(0), actor: "ann".into(), reason: String::new() },
+        Deed::Alarm(high(0), AlarmDeed::Acknowledge { occurrence: 1 }).of(Origin::new("ann", "seen")),
+        Deed::Alarm(high(0), AlarmDeed::Shelve { until }).of(Origin::new("ann", "works")),
+        Deed::Alarm(high(0), AlarmDeed::OutOfService).of(Origin::new("ann", "repair")),
+        Deed::Alarm(high(0), AlarmDeed::ReturnToService).of(Origin::new("ann", "repaired")),
+        Deed::Alarm(high(0), AlarmDeed::Unshelve).of(Origin::new("ann", "")),
     ];
     for deed in deeds {
-        lab.apply(Command::Alarm(deed.clone()));
+        lab.apply(deed.clone());
         let (rows, audit) = (lab.machine.alarm_journal().count(), lab.machine.audit().count());
-        lab.apply(Command::Alarm(deed.clone()));
+        lab.apply(deed.clone());
         assert_eq!((lab.machine.alarm_journal().count(), lab.machine.audit().count()), (rows, audit), "{deed:?}");
     }
 }

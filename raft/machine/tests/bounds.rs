@@ -5,8 +5,8 @@ use labkeeper_machine::notices::OUTBOX_MAX;
 use labkeeper_machine::once::DEEDS_MAX;
 use labkeeper_machine::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
 use labkeeper_machine::{
-    AuthorityCommand, Command, CommandReport, Level, Machine, NODES_MAX, NodeInfo, NoticeCommand, Reconciled, Rejection, Reply,
-    SetpointRequest, Stamp, TAKEOVERS_MAX,
+    Command, CommandReport, ControlDeed, Deed, Level, Machine, NODES_MAX, NodeInfo, Origin, Reconciled, Rejection, Reply, SetpointRequest,
+    Stamp, TAKEOVERS_MAX,
 };
 use labkeeper_model::site::{
     Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, RouteSpec, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
@@ -24,8 +24,7 @@ impl Lab {
     fn new() -> Self {
         let mut lab = Self { machine: Machine::new(), index: 0 };
         lab.apply(Command::FoundSite { level: Level::One, site_id: [1; 16], node: node("a") }).expect("founded");
-        lab.apply(Command::ApplySite { site: site(), expected_version: None, actor: "ann".into(), reason: String::new() })
-            .expect("applied");
+        lab.apply(Deed::ApplySite { site: site(), expected_version: None }.of(Origin::new("ann", ""))).expect("applied");
         lab
     }
 
@@ -41,7 +40,11 @@ impl Lab {
     }
 
     fn set(&mut self, request: SetpointRequest) -> Result<Reply, ErrorCode> {
-        self.apply(Command::SubmitSetpoint(request)).map_err(|rejection| rejection.code)
+        self.set_by(request, Origin::new("ann", ""))
+    }
+
+    fn set_by(&mut self, request: SetpointRequest, origin: Origin) -> Result<Reply, ErrorCode> {
+        self.apply(Deed::Setpoint(request).of(origin)).map_err(|rejection| rejection.code)
     }
 }
 
@@ -111,8 +114,6 @@ fn request(number: u8, path: &str, value: Value) -> SetpointRequest {
         value,
         expected_revision: None,
         deadline: Timestamp::from_millis(1_010_000),
-        actor: "ann".into(),
-        reason: String::new(),
         ramp_per_s: None,
     }
 }
@@ -122,17 +123,13 @@ const SETPOINT: &str = "cryo/chiller-1/setpoint";
 #[test]
 fn texts_of_a_request_are_bounded_and_what_is_too_long_is_not_remembered() {
     let mut lab = Lab::new();
-    let long = |actor: usize, reason: usize| SetpointRequest {
-        actor: "a".repeat(actor),
-        reason: "r".repeat(reason),
-        ..request(1, SETPOINT, Value::F64(1.0))
-    };
-    assert_eq!(lab.set(long(ACTOR_LEN_MAX + 1, 0)), Err(ErrorCode::BadRequest));
-    assert_eq!(lab.set(long(0, REASON_LEN_MAX + 1)), Err(ErrorCode::BadRequest));
+    let long = |actor: usize, reason: usize| Origin::new("a".repeat(actor), "r".repeat(reason));
+    assert_eq!(lab.set_by(request(1, SETPOINT, Value::F64(1.0)), long(ACTOR_LEN_MAX + 1, 0)), Err(ErrorCode::BadRequest));
+    assert_eq!(lab.set_by(request(1, SETPOINT, Value::F64(1.0)), long(0, REASON_LEN_MAX + 1)), Err(ErrorCode::BadRequest));
     let text = |len: usize| request(1, "cryo/chiller-1/label", Value::Text("v".repeat(len)));
     assert_eq!(lab.set(text(VALUE_LEN_MAX + 1)), Err(ErrorCode::BadRequest));
     assert_eq!(lab.machine.command(&CommandId([1; 16])), None);
-    assert!(lab.set(long(ACTOR_LEN_MAX, REASON_LEN_MAX)).is_ok());
+    assert!(lab.set_by(request(1, SETPOINT, Value::F64(1.0)), long(ACTOR_LEN_MAX, REASON_LEN_MAX)).is_ok());
 
     let number_2 = SetpointRequest { id: CommandId([2; 16]), ..text(VALUE_LEN_MAX) };
     let Ok(Reply::Command(record)) = lab.set(number_2) else { panic!("remembered") };
@@ -145,10 +142,10 @@ fn the_outbox_is_bounded_and_what_is_given_up_for_lack_of_room_is_an_alarm() {
     let mut lab = Lab::new();
     let route = RouteSpec { webhook: Some("http://pager.lab/".into()), ..RouteSpec::default() };
     let site = SiteSpec { routes: [(name("ops"), route)].into(), ..site() };
-    lab.apply(Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() }).expect("applied");
+    lab.apply(Deed::ApplySite { site, expected_version: None }.of(Origin::new("ann", ""))).expect("applied");
     let test = |actor: usize| {
         let (actor, reason) = ("a".repeat(actor), String::new());
-        Command::Notice(NoticeCommand::Test { route: name("ops"), actor, reason })
+        Deed::TestRoute { route: name("ops") }.of(Origin::new(actor, reason))
     };
     assert!(lab.apply(test(ACTOR_LEN_MAX + 1)).is_err_and(|rejection| rejection.code == ErrorCode::BadRequest));
     let is_shown = |lab: &Lab| lab.machine.alarm_records().any(|(id, _)| id.as_str() == "system/notify-failed/ops");
@@ -167,8 +164,8 @@ fn the_oldest_deed_is_forgotten_first() {
     let mut lab = Lab::new();
     let take = |n: usize, client: &str| {
         let (scope, actor, client) = (Scope::parse("device/chiller-1").expect("a scope"), "ann".to_owned(), client.to_owned());
-        let deed = Command::Authority(AuthorityCommand::Take { scope, actor, client, reason: String::new(), hold: HOLD_MAX });
-        Command::Once { id: CommandId((n as u128).to_be_bytes()), deed: Box::new(deed) }
+        let deed = Deed::Control(scope, ControlDeed::Take { hold: HOLD_MAX }).of(Origin::new(actor, "").through(client));
+        deed.once(CommandId((n as u128).to_be_bytes()))
     };
     (0..=DEEDS_MAX).for_each(|n| drop(lab.apply(take(n, "desk")).expect("taken")));
     assert_eq!(lab.machine.deeds().len(), DEEDS_MAX);
@@ -181,17 +178,14 @@ fn the_oldest_deed_is_forgotten_first() {
 #[test]
 fn texts_of_a_site_change_and_of_a_removal_are_bounded() {
     let mut lab = Lab::new();
-    let change = |actor: usize, reason: usize| Command::ApplySite {
-        site: SiteSpec::default(),
-        expected_version: None,
-        actor: "a".repeat(actor),
-        reason: "r".repeat(reason),
+    let change = |actor: usize, reason: usize| {
+        Deed::ApplySite { site: SiteSpec::default(), expected_version: None }.of(Origin::new("a".repeat(actor), "r".repeat(reason)))
     };
     assert!(lab.apply(change(ACTOR_LEN_MAX + 1, 0)).is_err_and(|rejection| rejection.code == ErrorCode::BadRequest));
     assert!(lab.apply(change(0, REASON_LEN_MAX + 1)).is_err_and(|rejection| rejection.code == ErrorCode::BadRequest));
     assert_eq!(lab.machine.site_version(), 1);
     assert_eq!(lab.apply(change(ACTOR_LEN_MAX, REASON_LEN_MAX)), Ok(Reply::SiteVersion(2)));
-    let removal = Command::RemoveNode { id: 1, actor: "a".repeat(ACTOR_LEN_MAX + 1) };
+    let removal = Deed::RemoveNode { id: 1 }.of(Origin::new("a".repeat(ACTOR_LEN_MAX + 1), ""));
     assert!(lab.apply(removal).is_err_and(|rejection| rejection.code == ErrorCode::BadRequest));
 }
 
@@ -219,15 +213,14 @@ fn an_audit_entry_shows_the_beginning_of_a_large_change() {
     let description = "d".repeat(DETAIL_LEN_MAX);
     large.devices.values_mut().for_each(|device| device.description = description.clone());
     large.segments.extend((0..30).map(|n| (name(&format!("hall-{n}")), SegmentSpec::default())));
-    lab.apply(Command::ApplySite { site: large.clone(), expected_version: None, actor: "ann".into(), reason: String::new() })
-        .expect("applied");
+    lab.apply(Deed::ApplySite { site: large.clone(), expected_version: None }.of(Origin::new("ann", ""))).expect("applied");
     assert!(lab.machine.audit().all(|entry| entry.detail.len() <= DETAIL_LEN_MAX));
     let entry = lab.machine.audit().rfind(|entry| entry.action == "site").expect("an entry");
     assert!(entry.detail.contains("+ segments.hall-0\n") && entry.detail.ends_with("and 11 more"), "{}", entry.detail);
 
     let mut long = large;
     long.devices.values_mut().for_each(|device| device.description = "e".repeat(2_000));
-    lab.apply(Command::ApplySite { site: long, expected_version: None, actor: "ann".into(), reason: String::new() }).expect("applied");
+    lab.apply(Deed::ApplySite { site: long, expected_version: None }.of(Origin::new("ann", ""))).expect("applied");
     let entry = lab.machine.audit().next_back().expect("an entry");
     assert!(entry.detail.len() <= DETAIL_LEN_MAX && entry.detail.ends_with("ddd..."), "{}", entry.detail);
 }
@@ -265,7 +258,7 @@ fn a_site_has_only_so_many_nodes_and_room_again_when_one_leaves() {
     let one_more = || Command::AdmitNode { level: Level::One, node: node("one-more") };
     assert!(lab.apply(one_more()).is_err_and(|rejection| rejection.code == ErrorCode::BadRequest));
     assert_eq!(lab.machine.nodes().len(), NODES_MAX);
-    assert!(lab.apply(Command::RemoveNode { id: 1, actor: "ann".into() }).is_ok());
+    assert!(lab.apply(Deed::RemoveNode { id: 1 }.of(Origin::new("ann", ""))).is_ok());
     assert!(lab.apply(one_more()).is_ok());
 }
 
@@ -282,7 +275,7 @@ fn a_number_at_the_end_of_its_range_stays_there() {
 
     let Ok(Reply::Command(record)) = lab.set(request(2, SETPOINT, Value::F64(2.0))) else { panic!("committed") };
     assert_eq!(record.revision, u64::MAX);
-    let empty = Command::ApplySite { site: SiteSpec::default(), expected_version: None, actor: "ann".into(), reason: String::new() };
+    let empty = Deed::ApplySite { site: SiteSpec::default(), expected_version: None }.of(Origin::new("ann", ""));
     assert_eq!(lab.apply(empty), Ok(Reply::SiteVersion(u64::MAX)));
     let ownership = lab.machine.ownership("cryo");
     assert_eq!((ownership.owner, ownership.epoch), (None, u64::MAX));
@@ -309,8 +302,8 @@ fn texts_about_drains_holds_and_quarantines_are_bounded() {
     let tag = || TagPath::parse(SETPOINT).expect("a path");
     let texts = [("a".repeat(ACTOR_LEN_MAX + 1), String::new()), (String::new(), "r".repeat(REASON_LEN_MAX + 1))];
     for (actor, reason) in texts {
-        let drain = Command::SetDraining { node: 1, draining: true, actor: actor.clone(), reason: reason.clone() };
-        for command in [drain, Command::ReleaseHold { tag: tag(), actor, reason }] {
+        let drain = Deed::SetDraining { node: 1, draining: true }.of(Origin::new(actor.clone(), reason.clone()));
+        for command in [drain, Deed::ReleaseHold { tag: tag() }.of(Origin::new(actor, reason))] {
             assert!(lab.apply(command).is_err_and(|rejection| rejection.code == ErrorCode::BadRequest));
         }
     }

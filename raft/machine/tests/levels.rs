@@ -1,7 +1,7 @@
 //! What the site's level changes: who may join, which epochs are granted, and that a replica says in 32 bytes what it made of the log.
 
 use labkeeper_machine::alarms::AlarmCommand;
-use labkeeper_machine::{Command, Level, Machine, NodeInfo, Rejection, Reply, Stamp};
+use labkeeper_machine::{Command, Deed, Level, Machine, NodeInfo, Origin, Rejection, Reply, Stamp};
 use labkeeper_model::site::{DeviceSpec, SegmentSpec, SiteSpec};
 use labkeeper_model::{AlarmId, ErrorCode, LeaseTerms, Name, NodeId, Timestamp};
 
@@ -29,7 +29,7 @@ impl Lab {
         for command in [
             Command::FoundSite { site_id: [7; 16], node: node("a"), level },
             Command::OpenSession { node: 1, after: 0, terms: LeaseTerms::default() },
-            Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() },
+            Deed::ApplySite { site, expected_version: None }.of(Origin::new("ann", "")),
         ] {
             lab.apply(command).expect("it is right");
         }
@@ -42,7 +42,7 @@ impl Lab {
     }
 
     fn raise(&mut self, members: &[NodeId]) -> Result<Reply, ErrorCode> {
-        let raise = Command::RaiseLevel { level: Level::Two, members: members.iter().copied().collect(), actor: "ann".into() };
+        let raise = Deed::RaiseLevel { level: Level::Two, members: members.iter().copied().collect() }.of(Origin::new("ann", ""));
         self.apply(raise).map_err(|rejection| rejection.code)
     }
 
@@ -115,7 +115,7 @@ fn devices_share_a_unit_from_the_second_level_on() {
         let mut lab = Lab::founded(level);
         let device = DeviceSpec { segment: name("cryo"), address: "plc:502".into(), ..DeviceSpec::default() };
         let site = SiteSpec { devices: [(name("a"), device.clone()), (name("b"), device)].into(), ..SiteSpec::clone(lab.0.site()) };
-        let apply = Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() };
+        let apply = Deed::ApplySite { site, expected_version: None }.of(Origin::new("ann", ""));
         lab.apply(apply).map_err(|rejection| rejection.code)
     };
     assert_eq!([share(Level::One), share(Level::Two)], [Err(ErrorCode::SiteInvalid), Ok(Reply::SiteVersion(2))]);

@@ -3,7 +3,7 @@
 #![expect(clippy::panic, reason = "a test that cannot go on says with what it was answered")]
 
 use labkeeper_machine::{
-    ACTIONS_MAX, ActionRequest, Command, CommandKind, CommandRecord, CommandReport, Level, Machine, NodeInfo, OperateCommand, Rejection,
+    ACTIONS_MAX, ActionRequest, Command, CommandKind, CommandRecord, CommandReport, Deed, Level, Machine, NodeInfo, Origin, Rejection,
     Reply, SetpointRequest, Stamp,
 };
 use labkeeper_model::site::{Access, ActionSpec, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType};
@@ -55,7 +55,7 @@ impl Lab {
     }
 
     fn declare(&mut self, site: SiteSpec) {
-        self.apply(Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() }).expect("applied");
+        self.apply(Deed::ApplySite { site, expected_version: None }.of(Origin::new("ann", ""))).expect("applied");
     }
 
     fn open(&mut self) {
@@ -65,13 +65,12 @@ impl Lab {
     fn run(&mut self, id: u8, tag: &str) -> Result<Arc<CommandRecord>, ErrorCode> {
         let deadline = self.now.saturating_add(std::time::Duration::from_secs(10));
         let request =
-            ActionRequest { id: CommandId([id; 16]), tag: path(tag), value: None, deadline, actor: "ann".into(), reason: String::new() };
-        self.command(Command::Operate(OperateCommand::SubmitAction(request)))
+            Deed::Action(ActionRequest { id: CommandId([id; 16]), tag: path(tag), value: None, deadline }).of(Origin::new("ann", ""));
+        self.command(request)
     }
 
     fn cancel(&mut self, id: u8) -> Result<Arc<CommandRecord>, ErrorCode> {
-        let (id, actor, reason) = (CommandId([id; 16]), "bob".into(), String::new());
-        self.command(Command::Operate(OperateCommand::Cancel { id, actor, reason }))
+        self.command(Deed::Cancel { id: CommandId([id; 16]) }.of(Origin::new("bob", "")))
     }
 
     fn command(&mut self, command: Command) -> Result<Arc<CommandRecord>, ErrorCode> {
@@ -142,17 +141,16 @@ fn actions_are_not_conflated_and_their_queue_is_bounded() {
 fn setpoints_and_actions_are_not_mixed() {
     let mut lab = Lab::new();
     assert_eq!(refused(&lab.run(1, "valve").expect("an answer")), Some(ErrorCode::TagIsNoAction));
-    let request = SetpointRequest {
+    let request = Deed::Setpoint(SetpointRequest {
         id: CommandId([2; 16]),
         tag: path("start"),
         value: Value::Bool(true),
         expected_revision: None,
         deadline: lab.now.saturating_add(std::time::Duration::from_secs(10)),
-        actor: "ann".into(),
-        reason: String::new(),
         ramp_per_s: None,
-    };
-    assert_eq!(refused(&lab.command(Command::SubmitSetpoint(request)).expect("an answer")), Some(ErrorCode::TagIsAction));
+    })
+    .of(Origin::new("ann", ""));
+    assert_eq!(refused(&lab.command(request).expect("an answer")), Some(ErrorCode::TagIsAction));
     assert_eq!(lab.cancel(9), Err(ErrorCode::UnknownCommand));
 }
 

@@ -9,7 +9,7 @@ use generate::{Stamped, alarm_history, control_history, damage, deed_history, hi
 use labkeeper_alarm::Transition;
 use labkeeper_machine::authority::Lost;
 use labkeeper_machine::interlocks::Word;
-use labkeeper_machine::{Cause, Command, Dump, Level, Machine, NodeInfo, Reply, Stamp};
+use labkeeper_machine::{Cause, Command, Deed, Dump, Level, Machine, NodeInfo, Origin, Reply, Stamp};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp};
 use proptest::prelude::*;
@@ -152,16 +152,16 @@ proptest! {
         let mut answered = Vec::new();
         for ((stamp, command), pick) in entries.into_iter().zip(picks) {
             let applied = machine.apply(stamp, command.clone());
-            if let (Command::SubmitSetpoint(request), Ok(Reply::Command(_))) = (command, applied.reply) {
-                answered.push(request);
+            if let (Some(Deed::Setpoint(request)), Ok(Reply::Command(_))) = (command.deed(), applied.reply) {
+                answered.push(request.clone());
             }
             if answered.is_empty() {
                 continue;
             }
             let mut repeat = pick.get(&answered).clone();
-            (repeat.deadline, repeat.actor) = (Timestamp(0), "somebody else".into());
+            repeat.deadline = Timestamp(0);
             let before = machine.dump();
-            let again = machine.apply(stamp, Command::SubmitSetpoint(repeat.clone()));
+            let again = machine.apply(stamp, Deed::Setpoint(repeat.clone()).of(Origin::new("somebody else", "")));
             prop_assert_eq!(text(&machine.dump()), text(&before));
             prop_assert_eq!(again.effects, vec![]);
             let Ok(Reply::Command(record)) = again.reply else { return Err(TestCaseError::fail(format!("{:?}", again.reply))) };
@@ -255,7 +255,7 @@ fn no_number_is_given_twice() {
         for n in 0..30u8 {
             let stamp = Stamp { index, time: Timestamp(0), term: 1 };
             let removed = given.last().copied().unwrap_or_default();
-            machine.apply(stamp, Command::RemoveNode { id: removed, actor: "ann".into() });
+            machine.apply(stamp, Deed::RemoveNode { id: removed }.of(Origin::new("ann", "")));
             let mut stranger = NodeInfo { instance: [0xff; 16], ..node(n) };
             (stranger.instance[0], stranger.instance[1]) = (index as u8, n);
             if let Ok(Reply::Node(id)) = machine.apply(stamp, Command::AdmitNode { level: Level::One, node: stranger }).reply {

@@ -1,48 +1,34 @@
 //! Commands and state about who has taken control of what, as the log and snapshots hold them.
 
-use labkeeper_machine::authority::{Asked, Authorities, AuthorityCommand, Control, Loss, Lost};
+use labkeeper_machine::authority::{Asked, Authorities, Control, Loss, Lost};
+use labkeeper_machine::{Command, ControlDeed, Deed, Origin};
 use labkeeper_model::{Scope, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::authority_command_record::Kind;
 use std::time::Duration;
 
-pub(super) fn command_to_wire(command: &AuthorityCommand) -> v1::AuthorityCommandRecord {
-    let kind = match command {
-        AuthorityCommand::Take { scope, actor, client, reason, hold } => Kind::Take(v1::TakeControl {
-            scope: scope.to_string(),
-            actor: actor.clone(),
-            client: client.clone(),
-            reason: reason.clone(),
-            hold_ns: nanos(*hold),
-        }),
-        AuthorityCommand::Renew { scope, actor, client } => {
-            Kind::Renew(v1::RenewControl { scope: scope.to_string(), actor: actor.clone(), client: client.clone() })
-        }
-        AuthorityCommand::Give { scope, actor } => Kind::Give(v1::GiveControl { scope: scope.to_string(), actor: actor.clone() }),
-        AuthorityCommand::Ask { scope, actor, reason } => {
-            Kind::Ask(v1::AskForControl { scope: scope.to_string(), actor: actor.clone(), reason: reason.clone() })
-        }
-        AuthorityCommand::Break { scope, actor, reason } => {
-            Kind::Break(v1::BreakControl { scope: scope.to_string(), actor: actor.clone(), reason: reason.clone() })
-        }
+pub(super) fn deed_to_wire(scope: String, deed: ControlDeed, actor: String, client: String, reason: String) -> v1::AuthorityCommandRecord {
+    let kind = match deed {
+        ControlDeed::Take { hold } => Kind::Take(v1::TakeControl { scope, actor, client, reason, hold_ns: nanos(hold) }),
+        ControlDeed::Renew => Kind::Renew(v1::RenewControl { scope, actor, client }),
+        ControlDeed::Give => Kind::Give(v1::GiveControl { scope, actor }),
+        ControlDeed::Ask => Kind::Ask(v1::AskForControl { scope, actor, reason }),
+        ControlDeed::Break => Kind::Break(v1::BreakControl { scope, actor, reason }),
     };
     v1::AuthorityCommandRecord { kind: Some(kind) }
 }
 
-pub(super) fn command_from_wire(record: v1::AuthorityCommandRecord) -> Result<AuthorityCommand, ConvertError> {
+pub(super) fn command_from_wire(record: v1::AuthorityCommandRecord) -> Result<Command, ConvertError> {
     Ok(match required("authority.kind", record.kind)? {
-        Kind::Take(take) => AuthorityCommand::Take {
-            scope: scope(&take.scope)?,
-            actor: take.actor,
-            client: take.client,
-            reason: take.reason,
-            hold: Duration::from_nanos(take.hold_ns),
-        },
-        Kind::Renew(renew) => AuthorityCommand::Renew { scope: scope(&renew.scope)?, actor: renew.actor, client: renew.client },
-        Kind::Give(give) => AuthorityCommand::Give { scope: scope(&give.scope)?, actor: give.actor },
-        Kind::Ask(ask) => AuthorityCommand::Ask { scope: scope(&ask.scope)?, actor: ask.actor, reason: ask.reason },
-        Kind::Break(broken) => AuthorityCommand::Break { scope: scope(&broken.scope)?, actor: broken.actor, reason: broken.reason },
+        Kind::Take(take) => Deed::Control(scope(&take.scope)?, ControlDeed::Take { hold: Duration::from_nanos(take.hold_ns) })
+            .of(Origin::new(take.actor, take.reason).through(take.client)),
+        Kind::Renew(renew) => {
+            Deed::Control(scope(&renew.scope)?, ControlDeed::Renew).of(Origin::new(renew.actor, "").through(renew.client))
+        }
+        Kind::Give(give) => Deed::Control(scope(&give.scope)?, ControlDeed::Give).of(Origin::new(give.actor, "")),
+        Kind::Ask(ask) => Deed::Control(scope(&ask.scope)?, ControlDeed::Ask).of(Origin::new(ask.actor, ask.reason)),
+        Kind::Break(broken) => Deed::Control(scope(&broken.scope)?, ControlDeed::Break).of(Origin::new(broken.actor, broken.reason)),
     })
 }
 

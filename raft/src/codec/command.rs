@@ -1,12 +1,12 @@
 //! Commands and batches of them.
 
 use super::CodecError;
-use super::field::{release_to_wire, tag_outcome_from_wire, tag_outcome_to_wire};
+use super::field::{tag_outcome_from_wire, tag_outcome_to_wire};
 use super::tenure::{self, terms_from_wire, terms_to_wire};
-use super::{alarms, authority, interlocks, notices, operate};
+use super::{alarms, authority, interlocks, notices, operate, wish};
 use bytes::Bytes;
-use labkeeper_machine::{Command, CommandReport, Level, NodeInfo, SetpointRequest, TakeoverReport};
-use labkeeper_model::{CommandId, ErrorCode, Timestamp, Value};
+use labkeeper_machine::{Command, CommandReport, Deed, Level, NodeInfo, Origin, SetpointRequest, TakeoverReport};
+use labkeeper_model::{ErrorCode, Timestamp, Value};
 use labkeeper_proto::convert::{ConvertError, command_id, command_state, name, required, tag_path, uuid, value_opt};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_record::Kind;
@@ -42,43 +42,20 @@ pub fn decode_batch(bytes: Bytes) -> Result<(Timestamp, Vec<Bytes>), CodecError>
     Ok((Timestamp(batch.time_unix_ns), batch.commands))
 }
 
-/// What a person did under an id, as it is stored.
-pub(super) fn once_to_wire(id: &CommandId, deed: &Command) -> v1::OnceRecord {
-    v1::OnceRecord { id: id.0.to_vec(), deed: Some(Box::new(record(deed))) }
-}
-
-/// What a person did under an id, as it was stored.
-pub(super) fn once_from_wire(once: v1::OnceRecord) -> Result<(CommandId, Command), ConvertError> {
-    let deed = required("once.deed", once.deed)?;
-    Ok((command_id("once.id", &once.id)?, from_wire(required("once.deed.kind", deed.kind)?)?))
-}
-
 fn record(command: &Command) -> v1::CommandRecord {
     v1::CommandRecord { kind: Some(to_wire(command)) }
 }
 
 fn to_wire(command: &Command) -> Kind {
     match command {
+        Command::Wish(wish) => wish::to_wire(wish),
         Command::FoundSite { site_id, node, level } => {
             Kind::FoundSite(v1::FoundSite { site_id: site_id.to_vec(), node: Some(node_to_wire(node)), level: level_to_wire(*level) })
         }
         Command::AdmitNode { node, level } => {
             Kind::AdmitNode(v1::AdmitNode { node: Some(node_to_wire(node)), level: level_to_wire(*level) })
         }
-        Command::RaiseLevel { level, members, actor } => Kind::RaiseLevel(v1::RaiseLevel {
-            level: level_to_wire(*level),
-            member_ids: members.iter().copied().collect(),
-            actor: actor.clone(),
-        }),
         Command::UpdateNode { id, node } => Kind::UpdateNode(v1::UpdateNode { node_id: *id, node: Some(node_to_wire(node)) }),
-        Command::RemoveNode { id, actor } => Kind::RemoveNode(v1::RemoveNode { node_id: *id, actor: actor.clone() }),
-        Command::ApplySite { site, expected_version, actor, reason } => Kind::ApplySite(v1::ApplySite {
-            site: Some(site.into()),
-            expected_version: *expected_version,
-            actor: actor.clone(),
-            reason: reason.clone(),
-        }),
-        Command::SubmitSetpoint(request) => Kind::SubmitSetpoint(setpoint_to_wire(request)),
         Command::ReportCommands { node, reports } => {
             Kind::ReportCommands(v1::ReportCommands { node_id: *node, reports: reports.iter().map(report_to_wire).collect() })
         }
@@ -95,9 +72,6 @@ fn to_wire(command: &Command) -> Kind {
         Command::EndSession { node, session } => Kind::EndSession(v1::EndSession { node_id: *node, session_id: *session }),
         Command::ReleaseSegment { node, session, segment, epoch } => {
             Kind::ReleaseSegment(v1::ReleaseSegment { node_id: *node, session_id: *session, segment: segment.clone(), epoch: *epoch })
-        }
-        Command::SetDraining { node, draining, actor, reason } => {
-            Kind::SetDraining(v1::SetDraining { node_id: *node, draining: *draining, actor: actor.clone(), reason: reason.clone() })
         }
         Command::PlaceSegments => Kind::PlaceSegments(v1::PlaceSegments {}),
         Command::ReportReach { node, session, segment, epoch, reached, of } => Kind::ReportReach(v1::ReportReach {
@@ -119,22 +93,19 @@ fn to_wire(command: &Command) -> Kind {
             epoch: *epoch,
             outcomes: outcomes.iter().map(tag_outcome_to_wire).collect(),
         }),
-        Command::ReleaseHold { tag, actor, reason } => Kind::ReleaseHold(release_to_wire(tag, actor, reason)),
         Command::SetQuarantine { node, device, epoch, reason } => {
             Kind::SetQuarantine(v1::SetQuarantine { node_id: *node, device: device.to_string(), epoch: *epoch, reason: reason.clone() })
         }
-        Command::Once { id, deed } => Kind::Once(Box::new(once_to_wire(id, deed))),
         Command::FireTimers => Kind::FireTimers(v1::Blank {}),
         Command::ConfirmSite { node, session, version } => Kind::ConfirmSite(tenure::confirmation_to_wire(*node, *session, *version)),
         Command::Alarm(command) => Kind::Alarm(alarms::command_to_wire(command)),
-        Command::Authority(command) => Kind::Authority(authority::command_to_wire(command)),
         Command::Interlock(command) => Kind::Interlock(interlocks::command_to_wire(command)),
         Command::Operate(command) => Kind::Operate(operate::command_to_wire(command)),
         Command::Notice(command) => Kind::Notice(notices::command_to_wire(command)),
     }
 }
 
-fn from_wire(kind: Kind) -> Result<Command, ConvertError> {
+pub(super) fn from_wire(kind: Kind) -> Result<Command, ConvertError> {
     Ok(match kind {
         Kind::FoundSite(found) => {
             let (site_id, node) = (uuid("site_id", &found.site_id)?, node_from_wire(required("node", found.node)?)?);
@@ -143,20 +114,17 @@ fn from_wire(kind: Kind) -> Result<Command, ConvertError> {
         Kind::AdmitNode(admit) => {
             Command::AdmitNode { node: node_from_wire(required("node", admit.node)?)?, level: level_from_wire(admit.level)? }
         }
-        Kind::RaiseLevel(raise) => Command::RaiseLevel {
-            level: level_from_wire(raise.level)?,
-            members: raise.member_ids.into_iter().collect(),
-            actor: raise.actor,
-        },
+        Kind::RaiseLevel(raise) => {
+            Deed::RaiseLevel { level: level_from_wire(raise.level)?, members: raise.member_ids.into_iter().collect() }
+                .of(Origin::new(raise.actor, ""))
+        }
         Kind::UpdateNode(update) => Command::UpdateNode { id: update.node_id, node: node_from_wire(required("node", update.node)?)? },
-        Kind::RemoveNode(remove) => Command::RemoveNode { id: remove.node_id, actor: remove.actor },
-        Kind::ApplySite(apply) => Command::ApplySite {
-            site: required("site", apply.site)?.try_into()?,
-            expected_version: apply.expected_version,
-            actor: apply.actor,
-            reason: apply.reason,
-        },
-        Kind::SubmitSetpoint(submit) => Command::SubmitSetpoint(setpoint_from_wire(submit)?),
+        Kind::RemoveNode(remove) => Deed::RemoveNode { id: remove.node_id }.of(Origin::new(remove.actor, "")),
+        Kind::ApplySite(apply) => {
+            Deed::ApplySite { site: required("site", apply.site)?.try_into()?, expected_version: apply.expected_version }
+                .of(Origin::new(apply.actor, apply.reason))
+        }
+        Kind::SubmitSetpoint(submit) => setpoint_from_wire(submit)?,
         Kind::ReportCommands(report) => Command::ReportCommands {
             node: report.node_id,
             reports: report.reports.into_iter().map(report_from_wire).collect::<Result<_, _>>()?,
@@ -172,7 +140,7 @@ fn from_wire(kind: Kind) -> Result<Command, ConvertError> {
             Command::ReleaseSegment { node: release.node_id, session: release.session_id, segment: release.segment, epoch: release.epoch }
         }
         Kind::SetDraining(drain) => {
-            Command::SetDraining { node: drain.node_id, draining: drain.draining, actor: drain.actor, reason: drain.reason }
+            Deed::SetDraining { node: drain.node_id, draining: drain.draining }.of(Origin::new(drain.actor, drain.reason))
         }
         Kind::PlaceSegments(_) => Command::PlaceSegments,
         Kind::ReportReach(said) => Command::ReportReach {
@@ -191,22 +159,19 @@ fn from_wire(kind: Kind) -> Result<Command, ConvertError> {
             outcomes: said.outcomes.into_iter().map(tag_outcome_from_wire).collect::<Result<_, _>>()?,
         },
         Kind::ReleaseHold(release) => {
-            Command::ReleaseHold { tag: tag_path("tag", &release.tag)?, actor: release.actor, reason: release.reason }
+            Deed::ReleaseHold { tag: tag_path("tag", &release.tag)? }.of(Origin::new(release.actor, release.reason))
         }
         Kind::SetQuarantine(set) => {
             Command::SetQuarantine { node: set.node_id, device: name("device", &set.device)?, epoch: set.epoch, reason: set.reason }
         }
-        Kind::Once(once) => {
-            let (id, deed) = once_from_wire(*once)?;
-            Command::Once { id, deed: Box::new(deed) }
-        }
+        Kind::Once(once) => wish::once_from_wire(*once).map(|(id, wish)| Command::Wish(wish).once(id))?,
         Kind::FireTimers(_) => Command::FireTimers,
         Kind::ConfirmSite(site) => Command::ConfirmSite { node: site.node_id, session: site.session_id, version: site.version },
-        Kind::Alarm(record) => Command::Alarm(alarms::command_from_wire(record)?),
-        Kind::Authority(record) => Command::Authority(authority::command_from_wire(record)?),
-        Kind::Interlock(record) => Command::Interlock(interlocks::command_from_wire(record)?),
-        Kind::Operate(record) => Command::Operate(operate::command_from_wire(record)?),
-        Kind::Notice(record) => Command::Notice(notices::command_from_wire(record)?),
+        Kind::Alarm(record) => alarms::command_from_wire(record)?,
+        Kind::Authority(record) => authority::command_from_wire(record)?,
+        Kind::Interlock(record) => interlocks::command_from_wire(record)?,
+        Kind::Operate(record) => operate::command_from_wire(record)?,
+        Kind::Notice(record) => notices::command_from_wire(record)?,
     })
 }
 
@@ -217,7 +182,7 @@ fn takeover_from_wire(said: v1::ReportTakeover) -> Result<Command, ConvertError>
 }
 
 /// A level as it is stored: the first one leaves the bytes as they were before there were levels.
-fn level_to_wire(level: Level) -> u32 {
+pub(super) fn level_to_wire(level: Level) -> u32 {
     if level == Level::One { 0 } else { level.number() }
 }
 
@@ -244,30 +209,16 @@ pub(super) fn node_from_wire(node: v1::NodeRecord) -> Result<NodeInfo, ConvertEr
     Ok(NodeInfo { name: name("node.name", &node.name)?, instance, grpc: node.grpc, http: node.http, reach: node.reach })
 }
 
-fn setpoint_to_wire(request: &SetpointRequest) -> v1::SubmitSetpoint {
-    v1::SubmitSetpoint {
-        id: request.id.0.to_vec(),
-        tag: request.tag.to_string(),
-        value: Some((&request.value).into()),
-        expected_revision: request.expected_revision,
-        deadline_unix_ns: request.deadline.0,
-        actor: request.actor.clone(),
-        reason: request.reason.clone(),
-        ramp_per_s: request.ramp_per_s,
-    }
-}
-
-fn setpoint_from_wire(submit: v1::SubmitSetpoint) -> Result<SetpointRequest, ConvertError> {
-    Ok(SetpointRequest {
+fn setpoint_from_wire(submit: v1::SubmitSetpoint) -> Result<Command, ConvertError> {
+    let request = SetpointRequest {
         id: command_id("id", &submit.id)?,
         tag: tag_path("tag", &submit.tag)?,
         value: value_required("value", submit.value)?,
         expected_revision: submit.expected_revision,
         deadline: Timestamp(submit.deadline_unix_ns),
-        actor: submit.actor,
-        reason: submit.reason,
         ramp_per_s: submit.ramp_per_s,
-    })
+    };
+    Ok(Deed::Setpoint(request).of(Origin::new(submit.actor, submit.reason)))
 }
 
 fn report_to_wire(report: &CommandReport) -> v1::CommandReport {

@@ -3,8 +3,8 @@ use labkeeper_alarm::Word;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::notices::ATTEMPTS_MAX;
 use labkeeper_machine::{
-    ActionRequest, AlarmCommand, AuthorityCommand, ConditionWord, InterlockCommand, NoticeCommand, OperateCommand, RampProgress,
-    Reconciled, SelectionRequest, Steer,
+    ActionRequest, AlarmCommand, AlarmDeed, ConditionWord, ControlDeed, Deed, InterlockCommand, InterlockDeed, NoticeCommand,
+    OperateCommand, Origin, RampProgress, Reconciled, SelectionRequest, Steer,
 };
 use labkeeper_model::site::{
     Access, DeviceSpec, DriverKind, Fencing, InterlockSpec, OnLeaseLoss, Priority, Register, RouteSpec, SegmentSpec, SiteSpec, Stage,
@@ -60,10 +60,12 @@ fn setpoint(id: u8, value: Value, expected_revision: Option<u64>) -> SetpointReq
         value,
         expected_revision,
         deadline: Timestamp(-7),
-        actor: "ann".into(),
-        reason: "warm up".into(),
         ramp_per_s: None,
     }
+}
+
+fn set_by_ann(request: SetpointRequest) -> Command {
+    Deed::Setpoint(request).of(Origin::new("ann", "warm up"))
 }
 
 /// One of every command, and of every kind of value, state and option in them.
@@ -73,15 +75,15 @@ pub(crate) fn every_command() -> Vec<Command> {
         Command::FoundSite { level: Level::One, site_id: [1; 16], node: node() },
         Command::AdmitNode { level: Level::One, node: node() },
         Command::UpdateNode { id: u64::MAX, node: node() },
-        Command::RaiseLevel { level: Level::Two, members: [7].into(), actor: "ann".into() },
-        Command::RemoveNode { id: 3, actor: "ann".into() },
-        Command::ApplySite { site: site(), expected_version: Some(0), actor: "ann".into(), reason: "why".into() },
-        Command::ApplySite { site: SiteSpec::default(), expected_version: None, actor: String::new(), reason: String::new() },
+        Deed::RaiseLevel { level: Level::Two, members: [7].into() }.of(Origin::new("ann", "")),
+        Deed::RemoveNode { id: 3 }.of(Origin::new("ann", "")),
+        Deed::ApplySite { site: site(), expected_version: Some(0) }.of(Origin::new("ann", "why")),
+        Deed::ApplySite { site: SiteSpec::default(), expected_version: None }.of(Origin::new("", "")),
         Command::ExpireCommands,
         Command::ReportCommands { node: 3, reports: vec![] },
     ];
-    commands.extend((1..).zip(values).map(|(id, value)| Command::SubmitSetpoint(setpoint(id, value, Some(0)))));
-    commands.push(Command::SubmitSetpoint(setpoint(99, Value::Bool(false), None)));
+    commands.extend((1..).zip(values).map(|(id, value)| set_by_ann(setpoint(id, value, Some(0)))));
+    commands.push(set_by_ann(setpoint(99, Value::Bool(false), None)));
     let reports = CommandState::ALL.iter().map(|state| CommandReport {
         id: CommandId([4; 16]),
         epoch: 5,
@@ -124,7 +126,7 @@ fn every_tenure_command() -> Vec<Command> {
         |reason: Option<&str>| Command::SetQuarantine { node: 1, device: name("chiller-1"), epoch, reason: reason.map(str::to_owned) };
     vec![
         Command::OpenSession { node: 1, after: 0, terms },
-        Command::ApplySite { site: site(), expected_version: None, actor: String::new(), reason: String::new() },
+        Deed::ApplySite { site: site(), expected_version: None }.of(Origin::new("", "")),
         Command::RenewSession { node: 1, session: 1, seq: u64::MAX },
         reach(Some(epoch)),
         reach(None),
@@ -142,10 +144,10 @@ fn every_tenure_command() -> Vec<Command> {
         quarantine(Some("")),
         quarantine(None),
         quarantine(Some("five crashes in a minute")),
-        Command::SetDraining { node: 1, draining: true, actor: "ann".into(), reason: "why".into() },
-        Command::SetDraining { node: 9, draining: false, actor: String::new(), reason: String::new() },
+        Deed::SetDraining { node: 1, draining: true }.of(Origin::new("ann", "why")),
+        Deed::SetDraining { node: 9, draining: false }.of(Origin::new("", "")),
         Command::PlaceSegments,
-        Command::ReleaseHold { tag: tag(), actor: "ann".into(), reason: "why".into() },
+        Deed::ReleaseHold { tag: tag() }.of(Origin::new("ann", "why")),
         Command::ReleaseSegment { node: 3, session: u64::MAX, segment: segment(), epoch: u64::MAX },
         Command::ExpireSession { node: 1, session: u64::MAX, seq: 0 },
         Command::EndSession { node: 3, session: 1 },
@@ -154,25 +156,21 @@ fn every_tenure_command() -> Vec<Command> {
 
 /// One of every command about control, so that some is had, asked for and lost in each way.
 fn every_authority_command() -> Vec<Command> {
-    let text = |text: &str| text.to_owned();
-    let take = |scope: &str, actor: &str, hold| AuthorityCommand::Take {
-        scope: Scope::parse(scope).expect("a scope"),
-        actor: text(actor),
-        client: text("desk"),
-        reason: text("cooldown"),
-        hold: Duration::from_secs(hold),
+    let take = |scope: &str, actor: &str, hold| {
+        Deed::Control(Scope::parse(scope).expect("a scope"), ControlDeed::Take { hold: Duration::from_secs(hold) })
+            .of(Origin::new(actor, "cooldown").through("desk"))
     };
     let (device, segment) = (|| Scope::Device(name("chiller-1")), || Scope::Segment(name("cryo")));
     let commands = [
         take("device/chiller-1", "ann", 30),
-        AuthorityCommand::Break { scope: segment(), actor: text("bob"), reason: text("smoke") },
+        Deed::Control(segment(), ControlDeed::Break).of(Origin::new("bob", "smoke")),
         take("segment/cryo", "ann", u64::from(u32::MAX)),
         take("segment/cryo", "ann", 600),
-        AuthorityCommand::Renew { scope: segment(), actor: text("ann"), client: text("desk") },
-        AuthorityCommand::Ask { scope: device(), actor: text("bob"), reason: text("my turn") },
-        AuthorityCommand::Give { scope: Scope::Group(name("cryostat")), actor: text("ann") },
+        Deed::Control(segment(), ControlDeed::Renew).of(Origin::new("ann", "").through("desk")),
+        Deed::Control(device(), ControlDeed::Ask).of(Origin::new("bob", "my turn")),
+        Deed::Control(Scope::Group(name("cryostat")), ControlDeed::Give).of(Origin::new("ann", "")),
     ];
-    commands.into_iter().map(Command::Authority).chain([Command::FireTimers]).collect()
+    commands.into_iter().chain([Command::FireTimers]).collect()
 }
 
 /// One of every command about alarms, in an order in which most of them do something.
@@ -192,25 +190,25 @@ fn every_alarm_command() -> Vec<Command> {
     let report = |epoch| {
         let word = |(at, word): (i64, &Word)| ConditionWord { alarm: alarm(), at: Timestamp(at), word: word.clone() };
         let words = (1..).zip(&words).map(word).collect();
-        AlarmCommand::Report { node: 1, segment: "cryo".into(), epoch, words }
+        Command::Alarm(AlarmCommand::Report { node: 1, segment: "cryo".into(), epoch, words })
     };
     let clock = AlarmId::parse("system/clock/node-a").expect("an alarm");
     let commands = [
         // The epoch under which the commands about owners have left the segment.
         report(3),
         report(u64::MAX),
-        AlarmCommand::ReportSystem { node: 1, session: 1, words: vec![(clock, true, "ahead".into())] },
-        AlarmCommand::Acknowledge { alarm: alarm(), occurrence: 1, actor: actor(), comment: reason() },
-        AlarmCommand::Shelve { alarm: alarm(), until: Some(Timestamp(2_000)), actor: actor(), reason: reason() },
-        AlarmCommand::Unshelve { alarm: alarm(), actor: actor(), reason: reason() },
-        AlarmCommand::Shelve { alarm: alarm(), until: None, actor: actor(), reason: reason() },
-        AlarmCommand::OutOfService { alarm: alarm(), actor: actor(), reason: reason() },
-        AlarmCommand::ReturnToService { alarm: alarm(), actor: actor(), reason: reason() },
-        AlarmCommand::Reset { alarm: alarm(), actor: actor(), reason: reason() },
-        AlarmCommand::Comment { alarm: alarm(), actor: actor(), text: reason() },
-        AlarmCommand::OutOfService { alarm: alarm(), actor: actor(), reason: reason() },
+        Command::Alarm(AlarmCommand::ReportSystem { node: 1, session: 1, words: vec![(clock, true, "ahead".into())] }),
+        Deed::Alarm(alarm(), AlarmDeed::Acknowledge { occurrence: 1 }).of(Origin::new(actor(), reason())),
+        Deed::Alarm(alarm(), AlarmDeed::Shelve { until: Some(Timestamp(2_000)) }).of(Origin::new(actor(), reason())),
+        Deed::Alarm(alarm(), AlarmDeed::Unshelve).of(Origin::new(actor(), reason())),
+        Deed::Alarm(alarm(), AlarmDeed::Shelve { until: None }).of(Origin::new(actor(), reason())),
+        Deed::Alarm(alarm(), AlarmDeed::OutOfService).of(Origin::new(actor(), reason())),
+        Deed::Alarm(alarm(), AlarmDeed::ReturnToService).of(Origin::new(actor(), reason())),
+        Deed::Alarm(alarm(), AlarmDeed::Reset).of(Origin::new(actor(), reason())),
+        Deed::Alarm(alarm(), AlarmDeed::Comment).of(Origin::new(actor(), reason())),
+        Deed::Alarm(alarm(), AlarmDeed::OutOfService).of(Origin::new(actor(), reason())),
     ];
-    commands.map(Command::Alarm).into()
+    commands.into()
 }
 
 /// The site with an interlock.
@@ -244,34 +242,30 @@ fn every_interlock_command() -> Vec<Command> {
     let path = TagPath::parse("cryo/chiller-1/setpoint").expect("a path");
     let lid = || name("lid");
     let tripped = Verdict::Tripped { why: text("the lid is open") };
-    let report = |node, epoch, verdict, forced| InterlockCommand::Report {
-        node,
-        segment: text("cryo"),
-        epoch,
-        states: vec![(lid(), verdict)],
-        forced,
+    let report = |node, epoch, verdict, forced| {
+        Command::Interlock(InterlockCommand::Report { node, segment: text("cryo"), epoch, states: vec![(lid(), verdict)], forced })
     };
     let commands = [
         report(1, 3, tripped, vec![(lid(), path)]),
         report(u64::MAX, 0, Verdict::Healthy, vec![]),
-        InterlockCommand::EndDefeat { interlock: lid(), actor: text("ann"), reason: text("why") },
-        InterlockCommand::Defeat { interlock: lid(), until: Timestamp(2_000), actor: text("ann"), reason: text("why") },
-        InterlockCommand::Reset { interlock: lid(), actor: text("ann"), reason: text("why") },
+        Deed::Interlock(lid(), InterlockDeed::EndDefeat).of(Origin::new("ann", "why")),
+        Deed::Interlock(lid(), InterlockDeed::Defeat { until: Timestamp(2_000) }).of(Origin::new("ann", "why")),
+        Deed::Interlock(lid(), InterlockDeed::Reset).of(Origin::new("ann", "why")),
     ];
-    let before = Command::ApplySite { site: guarded(), expected_version: None, actor: text("ann"), reason: text("why") };
-    [before].into_iter().chain(commands.into_iter().map(Command::Interlock)).collect()
+    let before = Deed::ApplySite { site: guarded(), expected_version: None }.of(Origin::new("ann", "why"));
+    [before].into_iter().chain(commands).collect()
 }
 
 /// One of every command about notices, under the declaration of [`every_interlock_command`], which has two routes, so that some wait and
 /// some are given up.
 fn every_notice_command() -> Vec<Command> {
     let text = |text: &str| text.to_owned();
-    let test = |route| NoticeCommand::Test { route: name(route), actor: text("ann"), reason: text("why") };
-    let failed = |number, attempt| NoticeCommand::Failed { number, attempt, why: text("no answer") };
-    let mut commands = vec![test("ops"), test("night"), test("ops"), NoticeCommand::Sent { numbers: vec![1, u64::MAX] }];
+    let test = |route| Deed::TestRoute { route: name(route) }.of(Origin::new("ann", "why"));
+    let failed = |number, attempt| Command::Notice(NoticeCommand::Failed { number, attempt, why: text("no answer") });
+    let mut commands = vec![test("ops"), test("night"), test("ops"), Command::Notice(NoticeCommand::Sent { numbers: vec![1, u64::MAX] })];
     commands.extend((1..=ATTEMPTS_MAX).map(|attempt| failed(2, attempt)));
     commands.push(failed(3, 1));
-    commands.into_iter().map(Command::Notice).collect()
+    commands
 }
 
 /// One of every command about actions, ramps and selections, in an order in which most of them do something.
@@ -291,23 +285,24 @@ fn every_operate_command() -> Vec<Command> {
     let selected = TagSpec { select: Some(Duration::from_secs(10)), ramp_per_s: None, ..tag(24) };
     let tags = [(name("one"), tag(16)), (name("two"), tag(20)), (name("three"), selected)];
     ramped.devices.values_mut().for_each(|device| device.tags.extend(tags.clone()));
-    let set =
-        |n, tag| Command::SubmitSetpoint(SetpointRequest { tag: path(tag), deadline: Timestamp(60_000), ..setpoint(n, number(), None) });
-    let told = |n, tag, progress| OperateCommand::ReportRamp {
-        node: 1,
-        segment: "cryo".into(),
-        // As many epochs as the commands about owners, the last declaration and the restarts have given it.
-        epoch: 3,
-        tag: path(tag),
-        command: id(n),
-        progress,
+    let set = |n, tag| set_by_ann(SetpointRequest { tag: path(tag), deadline: Timestamp(60_000), ..setpoint(n, number(), None) });
+    let told = |n, tag, progress| {
+        Command::Operate(OperateCommand::ReportRamp {
+            node: 1,
+            segment: "cryo".into(),
+            // As many epochs as the commands about owners, the last declaration and the restarts have given it.
+            epoch: 3,
+            tag: path(tag),
+            command: id(n),
+            progress,
+        })
     };
-    let steer = |tag, how| OperateCommand::Steer { tag: path(tag), how, actor: actor(), reason: reason() };
+    let steer = |tag, how| Deed::Steer { tag: path(tag), how }.of(Origin::new(actor(), reason()));
     let select =
-        |n, value| OperateCommand::Select(SelectionRequest { id: id(n), tag: path("three"), value, actor: actor(), client: "desk".into() });
+        |n, value| Deed::Select(SelectionRequest { id: id(n), tag: path("three"), value }).of(Origin::new(actor(), "").through("desk"));
     let action = |value| {
         let (deadline, actor, reason) = (Timestamp(i64::MAX), actor(), reason());
-        OperateCommand::SubmitAction(ActionRequest { id: id(73), tag: path("one"), value, deadline, actor, reason })
+        Deed::Action(ActionRequest { id: id(73), tag: path("one"), value, deadline }).of(Origin::new(actor, reason))
     };
     let commands = [
         told(71, "one", RampProgress::Started(number())),
@@ -320,20 +315,20 @@ fn every_operate_command() -> Vec<Command> {
         told(72, "two", RampProgress::Stopped(None)),
         action(None),
         action(Some(Value::Bool(true))),
-        OperateCommand::Cancel { id: id(99), actor: actor(), reason: reason() },
+        Deed::Cancel { id: id(99) }.of(Origin::new(actor(), reason())),
         select(74, Some(number())),
-        OperateCommand::Deselect { id: id(74), tag: path("three"), actor: actor() },
+        Deed::Deselect { id: id(74), tag: path("three") }.of(Origin::new(actor(), "")),
         select(75, None),
         select(75, Some(number())),
     ];
-    let declared = Command::ApplySite { site: ramped, expected_version: None, actor: actor(), reason: reason() };
-    [declared, set(71, "one"), set(72, "two")].into_iter().chain(commands.map(Command::Operate)).collect()
+    let declared = Deed::ApplySite { site: ramped, expected_version: None }.of(Origin::new(actor(), reason()));
+    [declared, set(71, "one"), set(72, "two")].into_iter().chain(commands).collect()
 }
 
 /// A deed under an id, twice: of what is asked for above, the one that can always be done.
 fn every_deed() -> Vec<Command> {
-    let drain = Command::SetDraining { node: 1, draining: true, actor: "ann".into(), reason: "why".into() };
-    vec![Command::Once { id: CommandId([80; 16]), deed: Box::new(drain) }; 2]
+    let drain = Deed::SetDraining { node: 1, draining: true }.of(Origin::new("ann", "why"));
+    vec![drain.once(CommandId([80; 16])); 2]
 }
 
 #[test]

@@ -1,54 +1,48 @@
 //! Commands and state about interlocks, as the log and snapshots hold them.
 
 use labkeeper_machine::interlocks::{Defeat, InterlockCommand, InterlockState, Interlocks, Verdict};
+use labkeeper_machine::{Command, Deed, InterlockDeed, Origin};
 use labkeeper_model::{Name, TagPath, Timestamp};
 use labkeeper_proto::convert::{ConvertError, name, required, tag_path};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::interlock_command_record::Kind;
 
 pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockCommandRecord {
-    let kind = match command {
-        InterlockCommand::Report { node, segment, epoch, states, forced } => Kind::Report(v1::ReportInterlocks {
-            node_id: *node,
-            segment: segment.clone(),
-            epoch: *epoch,
-            states: states.iter().map(word_to_wire).collect(),
-            forced: forced.iter().map(forced_to_wire).collect(),
-        }),
-        InterlockCommand::Reset { interlock, actor, reason } => {
-            Kind::Reset(v1::ResetInterlock { interlock: interlock.to_string(), actor: actor.clone(), reason: reason.clone() })
-        }
-        InterlockCommand::Defeat { interlock, until, actor, reason } => Kind::Defeat(v1::DefeatInterlock {
-            interlock: interlock.to_string(),
-            until_unix_ns: until.0,
-            actor: actor.clone(),
-            reason: reason.clone(),
-        }),
-        InterlockCommand::EndDefeat { interlock, actor, reason } => {
-            Kind::EndDefeat(v1::EndInterlockDefeat { interlock: interlock.to_string(), actor: actor.clone(), reason: reason.clone() })
-        }
+    let InterlockCommand::Report { node, segment, epoch, states, forced } = command;
+    let (states, forced) = (states.iter().map(word_to_wire).collect(), forced.iter().map(forced_to_wire).collect());
+    let report = v1::ReportInterlocks { node_id: *node, segment: segment.clone(), epoch: *epoch, states, forced };
+    v1::InterlockCommandRecord { kind: Some(Kind::Report(report)) }
+}
+
+pub(super) fn deed_to_wire(interlock: String, deed: InterlockDeed, actor: String, reason: String) -> v1::InterlockCommandRecord {
+    let kind = match deed {
+        InterlockDeed::Reset => Kind::Reset(v1::ResetInterlock { interlock, actor, reason }),
+        InterlockDeed::Defeat { until } => Kind::Defeat(v1::DefeatInterlock { interlock, until_unix_ns: until.0, actor, reason }),
+        InterlockDeed::EndDefeat => Kind::EndDefeat(v1::EndInterlockDefeat { interlock, actor, reason }),
     };
     v1::InterlockCommandRecord { kind: Some(kind) }
 }
 
-pub(super) fn command_from_wire(record: v1::InterlockCommandRecord) -> Result<InterlockCommand, ConvertError> {
+pub(super) fn command_from_wire(record: v1::InterlockCommandRecord) -> Result<Command, ConvertError> {
     let interlock = |text: &str| name("interlock.interlock", text);
     Ok(match required("interlock.kind", record.kind)? {
-        Kind::Report(report) => InterlockCommand::Report {
+        Kind::Report(report) => Command::Interlock(InterlockCommand::Report {
             node: report.node_id,
             segment: report.segment,
             epoch: report.epoch,
             states: report.states.into_iter().map(word_from_wire).collect::<Result<_, _>>()?,
             forced: report.forced.iter().map(forced_from_wire).collect::<Result<_, _>>()?,
-        },
-        Kind::Reset(reset) => InterlockCommand::Reset { interlock: interlock(&reset.interlock)?, actor: reset.actor, reason: reset.reason },
-        Kind::Defeat(defeat) => InterlockCommand::Defeat {
-            interlock: interlock(&defeat.interlock)?,
-            until: Timestamp(defeat.until_unix_ns),
-            actor: defeat.actor,
-            reason: defeat.reason,
-        },
-        Kind::EndDefeat(end) => InterlockCommand::EndDefeat { interlock: interlock(&end.interlock)?, actor: end.actor, reason: end.reason },
+        }),
+        Kind::Reset(reset) => {
+            Deed::Interlock(interlock(&reset.interlock)?, InterlockDeed::Reset).of(Origin::new(reset.actor, reset.reason))
+        }
+        Kind::Defeat(defeat) => {
+            Deed::Interlock(interlock(&defeat.interlock)?, InterlockDeed::Defeat { until: Timestamp(defeat.until_unix_ns) })
+                .of(Origin::new(defeat.actor, defeat.reason))
+        }
+        Kind::EndDefeat(end) => {
+            Deed::Interlock(interlock(&end.interlock)?, InterlockDeed::EndDefeat).of(Origin::new(end.actor, end.reason))
+        }
     })
 }
 

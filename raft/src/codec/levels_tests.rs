@@ -1,7 +1,7 @@
 use super::*;
 use crate::codec::command::{encode, tests::every_command};
 use crate::codec::snapshot;
-use labkeeper_machine::{Command, CommandReport, Dump, Machine, Stamp};
+use labkeeper_machine::{Command, CommandReport, Deed, Dump, Machine, Origin, Stamp};
 use labkeeper_model::site::{DeviceSpec, DriverKind, SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Timestamp};
 use prost::Message as _;
@@ -80,7 +80,7 @@ fn the_first_level_is_closed() {
 #[test]
 fn a_command_needs_the_level_of_its_newest_part() {
     for command in every_command() {
-        let newer = matches!(command, Command::RaiseLevel { .. });
+        let newer = matches!(command.deed(), Some(Deed::RaiseLevel { .. }));
         let level = needed(&encode(&command)).map(|need| need.level);
         assert_eq!(level, Ok(if newer { Level::Two } else { Level::One }), "{command:?}");
     }
@@ -103,8 +103,7 @@ fn a_word_that_the_first_level_lacks_needs_the_second() {
         let name = || Name::new("a").expect("a name");
         let device = DeviceSpec { driver, tags: [(name(), TagSpec { value_type, ..TagSpec::default() })].into(), ..DeviceSpec::default() };
         let site = SiteSpec { devices: [(name(), device)].into(), ..SiteSpec::default() };
-        needed(&encode(&Command::ApplySite { site, expected_version: None, actor: String::new(), reason: String::new() }))
-            .map(|need| need.by)
+        needed(&encode(&Deed::ApplySite { site, expected_version: None }.of(Origin::new("", "")))).map(|need| need.by)
     };
     assert_eq!(by(DriverKind::ModbusTcp, ValueType::U16), Ok(("", "")));
     assert_eq!(by(DriverKind::ModbusRtu, ValueType::U16), Ok(("Device", "driver")));

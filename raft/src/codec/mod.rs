@@ -22,6 +22,7 @@ pub mod reply;
 pub mod rpc;
 pub mod snapshot;
 mod tenure;
+mod wish;
 
 use labkeeper_proto::convert::ConvertError;
 

@@ -2,6 +2,7 @@
 
 use super::alarms::{alarm_id, priority_from_wire, priority_to_wire};
 use labkeeper_machine::notices::{NoticeCommand, Outbox, Pending, RouteRecord};
+use labkeeper_machine::{Command, Deed, Origin};
 use labkeeper_model::{Name, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required};
 use labkeeper_proto::v1;
@@ -15,20 +16,19 @@ pub(super) fn command_to_wire(command: &NoticeCommand) -> v1::NoticeCommandRecor
         }
         NoticeCommand::Posted { number } => Kind::Posted(v1::NoticePosted { number: *number }),
         NoticeCommand::Refused { route, why } => Kind::Refused(v1::NoticeRefused { route: route.to_string(), why: why.clone() }),
-        NoticeCommand::Test { route, actor, reason } => {
-            Kind::Test(v1::TestNoticeRoute { route: route.to_string(), actor: actor.clone(), reason: reason.clone() })
-        }
     };
     v1::NoticeCommandRecord { kind: Some(kind) }
 }
 
-pub(super) fn command_from_wire(record: v1::NoticeCommandRecord) -> Result<NoticeCommand, ConvertError> {
+pub(super) fn command_from_wire(record: v1::NoticeCommandRecord) -> Result<Command, ConvertError> {
     Ok(match required("notice.kind", record.kind)? {
-        Kind::Sent(sent) => NoticeCommand::Sent { numbers: sent.numbers },
-        Kind::Failed(failed) => NoticeCommand::Failed { number: failed.number, attempt: failed.attempt, why: failed.why },
-        Kind::Posted(posted) => NoticeCommand::Posted { number: posted.number },
-        Kind::Refused(refused) => NoticeCommand::Refused { route: name("notice.refused.route", &refused.route)?, why: refused.why },
-        Kind::Test(test) => NoticeCommand::Test { route: name("notice.test.route", &test.route)?, actor: test.actor, reason: test.reason },
+        Kind::Sent(sent) => Command::Notice(NoticeCommand::Sent { numbers: sent.numbers }),
+        Kind::Failed(failed) => Command::Notice(NoticeCommand::Failed { number: failed.number, attempt: failed.attempt, why: failed.why }),
+        Kind::Posted(posted) => Command::Notice(NoticeCommand::Posted { number: posted.number }),
+        Kind::Refused(refused) => {
+            Command::Notice(NoticeCommand::Refused { route: name("notice.refused.route", &refused.route)?, why: refused.why })
+        }
+        Kind::Test(test) => Deed::TestRoute { route: name("notice.test.route", &test.route)? }.of(Origin::new(test.actor, test.reason)),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use super::command::value_required;
 use labkeeper_machine::operate::{OperateCommand, Operation};
-use labkeeper_machine::{ActionRequest, Ramp, RampProgress, RampState, Selection, SelectionRequest, Steer};
+use labkeeper_machine::{ActionRequest, Command, Deed, Origin, Ramp, RampProgress, RampState, Selection, SelectionRequest, Steer};
 use labkeeper_model::{TagPath, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id, required, tag_path, value_opt};
 use labkeeper_proto::v1;
@@ -10,80 +10,50 @@ use labkeeper_proto::v1::operate_command_record::Kind;
 use labkeeper_proto::v1::report_ramp::Progress;
 
 pub(super) fn command_to_wire(command: &OperateCommand) -> v1::OperateCommandRecord {
-    let kind = match command {
-        OperateCommand::SubmitAction(request) => Kind::SubmitAction(v1::SubmitAction {
-            id: request.id.0.to_vec(),
-            tag: request.tag.to_string(),
-            value: request.value.as_ref().map(Into::into),
-            deadline_unix_ns: request.deadline.0,
-            actor: request.actor.clone(),
-            reason: request.reason.clone(),
-        }),
-        OperateCommand::Cancel { id, actor, reason } => {
-            Kind::Cancel(v1::CancelRecord { id: id.0.to_vec(), actor: actor.clone(), reason: reason.clone() })
-        }
-        OperateCommand::Steer { tag, how, actor, reason } => Kind::Steer(v1::SteerRecord {
-            tag: tag.to_string(),
-            how: steer_to_wire(*how).into(),
-            actor: actor.clone(),
-            reason: reason.clone(),
-        }),
-        OperateCommand::ReportRamp { node, segment, epoch, tag, command, progress } => Kind::ReportRamp(v1::ReportRamp {
-            node_id: *node,
-            segment: segment.clone(),
-            epoch: *epoch,
-            tag: tag.to_string(),
-            command_id: command.0.to_vec(),
-            progress: Some(progress_to_wire(progress)),
-        }),
-        OperateCommand::Select(request) => Kind::Select(v1::SelectRecord {
-            id: request.id.0.to_vec(),
-            tag: request.tag.to_string(),
-            value: request.value.as_ref().map(Into::into),
-            actor: request.actor.clone(),
-            client: request.client.clone(),
-        }),
-        OperateCommand::Deselect { id, tag, actor } => {
-            Kind::Deselect(v1::DeselectRecord { id: id.0.to_vec(), tag: tag.to_string(), actor: actor.clone() })
-        }
+    let OperateCommand::ReportRamp { node, segment, epoch, tag, command, progress } = command;
+    let report = v1::ReportRamp {
+        node_id: *node,
+        segment: segment.clone(),
+        epoch: *epoch,
+        tag: tag.to_string(),
+        command_id: command.0.to_vec(),
+        progress: Some(progress_to_wire(progress)),
     };
-    v1::OperateCommandRecord { kind: Some(kind) }
+    v1::OperateCommandRecord { kind: Some(Kind::ReportRamp(report)) }
 }
 
-pub(super) fn command_from_wire(record: v1::OperateCommandRecord) -> Result<OperateCommand, ConvertError> {
+pub(super) fn select_to_wire(request: &SelectionRequest, actor: String, client: String) -> v1::SelectRecord {
+    let SelectionRequest { id, tag, value } = request;
+    v1::SelectRecord { id: id.0.to_vec(), tag: tag.to_string(), value: value.as_ref().map(Into::into), actor, client }
+}
+
+fn select_from_wire(select: v1::SelectRecord, deed: fn(SelectionRequest) -> Deed) -> Result<Command, ConvertError> {
+    let (id, tag, value) = (command_id("id", &select.id)?, tag_path("tag", &select.tag)?, value_opt(select.value)?);
+    Ok(deed(SelectionRequest { id, tag, value }).of(Origin::new(select.actor, "").through(select.client)))
+}
+
+pub(super) fn command_from_wire(record: v1::OperateCommandRecord) -> Result<Command, ConvertError> {
     Ok(match required("operate", record.kind)? {
-        Kind::SubmitAction(submit) => OperateCommand::SubmitAction(ActionRequest {
-            id: command_id("id", &submit.id)?,
-            tag: tag_path("tag", &submit.tag)?,
-            value: value_opt(submit.value)?,
-            deadline: Timestamp(submit.deadline_unix_ns),
-            actor: submit.actor,
-            reason: submit.reason,
-        }),
-        Kind::Cancel(cancel) => OperateCommand::Cancel { id: command_id("id", &cancel.id)?, actor: cancel.actor, reason: cancel.reason },
-        Kind::Steer(steer) => OperateCommand::Steer {
-            how: steer_from_wire(steer.how())?,
-            tag: tag_path("tag", &steer.tag)?,
-            actor: steer.actor,
-            reason: steer.reason,
-        },
-        Kind::ReportRamp(report) => OperateCommand::ReportRamp {
+        Kind::SubmitAction(submit) => {
+            let (id, tag, value) = (command_id("id", &submit.id)?, tag_path("tag", &submit.tag)?, value_opt(submit.value)?);
+            let request = ActionRequest { id, tag, value, deadline: Timestamp(submit.deadline_unix_ns) };
+            Deed::Action(request).of(Origin::new(submit.actor, submit.reason))
+        }
+        Kind::Cancel(cancel) => Deed::Cancel { id: command_id("id", &cancel.id)? }.of(Origin::new(cancel.actor, cancel.reason)),
+        Kind::Steer(steer) => {
+            Deed::Steer { how: steer_from_wire(steer.how())?, tag: tag_path("tag", &steer.tag)? }.of(Origin::new(steer.actor, steer.reason))
+        }
+        Kind::ReportRamp(report) => Command::Operate(OperateCommand::ReportRamp {
             node: report.node_id,
             segment: report.segment,
             epoch: report.epoch,
             tag: tag_path("tag", &report.tag)?,
             command: command_id("command_id", &report.command_id)?,
             progress: progress_from_wire(required("progress", report.progress)?)?,
-        },
-        Kind::Select(select) => OperateCommand::Select(SelectionRequest {
-            id: command_id("id", &select.id)?,
-            tag: tag_path("tag", &select.tag)?,
-            value: value_opt(select.value)?,
-            actor: select.actor,
-            client: select.client,
         }),
+        Kind::Select(select) => select_from_wire(select, Deed::Select)?,
         Kind::Deselect(deselect) => {
-            OperateCommand::Deselect { id: command_id("id", &deselect.id)?, tag: tag_path("tag", &deselect.tag)?, actor: deselect.actor }
+            Deed::Deselect { id: command_id("id", &deselect.id)?, tag: tag_path("tag", &deselect.tag)? }.of(Origin::new(deselect.actor, ""))
         }
     })
 }
@@ -103,7 +73,7 @@ pub(super) fn state_from_wire(record: Option<v1::OperateStateRecord>) -> Result<
     })
 }
 
-const fn steer_to_wire(how: Steer) -> v1::RampSteer {
+pub(super) const fn steer_to_wire(how: Steer) -> v1::RampSteer {
     match how {
         Steer::Hold => v1::RampSteer::Hold,
         Steer::Resume => v1::RampSteer::Resume,

@@ -2,13 +2,14 @@
 //! commands by their ids.
 
 use super::CodecError;
-use super::command::{node_from_wire, node_to_wire, once_from_wire, once_to_wire, value_required};
+use super::command::{node_from_wire, node_to_wire, value_required};
 use super::field::{drift_from_wire, drift_to_wire, hold_from_wire, hold_to_wire, quarantine_from_wire, quarantine_to_wire};
 use super::reply::{command_from_wire, command_to_wire, error_code};
 use super::tenure::{
     cooldown_from_wire, cooldown_to_wire, ownership_from_wire, ownership_to_wire, session_from_wire, sessions_to_wire, takeover_from_wire,
     takeover_to_wire, words_from_wire, words_to_wire,
 };
+use super::wish::{once_from_wire, once_to_wire};
 use super::{alarms, authority, interlocks, notices, operate};
 use bytes::Bytes;
 use labkeeper_machine::chain::{Hash, ORIGIN};
@@ -125,7 +126,7 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         interlocks: interlocks::state_from_wire(snapshot.interlocks)?,
         operate: operate::state_from_wire(snapshot.operate)?,
         notices: notices::state_from_wire(snapshot.notices)?,
-        deeds: all(snapshot.deeds, |once| once_from_wire(once).map(|(id, deed)| (id, Arc::new(deed))))?,
+        deeds: all(snapshot.deeds, |once| once_from_wire(once).map(|(id, deed)| (id, Arc::from(deed))))?,
         term: snapshot.term,
         running: hash("running_hash", &snapshot.running_hash)?.unwrap_or(ORIGIN),
         departures: departures_from_wire(snapshot.departures),

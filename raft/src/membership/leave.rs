@@ -3,7 +3,7 @@
 use super::STEP_MAX;
 use crate::cluster::Cluster;
 use crate::error::{ClusterError, ProposeError};
-use labkeeper_machine::Command;
+use labkeeper_machine::{Deed, Origin};
 use labkeeper_model::NodeId;
 use openraft::ServerState;
 use openraft_rt::WatchReceiver as _;
@@ -23,7 +23,7 @@ impl Cluster {
             if view.voters_of(&others).is_empty() {
                 return Err(ClusterError::LastVoter);
             }
-            self.decide(Command::RemoveNode { id, actor: actor.to_owned() }).await?;
+            self.decide(Deed::RemoveNode { id }.of(Origin::new(actor.to_owned(), ""))).await?;
         } else if !view.votes.iter().flatten().chain(&view.learners).any(|member| *member == id) {
             return Err(ClusterError::UnknownNode(id));
         }

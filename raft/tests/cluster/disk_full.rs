@@ -72,8 +72,8 @@ async fn a_full_disk_stops_the_node_and_loses_nothing() {
 /// A setpoint that takes some room.
 fn large(number: u32) -> labkeeper_machine::Command {
     let mut command = set(number.into());
-    if let labkeeper_machine::Command::SubmitSetpoint(request) = &mut command {
-        request.reason = "x".repeat(450);
+    if let labkeeper_machine::Command::Wish(wish) = &mut command {
+        wish.origin.reason = "x".repeat(450);
     }
     command
 }

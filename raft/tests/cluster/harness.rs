@@ -1,6 +1,6 @@
 //! Real nodes of a cluster within one process: sled on a real disk, gRPC over loopback, ports by the operating system.
 
-use labkeeper_machine::{Command, Level, NodeInfo, Reply, SetpointRequest};
+use labkeeper_machine::{Command, Deed, Level, NodeInfo, Origin, Reply, SetpointRequest};
 use labkeeper_model::site::{
     Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, TagSpec, Takeover, ValueType,
 };
@@ -160,7 +160,7 @@ pub(crate) async fn apply_site(cluster: &Cluster) {
 }
 
 pub(crate) fn applying(site: SiteSpec) -> Command {
-    Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: "a test".into() }
+    Deed::ApplySite { site, expected_version: None }.of(Origin::new("ann", "a test"))
 }
 
 /// That of [`site`] and 1,400 devices more, each with a tag that is described at length.
@@ -237,16 +237,15 @@ pub(crate) fn set(number: u64) -> Command {
     let mut id = [0; 16];
     id[..8].copy_from_slice(&number.to_be_bytes());
     id[15] = 1;
-    Command::SubmitSetpoint(SetpointRequest {
+    Deed::Setpoint(SetpointRequest {
         id: CommandId(id),
         tag: tag(),
         value: Value::F64(number as f64),
         expected_revision: None,
         deadline: Timestamp::from_millis(i64::try_from(now.as_millis()).expect("before 2262")).saturating_add(Duration::from_secs(600)),
-        actor: "ann".into(),
-        reason: String::new(),
         ramp_per_s: None,
     })
+    .of(Origin::new("ann", ""))
 }
 
 /// Sets the setpoint and waits for the outcome. Where it is in doubt, the same command is sent again: that is what ids are for.

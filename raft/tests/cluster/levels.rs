@@ -2,7 +2,7 @@
 
 use crate::harness::{Node, PATIENCE, all_applied, propose, soon};
 use futures::FutureExt as _;
-use labkeeper_machine::{Command, Level, Machine, Stamp};
+use labkeeper_machine::{Deed, Level, Machine, Origin, Stamp};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Name, Timestamp};
 use labkeeper_raft::{Cluster, ClusterError, Options, ProposeError};
@@ -103,7 +103,7 @@ async fn two() -> [Node; 2] {
 async fn the_level_is_raised_once_every_node_is_ready_and_not_before() {
     let nodes = two().await;
     let leader = &nodes[0].cluster;
-    let early = Command::RaiseLevel { level: Level::Two, members: [1].into(), actor: "ann".into() };
+    let early = Deed::RaiseLevel { level: Level::Two, members: [1].into() }.of(Origin::new("ann", ""));
     for node in &nodes {
         let refused = node.cluster.propose(early.clone(), soon()).await;
         assert!(matches!(refused, Err(ProposeError::LevelNeeded(_))), "{refused:?}");

@@ -1,6 +1,6 @@
 //! A lab with one setpoint, which everybody sets.
 
-use labkeeper_machine::{Command, Level, NodeInfo, SetpointRequest};
+use labkeeper_machine::{Command, Deed, Level, NodeInfo, Origin, SetpointRequest};
 use labkeeper_model::site::{
     Access, ConditionSpec, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, TagSpec, Takeover, ValueType,
 };
@@ -68,7 +68,7 @@ pub(crate) fn applying(conditions: usize) -> Command {
         devices: BTreeMap::from([(name("chiller"), device)]),
         ..SiteSpec::default()
     };
-    Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() }
+    Deed::ApplySite { site, expected_version: None }.of(Origin::new("ann", ""))
 }
 
 /// A setpoint that no other command has the id or the value of.
@@ -76,14 +76,13 @@ pub(crate) fn setting(client: u64, number: u64) -> Command {
     let mut id = [0; 16];
     id[..8].copy_from_slice(&(client + 1).to_be_bytes());
     id[8..].copy_from_slice(&number.to_be_bytes());
-    Command::SubmitSetpoint(SetpointRequest {
+    Deed::Setpoint(SetpointRequest {
         id: CommandId(id),
         tag: TagPath::parse("cryo/chiller/setpoint").expect("a path"),
         value: Value::F64((client * 1_000_000 + number) as f64),
         expected_revision: None,
         deadline: Timestamp(60_000_000_000),
-        actor: format!("client-{client}"),
-        reason: String::new(),
         ramp_per_s: None,
     })
+    .of(Origin::new(format!("client-{client}"), ""))
 }

@@ -6,7 +6,7 @@
 use crate::event::{ClientEvent, Event, NodeEvent};
 use crate::fact::Fact;
 use crate::world::World;
-use labkeeper_machine::{Command, Rejection, Reply, SetpointRequest};
+use labkeeper_machine::{Command, Deed, Origin, Rejection, Reply, SetpointRequest};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, Value};
 use std::collections::BTreeSet;
@@ -90,8 +90,6 @@ impl World {
             value: Value::U64(number),
             expected_revision: None,
             deadline: wall.saturating_add(DEADLINE),
-            actor: format!("client-{at}"),
-            reason: String::new(),
             ramp_per_s: None,
         };
         self.env.say(|| format!("client {at} wants {} = {number}", request.tag));
@@ -104,7 +102,7 @@ impl World {
         let Some(wish) = &mut self.clients[at].wish else { return };
         wish.attempt = attempt;
         wish.tries += 1;
-        let command = Command::SubmitSetpoint(wish.request.clone());
+        let command = Deed::Setpoint(wish.request.clone()).of(Origin::new(format!("client-{at}"), ""));
         self.env.after(PATIENCE, Event::Client(at, ClientEvent::GiveUp(attempt)));
         self.submit(at, attempt, command);
     }
@@ -151,15 +149,15 @@ impl World {
         let (agreed, wanted) = (self.log.agreed(), &self.wanted);
         let actor = || "olga".to_owned();
         let held = agreed.holds_waiting().next().map(|(tag, _)| tag.clone());
-        let confirm = held.map(|tag| Command::ReleaseHold { tag, actor: actor(), reason: "looked at it".into() });
+        let confirm = held.map(|tag| Deed::ReleaseHold { tag }.of(Origin::new(actor(), "looked at it")));
         let wrong = (0..self.nodes.len()).find(|at| agreed.draining(self.nodes[*at].id) != wanted.drained.contains(at));
         let drain = wrong.map(|at| {
             let (node, draining) = (self.nodes[at].id, wanted.drained.contains(&at));
-            Command::SetDraining { node, draining, actor: actor(), reason: "maintenance".into() }
+            Deed::SetDraining { node, draining }.of(Origin::new(actor(), "maintenance"))
         });
         let declare = (wanted.site != **agreed.site()).then(|| {
             let (site, expected_version) = (wanted.site.clone(), Some(agreed.site_version()));
-            Command::ApplySite { site, expected_version, actor: actor(), reason: "another lab".into() }
+            Deed::ApplySite { site, expected_version }.of(Origin::new(actor(), "another lab"))
         });
         for command in [confirm, drain, declare].into_iter().flatten() {
             self.submit(NOBODY, 0, command);

@@ -18,7 +18,7 @@ use crate::dice::Dice;
 use crate::event::{Life, Proposal};
 use crate::mutation::twist;
 use crate::setting::Setting;
-use labkeeper_machine::{Applied, Command, Machine, Stamp};
+use labkeeper_machine::{Applied, Command, Deed, Machine, Stamp};
 use labkeeper_model::{LogIndex, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -106,7 +106,7 @@ impl Log {
 
     /// Puts a proposal into the leader's log. When its commit is due, if nothing else comes before it.
     pub fn append(&mut self, proposal: Proposal, time: Timestamp, now: SimTime, is_calm: bool, dice: &mut Dice) -> Option<SimTime> {
-        let is_large = !is_calm && self.thin_links > 0 && matches!(*proposal.command, Command::ApplySite { .. });
+        let is_large = !is_calm && self.thin_links > 0 && matches!(proposal.command.deed(), Some(Deed::ApplySite { .. }));
         let takes = if is_large { dice.ms(500, 6_000) } else { self.disk(is_calm, dice) };
         let ready = now.after(takes).max(self.pending.back().map_or(now, |last| last.ready));
         self.pending.push_back(Pending { proposal, time, ready, spread: 0 });

@@ -4,7 +4,7 @@
 //! leader's timers, [`twist`] around the machine, in the terms that a [`crate::setting::Setting`] declares, and in the shell of a node, which
 //! is the world's own.
 
-use labkeeper_machine::{Command, Machine};
+use labkeeper_machine::{Command, Deed, Machine};
 use labkeeper_model::CommandId;
 
 /// One rule left out.
@@ -77,9 +77,13 @@ pub fn twist(mutation: Mutation, command: Command, machine: &Machine, fresh: u64
             }
             Command::ReportCommands { node, reports }
         }
-        (Mutation::NoDedup, Command::SubmitSetpoint(mut request)) if machine.command(&request.id).is_some() => {
-            request.id = CommandId((u128::MAX - u128::from(fresh)).to_be_bytes());
-            Command::SubmitSetpoint(request)
+        (Mutation::NoDedup, Command::Wish(mut wish)) => {
+            if let Deed::Setpoint(request) = &mut wish.deed
+                && machine.command(&request.id).is_some()
+            {
+                request.id = CommandId((u128::MAX - u128::from(fresh)).to_be_bytes());
+            }
+            Command::Wish(wish)
         }
         (_, command) => command,
     }

@@ -3,7 +3,7 @@
 //! Each segment has a device that only the lease protects, with a tag of each policy that writes without asking, and one with a
 //! fence, with the tags that an operator has to do with.
 
-use labkeeper_machine::{Command, Level, Machine, NodeInfo, Stamp};
+use labkeeper_machine::{Command, Deed, Level, Machine, NodeInfo, Origin, Stamp};
 use labkeeper_model::site::{
     Access, DeviceSpec, DriverKind, Fencing, OnLeaseLoss, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
 };
@@ -121,7 +121,7 @@ fn found(nodes: usize, spec: SiteSpec) -> (Machine, Vec<NodeId>) {
     for at in 1..nodes {
         apply(Command::AdmitNode { level: Level::One, node: info(at) });
     }
-    apply(Command::ApplySite { site: spec, expected_version: None, actor: "ann".into(), reason: String::new() });
+    apply(Deed::ApplySite { site: spec, expected_version: None }.of(Origin::new("ann", "")));
     let nodes = machine.nodes().keys().copied().collect();
     (machine, nodes)
 }

@@ -12,7 +12,7 @@ use super::commit::{Entrance, commit_and_see, once};
 use super::page;
 use crate::error::ApiError;
 use labkeeper_host::clock;
-use labkeeper_machine::{AlarmCommand, Command, Machine};
+use labkeeper_machine::{AlarmDeed, Deed, Machine, Origin};
 use labkeeper_model::{AlarmId, BadReason, ErrorCode, Quality, Timestamp};
 use labkeeper_proto::convert::urgency;
 use labkeeper_proto::v1;
@@ -86,7 +86,7 @@ pub fn journal(cluster: &Cluster, request: &v1::ListAlarmJournalRequest) -> v1::
 pub async fn acknowledge(cluster: &Entrance, request: v1::AcknowledgeAlarmRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
     let v1::AcknowledgeAlarmRequest { alarm, occurrence, actor, comment, id } = request;
     let alarm = parse(&alarm)?;
-    deed(cluster, &id, &alarm.clone(), AlarmCommand::Acknowledge { alarm, occurrence, actor, comment }).await
+    deed(cluster, &id, &alarm, AlarmDeed::Acknowledge { occurrence }, Origin::new(actor, comment)).await
 }
 
 /// Shelves an alarm.
@@ -96,7 +96,7 @@ pub async fn acknowledge(cluster: &Entrance, request: v1::AcknowledgeAlarmReques
 pub async fn shelve(cluster: &Entrance, request: v1::ShelveAlarmRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
     let v1::ShelveAlarmRequest { alarm, until_unix_ns, actor, reason, id } = request;
     let (alarm, until) = (parse(&alarm)?, until_unix_ns.map(Timestamp));
-    deed(cluster, &id, &alarm.clone(), AlarmCommand::Shelve { alarm, until, actor, reason }).await
+    deed(cluster, &id, &alarm, AlarmDeed::Shelve { until }, Origin::new(actor, reason)).await
 }
 
 /// What is done about an alarm and needs no more than a reason.
@@ -121,19 +121,18 @@ pub enum Plain {
 pub async fn plain(cluster: &Entrance, what: Plain, request: v1::AlarmDeedRequest) -> Result<v1::AlarmDeedResponse, ApiError> {
     let v1::AlarmDeedRequest { alarm, actor, reason, id } = request;
     let alarm = parse(&alarm)?;
-    let about = alarm.clone();
-    let command = match what {
-        Plain::Unshelve => AlarmCommand::Unshelve { alarm, actor, reason },
-        Plain::OutOfService => AlarmCommand::OutOfService { alarm, actor, reason },
-        Plain::ReturnToService => AlarmCommand::ReturnToService { alarm, actor, reason },
-        Plain::Reset => AlarmCommand::Reset { alarm, actor, reason },
-        Plain::Comment => AlarmCommand::Comment { alarm, actor, text: reason },
+    let what = match what {
+        Plain::Unshelve => AlarmDeed::Unshelve,
+        Plain::OutOfService => AlarmDeed::OutOfService,
+        Plain::ReturnToService => AlarmDeed::ReturnToService,
+        Plain::Reset => AlarmDeed::Reset,
+        Plain::Comment => AlarmDeed::Comment,
     };
-    deed(cluster, &id, &about, command).await
+    deed(cluster, &id, &alarm, what, Origin::new(actor, reason)).await
 }
 
-async fn deed(cluster: &Entrance, id: &str, alarm: &AlarmId, command: AlarmCommand) -> Result<v1::AlarmDeedResponse, ApiError> {
-    let log_index = commit_and_see(cluster, once(id, Command::Alarm(command))?).await?;
+async fn deed(cluster: &Entrance, id: &str, alarm: &AlarmId, what: AlarmDeed, origin: Origin) -> Result<v1::AlarmDeedResponse, ApiError> {
+    let log_index = commit_and_see(cluster, once(id, Deed::Alarm(alarm.clone(), what).of(origin))?).await?;
     Ok(v1::AlarmDeedResponse { alarm: cluster.read(|machine| wire::status(machine, alarm)), log_index })
 }
 

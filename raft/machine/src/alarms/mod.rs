@@ -24,6 +24,7 @@ mod silence;
 mod system;
 mod view;
 
+pub use deed::AlarmDeed;
 pub use flood::{FLOODS_MAX, Flood, FloodArea, Floods};
 pub use journal::{JOURNAL_MAX, JournalEntry};
 pub use keep::Alarms;
@@ -37,10 +38,10 @@ use crate::notices::Notice;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, cut};
 use labkeeper_alarm::{Alarm, Event, Refusal, Row, Transition};
-use labkeeper_model::{AlarmId, Epoch, Name, NodeId, SessionId, Timestamp};
+use labkeeper_model::{AlarmId, Epoch, Name, NodeId, SessionId};
 use std::sync::Arc;
 
-/// What can be asked of this part of the state.
+/// What nodes say about alarms.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AlarmCommand {
     /// An owner says what the conditions in its segment are.
@@ -63,73 +64,6 @@ pub enum AlarmCommand {
         /// Which alarm, whether it lasts, and in words; only of the kinds `clock` and `disk`, and about itself.
         words: Vec<(AlarmId, bool, String)>,
     },
-    /// A person has seen an occurrence.
-    Acknowledge {
-        /// Which alarm.
-        alarm: AlarmId,
-        /// Which of its occurrences.
-        occurrence: u64,
-        /// Who.
-        actor: String,
-        /// What they remark.
-        comment: String,
-    },
-    /// A person puts an alarm aside for a time.
-    Shelve {
-        /// Which alarm.
-        alarm: AlarmId,
-        /// Until when; `None`: until its condition ends.
-        until: Option<Timestamp>,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// A person takes an alarm from the shelf.
-    Unshelve {
-        /// Which alarm.
-        alarm: AlarmId,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// A person takes an alarm out of service.
-    OutOfService {
-        /// Which alarm.
-        alarm: AlarmId,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// A person returns an alarm to service.
-    ReturnToService {
-        /// Which alarm.
-        alarm: AlarmId,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// A person resets a latched alarm.
-    Reset {
-        /// Which alarm.
-        alarm: AlarmId,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// A person remarks something about an alarm.
-    Comment {
-        /// Which alarm.
-        alarm: AlarmId,
-        /// Who.
-        actor: String,
-        /// What.
-        text: String,
-    },
 }
 
 impl Machine {
@@ -137,7 +71,6 @@ impl Machine {
         match command {
             AlarmCommand::Report { node, segment, epoch, words } => self.report_conditions(node, &segment, epoch, words, effects),
             AlarmCommand::ReportSystem { node, session, words } => self.report_system(node, session, words, effects),
-            deed => self.alarm_deed(deed, effects),
         }
     }
 

@@ -7,7 +7,7 @@
 pub mod chain;
 mod refusal;
 
-pub(crate) use refusal::Wish;
+pub(crate) use refusal::Attempt;
 
 use crate::invariant::Invariant;
 use crate::state::AuditEntry;
@@ -28,7 +28,7 @@ pub(crate) const CHANGE_LEN_MAX: usize = 250;
 pub(crate) const SELF: &str = "labkeeper";
 
 /// What an entry says, apart from its number and time.
-pub(crate) struct Deed<'a> {
+pub(crate) struct Note<'a> {
     pub(crate) actor: &'a str,
     pub(crate) action: &'static str,
     pub(crate) target: &'a str,
@@ -94,44 +94,44 @@ impl Audit {
 
 impl Machine {
     /// Writes an entry about something that was done.
-    pub(crate) fn note(&mut self, deed: Deed<'_>) {
-        let entry = self.entry(deed);
+    pub(crate) fn note(&mut self, note: Note<'_>) {
+        let entry = self.entry(note);
         self.push_entry(entry);
     }
 
     /// Writes an entry about something that was done to what can be named as it was before and is after.
-    pub(crate) fn note_change(&mut self, deed: Deed<'_>, before: &str, after: &str) {
+    pub(crate) fn note_change(&mut self, note: Note<'_>, before: &str, after: &str) {
         let (before, after) = (cut(before.to_owned(), CHANGE_LEN_MAX), cut(after.to_owned(), CHANGE_LEN_MAX));
-        let entry = self.entry(deed);
+        let entry = self.entry(note);
         self.push_entry(AuditEntry { before, after, ..entry });
     }
 
     /// Writes an entry about something that was asked for and not done.
-    pub(crate) fn note_refusal(&mut self, deed: Deed<'_>, code: ErrorCode) {
-        let entry = self.entry(deed);
+    pub(crate) fn note_refusal(&mut self, note: Note<'_>, code: ErrorCode) {
+        let entry = self.entry(note);
         self.push_entry(AuditEntry { refused: Some(code), ..entry });
     }
 
     /// Writes an entry about a command to a device that was accepted or refused; `before` is the desired value that it replaces.
     pub(crate) fn note_command(&mut self, record: &CommandRecord, before: Option<&Value>, detail: String) {
-        let deed = Deed { actor: &record.actor, action: record.kind.as_str(), target: record.tag.as_str(), detail, reason: &record.reason };
+        let note = Note { actor: &record.actor, action: record.kind.as_str(), target: record.tag.as_str(), detail, reason: &record.reason };
         let in_words = |value: Option<&Value>| value.map_or(String::new(), |value| cut(crate::text::value(value), CHANGE_LEN_MAX));
         let (before, after) = (in_words(before), in_words(record.accepted.as_ref()));
         let refused = record.error.as_ref().map(|error| error.0);
-        let entry = self.entry(deed);
+        let entry = self.entry(note);
         self.push_entry(AuditEntry { command_id: Some(record.id), refused, before, after, ..entry });
     }
 
-    fn entry(&self, deed: Deed<'_>) -> AuditEntry {
+    fn entry(&self, note: Note<'_>) -> AuditEntry {
         AuditEntry {
             number: self.audit.next_number(),
             log_index: self.applied,
             time: self.time,
-            actor: deed.actor.to_owned(),
-            action: deed.action.to_owned(),
-            target: deed.target.to_owned(),
-            detail: cut(deed.detail, DETAIL_LEN_MAX),
-            reason: deed.reason.to_owned(),
+            actor: note.actor.to_owned(),
+            action: note.action.to_owned(),
+            target: note.target.to_owned(),
+            detail: cut(note.detail, DETAIL_LEN_MAX),
+            reason: note.reason.to_owned(),
             before: String::new(),
             after: String::new(),
             command_id: None,
@@ -155,7 +155,7 @@ mod tests {
     fn machine_with(entries: usize) -> Machine {
         let mut machine = Machine::new();
         for _ in 0..entries {
-            machine.note(Deed { actor: "ann", action: "site", target: "site", detail: String::new(), reason: "" });
+            machine.note(Note { actor: "ann", action: "site", target: "site", detail: String::new(), reason: "" });
         }
         machine
     }

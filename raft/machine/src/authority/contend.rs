@@ -3,7 +3,7 @@
 use super::hold::check_actor;
 use super::{Asked, Lost};
 use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, REASON_LEN_MAX, check_len};
 use labkeeper_model::{ErrorCode, Scope};
@@ -33,7 +33,7 @@ impl Machine {
             control.asked = Some(Asked { actor: actor.to_owned(), reason: reason.to_owned(), at: now });
             let yields = control.yields_at().map_or_else(String::new, text::time_of_day);
             let detail = format!("asked {} for it; it may be taken from {yields}", control.holder);
-            self.note(Deed { actor, action: "control", target: &rival.to_string(), detail, reason });
+            self.note(Note { actor, action: "control", target: &rival.to_string(), detail, reason });
             effects.push(Effect::ControlChanged { scope: rival });
         }
         Ok(Reply::Done)

@@ -1,35 +1,33 @@
 //! Having control: taking, renewing and giving it back, and its end when nobody renews it.
 
 use super::{CLIENT_LEN_MAX, Control, HOLD_MAX, HOLD_MIN, Loss, Lost};
-use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
+use crate::{Machine, Origin};
 use labkeeper_model::{ErrorCode, Scope};
 use std::time::Duration;
 
-/// What somebody who takes control says.
-pub(super) struct Wish {
-    pub(super) actor: String,
-    pub(super) client: String,
-    pub(super) reason: String,
-    pub(super) hold: Duration,
-}
-
 impl Machine {
-    pub(super) fn take_control(&mut self, scope: Scope, wish: Wish, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        check_actor(&wish.actor)?;
-        check_len("the client", &wish.client, CLIENT_LEN_MAX)?;
-        check_len("the reason", &wish.reason, REASON_LEN_MAX)?;
-        if !(HOLD_MIN..=HOLD_MAX).contains(&wish.hold) {
-            let [given, min, max] = [wish.hold, HOLD_MIN, HOLD_MAX].map(text::duration);
+    pub(super) fn take_control(
+        &mut self,
+        scope: Scope,
+        hold: Duration,
+        origin: Origin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        check_actor(&origin.actor)?;
+        check_len("the client", &origin.client, CLIENT_LEN_MAX)?;
+        check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
+        if !(HOLD_MIN..=HOLD_MAX).contains(&hold) {
+            let [given, min, max] = [hold, HOLD_MIN, HOLD_MAX].map(text::duration);
             return Err(Rejection::new(
                 ErrorCode::BadControlTime,
                 format!("control is taken for {min} to {max} at a time, not for {given}"),
             ));
         }
         self.check_scope(&scope)?;
-        let rivals = self.rivals(&scope, &wish.actor);
+        let rivals = self.rivals(&scope, &origin.actor);
         if let Some((rival, control)) = rivals.iter().find_map(|rival| {
             let control = self.authority.held.get(rival)?;
             (!control.yields(self.time)).then_some((rival, control))
@@ -39,25 +37,25 @@ impl Machine {
         // What is over has been lost, though this entry came before the one that says so.
         self.fire_authority_timers(effects);
         for rival in &rivals {
-            self.end_control(rival, Lost::Taken { by: wish.actor.clone() }, effects);
+            self.end_control(rival, Lost::Taken { by: origin.actor.clone() }, effects);
         }
-        self.begin_control(scope, wish, effects);
+        self.begin_control(scope, hold, origin, effects);
         Ok(Reply::Done)
     }
 
-    fn begin_control(&mut self, scope: Scope, wish: Wish, effects: &mut Vec<Effect>) {
+    fn begin_control(&mut self, scope: Scope, hold: Duration, origin: Origin, effects: &mut Vec<Effect>) {
         let present = self.authority.held.get(&scope);
-        let same_holder = present.filter(|control| control.lasts(self.time) && control.holder == wish.actor);
+        let same_holder = present.filter(|control| control.lasts(self.time) && control.holder == origin.actor);
         let is_repeat =
-            same_holder.is_some_and(|control| (&control.client, &control.reason, control.hold) == (&wish.client, &wish.reason, wish.hold));
+            same_holder.is_some_and(|control| (&control.client, &control.reason, control.hold) == (&origin.client, &origin.reason, hold));
         let (since, asked) = same_holder.map_or((self.time, None), |control| (control.since, control.asked.clone()));
-        let until = self.time.saturating_add(wish.hold);
+        let until = self.time.saturating_add(hold);
         if !is_repeat {
-            let through = if wish.client.is_empty() { String::new() } else { format!(" through {}", wish.client) };
-            let detail = format!("taken{through} for {} at a time", text::duration(wish.hold));
-            self.note(Deed { actor: &wish.actor, action: "control", target: &scope.to_string(), detail, reason: &wish.reason });
+            let through = if origin.client.is_empty() { String::new() } else { format!(" through {}", origin.client) };
+            let detail = format!("taken{through} for {} at a time", text::duration(hold));
+            self.note(Note { actor: &origin.actor, action: "control", target: &scope.to_string(), detail, reason: &origin.reason });
         }
-        let control = Control { holder: wish.actor, client: wish.client, reason: wish.reason, since, hold: wish.hold, until, asked };
+        let control = Control { holder: origin.actor, client: origin.client, reason: origin.reason, since, hold, until, asked };
         self.authority.held.insert(scope.clone(), control);
         effects.push(Effect::ControlChanged { scope });
     }
@@ -88,7 +86,7 @@ impl Machine {
             return Err(self.not_held(scope, actor));
         }
         self.authority.held.remove(scope);
-        self.note(Deed { actor, action: "control", target: &scope.to_string(), detail: "given back".to_owned(), reason: "" });
+        self.note(Note { actor, action: "control", target: &scope.to_string(), detail: "given back".to_owned(), reason: "" });
         effects.push(Effect::ControlChanged { scope: scope.clone() });
         Ok(Reply::Done)
     }
@@ -110,7 +108,7 @@ impl Machine {
             Lost::Broken { by, reason } => (by.as_str(), "lost it, as it was broken", reason.as_str()),
         };
         let detail = format!("{} {what}", control.holder);
-        self.note(Deed { actor, action: "control", target: &scope.to_string(), detail, reason });
+        self.note(Note { actor, action: "control", target: &scope.to_string(), detail, reason });
         let loss = Loss { holder: control.holder, client: control.client, at: self.time, how };
         self.authority.lost.insert(scope.clone(), loss);
         effects.push(Effect::ControlChanged { scope: scope.clone() });
@@ -122,7 +120,7 @@ impl Machine {
         for scope in gone.cloned().collect::<Vec<_>>() {
             self.authority.held.remove(&scope);
             let detail = "ended: it was removed from the site".to_owned();
-            self.note(Deed { actor: SELF, action: "control", target: &scope.to_string(), detail, reason: "" });
+            self.note(Note { actor: SELF, action: "control", target: &scope.to_string(), detail, reason: "" });
             effects.push(Effect::ControlChanged { scope });
         }
         let site = &self.site;

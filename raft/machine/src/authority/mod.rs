@@ -23,8 +23,8 @@ mod contend;
 mod hold;
 mod view;
 
-use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
+use crate::{Machine, Origin};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Scope, Timestamp};
 use std::collections::BTreeMap;
@@ -41,56 +41,22 @@ pub const ASK_GRACE: Duration = Duration::from_secs(30);
 /// Longest name of the program through which control is held, in bytes: a host, a program and a process.
 pub const CLIENT_LEN_MAX: usize = 128;
 
-/// What can be asked of this part of the state.
-#[derive(Clone, Debug, PartialEq)]
-pub enum AuthorityCommand {
-    /// Takes control, or goes on having it under this client, reason and time.
+/// What somebody does about the control of a scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ControlDeed {
+    /// Takes control, or goes on having it under this client, reason and time. Only that client renews it.
     Take {
-        /// Of what.
-        scope: Scope,
-        /// Who.
-        actor: String,
-        /// Through which program; only it renews.
-        client: String,
-        /// Why.
-        reason: String,
         /// How long it lasts without a renewal: [`HOLD_MIN`] to [`HOLD_MAX`].
         hold: Duration,
     },
     /// The holder is still there.
-    Renew {
-        /// Of what.
-        scope: Scope,
-        /// Who.
-        actor: String,
-        /// Through which program.
-        client: String,
-    },
+    Renew,
     /// The holder gives it back.
-    Give {
-        /// Of what.
-        scope: Scope,
-        /// Who.
-        actor: String,
-    },
+    Give,
     /// Asks whoever has control to give it back: [`ASK_GRACE`] later it may be taken.
-    Ask {
-        /// Of what.
-        scope: Scope,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// Takes control away from whoever has it.
-    Break {
-        /// Of what.
-        scope: Scope,
-        /// Who.
-        actor: String,
-        /// Why; must not be empty.
-        reason: String,
-    },
+    Ask,
+    /// Takes control away from whoever has it; needs a reason.
+    Break,
 }
 
 /// Control that somebody has.
@@ -205,16 +171,20 @@ impl Authorities {
 }
 
 impl Machine {
-    pub(crate) fn authority_command(&mut self, command: AuthorityCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        match command {
-            AuthorityCommand::Take { scope, actor, client, reason, hold } => {
-                let wish = hold::Wish { actor, client, reason, hold };
-                self.take_control(scope, wish, effects)
-            }
-            AuthorityCommand::Renew { scope, actor, client } => self.renew_control(&scope, &actor, &client, effects),
-            AuthorityCommand::Give { scope, actor } => self.give_control(&scope, &actor, effects),
-            AuthorityCommand::Ask { scope, actor, reason } => self.ask_for_control(&scope, &actor, &reason, effects),
-            AuthorityCommand::Break { scope, actor, reason } => self.break_control(&scope, &actor, &reason, effects),
+    pub(crate) fn control_deed(
+        &mut self,
+        scope: Scope,
+        deed: ControlDeed,
+        origin: Origin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        let Origin { actor, client, reason, .. } = &origin;
+        match deed {
+            ControlDeed::Take { hold } => self.take_control(scope, hold, origin, effects),
+            ControlDeed::Renew => self.renew_control(&scope, actor, client, effects),
+            ControlDeed::Give => self.give_control(&scope, actor, effects),
+            ControlDeed::Ask => self.ask_for_control(&scope, actor, reason, effects),
+            ControlDeed::Break => self.break_control(&scope, actor, reason, effects),
         }
     }
 }

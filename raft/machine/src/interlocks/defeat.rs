@@ -3,7 +3,7 @@
 use super::report::latch;
 use super::{DEFEAT_MAX, Defeat, InterlockState, Verdict, Word};
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use labkeeper_model::{ErrorCode, Name, Timestamp};
@@ -26,7 +26,7 @@ impl Machine {
         let Some(state) = self.interlocks.states.get_mut(interlock).filter(|state| state.latched) else { return Ok(Reply::Done) };
         state.latched = false;
         let detail = format!("reset; it had tripped: {}", std::mem::take(&mut state.latched_by));
-        self.note(Deed { actor, action: "interlock", target: interlock.as_str(), detail, reason });
+        self.note(Note { actor, action: "interlock", target: interlock.as_str(), detail, reason });
         self.interlock_changed(interlock, effects);
         Ok(Reply::Done)
     }
@@ -56,7 +56,7 @@ impl Machine {
         }
         self.interlocks.states.entry(interlock.clone()).or_default().defeat = Some(defeat);
         let detail = format!("defeated until {}", text::time_of_day(until));
-        self.note(Deed { actor, action: "interlock", target: interlock.as_str(), detail, reason });
+        self.note(Note { actor, action: "interlock", target: interlock.as_str(), detail, reason });
         self.interlock_changed(interlock, effects);
         Ok(Reply::Done)
     }
@@ -71,7 +71,7 @@ impl Machine {
         self.check_deed(interlock, actor, reason)?;
         if self.restore_interlock(interlock) {
             let detail = "in force again".to_owned();
-            self.note(Deed { actor, action: "interlock", target: interlock.as_str(), detail, reason });
+            self.note(Note { actor, action: "interlock", target: interlock.as_str(), detail, reason });
             self.interlock_changed(interlock, effects);
         }
         Ok(Reply::Done)
@@ -84,7 +84,7 @@ impl Machine {
         for interlock in over.map(|(interlock, _)| interlock.clone()).collect::<Vec<_>>() {
             self.restore_interlock(&interlock);
             let detail = "in force again: the time of its defeat is over".to_owned();
-            self.note(Deed { actor: SELF, action: "interlock", target: interlock.as_str(), detail, reason: "" });
+            self.note(Note { actor: SELF, action: "interlock", target: interlock.as_str(), detail, reason: "" });
             self.interlock_changed(&interlock, effects);
         }
     }

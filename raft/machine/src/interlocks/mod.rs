@@ -24,8 +24,8 @@ mod view;
 
 pub use view::{Standing, Word};
 
-use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
+use crate::{Machine, Origin};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Epoch, Name, NodeId, TagPath, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ use std::time::Duration;
 /// Longest time for which an interlock is defeated: a day's work; whoever needs longer says so again each day.
 pub const DEFEAT_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// What can be asked of this part of the state.
+/// What owners say about interlocks.
 #[derive(Clone, Debug, PartialEq)]
 pub enum InterlockCommand {
     /// What an owner finds and does. Saying the same twice changes nothing.
@@ -50,35 +50,20 @@ pub enum InterlockCommand {
         /// Tags that it has driven to their safe values, and for which interlock.
         forced: Vec<(Name, TagPath)>,
     },
-    /// Releases the latch of an interlock whose requirement holds again.
-    Reset {
-        /// Which.
-        interlock: Name,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// Takes an interlock out of force for a time.
+}
+
+/// What a person does about an interlock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InterlockDeed {
+    /// Releases its latch, once its requirement holds again.
+    Reset,
+    /// Takes it out of force for a time; needs a reason.
     Defeat {
-        /// Which.
-        interlock: Name,
         /// Until when: within [`DEFEAT_MAX`] from the machine's time.
         until: Timestamp,
-        /// Who.
-        actor: String,
-        /// Why; must not be empty.
-        reason: String,
     },
     /// Puts it back in force.
-    EndDefeat {
-        /// Which.
-        interlock: Name,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
+    EndDefeat,
 }
 
 /// What an owner finds.
@@ -146,15 +131,22 @@ impl Interlocks {
 
 impl Machine {
     pub(crate) fn interlocks_command(&mut self, command: InterlockCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        match command {
-            InterlockCommand::Report { node, segment, epoch, states, forced } => {
-                self.report_interlocks(node, &segment, epoch, report::Words { states, forced }, effects)
-            }
-            InterlockCommand::Reset { interlock, actor, reason } => self.reset_interlock(&interlock, &actor, &reason, effects),
-            InterlockCommand::Defeat { interlock, until, actor, reason } => {
-                self.defeat_interlock(&interlock, until, &actor, &reason, effects)
-            }
-            InterlockCommand::EndDefeat { interlock, actor, reason } => self.end_defeat(&interlock, &actor, &reason, effects),
+        let InterlockCommand::Report { node, segment, epoch, states, forced } = command;
+        self.report_interlocks(node, &segment, epoch, report::Words { states, forced }, effects)
+    }
+
+    pub(crate) fn interlock_deed(
+        &mut self,
+        interlock: &Name,
+        deed: InterlockDeed,
+        origin: &Origin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        let Origin { actor, reason, .. } = origin;
+        match deed {
+            InterlockDeed::Reset => self.reset_interlock(interlock, actor, reason, effects),
+            InterlockDeed::Defeat { until } => self.defeat_interlock(interlock, until, actor, reason, effects),
+            InterlockDeed::EndDefeat => self.end_defeat(interlock, actor, reason, effects),
         }
     }
 }

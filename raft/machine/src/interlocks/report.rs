@@ -2,7 +2,7 @@
 
 use super::{InterlockState, Verdict};
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, Reconciled};
 use crate::text::{self, MESSAGE_LEN_MAX, cut};
@@ -76,7 +76,7 @@ impl Machine {
         state.verdict = Some(verdict);
         self.interlocks.states.insert(interlock.clone(), state);
         if is_news {
-            self.note(Deed { actor: SELF, action: "interlock", target: interlock.as_str(), detail, reason: "" });
+            self.note(Note { actor: SELF, action: "interlock", target: interlock.as_str(), detail, reason: "" });
         }
         self.interlock_changed(interlock, effects);
     }
@@ -90,7 +90,7 @@ impl Machine {
         }
         let unit = self.site.tag(tag).map_or("", |(_, spec)| spec.unit.as_str());
         let detail = format!("driven to its safe value {} by {interlock}", text::with_unit(&text::value(&safe), unit));
-        self.note(Deed { actor: SELF, action: "interlock", target: tag.as_str(), detail, reason: "" });
+        self.note(Note { actor: SELF, action: "interlock", target: tag.as_str(), detail, reason: "" });
         if self.setpoints.get(tag).is_some_and(|setpoint| setpoint.value != safe) {
             let drift = Drift { outcome: Reconciled::DrivenSafe { actual: safe }, epoch, since: self.time };
             self.drifts.insert(tag.clone(), drift);

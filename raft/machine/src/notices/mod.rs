@@ -18,7 +18,7 @@ mod route;
 pub use outbox::{ATTEMPTS_MAX, GIVEN_UP_MAX, OUTBOX_MAX, Outbox, Pending, RouteRecord};
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::audit::{Note, SELF};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len, cut};
 use labkeeper_model::site::Priority;
@@ -54,15 +54,6 @@ pub enum NoticeCommand {
         route: Name,
         /// Who, and why; empty if everybody is reached.
         why: String,
-    },
-    /// A person wants to know whether a route reaches anybody.
-    Test {
-        /// Which route.
-        route: Name,
-        /// Who.
-        actor: String,
-        /// Why.
-        reason: String,
     },
 }
 
@@ -127,13 +118,12 @@ impl Machine {
             }
             // The route has gone since.
             NoticeCommand::Refused { .. } => {}
-            NoticeCommand::Test { route, actor, reason } => return self.test_route(&route, &actor, &reason),
         }
         Ok(Reply::Done)
     }
 
     /// Puts a notice into the outbox for one route, whatever it wants: what is tested is the way, not the choice.
-    fn test_route(&mut self, route: &Name, actor: &str, reason: &str) -> Result<Reply, Rejection> {
+    pub(crate) fn test_route(&mut self, route: &Name, actor: &str, reason: &str) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if !self.site.routes.contains_key(route) {
@@ -144,7 +134,7 @@ impl Machine {
         let notice =
             Notice { alarm, occurrence: 0, transition: TEST, state: String::new(), priority: Priority::Diagnostic, segment: None, text };
         self.notices.push(route, &notice, self.applied, self.time);
-        self.note(Deed { actor, action: "notify", target: route.as_str(), detail: "test".to_owned(), reason });
+        self.note(Note { actor, action: "notify", target: route.as_str(), detail: "test".to_owned(), reason });
         Ok(Reply::Done)
     }
 
@@ -185,7 +175,7 @@ impl Machine {
         }
         let text = why.as_ref().map_or(String::new(), |why| format!("route {route} reaches nobody: {why}"));
         let detail = if why.is_some() { text.clone() } else { "reaches somebody again, or is gone".to_owned() };
-        self.note(Deed { actor: SELF, action: "notify", target: route.as_str(), detail, reason: "" });
+        self.note(Note { actor: SELF, action: "notify", target: route.as_str(), detail, reason: "" });
         self.raise_internal(&alarm, why.is_some(), FAILED_PRIORITY, &text, effects);
     }
 }

@@ -7,12 +7,12 @@
 //! What owners say about an action is in `report`; why it is driven at most once, in the owner's own core: it says that it begins, and
 //! waits until that is here.
 
-use crate::Machine;
 use crate::commands::{DEADLINE_AHEAD_MAX, Standing};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::setpoint::{Refusal, is_same_value};
 use crate::state::{CommandKind, CommandRecord};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
+use crate::{Machine, Origin};
 use labkeeper_model::site::ValueType;
 use labkeeper_model::{CommandId, CommandState, ErrorCode, TagPath, Timestamp, Value};
 use std::sync::Arc;
@@ -32,19 +32,15 @@ pub struct ActionRequest {
     pub value: Option<Value>,
     /// The owner never begins it later than this.
     pub deadline: Timestamp,
-    /// Who asks.
-    pub actor: String,
-    /// Why.
-    pub reason: String,
 }
 
 impl Machine {
-    pub(crate) fn submit_action(&mut self, request: ActionRequest, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn submit_action(&mut self, request: ActionRequest, origin: Origin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         if request.id == CommandId([0; 16]) {
             return Err(Rejection::new(ErrorCode::BadCommandId, "a command's id cannot be all zeros"));
         }
-        text::check_len("the actor", &request.actor, ACTOR_LEN_MAX)?;
-        text::check_len("the reason", &request.reason, REASON_LEN_MAX)?;
+        text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
+        text::check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
         if let Some(Value::Text(value)) = &request.value {
             text::check_len("the value", value, VALUE_LEN_MAX)?;
         }
@@ -54,9 +50,9 @@ impl Machine {
             let other = || format!("command {} was the {} of {}", request.id, known.kind.as_str(), known.tag);
             return if is_same { Ok(Reply::Command(Arc::clone(known))) } else { Err(Rejection::new(ErrorCode::CommandIdReused, other())) };
         }
-        let outcome = self.judge_action(&request, &asked);
+        let outcome = self.judge_action(&request, &origin, &asked);
         self.use_selection(&request.tag, &request.id);
-        let record = self.remember_action(request, asked, outcome);
+        let record = self.remember_action(request, origin, asked, outcome);
         self.commands.insert(Arc::clone(&record), if record.error.is_none() { Standing::Outstanding } else { Standing::Ended });
         effects.push(Effect::CommandChanged { id: record.id });
         let detail = match &record.error {
@@ -68,15 +64,15 @@ impl Machine {
     }
 
     /// The value as the tag takes it, or why the action is refused.
-    fn judge_action(&self, request: &ActionRequest, asked: &Value) -> Result<Value, Refusal> {
+    fn judge_action(&self, request: &ActionRequest, origin: &Origin, asked: &Value) -> Result<Value, Refusal> {
         let rejected = |code, message| Refusal { state: CommandState::Rejected, code, message };
         let tag = &request.tag;
         let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, format!("the site has no tag {tag}")))?;
         if spec.action.is_none() {
             return Err(rejected(ErrorCode::TagIsNoAction, format!("{tag} is not declared as an action")));
         }
-        let accepted = self.admit((tag, spec), asked, &request.actor).map_err(|(code, message)| rejected(code, message))?;
-        self.check_selection((tag, spec), &request.id, &accepted, &request.actor).map_err(|(code, message)| rejected(code, message))?;
+        let accepted = self.admit((tag, spec), asked, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
+        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
         if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
             let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
             return Err(rejected(ErrorCode::BadDeadline, format!("{tag}: the deadline is more than {hours} hours ahead")));
@@ -93,7 +89,7 @@ impl Machine {
         Ok(accepted)
     }
 
-    fn remember_action(&self, request: ActionRequest, asked: Value, outcome: Result<Value, Refusal>) -> Arc<CommandRecord> {
+    fn remember_action(&self, request: ActionRequest, origin: Origin, asked: Value, outcome: Result<Value, Refusal>) -> Arc<CommandRecord> {
         let (accepted, state, error) = match outcome {
             Ok(accepted) => (Some(accepted), CommandState::Committed, None),
             Err(refusal) => (None, refusal.state, Some((refusal.code, text::cut(refusal.message, MESSAGE_LEN_MAX)))),
@@ -106,8 +102,8 @@ impl Machine {
             revision: 0,
             expected_revision: None,
             deadline: request.deadline,
-            actor: request.actor,
-            reason: request.reason,
+            actor: origin.actor,
+            reason: origin.reason,
             log_index: self.applied,
             steps: vec![(state, self.time)],
             error,

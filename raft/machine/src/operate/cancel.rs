@@ -1,7 +1,7 @@
 //! Withdrawing a command that nobody has begun. Whoever may ask for nothing else may ask for this: it never needs control.
 
 use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::CommandKind;
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
@@ -27,7 +27,7 @@ impl Machine {
         let error = (ErrorCode::Cancelled, format!("withdrawn by {actor}"));
         self.end(id, CommandState::Cancelled, error, effects);
         let detail = format!("cancelled {id}");
-        self.note(Deed { actor, action: CommandKind::as_str(record.kind), target: record.tag.as_str(), detail, reason });
+        self.note(Note { actor, action: CommandKind::as_str(record.kind), target: record.tag.as_str(), detail, reason });
         self.commands.get(id).map(|record| Reply::Command(std::sync::Arc::clone(record))).ok_or_else(unknown)
     }
 }

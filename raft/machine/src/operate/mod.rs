@@ -1,7 +1,7 @@
 //! What a command may need besides a setpoint: actions, the withdrawal of commands, the steering of ramps, and selections.
 //!
 //! ```text
-//!   SubmitAction --> judged as a setpoint is --> committed --> its owner says that it begins: dispatched --> what came of it
+//!   Action --------> judged as a setpoint is --> committed --> its owner says that it begins: dispatched --> what came of it
 //!                                                    |
 //!                                                 Cancel, until then
 //!   Steer ------> hold, resume, stop a setpoint that is approached step by step; ReportRamp says where it stands
@@ -23,31 +23,9 @@ use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{CommandId, Epoch, NodeId, TagPath, Timestamp};
 use std::collections::BTreeMap;
 
-/// What can be asked of this part of the state.
+/// What owners say about ramps.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OperateCommand {
-    /// Has an action carried out, at most once.
-    SubmitAction(ActionRequest),
-    /// Withdraws a command that nobody has begun.
-    Cancel {
-        /// Which command.
-        id: CommandId,
-        /// Who asks.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
-    /// Holds a ramp, lets it go on, or stops it.
-    Steer {
-        /// Whose ramp.
-        tag: TagPath,
-        /// What is wanted.
-        how: Steer,
-        /// Who asks.
-        actor: String,
-        /// Why.
-        reason: String,
-    },
     /// An owner says where a ramp stands.
     ReportRamp {
         /// The reporting node.
@@ -62,17 +40,6 @@ pub enum OperateCommand {
         command: CommandId,
         /// What there is to say.
         progress: RampProgress,
-    },
-    /// Says what is to be written, before the command that writes it.
-    Select(SelectionRequest),
-    /// Gives a selection up.
-    Deselect {
-        /// The id under which it was made.
-        id: CommandId,
-        /// Which tag.
-        tag: TagPath,
-        /// Who asks.
-        actor: String,
     },
 }
 
@@ -115,16 +82,8 @@ fn is_selected(site: &SiteSpec, tag: &TagPath) -> bool {
 
 impl Machine {
     pub(crate) fn operate_command(&mut self, command: OperateCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        match command {
-            OperateCommand::SubmitAction(request) => self.submit_action(request, effects),
-            OperateCommand::Cancel { id, actor, reason } => self.cancel(&id, &actor, &reason, effects),
-            OperateCommand::Steer { tag, how, actor, reason } => self.steer(&tag, how, (&actor, &reason), effects),
-            OperateCommand::ReportRamp { node, segment, epoch, tag, command, progress } => {
-                self.report_ramp((node, &segment, epoch), (&tag, &command), progress, effects)
-            }
-            OperateCommand::Select(request) => self.select(request, effects),
-            OperateCommand::Deselect { id, tag, actor } => self.deselect(&id, &tag, &actor, effects),
-        }
+        let OperateCommand::ReportRamp { node, segment, epoch, tag, command, progress } = command;
+        self.report_ramp((node, &segment, epoch), (&tag, &command), progress, effects)
     }
 
     /// Does what is due by the machine's time.

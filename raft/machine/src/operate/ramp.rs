@@ -18,7 +18,7 @@
 //! Knows no pace and no step: whoever drives the device does.
 
 use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::level::Level;
 use crate::reconcile::is_kept;
 use crate::reply::{Effect, Rejection, Reply};
@@ -155,7 +155,7 @@ impl Machine {
     }
 
     /// Takes what somebody wants of a tag's ramp. The same wish twice is one.
-    pub(super) fn steer(&mut self, tag: &TagPath, how: Steer, who: (&str, &str), effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn steer(&mut self, tag: &TagPath, how: Steer, who: (&str, &str), effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         let (actor, reason) = who;
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", reason, REASON_LEN_MAX)?;
@@ -175,7 +175,7 @@ impl Machine {
         };
         (ramp.since, ramp.by, ramp.reason) = (self.time, actor.to_owned(), reason.to_owned());
         let detail = format!("{} on its way to {}", how.as_str(), text::value(&ramp.target));
-        self.note(Deed { actor, action: "ramp", target: tag.as_str(), detail, reason });
+        self.note(Note { actor, action: "ramp", target: tag.as_str(), detail, reason });
         let is_stopped = ramp.state == RampState::Stopping && self.recorded(tag.segment()).owner.is_none();
         self.operate.ramps.insert(tag.clone(), ramp);
         effects.push(Effect::TagChanged { tag: tag.clone() });
@@ -264,7 +264,7 @@ impl Machine {
         let accepted = at.as_ref().and_then(|at| self.site.tag(tag)?.1.accept(at).ok());
         if let (Some(value), Some(former)) = (accepted, self.setpoints.get(tag).cloned()) {
             let deed =
-                Deed { actor: &ramp.by, action: "ramp", target: tag.as_str(), detail: format!("stopped{place}"), reason: &ramp.reason };
+                Note { actor: &ramp.by, action: "ramp", target: tag.as_str(), detail: format!("stopped{place}"), reason: &ramp.reason };
             self.note_change(deed, &text::value(&former.value), &text::value(&value));
             // It is what the device was seen to have. The revision saturates after 2^64 changes of one tag.
             let (revision, state) = (former.revision.saturating_add(1), CommandState::Verified);

@@ -10,13 +10,13 @@
 //! harmless. It is void once another leads, as whoever confirmed it saw the lab before that; nothing waits for its end, as it is only
 //! looked at when it is used. Nobody else's selection or command of the tag is taken while it lasts, except the tag's safe value.
 
-use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::authority::CLIENT_LEN_MAX;
 use crate::level::Level;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::setpoint::is_same_value;
 use crate::text::{self, ACTOR_LEN_MAX, VALUE_LEN_MAX};
+use crate::{Machine, Origin};
 use labkeeper_model::site::TagSpec;
 use labkeeper_model::{CommandId, ErrorCode, TagPath, Timestamp, Value};
 use std::time::Duration;
@@ -30,10 +30,6 @@ pub struct SelectionRequest {
     pub tag: TagPath,
     /// What is to be written; `None`, of an action: true, or one.
     pub value: Option<Value>,
-    /// Who asks.
-    pub actor: String,
-    /// Through which program.
-    pub client: String,
 }
 
 /// What somebody is about to do.
@@ -64,13 +60,13 @@ impl Machine {
         self.time < selection.until && selection.term == self.term
     }
 
-    pub(super) fn select(&mut self, request: SelectionRequest, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        check_request(&request)?;
-        let SelectionRequest { id, tag, actor, client, .. } = &request;
+    pub(crate) fn select(&mut self, request: SelectionRequest, origin: Origin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        check_request(&request, &origin)?;
+        let (SelectionRequest { id, tag, .. }, Origin { actor, client, .. }) = (&request, &origin);
         if self.commands.get(id).is_some() {
             return Err(Rejection::new(ErrorCode::CommandIdReused, format!("command {id} has been given already")));
         }
-        let (value, lasts) = self.judge_selection(&request)?;
+        let (value, lasts) = self.judge_selection(&request, &origin)?;
         if let Some(present) = self.selection(tag) {
             let is_own = (&present.actor, &present.client) == (actor, client);
             if !is_own {
@@ -82,15 +78,15 @@ impl Machine {
         }
         let until = self.time.saturating_add(lasts);
         let detail = format!("selected for {}, for {}", text::value(&value), text::duration(lasts));
-        self.note(Deed { actor, action: "select", target: tag.as_str(), detail, reason: "" });
+        self.note(Note { actor, action: "select", target: tag.as_str(), detail, reason: "" });
         effects.push(Effect::TagChanged { tag: tag.clone() });
-        let SelectionRequest { id, tag, actor, client, .. } = request;
+        let (SelectionRequest { id, tag, .. }, Origin { actor, client, .. }) = (request, origin);
         self.operate.selections.insert(tag, Selection { id, value, actor, client, until, term: self.term });
         Ok(Reply::Done)
     }
 
     /// The value as the tag takes it, and for how long it is selected; or why it would be refused as a command.
-    fn judge_selection(&self, request: &SelectionRequest) -> Result<(Value, Duration), Rejection> {
+    fn judge_selection(&self, request: &SelectionRequest, origin: &Origin) -> Result<(Value, Duration), Rejection> {
         let refused = |(code, message)| Rejection::new(code, message);
         let tag = &request.tag;
         let (_, spec) = self.site.tag(tag).ok_or_else(|| refused((ErrorCode::UnknownTag, format!("the site has no tag {tag}"))))?;
@@ -99,7 +95,7 @@ impl Machine {
         let default = || spec.action.is_some().then(|| self.default_value(tag));
         let missing = || refused((ErrorCode::BadRequest, format!("what {tag} is to be set to is missing")));
         let asked = request.value.clone().or_else(default).ok_or_else(missing)?;
-        let value = self.admit((tag, spec), &asked, &request.actor).map_err(|(code, message)| match self.holds.get(tag) {
+        let value = self.admit((tag, spec), &asked, &origin.actor).map_err(|(code, message)| match self.holds.get(tag) {
             // The words of 0.1, which its replicas put into the same audit.
             Some(hold) if code == ErrorCode::Held && self.level() < Level::Two => {
                 refused((code, format!("{tag} is held since the takeover of epoch {}", hold.epoch)))
@@ -110,14 +106,14 @@ impl Machine {
     }
 
     /// Gives a selection up; what is not there is not there to be given up.
-    pub(super) fn deselect(&mut self, id: &CommandId, tag: &TagPath, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn deselect(&mut self, id: &CommandId, tag: &TagPath, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
         let Some(present) = self.operate.selections.get(tag).filter(|present| present.id == *id) else { return Ok(Reply::Done) };
         if present.actor != actor {
             return Err(Rejection::new(ErrorCode::SelectionOfOther, in_words(tag, present)));
         }
         self.operate.selections.remove(tag);
-        self.note(Deed { actor, action: "select", target: tag.as_str(), detail: "given up".to_owned(), reason: "" });
+        self.note(Note { actor, action: "select", target: tag.as_str(), detail: "given up".to_owned(), reason: "" });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
     }
@@ -174,12 +170,12 @@ impl Machine {
     }
 }
 
-fn check_request(request: &SelectionRequest) -> Result<(), Rejection> {
+fn check_request(request: &SelectionRequest, origin: &Origin) -> Result<(), Rejection> {
     if request.id == CommandId([0; 16]) {
         return Err(Rejection::new(ErrorCode::BadCommandId, "a command's id cannot be all zeros"));
     }
-    text::check_len("the actor", &request.actor, ACTOR_LEN_MAX)?;
-    text::check_len("the client", &request.client, CLIENT_LEN_MAX)?;
+    text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
+    text::check_len("the client", &origin.client, CLIENT_LEN_MAX)?;
     match &request.value {
         Some(Value::Text(value)) => text::check_len("the value", value, VALUE_LEN_MAX),
         _ => Ok(()),

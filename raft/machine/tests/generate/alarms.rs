@@ -3,7 +3,7 @@
 use super::actor;
 use super::tenure::KNOWN;
 use labkeeper_alarm::Word;
-use labkeeper_machine::{AlarmCommand, Command, ConditionWord, Machine, NoticeCommand};
+use labkeeper_machine::{AlarmCommand, AlarmDeed, Command, ConditionWord, Deed, Machine, NoticeCommand, Origin};
 use labkeeper_model::{AlarmId, Name, Timestamp};
 use proptest::collection::vec;
 use proptest::option;
@@ -12,18 +12,11 @@ use proptest::prelude::*;
 pub(crate) fn command() -> BoxedStrategy<Command> {
     let epoch = || prop_oneof![9 => Just(KNOWN), 1 => any::<u64>()];
     let segment = prop::sample::select(vec!["cryo", "cryo", "cryo", "hall", "ghost"]);
-    let report = (segment, epoch(), vec(word(), 0..6)).prop_map(|(segment, epoch, words)| AlarmCommand::Report {
-        node: 1,
-        segment: segment.into(),
-        epoch,
-        words,
-    });
-    let itself = (epoch(), vec((itself(), any::<bool>(), reason()), 0..3)).prop_map(|(session, words)| AlarmCommand::ReportSystem {
-        node: 1,
-        session,
-        words,
-    });
-    prop_oneof![20 => report, 2 => itself, 12 => deed()].prop_map(Command::Alarm).boxed()
+    let report = (segment, epoch(), vec(word(), 0..6))
+        .prop_map(|(segment, epoch, words)| Command::Alarm(AlarmCommand::Report { node: 1, segment: segment.into(), epoch, words }));
+    let itself = (epoch(), vec((itself(), any::<bool>(), reason()), 0..3))
+        .prop_map(|(session, words)| Command::Alarm(AlarmCommand::ReportSystem { node: 1, session, words }));
+    prop_oneof![20 => report, 2 => itself, 12 => deed()].boxed()
 }
 
 /// What the leader says of its sending, about notices that wait mostly, and tests.
@@ -32,13 +25,13 @@ pub(crate) fn notice() -> BoxedStrategy<Command> {
     let attempt = prop_oneof![9 => 1..12u32, 1 => any::<u32>()];
     let route = prop::sample::select(vec!["ops", "ops", "ghost"]).prop_map(|route| Name::new(route).expect("a name"));
     let command = prop_oneof![
-        3 => vec(number(), 0..4).prop_map(|numbers| NoticeCommand::Sent { numbers }),
-        6 => (number(), attempt, super::text()).prop_map(|(number, attempt, why)| NoticeCommand::Failed { number, attempt, why }),
-        1 => number().prop_map(|number| NoticeCommand::Posted { number }),
-        1 => (route.clone(), super::text()).prop_map(|(route, why)| NoticeCommand::Refused { route, why }),
-        1 => (route, actor(), reason()).prop_map(|(route, actor, reason)| NoticeCommand::Test { route, actor, reason }),
+        3 => vec(number(), 0..4).prop_map(|numbers| Command::Notice(NoticeCommand::Sent { numbers })),
+        6 => (number(), attempt, super::text()).prop_map(|(number, attempt, why)| Command::Notice(NoticeCommand::Failed { number, attempt, why })),
+        1 => number().prop_map(|number| Command::Notice(NoticeCommand::Posted { number })),
+        1 => (route.clone(), super::text()).prop_map(|(route, why)| Command::Notice(NoticeCommand::Refused { route, why })),
+        1 => (route, actor(), reason()).prop_map(|(route, actor, reason)| Deed::TestRoute { route }.of(Origin::new(actor, reason))),
     ];
-    command.prop_map(Command::Notice).boxed()
+    command.boxed()
 }
 
 /// The alarms of one tag mostly, so that much happens to them; those of the others, of devices and of the lab itself.
@@ -77,18 +70,18 @@ fn word() -> BoxedStrategy<ConditionWord> {
     (id(), at, word).prop_map(|(alarm, at, word)| ConditionWord { alarm, at, word }).boxed()
 }
 
-fn deed() -> BoxedStrategy<AlarmCommand> {
+fn deed() -> BoxedStrategy<Command> {
     let occurrence = prop_oneof![9 => Just(KNOWN), 1 => 0..4u64];
     let until = option::weighted(0.7, (-5_000..5_000_000i64).prop_map(Timestamp::from_millis));
     let who = || (id(), actor(), reason());
     prop_oneof![
-        6 => (who(), occurrence).prop_map(|((alarm, actor, comment), occurrence)| AlarmCommand::Acknowledge { alarm, occurrence, actor, comment }),
-        3 => (who(), until).prop_map(|((alarm, actor, reason), until)| AlarmCommand::Shelve { alarm, until, actor, reason }),
-        1 => who().prop_map(|(alarm, actor, reason)| AlarmCommand::Unshelve { alarm, actor, reason }),
-        1 => who().prop_map(|(alarm, actor, reason)| AlarmCommand::OutOfService { alarm, actor, reason }),
-        1 => who().prop_map(|(alarm, actor, reason)| AlarmCommand::ReturnToService { alarm, actor, reason }),
-        2 => who().prop_map(|(alarm, actor, reason)| AlarmCommand::Reset { alarm, actor, reason }),
-        1 => who().prop_map(|(alarm, actor, text)| AlarmCommand::Comment { alarm, actor, text }),
+        6 => (who(), occurrence).prop_map(|((alarm, actor, comment), occurrence)| Deed::Alarm(alarm, AlarmDeed::Acknowledge { occurrence }).of(Origin::new(actor, comment))),
+        3 => (who(), until).prop_map(|((alarm, actor, reason), until)| Deed::Alarm(alarm, AlarmDeed::Shelve { until }).of(Origin::new(actor, reason))),
+        1 => who().prop_map(|(alarm, actor, reason)| Deed::Alarm(alarm, AlarmDeed::Unshelve).of(Origin::new(actor, reason))),
+        1 => who().prop_map(|(alarm, actor, reason)| Deed::Alarm(alarm, AlarmDeed::OutOfService).of(Origin::new(actor, reason))),
+        1 => who().prop_map(|(alarm, actor, reason)| Deed::Alarm(alarm, AlarmDeed::ReturnToService).of(Origin::new(actor, reason))),
+        2 => who().prop_map(|(alarm, actor, reason)| Deed::Alarm(alarm, AlarmDeed::Reset).of(Origin::new(actor, reason))),
+        1 => who().prop_map(|(alarm, actor, text)| Deed::Alarm(alarm, AlarmDeed::Comment).of(Origin::new(actor, text))),
     ].boxed()
 }
 
@@ -96,7 +89,7 @@ fn reason() -> BoxedStrategy<String> {
     prop_oneof![8 => Just("works".to_owned()), 2 => super::text()].boxed()
 }
 
-/// Puts the present epoch, session and occurrence where they are meant, and counts times from the entry on.
+/// Puts the present epoch and session where they are meant, and counts times from the entry on.
 pub(crate) fn meant(command: &mut AlarmCommand, machine: &Machine, now: Timestamp) {
     let from_now = |time: &mut Timestamp| time.0 = time.0.saturating_add(now.0);
     match command {
@@ -110,10 +103,6 @@ pub(crate) fn meant(command: &mut AlarmCommand, machine: &Machine, now: Timestam
         AlarmCommand::ReportSystem { node, session, .. } if *session == KNOWN => {
             *session = machine.session(*node).map_or(0, |session| session.id);
         }
-        AlarmCommand::Acknowledge { alarm, occurrence, .. } if *occurrence == KNOWN => {
-            *occurrence = machine.alarm(alarm).map_or(0, |alarm| alarm.occurrence);
-        }
-        AlarmCommand::Shelve { until: Some(until), .. } => from_now(until),
-        _ => {}
+        AlarmCommand::ReportSystem { .. } => {}
     }
 }

@@ -3,41 +3,41 @@
 use super::tenure::{node, number, segment};
 use super::{extreme_time, tag, text, value};
 use labkeeper_machine::interlocks::Verdict;
-use labkeeper_machine::{AuthorityCommand, Command, InterlockCommand};
+use labkeeper_machine::{Command, ControlDeed, Deed, InterlockCommand, InterlockDeed, Origin};
 use labkeeper_model::{Name, Scope, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::time::Duration;
 
 pub(crate) fn command() -> BoxedStrategy<Command> {
-    prop_oneof![3 => authority().prop_map(Command::Authority), 2 => interlock().prop_map(Command::Interlock)].boxed()
+    prop_oneof![3 => authority(), 2 => interlock()].boxed()
 }
 
-fn authority() -> BoxedStrategy<AuthorityCommand> {
+fn authority() -> BoxedStrategy<Command> {
     prop_oneof![
         8 => (scope(), person(), client(), text(), hold()).prop_map(|(scope, actor, client, reason, hold)| {
-            AuthorityCommand::Take { scope, actor, client, reason, hold }
+            Deed::Control(scope, ControlDeed::Take { hold }).of(Origin::new(actor, reason).through(client))
         }),
-        3 => (scope(), person(), client()).prop_map(|(scope, actor, client)| AuthorityCommand::Renew { scope, actor, client }),
-        1 => (scope(), person()).prop_map(|(scope, actor)| AuthorityCommand::Give { scope, actor }),
-        3 => (scope(), person(), text()).prop_map(|(scope, actor, reason)| AuthorityCommand::Ask { scope, actor, reason }),
-        1 => (scope(), person(), text()).prop_map(|(scope, actor, reason)| AuthorityCommand::Break { scope, actor, reason }),
+        3 => (scope(), person(), client()).prop_map(|(scope, actor, client)| Deed::Control(scope, ControlDeed::Renew).of(Origin::new(actor, "").through(client))),
+        1 => (scope(), person()).prop_map(|(scope, actor)| Deed::Control(scope, ControlDeed::Give).of(Origin::new(actor, ""))),
+        3 => (scope(), person(), text()).prop_map(|(scope, actor, reason)| Deed::Control(scope, ControlDeed::Ask).of(Origin::new(actor, reason))),
+        1 => (scope(), person(), text()).prop_map(|(scope, actor, reason)| Deed::Control(scope, ControlDeed::Break).of(Origin::new(actor, reason))),
     ]
     .boxed()
 }
 
-fn interlock() -> BoxedStrategy<InterlockCommand> {
+fn interlock() -> BoxedStrategy<Command> {
     let states = || vec((lock(), verdict()), 0..3);
     let until = prop_oneof![8 => (-1..90_000i64).prop_map(|s| Timestamp::from_millis(s * 1_000)), 1 => extreme_time()];
     prop_oneof![
         12 => (node(), segment(), number(), states(), vec((lock(), tag()), 0..3)).prop_map(|(node, segment, epoch, states, forced)| {
-            InterlockCommand::Report { node, segment, epoch, states, forced }
+            Command::Interlock(InterlockCommand::Report { node, segment, epoch, states, forced })
         }),
-        3 => (lock(), person(), text()).prop_map(|(interlock, actor, reason)| InterlockCommand::Reset { interlock, actor, reason }),
+        3 => (lock(), person(), text()).prop_map(|(interlock, actor, reason)| Deed::Interlock(interlock, InterlockDeed::Reset).of(Origin::new(actor, reason))),
         2 => (lock(), until, person(), text()).prop_map(|(interlock, until, actor, reason)| {
-            InterlockCommand::Defeat { interlock, until, actor, reason }
+            Deed::Interlock(interlock, InterlockDeed::Defeat { until }).of(Origin::new(actor, reason))
         }),
-        1 => (lock(), person(), text()).prop_map(|(interlock, actor, reason)| InterlockCommand::EndDefeat { interlock, actor, reason }),
+        1 => (lock(), person(), text()).prop_map(|(interlock, actor, reason)| Deed::Interlock(interlock, InterlockDeed::EndDefeat).of(Origin::new(actor, reason))),
     ]
     .boxed()
 }

@@ -8,7 +8,7 @@ pub(crate) mod operate;
 pub(crate) mod site;
 pub(crate) mod tenure;
 
-use labkeeper_machine::{Command, CommandReport, Level, Machine, NodeInfo, SetpointRequest, Stamp};
+use labkeeper_machine::{AlarmDeed, Command, CommandReport, Deed, InterlockDeed, Level, Machine, NodeInfo, Origin, SetpointRequest, Stamp};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, CommandState, ErrorCode, LeaseTerms, Name, TagPath, Timestamp, Value};
 use proptest::collection::vec;
@@ -43,7 +43,7 @@ pub(crate) fn tenure_history() -> BoxedStrategy<Vec<Stamped>> {
 
 /// A history that is mostly about who may write, in steps of up to 20 s.
 pub(crate) fn control_history() -> BoxedStrategy<Vec<Stamped>> {
-    let command = prop_oneof![12 => control::command(), 8 => request().prop_map(Command::SubmitSetpoint), 2 => Just(Command::FireTimers), 3 => command()];
+    let command = prop_oneof![12 => control::command(), 8 => request(), 2 => Just(Command::FireTimers), 3 => command()];
     (site::sane(), vec(entry(20_000, command), 0..60)).prop_map(|(site, entries)| stamped(beginning(site, 1).chain(entries))).boxed()
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn control_history() -> BoxedStrategy<Vec<Stamped>> {
 pub(crate) fn operate_history() -> BoxedStrategy<Vec<Stamped>> {
     let command = prop_oneof![
         16 => operate::command(),
-        10 => request().prop_map(Command::SubmitSetpoint),
+        10 => request(),
         4 => (node_id(), vec(report(), 0..4)).prop_map(|(node, reports)| Command::ReportCommands { node, reports }),
         1 => control::command(),
         1 => tenure::command(),
@@ -79,7 +79,7 @@ pub(crate) fn deed_history() -> BoxedStrategy<Vec<Stamped>> {
             let entries = entries.into_iter().map(move |(index_step, millis_step, command)| {
                 let once = |at: prop::sample::Index| {
                     let (id, deed) = at.get(&pool).clone();
-                    Command::Once { id: CommandId([id; 16]), deed: Box::new(deed) }
+                    deed.once(CommandId([id; 16]))
                 };
                 Entry { index_step, millis_step, command: command.map_or_else(|other| other, once) }
             });
@@ -107,7 +107,7 @@ fn beginning(site: SiteSpec, nodes: u8) -> impl Iterator<Item = Entry> {
     };
     // Each takes the index of its entry as its number, and each entry after the first two is one further.
     let opened = |n: u8| Command::OpenSession { node: u64::from(n) * 2 + 1, after: 0, terms: LeaseTerms::default() };
-    let apply = Command::ApplySite { site, expected_version: None, actor: "ann".into(), reason: String::new() };
+    let apply = Deed::ApplySite { site, expected_version: None }.of(Origin::new("ann", ""));
     let nodes = (0..nodes.max(1)).flat_map(move |n| [Some(admitted(n)), (nodes > 0).then(|| opened(n))]).flatten();
     nodes.chain([apply]).map(|command| Entry { index_step: 1, millis_step: 0, command })
 }
@@ -132,27 +132,37 @@ fn stamped(entries: impl Iterator<Item = Entry>) -> Vec<Stamped> {
         stamp.index += entry.index_step;
         stamp.time = Timestamp(stamp.time.0 + entry.millis_step * 1_000_000);
         match &mut entry.command {
-            Command::SubmitSetpoint(request) => {
-                request.deadline.0 = request.deadline.0.saturating_add(stamp.time.0);
-                ids.push(request.id);
-            }
+            Command::Wish(wish) => meant_deed(&mut wish.deed, &machine, stamp.time, &mut ids),
             Command::ReportCommands { node, reports } => {
                 reports.iter_mut().for_each(|report| meant(report, stamp, &ids));
                 by_owner(node, reports, &machine);
             }
             Command::Operate(command) => operate::meant(command, &machine),
-            Command::RaiseLevel { members, .. } => members.extend(machine.nodes().keys()),
             Command::Alarm(command) => alarms::meant(command, &machine, stamp.time),
-            Command::Once { deed, .. } => match &mut **deed {
-                Command::Alarm(command) => alarms::meant(command, &machine, stamp.time),
-                other => tenure::meant(other, &machine, stamp.time),
-            },
             other => tenure::meant(other, &machine, stamp.time),
         }
         machine.apply(stamp, entry.command.clone());
         history.push((stamp, entry.command));
     }
     history
+}
+
+fn meant_deed(deed: &mut Deed, machine: &Machine, now: Timestamp, ids: &mut Vec<CommandId>) {
+    match deed {
+        Deed::Setpoint(request) => {
+            request.deadline.0 = request.deadline.0.saturating_add(now.0);
+            ids.push(request.id);
+        }
+        Deed::SetDraining { node, .. } => *node = tenure::somebody(*node, machine),
+        Deed::RaiseLevel { members, .. } => members.extend(machine.nodes().keys()),
+        Deed::Alarm(alarm, AlarmDeed::Acknowledge { occurrence }) if *occurrence == tenure::KNOWN => {
+            *occurrence = machine.alarm(alarm).map_or(0, |alarm| alarm.occurrence);
+        }
+        Deed::Alarm(_, AlarmDeed::Shelve { until: Some(until) }) | Deed::Interlock(_, InterlockDeed::Defeat { until }) => {
+            until.0 = until.0.saturating_add(now.0);
+        }
+        _ => {}
+    }
 }
 
 fn meant(report: &mut CommandReport, stamp: Stamp, ids: &[CommandId]) {
@@ -180,13 +190,13 @@ fn command() -> BoxedStrategy<Command> {
     prop_oneof![
         1 => (any::<[u8; 16]>(), node(), level()).prop_map(|(site_id, node, level)| Command::FoundSite { site_id, node, level }),
         2 => (node(), level()).prop_map(|(node, level)| Command::AdmitNode { node, level }),
-        1 => (level(), actor()).prop_map(|(level, actor)| Command::RaiseLevel { level, members: BTreeSet::new(), actor }),
+        1 => (level(), actor()).prop_map(|(level, actor)| Deed::RaiseLevel { level, members: BTreeSet::new() }.of(Origin::new(actor, ""))),
         1 => (node_id(), node()).prop_map(|(id, node)| Command::UpdateNode { id, node }),
-        1 => (node_id(), actor()).prop_map(|(id, actor)| Command::RemoveNode { id, actor }),
+        1 => (node_id(), actor()).prop_map(|(id, actor)| Deed::RemoveNode { id }.of(Origin::new(actor, ""))),
         2 => (site::any_site(), version, actor(), text()).prop_map(|(site, expected_version, actor, reason)| {
-            Command::ApplySite { site, expected_version, actor, reason }
+            Deed::ApplySite { site, expected_version }.of(Origin::new(actor, reason))
         }),
-        20 => request().prop_map(Command::SubmitSetpoint),
+        20 => request(),
         20 => (node_id(), vec(report(), 0..4)).prop_map(|(node, reports)| Command::ReportCommands { node, reports }),
         2 => Just(Command::ExpireCommands),
         4 => Just(Command::FireTimers),
@@ -194,7 +204,7 @@ fn command() -> BoxedStrategy<Command> {
         40 => tenure::command(),
         3 => control::command(),
         4 => alarms::notice(),
-        3 => (0..4u8, alarms::command()).prop_map(|(id, deed)| Command::Once { id: CommandId([id; 16]), deed: Box::new(deed) }),
+        3 => (0..4u8, alarms::command()).prop_map(|(id, deed)| deed.once(CommandId([id; 16]))),
     ]
     .boxed()
 }
@@ -226,20 +236,13 @@ fn node() -> BoxedStrategy<NodeInfo> {
         .boxed()
 }
 
-fn request() -> BoxedStrategy<SetpointRequest> {
+fn request() -> BoxedStrategy<Command> {
     let deadline =
         prop_oneof![8 => (0..20_000_000i64).prop_map(Timestamp::from_millis), 1 => any::<i64>().prop_map(Timestamp), 1 => extreme_time()];
     let expected = option::weighted(0.2, prop_oneof![0..4u64, any::<u64>()]);
     (id(), tag(), value(), expected, deadline, control::person(), text())
-        .prop_map(|(id, tag, value, expected_revision, deadline, actor, reason)| SetpointRequest {
-            id,
-            tag,
-            value,
-            expected_revision,
-            deadline,
-            actor,
-            reason,
-            ramp_per_s: None,
+        .prop_map(|(id, tag, value, expected_revision, deadline, actor, reason)| {
+            Deed::Setpoint(SetpointRequest { id, tag, value, expected_revision, deadline, ramp_per_s: None }).of(Origin::new(actor, reason))
         })
         .boxed()
 }

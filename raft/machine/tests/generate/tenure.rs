@@ -1,7 +1,7 @@
 //! Random commands about who drives what, and how they are meant: an owner knows its session and its epoch, the leader what it has seen.
 
 use super::{actor, extreme_time, tag, text, value};
-use labkeeper_machine::{Command, InterlockCommand, Machine, Reconciled};
+use labkeeper_machine::{Command, Deed, InterlockCommand, Machine, Origin, Reconciled};
 use labkeeper_model::{LeaseTerms, Name, NodeId, SessionId, Timestamp};
 use proptest::collection::vec;
 use proptest::option;
@@ -18,7 +18,7 @@ pub(crate) fn command() -> BoxedStrategy<Command> {
             Command::ReleaseSegment { node, session, segment, epoch }
         }),
         4 => (node(), prop::bool::weighted(0.7), actor(), text()).prop_map(|(node, draining, actor, reason)| {
-            Command::SetDraining { node, draining, actor, reason }
+            Deed::SetDraining { node, draining }.of(Origin::new(actor, reason))
         }),
         2 => Just(Command::PlaceSegments),
         2 => (node(), number(), number()).prop_map(|(node, session, version)| Command::ConfirmSite { node, session, version }),
@@ -27,7 +27,7 @@ pub(crate) fn command() -> BoxedStrategy<Command> {
         2 => (node(), segment(), number(), vec((tag(), reconciled()), 0..4)).prop_map(|(node, segment, epoch, outcomes)| {
             Command::ReportReconciled { node, segment, epoch, outcomes }
         }),
-        2 => (tag(), actor(), text()).prop_map(|(tag, actor, reason)| Command::ReleaseHold { tag, actor, reason }),
+        2 => (tag(), actor(), text()).prop_map(|(tag, actor, reason)| Deed::ReleaseHold { tag }.of(Origin::new(actor, reason))),
         2 => (node(), device(), number(), option::of(text())).prop_map(|(node, device, epoch, reason)| {
             Command::SetQuarantine { node, device, epoch, reason }
         }),
@@ -142,7 +142,6 @@ pub(crate) fn meant(command: &mut Command, machine: &Machine, now: Timestamp) {
             }
             known(session, newest(*node).0);
         }
-        Command::SetDraining { node, .. } => *node = somebody(*node, machine),
         Command::ReportReach { node, session, segment, epoch, .. } => {
             match epoch {
                 Some(epoch) => owned(node, segment, epoch),
@@ -160,13 +159,12 @@ pub(crate) fn meant(command: &mut Command, machine: &Machine, now: Timestamp) {
             owned(node, segment, epoch);
         }
         Command::Interlock(InterlockCommand::Report { node, segment, epoch, .. }) => owned(node, segment, epoch),
-        Command::Interlock(InterlockCommand::Defeat { until, .. }) => until.0 = until.0.saturating_add(now.0),
         _ => {}
     }
 }
 
 /// A node with a session for small numbers: nodes have the indexes of entries, which a random number would seldom hit.
-fn somebody(number: NodeId, machine: &Machine) -> NodeId {
+pub(crate) fn somebody(number: NodeId, machine: &Machine) -> NodeId {
     pick(number, machine.sessions().iter().filter(|(_, session)| session.alive).map(|(node, _)| *node).collect())
 }
 

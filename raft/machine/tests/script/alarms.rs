@@ -13,7 +13,7 @@ use super::print::seconds;
 use super::words::Words;
 use super::{declare, player};
 use labkeeper_alarm::{Alarm, Word};
-use labkeeper_machine::{AlarmCommand, Command, ConditionWord, Flood, JournalEntry, Machine};
+use labkeeper_machine::{AlarmCommand, AlarmDeed, Command, ConditionWord, Deed, Flood, JournalEntry, Machine, Origin};
 use labkeeper_model::site::{AlarmClass, AlarmKind, AlarmSpec, Levels, Priority, SiteSpec};
 use labkeeper_model::{AlarmId, Timestamp};
 
@@ -23,32 +23,41 @@ pub(crate) fn command(words: &Words, machine: &Machine, now: Timestamp) -> Resul
     let node = || words.word(1)?.parse::<u64>().map_err(|error| error.to_string());
     let (actor, reason) = (text("by"), text("because"));
     let alarm = || id(words.word(1)?);
-    Ok(Some(Command::Alarm(match words.word(0)? {
+    Ok(Some(match words.word(0)? {
         "words" => {
             let epoch = words.number("epoch")?.ok_or("epoch=")?;
             // An owner's words have ever later times, if only by a nanosecond.
             let now = Timestamp(now.0 + i64::try_from(machine.applied() * 1_000).map_err(|error| error.to_string())?);
-            AlarmCommand::Report { node: node()?, segment: words.word(2)?.to_owned(), epoch, words: conditions(words, now)? }
+            Command::Alarm(AlarmCommand::Report {
+                node: node()?,
+                segment: words.word(2)?.to_owned(),
+                epoch,
+                words: conditions(words, now)?,
+            })
         }
         "self" => {
             let newest = machine.session(node()?).map_or(0, |session| session.id);
-            AlarmCommand::ReportSystem { node: node()?, session: words.number("session")?.unwrap_or(newest), words: about_itself(words)? }
+            Command::Alarm(AlarmCommand::ReportSystem {
+                node: node()?,
+                session: words.number("session")?.unwrap_or(newest),
+                words: about_itself(words)?,
+            })
         }
         "ack" => {
             let occurrence = words.word(2)?.parse::<u64>().map_err(|error| error.to_string())?;
-            AlarmCommand::Acknowledge { alarm: alarm()?, occurrence, actor, comment: reason }
+            Deed::Alarm(alarm()?, AlarmDeed::Acknowledge { occurrence }).of(Origin::new(actor, reason))
         }
         "shelve" => {
             let until = Some(words.word(2)?).filter(|text| *text != "once").map(|text| player::offset(now, text)).transpose()?;
-            AlarmCommand::Shelve { alarm: alarm()?, until, actor, reason }
+            Deed::Alarm(alarm()?, AlarmDeed::Shelve { until }).of(Origin::new(actor, reason))
         }
-        "unshelve" => AlarmCommand::Unshelve { alarm: alarm()?, actor, reason },
-        "oos" => AlarmCommand::OutOfService { alarm: alarm()?, actor, reason },
-        "rts" => AlarmCommand::ReturnToService { alarm: alarm()?, actor, reason },
-        "reset" => AlarmCommand::Reset { alarm: alarm()?, actor, reason },
-        "remark" => AlarmCommand::Comment { alarm: alarm()?, actor, text: reason },
+        "unshelve" => Deed::Alarm(alarm()?, AlarmDeed::Unshelve).of(Origin::new(actor, reason)),
+        "oos" => Deed::Alarm(alarm()?, AlarmDeed::OutOfService).of(Origin::new(actor, reason)),
+        "rts" => Deed::Alarm(alarm()?, AlarmDeed::ReturnToService).of(Origin::new(actor, reason)),
+        "reset" => Deed::Alarm(alarm()?, AlarmDeed::Reset).of(Origin::new(actor, reason)),
+        "remark" => Deed::Alarm(alarm()?, AlarmDeed::Comment).of(Origin::new(actor, reason)),
         _ => return Ok(None),
-    })))
+    }))
 }
 
 fn id(text: &str) -> Result<AlarmId, String> {

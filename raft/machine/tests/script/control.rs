@@ -12,30 +12,30 @@ use super::player::offset;
 use super::words::Words;
 use labkeeper_machine::authority::{Asked, HOLD_DEFAULT};
 use labkeeper_machine::interlocks::Verdict;
-use labkeeper_machine::{AuthorityCommand, Command, InterlockCommand, Machine};
+use labkeeper_machine::{Command, ControlDeed, Deed, InterlockCommand, InterlockDeed, Machine, Origin};
 use labkeeper_model::{Scope, TagPath, Timestamp};
 
 /// The command that the words stand for; `None` if it is about something else.
 pub(crate) fn command(words: &Words, now: Timestamp) -> Result<Option<Command>, String> {
     Ok(Some(match words.word(0)? {
-        "control" => Command::Authority(authority(words)?),
-        "interlock" => Command::Interlock(interlock(words, now)?),
+        "control" => authority(words)?,
+        "interlock" => interlock(words, now)?,
         _ => return Ok(None),
     }))
 }
 
-fn interlock(words: &Words, now: Timestamp) -> Result<InterlockCommand, String> {
+fn interlock(words: &Words, now: Timestamp) -> Result<Command, String> {
     let text = |key: &str| words.key(key).unwrap_or("").to_owned();
     let name = || declare::name(words.word(2)?);
     let (actor, reason) = (text("by"), text("because"));
     Ok(match words.word(1)? {
-        "report" => report(words)?,
-        "reset" => InterlockCommand::Reset { interlock: name()?, actor, reason },
+        "report" => Command::Interlock(report(words)?),
+        "reset" => Deed::Interlock(name()?, InterlockDeed::Reset).of(Origin::new(actor, reason)),
         "defeat" => {
             let until = offset(now, words.key("in").ok_or("in=")?)?;
-            InterlockCommand::Defeat { interlock: name()?, until, actor, reason }
+            Deed::Interlock(name()?, InterlockDeed::Defeat { until }).of(Origin::new(actor, reason))
         }
-        "restore" => InterlockCommand::EndDefeat { interlock: name()?, actor, reason },
+        "restore" => Deed::Interlock(name()?, InterlockDeed::EndDefeat).of(Origin::new(actor, reason)),
         other => return Err(format!("interlock {other:?} is no command")),
     })
 }
@@ -57,19 +57,19 @@ fn report(words: &Words) -> Result<InterlockCommand, String> {
     Ok(InterlockCommand::Report { node, segment: words.word(3)?.to_owned(), epoch, states, forced: forced.collect::<Result<_, String>>()? })
 }
 
-fn authority(words: &Words) -> Result<AuthorityCommand, String> {
+fn authority(words: &Words) -> Result<Command, String> {
     let text = |key: &str| words.key(key).unwrap_or("").to_owned();
     let scope = Scope::parse(words.word(2)?).ok_or("no scope")?;
     let (actor, client, reason) = (text("by"), text("through"), text("because"));
     Ok(match words.word(1)? {
         "take" => {
             let hold = words.key("for").map_or(Ok(HOLD_DEFAULT), declare::duration)?;
-            AuthorityCommand::Take { scope, actor, client, reason, hold }
+            Deed::Control(scope, ControlDeed::Take { hold }).of(Origin::new(actor, reason).through(client))
         }
-        "renew" => AuthorityCommand::Renew { scope, actor, client },
-        "give" => AuthorityCommand::Give { scope, actor },
-        "ask" => AuthorityCommand::Ask { scope, actor, reason },
-        "break" => AuthorityCommand::Break { scope, actor, reason },
+        "renew" => Deed::Control(scope, ControlDeed::Renew).of(Origin::new(actor, "").through(client)),
+        "give" => Deed::Control(scope, ControlDeed::Give).of(Origin::new(actor, "")),
+        "ask" => Deed::Control(scope, ControlDeed::Ask).of(Origin::new(actor, reason)),
+        "break" => Deed::Control(scope, ControlDeed::Break).of(Origin::new(actor, reason)),
         other => return Err(format!("control {other:?} is no command")),
     })
 }

@@ -9,7 +9,7 @@ use super::print::seconds;
 use super::words::Words;
 use super::{alarms, declare};
 use labkeeper_machine::notices::{Pending, RouteRecord};
-use labkeeper_machine::{Command, Machine, NoticeCommand};
+use labkeeper_machine::{Command, Deed, Machine, NoticeCommand, Origin};
 use labkeeper_model::Name;
 use labkeeper_model::site::RouteSpec;
 
@@ -17,17 +17,19 @@ use labkeeper_model::site::RouteSpec;
 pub(crate) fn command(words: &Words) -> Result<Option<Command>, String> {
     let number = |text: &str| text.parse::<u64>().map_err(|error| error.to_string());
     let text = |key: &str| words.key(key).unwrap_or("").to_owned();
-    Ok(Some(Command::Notice(match words.word(0)? {
-        "sent" => NoticeCommand::Sent { numbers: words.plain[1..].iter().map(|word| number(word)).collect::<Result<_, _>>()? },
+    Ok(Some(match words.word(0)? {
+        "sent" => {
+            Command::Notice(NoticeCommand::Sent { numbers: words.plain[1..].iter().map(|word| number(word)).collect::<Result<_, _>>()? })
+        }
         "failed" => {
             let attempt = u32::try_from(number(words.word(2)?)?).map_err(|error| error.to_string())?;
-            NoticeCommand::Failed { number: number(words.word(1)?)?, attempt, why: text("because") }
+            Command::Notice(NoticeCommand::Failed { number: number(words.word(1)?)?, attempt, why: text("because") })
         }
-        "posted" => NoticeCommand::Posted { number: number(words.word(1)?)? },
-        "refused" => NoticeCommand::Refused { route: declare::name(words.word(1)?)?, why: text("because") },
-        "test" => NoticeCommand::Test { route: declare::name(words.word(1)?)?, actor: text("by"), reason: text("because") },
+        "posted" => Command::Notice(NoticeCommand::Posted { number: number(words.word(1)?)? }),
+        "refused" => Command::Notice(NoticeCommand::Refused { route: declare::name(words.word(1)?)?, why: text("because") }),
+        "test" => Deed::TestRoute { route: declare::name(words.word(1)?)? }.of(Origin::new(text("by"), text("because"))),
         _ => return Ok(None),
-    })))
+    }))
 }
 
 /// `route NAME min=high segments=cryo,hall hours=1080-360 resolved=yes`, hours in minutes of the day.
@@ -35,7 +37,7 @@ pub(crate) fn route(words: &Words) -> Result<RouteSpec, String> {
     let minute = |text: &str| text.parse::<u16>().map_err(|error| error.to_string());
     let hours = words.key("hours").map(|text| text.split_once('-').ok_or("hours are written 1080-360")).transpose()?;
     Ok(RouteSpec {
-        webhook: Some(words.key("url").unwrap_or("http://pager.lab/").to_owned()),
+        webhook: Some(words.key("url").unwrap_or("http://pager.lab/").into()),
         min_priority: alarms::priority_of(words.key("min").unwrap_or("low"))?,
         segments: words.key("segments").map_or(Ok(vec![]), |text| text.split(',').map(declare::name).collect())?,
         hours: hours.map(|(from, until)| Ok::<_, String>((minute(from)?, minute(until)?))).transpose()?,

@@ -10,42 +10,42 @@
 use super::player::{id, offset, value};
 use super::print::{seconds, short};
 use super::words::Words;
-use labkeeper_machine::{ActionRequest, Command, Machine, OperateCommand, RampProgress, SelectionRequest, Steer};
+use labkeeper_machine::{ActionRequest, Command, Deed, Machine, OperateCommand, Origin, RampProgress, SelectionRequest, Steer};
 use labkeeper_model::{CommandId, TagPath, Timestamp};
 
 /// The command that the words stand for; `None` if it is about something else.
 pub(crate) fn command(words: &Words, now: Timestamp) -> Result<Option<Command>, String> {
     let text = |key: &str| words.key(key).unwrap_or("").to_owned();
     let (actor, reason) = (text("by"), text("because"));
-    Ok(Some(Command::Operate(match words.word(0)? {
-        "run" => OperateCommand::SubmitAction(ActionRequest {
+    Ok(Some(match words.word(0)? {
+        "run" => Deed::Action(ActionRequest {
             id: of_command(words)?,
             tag: tag(words, 1)?,
             value: words.word(2).ok().map(value),
             deadline: offset(now, words.key("in").unwrap_or("10s"))?,
-            actor,
-            reason,
-        }),
-        "cancel" => OperateCommand::Cancel { id: id(words.word(1)?)?, actor, reason },
-        "steer" => OperateCommand::Steer { how: steer(words.word(1)?)?, tag: tag(words, 2)?, actor, reason },
+        })
+        .of(Origin::new(actor, reason)),
+        "cancel" => Deed::Cancel { id: id(words.word(1)?)? }.of(Origin::new(actor, reason)),
+        "steer" => Deed::Steer { how: steer(words.word(1)?)?, tag: tag(words, 2)? }.of(Origin::new(actor, reason)),
         "ramp" => {
             let tag = tag(words, 2)?;
-            OperateCommand::ReportRamp {
+            Command::Operate(OperateCommand::ReportRamp {
                 node: words.word(1)?.parse().map_err(|_| "no node")?,
                 segment: words.key("segment").unwrap_or(tag.segment()).to_owned(),
                 epoch: words.number("epoch")?.ok_or("epoch=")?,
                 tag,
                 command: of_command(words)?,
                 progress: progress(words)?,
-            }
+            })
         }
         "select" => {
             let value = words.word(2).ok().map(value);
-            OperateCommand::Select(SelectionRequest { id: of_command(words)?, tag: tag(words, 1)?, value, actor, client: text("through") })
+            Deed::Select(SelectionRequest { id: of_command(words)?, tag: tag(words, 1)?, value })
+                .of(Origin::new(actor, "").through(text("through")))
         }
-        "deselect" => OperateCommand::Deselect { id: of_command(words)?, tag: tag(words, 1)?, actor },
+        "deselect" => Deed::Deselect { id: of_command(words)?, tag: tag(words, 1)? }.of(Origin::new(actor, "")),
         _ => return Ok(None),
-    })))
+    }))
 }
 
 fn of_command(words: &Words) -> Result<CommandId, String> {

@@ -15,7 +15,7 @@
 
 use super::words::Words;
 use super::{alarms, control, declare, notices, operate, print, show, tenure};
-use labkeeper_machine::{Command, CommandReport, Level, Machine, NodeInfo, SetpointRequest, Stamp};
+use labkeeper_machine::{Command, CommandReport, Deed, Level, Machine, NodeInfo, Origin, SetpointRequest, Stamp};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, TagPath, Timestamp, Value};
 
 pub(crate) struct Player {
@@ -55,7 +55,7 @@ impl Player {
         }
         let mut command = self.command(&words)?;
         if let Some(id) = words.key("once") {
-            command = Command::Once { id: self::id(id)?, deed: Box::new(command) };
+            command = command.once(self::id(id)?);
         }
         self.index += u64::from(same_entry.is_none());
         let applied = self.machine.apply(Stamp { index: self.index, time: self.time, term: self.term }, command);
@@ -71,17 +71,12 @@ impl Player {
             "found" => Command::FoundSite { level: Level::One, site_id: [1; 16], node: node(words, words.word(1)?)? },
             "admit" => Command::AdmitNode { level: Level::One, node: node(words, words.word(1)?)? },
             "update" => Command::UpdateNode { id: number(1)?, node: node(words, words.word(2)?)? },
-            "raise" => {
-                Command::RaiseLevel { level: Level::Two, members: self.machine.nodes().keys().copied().collect(), actor: text("by") }
-            }
-            "remove" => Command::RemoveNode { id: number(1)?, actor: text("by") },
-            "site" => Command::ApplySite {
-                site: declare::site(&words.below)?,
-                expected_version: words.number("version")?,
-                actor: text("by"),
-                reason: text("because"),
-            },
-            "set" => Command::SubmitSetpoint(self.request(words)?),
+            "raise" => Deed::RaiseLevel { level: Level::Two, members: self.machine.nodes().keys().copied().collect() }
+                .of(Origin::new(text("by"), "")),
+            "remove" => Deed::RemoveNode { id: number(1)? }.of(Origin::new(text("by"), "")),
+            "site" => Deed::ApplySite { site: declare::site(&words.below)?, expected_version: words.number("version")? }
+                .of(Origin::new(text("by"), text("because"))),
+            "set" => self.request(words)?,
             "report" => Command::ReportCommands { node: number(1)?, reports: self.reports(words)? },
             "expire" => Command::ExpireCommands,
             "fire" => Command::FireTimers,
@@ -98,17 +93,16 @@ impl Player {
         })
     }
 
-    fn request(&self, words: &Words) -> Result<SetpointRequest, String> {
-        Ok(SetpointRequest {
+    fn request(&self, words: &Words) -> Result<Command, String> {
+        Ok(Deed::Setpoint(SetpointRequest {
             id: id(words.key("id").ok_or("id=")?)?,
             tag: TagPath::parse(words.word(1)?).map_err(|error| error.to_string())?,
             value: value(words.word(2)?),
             expected_revision: words.number("rev")?,
             deadline: self.offset(words.key("in").unwrap_or("10s"))?,
-            actor: words.key("by").unwrap_or("").to_owned(),
-            reason: words.key("because").unwrap_or("").to_owned(),
             ramp_per_s: words.key("ramp").map(|rate| rate.parse().map_err(|_| "no rate")).transpose()?,
         })
+        .of(Origin::new(words.key("by").unwrap_or("").to_owned(), words.key("because").unwrap_or("").to_owned())))
     }
 
     fn reports(&self, words: &Words) -> Result<Vec<CommandReport>, String> {

@@ -14,7 +14,7 @@
 
 use super::words::Words;
 use super::{declare, player};
-use labkeeper_machine::{Command, Machine, Reconciled};
+use labkeeper_machine::{Command, Deed, Machine, Origin, Reconciled};
 use labkeeper_model::{LeaseTerms, TagPath, Timestamp};
 
 /// The command that the words stand for; `None` if it is about something else.
@@ -39,8 +39,8 @@ pub(crate) fn command(words: &Words, machine: &Machine, now: Timestamp) -> Resul
         "lapse" => Command::ExpireSession { node: node()?, session: session()?, seq: seq()? },
         "end" => Command::EndSession { node: node()?, session: session()? },
         "release" => Command::ReleaseSegment { node: node()?, session: session()?, segment: segment()?, epoch: epoch()? },
-        "drain" => Command::SetDraining { node: node()?, draining: true, actor: text("by"), reason: text("because") },
-        "undrain" => Command::SetDraining { node: node()?, draining: false, actor: text("by"), reason: text("because") },
+        "drain" => Deed::SetDraining { node: node()?, draining: true }.of(Origin::new(text("by"), text("because"))),
+        "undrain" => Deed::SetDraining { node: node()?, draining: false }.of(Origin::new(text("by"), text("because"))),
         "place" => Command::PlaceSegments,
         "drives" => {
             let version = words.number("version")?.ok_or("version=")?;
@@ -60,7 +60,7 @@ pub(crate) fn command(words: &Words, machine: &Machine, now: Timestamp) -> Resul
             Command::ReportTakeover { node, segment, epoch, connected, read, enabled, devices_reached, devices }
         }
         "reconciled" => Command::ReportReconciled { node: node()?, segment: segment()?, epoch: epoch()?, outcomes: outcomes(words)? },
-        "confirm" => Command::ReleaseHold { tag: tag(words.word(1)?)?, actor: text("by"), reason: text("because") },
+        "confirm" => Deed::ReleaseHold { tag: tag(words.word(1)?)? }.of(Origin::new(text("by"), text("because"))),
         "quarantine" => Command::SetQuarantine {
             node: node()?,
             device: declare::name(words.word(2)?)?,

@@ -1,7 +1,8 @@
 //! What one entry may do to control.
 
+use super::wished;
 use labkeeper_machine::authority::{ASK_GRACE, Control};
-use labkeeper_machine::{AuthorityCommand, Command, Dump, Machine, Reply};
+use labkeeper_machine::{Command, ControlDeed, Deed, Dump, Machine, Origin, Reply};
 use labkeeper_model::{CommandState, Scope};
 use proptest::prelude::*;
 
@@ -13,18 +14,18 @@ pub(crate) fn check_control(before: &Dump, command: &Command, reply: Option<&Rep
         prop_assert!(kept || may_lose(before, command, scope, control, &after), "{scope}: {control:?} -> {now:?} by {command:?}");
     }
     for (scope, control) in &after.authority.held {
-        let takes = matches!(command, Command::Authority(AuthorityCommand::Take { scope: taken, actor, .. }) if taken == scope && *actor == control.holder);
+        let takes = matches!(wished(command), Some((Origin { actor, .. }, Deed::Control(taken, ControlDeed::Take { .. }))) if taken == scope && *actor == control.holder);
         let earlier = before.authority.held.get(scope).is_some_and(|earlier| earlier.holder == control.holder);
         prop_assert!(takes || earlier, "{scope}: {control:?} by {command:?}");
     }
-    if let (Command::SubmitSetpoint(request), Some(Reply::Command(record))) = (command, reply) {
+    if let (Some((origin, Deed::Setpoint(request))), Some(Reply::Command(record))) = (wished(command), reply) {
         let is_fresh = before.commands.iter().all(|earlier| earlier.id != record.id);
         let tag = before.site.tag(&request.tag).filter(|_| is_fresh && record.state() == CommandState::Committed);
         if let (Some((device, tag)), Some(accepted)) = (tag, &record.accepted)
             && !tag.is_safe(accepted)
         {
             let holder = machine.control_of(request.tag.device()).map(|(_, control)| &control.holder);
-            prop_assert!(holder.map_or(!device.exclusive, |holder| *holder == request.actor), "{request:?} against {holder:?}");
+            prop_assert!(holder.map_or(!device.exclusive, |holder| *holder == origin.actor), "{request:?} against {holder:?}");
         }
     }
     Ok(())
@@ -34,12 +35,12 @@ pub(crate) fn check_control(before: &Dump, command: &Command, reply: Option<&Rep
 fn may_lose(before: &Dump, command: &Command, scope: &Scope, control: &Control, after: &Dump) -> bool {
     let runs_out = after.time >= control.until;
     let gone = !scope.is_declared(&after.site);
-    let deed = match command {
-        Command::Authority(AuthorityCommand::Give { scope: given, actor }) => given == scope && *actor == control.holder,
-        Command::Authority(AuthorityCommand::Break { scope: broken, actor, reason }) => {
+    let deed = match wished(command) {
+        Some((Origin { actor, .. }, Deed::Control(given, ControlDeed::Give))) => given == scope && *actor == control.holder,
+        Some((Origin { actor, reason, .. }, Deed::Control(broken, ControlDeed::Break))) => {
             broken.overlaps(scope, &before.site) && *actor != control.holder && !reason.is_empty()
         }
-        Command::Authority(AuthorityCommand::Take { scope: taken, actor, .. }) => {
+        Some((Origin { actor, .. }, Deed::Control(taken, ControlDeed::Take { .. }))) => {
             let asked = control.asked.as_ref().is_some_and(|asked| asked.at.saturating_add(ASK_GRACE) <= after.time);
             taken.overlaps(scope, &before.site) && *actor != control.holder && asked
         }

@@ -1,7 +1,7 @@
 //! What one entry may do to interlocks.
 
 use labkeeper_machine::interlocks::{DEFEAT_MAX, InterlockState, Verdict};
-use labkeeper_machine::{Command, Dump, InterlockCommand, Machine, Reply};
+use labkeeper_machine::{Command, Deed, Dump, InterlockCommand, InterlockDeed, Machine, Reply};
 use labkeeper_model::site::Stage;
 use labkeeper_model::{CommandState, Name};
 use proptest::prelude::*;
@@ -13,7 +13,7 @@ pub(crate) fn check_interlocks(before: &Dump, command: &Command, reply: Option<&
         let old = before.interlocks.states.get(name).unwrap_or(&blank);
         let new = after.interlocks.states.get(name).unwrap_or(&blank);
         let redeclared = before.site.interlocks.get(name) != after.site.interlocks.get(name);
-        let reset = matches!(command, Command::Interlock(InterlockCommand::Reset { interlock, .. }) if interlock == name);
+        let reset = matches!(command.deed(), Some(Deed::Interlock(interlock, InterlockDeed::Reset)) if interlock == name);
         let was_healthy = old.verdict == Some(Verdict::Healthy) && old.epoch == new.epoch;
         prop_assert!(!old.latched || new.latched || redeclared || (reset && was_healthy), "{name}: {old:?} -> {new:?} by {command:?}");
         let said = matches!(command, Command::Interlock(InterlockCommand::Report { .. }));
@@ -22,7 +22,7 @@ pub(crate) fn check_interlocks(before: &Dump, command: &Command, reply: Option<&
         prop_assert!(bounded, "{name}: {new:?}");
         check_trip(name, new, machine)?;
     }
-    if let (Command::SubmitSetpoint(request), Some(Reply::Command(record))) = (command, reply) {
+    if let (Some(Deed::Setpoint(request)), Some(Reply::Command(record))) = (command.deed(), reply) {
         let is_fresh = before.commands.iter().all(|earlier| earlier.id != record.id);
         let tag = machine.site().tag(&request.tag).filter(|_| is_fresh && record.state() == CommandState::Committed);
         let driven = tag.zip(record.accepted.as_ref()).is_some_and(|((_, spec), accepted)| !spec.is_safe(accepted));

@@ -7,9 +7,7 @@ mod tenure;
 
 use control::check_control;
 use interlocks::check_interlocks;
-use labkeeper_machine::{
-    AlarmCommand, Applied, AuthorityCommand, Command, CommandRecord, Dump, Effect, Machine, OperateCommand, Ownership,
-};
+use labkeeper_machine::{Applied, Command, CommandRecord, ControlDeed, Deed, Dump, Effect, Machine, Origin, Ownership};
 use operate::check_operate;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -20,19 +18,14 @@ pub(crate) fn text(thing: &impl std::fmt::Debug) -> String {
     format!("{thing:?}")
 }
 
+/// Who asks for what, unless it is a node's own command.
+fn wished(command: &Command) -> Option<(&Origin, &Deed)> {
+    if let Command::Wish(wish) = command { Some((&wish.origin, &wish.deed)) } else { None }
+}
+
 /// A refusal leaves nothing behind but an entry of the audit, if a person had asked.
 fn check_refusal_noted(before: &Dump, after: &Dump, command: &Command, applied: &Applied) -> Result<(), TestCaseError> {
-    let by_person = matches!(
-        command,
-        Command::RemoveNode { .. }
-            | Command::ApplySite { .. }
-            | Command::SubmitSetpoint(_)
-            | Command::SetDraining { .. }
-            | Command::ReleaseHold { .. }
-            | Command::Authority(AuthorityCommand::Take { .. } | AuthorityCommand::Break { .. })
-            | Command::Operate(OperateCommand::Steer { .. } | OperateCommand::Select(_))
-            | Command::Alarm(AlarmCommand::Acknowledge { .. } | AlarmCommand::Shelve { .. })
-    );
+    let by_person = command.deed().is_some_and(|deed| !matches!(deed, Deed::Control(_, ControlDeed::Renew)));
     let code = applied.reply.as_ref().err().map(|rejection| rejection.code);
     let added = after.audit_next.saturating_sub(before.audit_next);
     prop_assert!(added <= 1 && (added == 1 || !by_person || before.site_id.is_none()), "{command:?}: {added} entries");
@@ -43,17 +36,18 @@ fn check_refusal_noted(before: &Dump, after: &Dump, command: &Command, applied: 
 
 /// What one entry may do to the state. A deed under an id does what it would do without one; but if it was done before, nothing.
 pub(crate) fn check_step(before: &Dump, command: &Command, applied: &Applied, machine: &Machine) -> Result<(), TestCaseError> {
-    let Command::Once { id, deed } = command else {
+    let Some((origin @ Origin { id: Some(id), .. }, deed)) = wished(command) else {
         prop_assert_eq!(text(&before.deeds), text(machine.deeds()), "only deeds under an id are remembered");
         return check_deed(before, command, applied, machine);
     };
+    let Command::Wish(plain) = deed.clone().of(Origin { id: None, ..origin.clone() }) else { unreachable!("a deed is wished") };
     let Some(done) = before.deeds.get(id) else {
         let remembered = machine.deeds().get(id);
-        prop_assert_eq!(remembered, applied.reply.is_ok().then_some(&**deed));
-        return check_deed(before, deed, applied, machine);
+        prop_assert_eq!(remembered, applied.reply.is_ok().then_some(&*plain));
+        return check_deed(before, command, applied, machine);
     };
     let after = machine.dump();
-    prop_assert_eq!(applied.reply.is_ok(), done == &**deed, "{:?}", applied.reply);
+    prop_assert_eq!(applied.reply.is_ok(), done == &*plain, "{:?}", applied.reply);
     prop_assert_eq!(&applied.effects, &vec![]);
     let only_passed =
         Dump { applied: after.applied, time: after.time, term: after.term, commands: after.commands.clone(), ..before.clone() };

@@ -1,6 +1,7 @@
 //! What one entry may do to ramps and selections.
 
-use labkeeper_machine::{Applied, Command, Dump, Machine, OperateCommand, RampProgress, RampState, Reply, Steer};
+use super::wished;
+use labkeeper_machine::{Applied, Command, Deed, Dump, Machine, OperateCommand, RampProgress, RampState, Reply, Steer};
 use labkeeper_model::{CommandState, ErrorCode};
 use proptest::prelude::*;
 
@@ -10,8 +11,7 @@ pub(crate) fn check_operate(before: &Dump, command: &Command, applied: &Applied,
     let after = machine.dump();
     for (tag, ramp) in &after.operate.ramps {
         let former = before.operate.ramps.get(tag).filter(|former| former.command == ramp.command && former.revision == ramp.revision);
-        let is_steered =
-            matches!(command, Command::Operate(OperateCommand::Steer { tag: steered, .. }) if steered == tag) && applied.reply.is_ok();
+        let is_steered = matches!(command.deed(), Some(Deed::Steer { tag: steered, .. }) if steered == tag) && applied.reply.is_ok();
         let is_stopped = matches!(command, Command::Operate(OperateCommand::ReportRamp { progress: RampProgress::Stopped(_), .. }));
         let same = former.map_or(RampState::Ramping, |former| former.state) == ramp.state;
         let done = ramp.state == RampState::Done && matches!(command, Command::ReportCommands { .. });
@@ -27,7 +27,7 @@ pub(crate) fn check_operate(before: &Dump, command: &Command, applied: &Applied,
 
 /// To hold and to stop is refused only where there is nothing to hold or to stop.
 fn check_ungated(command: &Command, applied: &Applied) -> Result<(), TestCaseError> {
-    if let (Command::Operate(OperateCommand::Steer { how: Steer::Hold | Steer::Stop, .. }), Err(refused)) = (command, &applied.reply) {
+    if let (Some(Deed::Steer { how: Steer::Hold | Steer::Stop, .. }), Err(refused)) = (command.deed(), &applied.reply) {
         let allowed = [ErrorCode::NoRamp, ErrorCode::UnknownTag, ErrorCode::BadRequest, ErrorCode::NotInitialised];
         prop_assert!(allowed.contains(&refused.code), "{refused}");
     }
@@ -36,9 +36,9 @@ fn check_ungated(command: &Command, applied: &Applied) -> Result<(), TestCaseErr
 
 /// What is selected first is committed only with a selection of its own that still holds.
 fn check_selected(before: &Dump, command: &Command, applied: &Applied, machine: &Machine) -> Result<(), TestCaseError> {
-    let asked = match command {
-        Command::SubmitSetpoint(request) => Some((request.id, &request.actor)),
-        Command::Operate(OperateCommand::SubmitAction(request)) => Some((request.id, &request.actor)),
+    let asked = match wished(command) {
+        Some((origin, Deed::Setpoint(request))) => Some((request.id, &origin.actor)),
+        Some((origin, Deed::Action(request))) => Some((request.id, &origin.actor)),
         _ => None,
     };
     let (Some((id, actor)), Ok(Reply::Command(record))) = (asked, &applied.reply) else { return Ok(()) };

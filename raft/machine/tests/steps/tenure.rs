@@ -1,6 +1,6 @@
 //! What one entry may do to sessions, ownerships and held tags.
 
-use labkeeper_machine::{Applied, Command, Dump, Ownership, Reply, Session};
+use labkeeper_machine::{Applied, Command, Deed, Dump, Ownership, Reply, Session};
 use labkeeper_model::{CommandState, NodeId, SessionId};
 use proptest::prelude::*;
 
@@ -15,7 +15,7 @@ pub(crate) fn check_tenure(before: &Dump, command: &Command, applied: &Applied, 
         }
     }
     check_sessions(before, command, applied, after)?;
-    if let (Command::SubmitSetpoint(request), Ok(Reply::Command(record))) = (command, &applied.reply) {
+    if let (Some(Deed::Setpoint(request)), Ok(Reply::Command(record))) = (command.deed(), &applied.reply) {
         let is_fresh = before.commands.iter().all(|earlier| earlier.id != record.id);
         let committed = is_fresh && record.state() == CommandState::Committed;
         prop_assert!(!committed || !before.holds.contains_key(&request.tag), "{} is held", request.tag);

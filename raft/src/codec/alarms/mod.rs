@@ -6,6 +6,7 @@ pub(super) use state::{priority_from_wire, priority_to_wire, state_from_wire, st
 
 use labkeeper_alarm::Word;
 use labkeeper_machine::alarms::{AlarmCommand, ConditionWord};
+use labkeeper_machine::{AlarmDeed, Command, Deed, Origin};
 use labkeeper_model::{AlarmId, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required, value_opt};
 use labkeeper_proto::v1;
@@ -13,11 +14,6 @@ use labkeeper_proto::v1::alarm_command_record::Kind;
 use labkeeper_proto::v1::condition_word_record::Word as Wire;
 
 pub(super) fn command_to_wire(command: &AlarmCommand) -> v1::AlarmCommandRecord {
-    let deed = |alarm: &AlarmId, actor: &str, reason: &str| v1::AlarmDeed {
-        alarm: alarm.to_string(),
-        actor: actor.to_owned(),
-        reason: reason.to_owned(),
-    };
     let kind = match command {
         AlarmCommand::Report { node, segment, epoch, words } => Kind::Report(v1::ReportConditions {
             node_id: *node,
@@ -33,54 +29,51 @@ pub(super) fn command_to_wire(command: &AlarmCommand) -> v1::AlarmCommandRecord 
             };
             Kind::ReportSystem(v1::ReportSystem { node_id: *node, session_id: *session, words: words.iter().map(word).collect() })
         }
-        AlarmCommand::Acknowledge { alarm, occurrence, actor, comment } => Kind::Acknowledge(v1::AcknowledgeAlarm {
-            alarm: alarm.to_string(),
-            occurrence: *occurrence,
-            actor: actor.clone(),
-            comment: comment.clone(),
-        }),
-        AlarmCommand::Shelve { alarm, until, actor, reason } => Kind::Shelve(v1::ShelveAlarm {
-            alarm: alarm.to_string(),
-            until_unix_ns: until.map(|until| until.0),
-            actor: actor.clone(),
-            reason: reason.clone(),
-        }),
-        AlarmCommand::Unshelve { alarm, actor, reason } => Kind::Unshelve(deed(alarm, actor, reason)),
-        AlarmCommand::OutOfService { alarm, actor, reason } => Kind::OutOfService(deed(alarm, actor, reason)),
-        AlarmCommand::ReturnToService { alarm, actor, reason } => Kind::ReturnToService(deed(alarm, actor, reason)),
-        AlarmCommand::Reset { alarm, actor, reason } => Kind::Reset(deed(alarm, actor, reason)),
-        AlarmCommand::Comment { alarm, actor, text } => Kind::Comment(deed(alarm, actor, text)),
     };
     v1::AlarmCommandRecord { kind: Some(kind) }
 }
 
-pub(super) fn command_from_wire(record: v1::AlarmCommandRecord) -> Result<AlarmCommand, ConvertError> {
-    let deed = |deed: v1::AlarmDeed| Ok::<_, ConvertError>((alarm_id("alarm.deed.alarm", &deed.alarm)?, deed.actor, deed.reason));
+pub(super) fn deed_to_wire(alarm: String, deed: AlarmDeed, actor: String, reason: String) -> v1::AlarmCommandRecord {
+    let kind = match deed {
+        AlarmDeed::Acknowledge { occurrence } => Kind::Acknowledge(v1::AcknowledgeAlarm { alarm, occurrence, actor, comment: reason }),
+        AlarmDeed::Shelve { until } => Kind::Shelve(v1::ShelveAlarm { alarm, until_unix_ns: until.map(|until| until.0), actor, reason }),
+        AlarmDeed::Unshelve => Kind::Unshelve(v1::AlarmDeed { alarm, actor, reason }),
+        AlarmDeed::OutOfService => Kind::OutOfService(v1::AlarmDeed { alarm, actor, reason }),
+        AlarmDeed::ReturnToService => Kind::ReturnToService(v1::AlarmDeed { alarm, actor, reason }),
+        AlarmDeed::Reset => Kind::Reset(v1::AlarmDeed { alarm, actor, reason }),
+        AlarmDeed::Comment => Kind::Comment(v1::AlarmDeed { alarm, actor, reason }),
+    };
+    v1::AlarmCommandRecord { kind: Some(kind) }
+}
+
+pub(super) fn command_from_wire(record: v1::AlarmCommandRecord) -> Result<Command, ConvertError> {
+    let plain = |deed, record: v1::AlarmDeed| {
+        alarm_id("alarm.deed.alarm", &record.alarm).map(|alarm| Deed::Alarm(alarm, deed).of(Origin::new(record.actor, record.reason)))
+    };
     Ok(match required("alarm.kind", record.kind)? {
-        Kind::Report(report) => AlarmCommand::Report {
+        Kind::Report(report) => Command::Alarm(AlarmCommand::Report {
             node: report.node_id,
             segment: report.segment,
             epoch: report.epoch,
             words: report.words.into_iter().map(word_from_wire).collect::<Result<_, _>>()?,
-        },
+        }),
         Kind::ReportSystem(report) => {
             let word = |word: v1::SystemWord| Ok((alarm_id("report_system.words.alarm", &word.alarm)?, word.active, word.text));
             let words = report.words.into_iter().map(word).collect::<Result<_, ConvertError>>()?;
-            AlarmCommand::ReportSystem { node: report.node_id, session: report.session_id, words }
+            Command::Alarm(AlarmCommand::ReportSystem { node: report.node_id, session: report.session_id, words })
         }
         Kind::Acknowledge(v1::AcknowledgeAlarm { alarm, occurrence, actor, comment }) => {
-            AlarmCommand::Acknowledge { alarm: alarm_id("acknowledge.alarm", &alarm)?, occurrence, actor, comment }
+            Deed::Alarm(alarm_id("acknowledge.alarm", &alarm)?, AlarmDeed::Acknowledge { occurrence }).of(Origin::new(actor, comment))
         }
         Kind::Shelve(v1::ShelveAlarm { alarm, until_unix_ns, actor, reason }) => {
-            AlarmCommand::Shelve { alarm: alarm_id("shelve.alarm", &alarm)?, until: until_unix_ns.map(Timestamp), actor, reason }
+            Deed::Alarm(alarm_id("shelve.alarm", &alarm)?, AlarmDeed::Shelve { until: until_unix_ns.map(Timestamp) })
+                .of(Origin::new(actor, reason))
         }
-        Kind::Unshelve(record) => deed(record).map(|(alarm, actor, reason)| AlarmCommand::Unshelve { alarm, actor, reason })?,
-        Kind::OutOfService(record) => deed(record).map(|(alarm, actor, reason)| AlarmCommand::OutOfService { alarm, actor, reason })?,
-        Kind::ReturnToService(record) => {
-            deed(record).map(|(alarm, actor, reason)| AlarmCommand::ReturnToService { alarm, actor, reason })?
-        }
-        Kind::Reset(record) => deed(record).map(|(alarm, actor, reason)| AlarmCommand::Reset { alarm, actor, reason })?,
-        Kind::Comment(record) => deed(record).map(|(alarm, actor, text)| AlarmCommand::Comment { alarm, actor, text })?,
+        Kind::Unshelve(record) => plain(AlarmDeed::Unshelve, record)?,
+        Kind::OutOfService(record) => plain(AlarmDeed::OutOfService, record)?,
+        Kind::ReturnToService(record) => plain(AlarmDeed::ReturnToService, record)?,
+        Kind::Reset(record) => plain(AlarmDeed::Reset, record)?,
+        Kind::Comment(record) => plain(AlarmDeed::Comment, record)?,
     })
 }
 

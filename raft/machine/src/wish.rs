@@ -1,0 +1,178 @@
+//! What people and their programs ask for, apart from what nodes say by themselves: a deed, and where it comes from.
+
+use crate::Machine;
+use crate::alarms::AlarmDeed;
+use crate::authority::ControlDeed;
+use crate::command::{Command, SetpointRequest};
+use crate::interlocks::InterlockDeed;
+use crate::level::Level;
+use crate::operate::{ActionRequest, SelectionRequest, Steer};
+use crate::reply::{Effect, Rejection, Reply};
+use labkeeper_model::site::SiteSpec;
+use labkeeper_model::{AlarmId, CommandId, Name, NodeId, Scope, TagPath};
+use std::collections::BTreeSet;
+
+/// A deed as somebody asks for it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Wish {
+    /// Who asks, and why.
+    pub origin: Origin,
+    /// For what.
+    pub deed: Deed,
+}
+
+/// Who asks for a deed, and why. What a deed makes no use of is not stored with it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    /// Under which it is done [once](crate::once), however often it is sent.
+    pub id: Option<CommandId>,
+    /// Who.
+    pub actor: String,
+    /// Through which program: control and selections belong to one.
+    pub client: String,
+    /// Why; of an acknowledgement or a comment, the remark.
+    pub reason: String,
+}
+
+impl Origin {
+    /// Somebody, for a reason.
+    pub fn new(actor: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self { actor: actor.into(), reason: reason.into(), ..Self::default() }
+    }
+
+    /// The same through a program.
+    #[must_use]
+    pub fn through(self, client: impl Into<String>) -> Self {
+        Self { client: client.into(), ..self }
+    }
+}
+
+/// Everything that people and their programs can do to a site.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Deed {
+    /// Sets a setpoint.
+    Setpoint(SetpointRequest),
+    /// Has an action carried out, at most once.
+    Action(ActionRequest),
+    /// Withdraws a command that nobody has begun.
+    Cancel {
+        /// Which command.
+        id: CommandId,
+    },
+    /// Holds a ramp, lets it go on, or stops it.
+    Steer {
+        /// Whose ramp.
+        tag: TagPath,
+        /// What is wanted.
+        how: Steer,
+    },
+    /// Says what is to be written, before the command that writes it.
+    Select(SelectionRequest),
+    /// Gives a selection up.
+    Deselect {
+        /// The id under which it was made.
+        id: CommandId,
+        /// Which tag.
+        tag: TagPath,
+    },
+    /// Confirms that a tag may be written again.
+    ReleaseHold {
+        /// Which tag.
+        tag: TagPath,
+    },
+    /// About an alarm.
+    Alarm(AlarmId, AlarmDeed),
+    /// About the control of devices.
+    Control(Scope, ControlDeed),
+    /// About an interlock.
+    Interlock(Name, InterlockDeed),
+    /// Tries whether a route reaches anybody.
+    TestRoute {
+        /// Which route.
+        route: Name,
+    },
+    /// Puts a declaration in force as a whole, or refuses it as a whole.
+    ApplySite {
+        /// The declaration.
+        site: SiteSpec,
+        /// Refuse unless this version is in force.
+        expected_version: Option<u64>,
+    },
+    /// Hands a node's segments over as planned and gives it no others, or ends that.
+    SetDraining {
+        /// The node.
+        node: NodeId,
+        /// Whether to drain it.
+        draining: bool,
+    },
+    /// Removes a node for good.
+    RemoveNode {
+        /// Its number.
+        id: NodeId,
+    },
+    /// Raises the site's level.
+    RaiseLevel {
+        /// To which.
+        level: Level,
+        /// The nodes that have said that they know it.
+        members: BTreeSet<NodeId>,
+    },
+}
+
+impl Deed {
+    /// The command by which somebody asks for it.
+    #[must_use]
+    pub fn of(self, origin: Origin) -> Command {
+        Command::Wish(Box::new(Wish { origin, deed: self }))
+    }
+}
+
+impl Command {
+    /// The same, to be done [once](crate::once) under an id. What nodes say stays as it is.
+    #[must_use]
+    pub fn once(mut self, id: CommandId) -> Self {
+        if let Self::Wish(wish) = &mut self {
+            wish.origin.id = Some(id);
+        }
+        self
+    }
+
+    /// What is asked for, unless it is a node's own.
+    #[must_use]
+    pub fn deed(&self) -> Option<&Deed> {
+        if let Self::Wish(wish) = self { Some(&wish.deed) } else { None }
+    }
+}
+
+impl Machine {
+    /// Does what is wished, or notes why not.
+    pub(crate) fn answer(&mut self, wish: Wish, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        let attempt = crate::audit::Attempt::at(&wish);
+        let reply = self.once(wish, effects);
+        if let (Some(attempt), Err(rejection)) = (&attempt, &reply) {
+            self.note_attempt(attempt, rejection);
+        }
+        reply
+    }
+
+    pub(crate) fn carry_out(&mut self, Wish { origin, deed }: Wish, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        let Origin { actor, reason, .. } = &origin;
+        match deed {
+            Deed::Setpoint(request) => self.submit_setpoint(request, origin, effects),
+            Deed::Action(request) => self.submit_action(request, origin, effects),
+            Deed::Cancel { id } => self.cancel(&id, actor, reason, effects),
+            Deed::Steer { tag, how } => self.steer(&tag, how, (actor, reason), effects),
+            Deed::Select(request) => self.select(request, origin, effects),
+            Deed::Deselect { id, tag } => self.deselect(&id, &tag, actor, effects),
+            Deed::ReleaseHold { tag } => self.release_hold(&tag, actor, reason, effects),
+            Deed::Alarm(alarm, deed) => self.alarm_deed(&alarm, deed, origin, effects),
+            Deed::Control(scope, deed) => self.control_deed(scope, deed, origin, effects),
+            Deed::Interlock(interlock, deed) => self.interlock_deed(&interlock, deed, &origin, effects),
+            Deed::TestRoute { route } => self.test_route(&route, actor, reason),
+            Deed::ApplySite { site, expected_version } => self.apply_site(site, expected_version, actor, reason, effects),
+            Deed::SetDraining { node, draining } => self.set_draining(node, draining, actor, reason, effects),
+            Deed::RemoveNode { id } => self.remove_node(id, actor, effects),
+            Deed::RaiseLevel { level, members } => self.raise_level(level, &members, actor, effects),
+        }
+    }
+}
