@@ -16,7 +16,7 @@ IDLE := --config 'target."cfg(unix)".runner = ["chrt", "--idle", "0"]'
 ALLOCATE := GLIBC_TUNABLES=glibc.malloc.tcache_count=2000
 # The names of the integration tests below some directories.
 tests_of = $(foreach dir,$(1),$(basename $(notdir $(wildcard $(dir)/tests/*.rs))) $(notdir $(patsubst %/main.rs,%,$(wildcard $(dir)/tests/*/main.rs))))
-UI_SOURCES := $(shell find ui proto/labkeeper -type f -not -path '*/node_modules/*' -not -path 'ui/dist/*' -not -path 'ui/src/gen/*' -not -name '*.rs')
+UI_SOURCES := $(shell find ui proto/labkeeper proto/rights.json -type f -not -path '*/node_modules/*' -not -path 'ui/dist/*' -not -path 'ui/src/gen/*' -not -name '*.rs')
 RULES := architecture tidy
 RAFT := $(call tests_of,raft)
 UNIT := $(sort $(call tests_of,proto/model proto proto/expression raft/alarm raft/machine drivers drivers/supervision ui node node/config node/ownership node/detect))
@@ -124,7 +124,7 @@ chaos: build ## bad days by chance, at 20,000 samples a second: make chaos ROUND
 	@$(STEP) "build, optimised" cargo build --release -p labkeeper
 	@$(STEP) "chaos, $(ROUNDS) days" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_RATE=$(RATE) LABKEEPER_ROUNDS=$(ROUNDS) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- chaos:: --nocapture
 
-bench: ## setpoints per second and failover beside etcd, writes beside EPICS, a burst of alarms, live values to many beside NATS, a day beside VictoriaMetrics, InfluxDB and DuckDB, a week beside DuckDB, control with and without a history, polling beside libmodbus and pymodbus, supervision beside Erlang; rewrites docs/benchmarks.md
+bench: ## setpoints per second and failover beside etcd, a closed site beside an open one, writes beside EPICS, a burst of alarms, live values to many beside NATS, a day beside VictoriaMetrics, InfluxDB and DuckDB, a week beside DuckDB, control with and without a history, polling beside libmodbus and pymodbus, supervision beside Erlang; rewrites docs/benchmarks.md
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server
 	@$(STEP) "VictoriaMetrics" scripts/setup-server.sh victoria-metrics victoria-metrics
 	@$(STEP) "libmodbus" scripts/setup-libmodbus.sh
@@ -136,6 +136,7 @@ bench: ## setpoints per second and failover beside etcd, writes beside EPICS, a 
 	@$(STEP) "build, optimised" cargo build --release -p labkeeper -p labkeeper-benches
 	@$(STEP) "setpoints" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench setpoints --write docs/benchmarks.md
 	@$(STEP) "failover" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench failover --write docs/benchmarks.md
+	@$(STEP) "closed" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench closed --write docs/benchmarks.md
 	@$(STEP) "writes" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench writes --write docs/benchmarks.md
 	@$(STEP) "alarms" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench alarms --write docs/benchmarks.md
 	@$(STEP) "history" target/release/labkeeper-bench history --write docs/benchmarks.md

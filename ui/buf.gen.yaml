@@ -5,6 +5,7 @@ inputs:
   - directory: ../proto
     # What clients speak. The others are between nodes and on disks.
     paths:
+      - ../proto/labkeeper/v1/access.proto
       - ../proto/labkeeper/v1/alarm.proto
       - ../proto/labkeeper/v1/audit.proto
       - ../proto/labkeeper/v1/cluster.proto
@@ -19,8 +20,10 @@ inputs:
       - ../proto/labkeeper/v1/tag.proto
       - ../proto/labkeeper/v1/tree.proto
       - ../proto/labkeeper/v1/value.proto
-    # What the page never says or hears, as only clients of gRPC do: each message costs it some 60 bytes.
+    # What the page never says or hears, or skips in what it hears: each message costs it some 60 bytes.
+    # The value of a map cannot be left out.
     exclude_types:
+      - labkeeper.v1.AccessService
       - labkeeper.v1.AlarmService
       - labkeeper.v1.ApplySiteRequest
       - labkeeper.v1.ApplySiteResponse
@@ -31,9 +34,13 @@ inputs:
       - labkeeper.v1.CommandService
       - labkeeper.v1.ControlService
       - labkeeper.v1.DefeatInterlockRequest
+      - labkeeper.v1.DeviceHeartbeat
       - labkeeper.v1.ExplainTagRequest
       - labkeeper.v1.ExportHistoryRequest
       - labkeeper.v1.ExportHistoryResponse
+      - labkeeper.v1.FormerName
+      - labkeeper.v1.GetAccessStatusRequest
+      - labkeeper.v1.GetAccessStatusResponse
       - labkeeper.v1.GetClusterStatusRequest
       - labkeeper.v1.GetCommandRequest
       - labkeeper.v1.GetSiteRequest
@@ -43,38 +50,62 @@ inputs:
       - labkeeper.v1.HistoryService
       - labkeeper.v1.HistorySilence
       - labkeeper.v1.HistorySink
+      - labkeeper.v1.Hours
       - labkeeper.v1.IngestHistoryRequest
       - labkeeper.v1.IngestHistoryResponse
       - labkeeper.v1.InitClusterRequest
       - labkeeper.v1.InitClusterResponse
       - labkeeper.v1.InterlockService
+      - labkeeper.v1.InvalidCodes
+      - labkeeper.v1.IssueTicketRequest
       - labkeeper.v1.JoinClusterRequest
       - labkeeper.v1.JoinClusterResponse
       - labkeeper.v1.LeaveClusterRequest
       - labkeeper.v1.LeaveClusterResponse
+      - labkeeper.v1.LineExchange
+      - labkeeper.v1.LineOptions
       - labkeeper.v1.ListAlarmJournalRequest
       - labkeeper.v1.ListAlarmsRequest
       - labkeeper.v1.ListAuditRequest
       - labkeeper.v1.ListCommandsRequest
       - labkeeper.v1.ListControlRequest
       - labkeeper.v1.ListInterlocksRequest
+      - labkeeper.v1.ListPeopleRequest
+      - labkeeper.v1.ListSecretsRequest
+      - labkeeper.v1.ListSecretsResponse
+      - labkeeper.v1.ListTokensRequest
+      - labkeeper.v1.LogoutRequest
+      - labkeeper.v1.Mail
+      - labkeeper.v1.ModbusOptions
+      - labkeeper.v1.MqttOnline
+      - labkeeper.v1.MqttOptions
       - labkeeper.v1.PlanSiteRequest
       - labkeeper.v1.PlanSiteResponse
       - labkeeper.v1.QueryHistoryRequest
+      - labkeeper.v1.Question
       - labkeeper.v1.RaiseLevelRequest
       - labkeeper.v1.RaiseLevelResponse
+      - labkeeper.v1.Recording
+      - labkeeper.v1.RemoveSecretRequest
       - labkeeper.v1.RenewControlRequest
       - labkeeper.v1.RestoreInterlockRequest
+      - labkeeper.v1.SetAccessRequest
+      - labkeeper.v1.SetSecretRequest
       - labkeeper.v1.SiteProblem
       - labkeeper.v1.SiteService
+      - labkeeper.v1.Stranger
       - labkeeper.v1.TagSample
       - labkeeper.v1.TagService
+      - labkeeper.v1.Topic
+      - labkeeper.v1.TopicReply
       - labkeeper.v1.TreeService
       - labkeeper.v1.WatchAlarmsRequest
       - labkeeper.v1.WatchTagsRequest
       - labkeeper.v1.WatchTagsResponse
       - labkeeper.v1.WatchTreeRequest
       - labkeeper.v1.WatchTreeResponse
+      - labkeeper.v1.WhoAmIRequest
+      - labkeeper.v1.WordOrder
 plugins:
   # JavaScript beside its declarations, so that the mock server (plain Node) imports the same files as the page.
   - local: protoc-gen-es

@@ -1,14 +1,15 @@
 // How the page is bundled: one script, no lazy chunks, because a chunk that is asked of a dead node cannot load.
 import { svelte } from '@sveltejs/vite-plugin-svelte';
 import { defineConfig } from 'vitest/config';
+import { templates } from './scripts/templates.ts';
 import { unused } from './scripts/unused.ts';
-import { outlines } from './src/contract/plugin.ts';
+import { outlines, rights } from './src/contract/plugin.ts';
 
 // `npm run dev` shows the page with its code reloaded while the mock (`npm run dev:mock`) answers for the cluster.
 const MOCK = 'http://127.0.0.1:7780';
 
 export default defineConfig({
-  plugins: [svelte(), outlines, unused()],
+  plugins: [svelte(), outlines, rights, templates, unused()],
   // What the page refers to is found beside it, also below a path of a reverse proxy: all its addresses are one step deep (`view/route.ts`).
   base: './',
   build: {

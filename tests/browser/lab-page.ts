@@ -1,6 +1,7 @@
 // The page in the words of somebody who looks at it.
 
 import { test as base, expect, type Locator, type Page } from '@playwright/test';
+import { readFile } from 'node:fs/promises';
 
 export { expect };
 
@@ -57,6 +58,12 @@ export class LabPage {
     const tab = this.page.getByRole('navigation', { name: 'Pages' }).locator('a').filter({ hasText: title });
     await this.page.keyboard.press(/\d/.exec((await tab.textContent()) ?? '')?.[0] ?? '');
     await expect(this.page.getByRole('heading', { level: 1 }).first()).toHaveText(title);
+  }
+
+  /** The file that a button saves. */
+  async saved(name: string): Promise<string> {
+    const [file] = await Promise.all([this.page.waitForEvent('download'), this.page.getByRole('button', { name, exact: true }).click()]);
+    return readFile(await file.path(), 'utf8');
   }
 
   async filter(text: string): Promise<void> {

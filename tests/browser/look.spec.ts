@@ -1,29 +1,12 @@
 // The page is usable by everybody, in both themes and on small screens.
 
-import { readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import type { Locator } from '@playwright/test';
+import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
 import { hasStage, nodeUrls, WRITABLE_TAG } from './nodes';
 
 /** Tags that read and were set to −115.5 and 45 000; nodes that somebody else has started may have none. */
 const LONG_FIGURES = hasStage ? ['magnet/magnet-1/current', 'vacuum/stand-1/turbo_speed'] : [WRITABLE_TAG];
-const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-
-interface Violation {
-  id: string;
-  nodes: { html: string }[];
-}
-
-/** What axe-core has against the page as it is. */
-async function violations(lab: LabPage): Promise<string[]> {
-  await lab.page.evaluate(AXE);
-  const found = await lab.page.evaluate(async () => {
-    const { axe } = globalThis as unknown as { axe: { run(): Promise<{ violations: Violation[] }> } };
-    return (await axe.run()).violations;
-  });
-  return found.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' ')}`);
-}
 
 for (const colorScheme of ['light', 'dark'] as const) {
   test(`nothing bars anybody, ${colorScheme}`, async ({ lab }) => {

@@ -16,6 +16,10 @@ export const isLong = process.env['LABKEEPER_LONG'] === '1';
 /** A tag whose setpoint may be moved within its limits, and that reads back what was written. */
 export const WRITABLE_TAG = process.env['LABKEEPER_WRITABLE_TAG'] ?? 'cryo/chiller-1/temperature_setpoint';
 
+/** What an admin of a closed site shows. */
+const TOKEN = process.env['LABKEEPER_TOKEN'];
+const headers = TOKEN ? { authorization: `Bearer ${TOKEN}` } : {};
+
 export interface Cluster {
   leader: string;
   term: string;
@@ -64,7 +68,7 @@ export async function ask<T>(path: string): Promise<T> {
   let last: unknown;
   for (const url of nodeUrls()) {
     try {
-      const response = await fetch(url + path, { signal: AbortSignal.timeout(ANSWER_MS_MAX) });
+      const response = await fetch(url + path, { headers, signal: AbortSignal.timeout(ANSWER_MS_MAX) });
       if (response.ok) return (await response.json()) as T;
       last = `${url}: HTTP ${response.status}`;
     } catch (error) {
@@ -84,7 +88,9 @@ export async function restore(): Promise<void> {
     // A test may have failed before it ended what it had begun.
     for (const { name, draining } of (await cluster()).nodes)
       if (draining) await post('cluster/undrain', { node: name, reason: 'the next test' });
-    const told = await Promise.all(nodeUrls().map(async (url) => (await (await fetch(`${url}/api/v1/cluster`)).json()) as Cluster));
+    const told = await Promise.all(
+      nodeUrls().map(async (url) => (await (await fetch(`${url}/api/v1/cluster`, { headers })).json()) as Cluster),
+    );
     expect(new Set(told.map(({ leader, term }) => `${leader} in term ${term}`)).size, 'leaders').toBe(1);
     const [nodes, segments] = [told.flatMap((each) => each.nodes), told.flatMap((each) => each.segments)];
     // A node that has just started still tells how it was before, and the others do until its lease is over.
@@ -113,7 +119,7 @@ export async function calm(): Promise<void> {
 /** Asks the site to do something, beside the page. */
 export async function post(path: string, request: object): Promise<void> {
   const body = JSON.stringify({ ...request, actor: 'test' });
-  const answer = await fetch(`${nodeUrls()[0]}/api/v1/${path}`, { method: 'POST', body });
+  const answer = await fetch(`${nodeUrls()[0]}/api/v1/${path}`, { method: 'POST', headers, body });
   expect(answer.ok, `${path} ${body}: ${answer.status}`).toBe(true);
 }
 

@@ -9,7 +9,7 @@ const LOOKS_ON = ['page.spec.ts', 'setpoint.spec.ts', 'look.spec.ts'];
 /** What needs a quiet lab, and what leaves none: ten alarms within ten minutes are a flood, and it takes as long until that is over. */
 const [FIRST, LAST] = ['colours.spec.ts', 'flood.spec.ts'];
 /** What needs another site than the mock's. */
-const OTHERS = ['budgets.spec.ts', 'members.spec.ts'];
+const OTHERS = ['budgets.spec.ts', 'closed.spec.ts', 'members.spec.ts'];
 /** The file for which `tests/tests/browser` has started nodes. */
 const SPEC = process.env['LABKEEPER_SPEC'] ?? '';
 

@@ -12,8 +12,7 @@ const row = (lab: LabPage, name: string) => figures(lab).getByRole('row').filter
 
 /** The greatest value of the last hour, as the sheet has it that an operator can save. */
 async function greatest(lab: LabPage): Promise<number> {
-  const sheet = await lab.page.getByRole('link', { name: 'Save CSV' }).getAttribute('href');
-  const lines = (await (await fetch(sheet as string)).text()).trim().split('\n').slice(1);
+  const lines = (await lab.saved('Save CSV')).trim().split('\n').slice(1);
   expect(lines.length).toBeGreaterThan(1_000);
   return Math.max(...lines.map((line) => Number(line.split(',')[2])));
 }

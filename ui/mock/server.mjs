@@ -154,6 +154,7 @@ setInterval(() => {
 
 const answerOf = (schema, more) => toJson(schema, create(schema, more));
 const READ = {
+  '/api/v1/access/me': (node) => ({ node: node.name }),
   '/api/v1/alarms': (_, asked) =>
     answerOf(ListAlarmsResponseSchema, { alarms: alarms.list(asked.get('all') === 'true'), logIndex: cluster.index }),
   '/api/v1/alarms/journal': (_, asked) =>

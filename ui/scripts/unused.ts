@@ -26,6 +26,8 @@ const CUTS: Cut[] = [
   [protobuf('registry'), /^\s+(addExtensions|addService)\(.*\);$/gm, ''],
   [protobuf('registry'), /parseTextFormat\w+Value\(.*\)/g, 'undefined'],
   [protobuf('create|reflect/reflect|reflect/reflect-check'), /isWrapperDesc\([\w.]+\)|[\w.]+ == "google\.protobuf\.Struct"/g, 'false'],
+  // A browser that runs the page has BigInt.
+  [protobuf('proto-int64'), /const ok = typeof BigInt[^;]+;\s+if \(ok\)/, 'if (true)'],
 ];
 
 export function unused(): Plugin {

@@ -1,16 +1,37 @@
 // The browser as the page uses it. The only place that touches clocks, storage and sockets of the real world.
 
 import type { Socket, Surroundings } from './live/sockets';
+import { baseOf } from './view/route';
 
 const PEERS_KEY = 'peers';
 
 /** How long an address must last to be shown, in ms: a key that is held down repeats thirty times a second. */
 const ADDRESS_MS = 100;
 
+/** What a tab tells the others: which token it has, where an empty one asks for theirs; or with which it has logged out. */
+export interface Word {
+  has?: string;
+  left?: string;
+}
+
+/** What is this tab's own, and what it shares with the others of its origin. */
+export interface Tab {
+  /** The token that it had before a reload; empty for none. */
+  token(): string;
+  keep(token: string): void;
+  tell(word: Word): void;
+  listen(hear: (word: Word) => void): void;
+  /** The ticket that it was opened with, which is taken out of its address. */
+  takeTicket(): string | undefined;
+  /** Leaves this page for another. */
+  go(url: string): void;
+}
+
 /** What the page takes from the browser, beyond what its sockets take. */
 export interface Browser extends Surroundings {
   remembered: readonly string[];
   fetch: typeof fetch;
+  tab: Tab;
   /** What was kept in this browser under a name; undefined if nothing was. */
   recall(name: string): string | undefined;
   keep(name: string, value: string): void;
@@ -31,6 +52,7 @@ export function browserOf(window: Window & typeof globalThis): Browser {
     remembered: readPeers(),
     connect: (url) => new WebSocket(url) as Socket,
     fetch: window.fetch.bind(window),
+    tab: tabOf(window),
     address: () => window.location.href,
     show: addressBar(window.history),
     now: () => performance.now(),
@@ -45,6 +67,24 @@ export function browserOf(window: Window & typeof globalThis): Browser {
     recall: read,
     keep: write,
     remember: (urls) => write(PEERS_KEY, JSON.stringify(urls)),
+  };
+}
+
+function tabOf({ location, history }: Window): Tab {
+  // Two sites may stand below two paths of one proxy.
+  const name = `token ${baseOf(location.href)}`;
+  const others = new BroadcastChannel(name);
+  return {
+    token: () => read(name, 'sessionStorage') ?? '',
+    keep: (token) => write(name, token, 'sessionStorage'),
+    tell: (word) => others.postMessage(word),
+    listen: (hear) => (others.onmessage = ({ data }) => hear(data as Word)),
+    takeTicket() {
+      const [address, ticket] = location.href.split('#ticket=');
+      if (ticket) history.replaceState(null, '', address);
+      return ticket;
+    },
+    go: (url) => location.assign(url),
   };
 }
 
@@ -107,18 +147,20 @@ function readPeers(): string[] {
   }
 }
 
+type Store = 'localStorage' | 'sessionStorage';
+
 /** Storage may be forbidden; the page works without it. */
-function read(name: string): string | undefined {
+function read(name: string, store: Store = 'localStorage'): string | undefined {
   try {
-    return localStorage.getItem(`labkeeper.${name}`) ?? undefined;
+    return window[store].getItem(`labkeeper.${name}`) ?? undefined;
   } catch {
     return undefined;
   }
 }
 
-function write(name: string, value: string): void {
+function write(name: string, value: string, store: Store = 'localStorage'): void {
   try {
-    localStorage.setItem(`labkeeper.${name}`, value);
+    window[store].setItem(`labkeeper.${name}`, value);
   } catch {
     // See `read`.
   }

@@ -7,10 +7,13 @@ import './style.css';
 import App from './view/App.svelte';
 
 const page = new Page(browserOf(window));
+await page.access.enter();
 // Timers of a hidden page are slowed down, and a laptop's sleep stops them: these say that there is something to catch up with.
 document.addEventListener('visibilitychange', () => document.visibilityState === 'visible' && page.wake());
 for (const event of ['online', 'pageshow']) window.addEventListener(event, page.wake);
 window.addEventListener('popstate', page.address.follow);
+for (const event of ['pointerdown', 'keydown', 'wheel'])
+  window.addEventListener(event, page.access.touch, { capture: true, passive: true });
 page.start();
 
 const target = document.getElementById('app');

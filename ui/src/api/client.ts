@@ -39,6 +39,8 @@ import {
 } from '../gen/labkeeper/v1/tree_pb.js';
 import { COMMIT_MS_MAX } from '../command/deed';
 import type { Span } from '../data/series';
+import { siteOf } from '../data/undeclared';
+import { Door } from './door';
 import { Hands } from './hands';
 import { type Call, type Caller, callAny, Refusal } from './nodes';
 
@@ -57,6 +59,8 @@ const MEMBERS_MS_MAX = 120_000;
 /** A node that reads the past from its files gets a ms for so many of them, up to a limit in ms. */
 const PAST_PER_MS = 10_000;
 const PAST_MS_MAX = 9_000;
+/** The same for a sheet, which has up to ten tags. */
+const SHEET_MS_MAX = 10 * PAST_MS_MAX;
 /** Commands in the list of recent ones. */
 export const RECENT_MAX = 50;
 
@@ -97,6 +101,7 @@ interface AuditChoice {
 
 export class Client {
   readonly hands = new Hands(this);
+  readonly door = new Door(this);
 
   constructor(private readonly caller: Caller) {}
 
@@ -124,7 +129,7 @@ export class Client {
   /** Has the demonstration that takes orders there kill the leader. It answers once a command has gone through. */
   killLeader = (demonstration: string) => {
     const call: Call = { method: 'POST', path: 'kill-leader', waitMs: OUTAGE_MS_MAX, isOnce: true };
-    return callAny({ ...this.caller, urls: () => [demonstration] }, call) as Promise<Outage>;
+    return callAny(this.caller, { ...call, at: demonstration, token: '' }) as Promise<Outage>;
   };
 
   /** What runs in a node. */
@@ -175,14 +180,14 @@ export class Client {
     return { read: await this.getHistory(tag, span, points), commanded: await commanded };
   };
 
-  /** Where a sheet of what was recorded is to be had. Negative times count back from now, and 0 is now. */
-  historySheet = (tags: readonly string[], { from, to }: Span, points: number) => {
+  /** A sheet of what was recorded. Negative times count back from now, and 0 is now. */
+  getSheet = (tags: readonly string[], { from, to }: Span, points: number) => {
     const asked = new URLSearchParams(tags.map((tag) => ['selector', tag]));
     for (const [name, value] of Object.entries({ from, to, points, format: 'csv' })) asked.set(name, String(value));
-    return `${this.caller.urls()[0]}/api/v1/history?${asked}`;
+    return callAny(this.caller, { method: 'GET', path: `api/v1/history?${asked}`, waitMs: SHEET_MS_MAX, isText: true }) as Promise<string>;
   };
 
-  getSite = () => this.get(GetSiteResponseSchema, 'api/v1/site');
+  getSite = () => (this.caller.access?.isRemote ? this.getTags([]).then(siteOf) : this.get(GetSiteResponseSchema, 'api/v1/site'));
 
   listAlarms = () => this.get(ListAlarmsResponseSchema, 'api/v1/alarms');
 
@@ -225,9 +230,9 @@ export class Client {
     answered: Desc,
     path: string,
     request: MessageInitShape<Request>,
-    more: Pick<Call, 'waitMs' | 'isOnce'> = { waitMs: COMMIT_MS_MAX },
+    more: Partial<Call> = {},
   ): Promise<MessageShape<Desc>> {
-    return this.call(answered, { method: 'POST', path, body: toJson(asked, create(asked, request)), ...more });
+    return this.call(answered, { method: 'POST', path, body: toJson(asked, create(asked, request)), waitMs: COMMIT_MS_MAX, ...more });
   }
 
   /** What has come of it stands in the cluster's status. */
@@ -235,7 +240,7 @@ export class Client {
     return callAny(this.caller, { method: 'POST', path: `api/v1/cluster/${deed}`, body, waitMs: MEMBERS_MS_MAX, isOnce: true });
   }
 
-  private async call<Desc extends DescMessage>(schema: Desc, call: Call): Promise<MessageShape<Desc>> {
+  async call<Desc extends DescMessage>(schema: Desc, call: Call): Promise<MessageShape<Desc>> {
     return fromJson(schema, (await callAny(this.caller, call)) as JsonValue, READ);
   }
 }

@@ -5,6 +5,8 @@ import { ConfirmHoldRequestSchema, ConfirmHoldResponseSchema } from '../gen/labk
 import {
   CancelCommandRequestSchema,
   CancelCommandResponseSchema,
+  CountersignSelectionRequestSchema,
+  CountersignSelectionResponseSchema,
   DeselectTagRequestSchema,
   DeselectTagResponseSchema,
   RunActionRequestSchema,
@@ -37,6 +39,7 @@ export class Hands {
   cancel = this.deed('commands/cancel', CancelCommandRequestSchema, CancelCommandResponseSchema);
   /** Says what is to be written by the command of the same id. */
   select = this.deed('commands/select', SelectTagRequestSchema, SelectTagResponseSchema);
+  countersign = this.deed('commands/countersign', CountersignSelectionRequestSchema, CountersignSelectionResponseSchema);
   deselect = this.deed('commands/deselect', DeselectTagRequestSchema, DeselectTagResponseSchema);
   /** Holds a ramp, lets it go on, or stops it. */
   steer = this.deed('commands/steer', SteerRampRequestSchema, SteerRampResponseSchema);
@@ -56,6 +59,6 @@ export class Hands {
     this.client.get(ExplainTagResponseSchema, `api/v1/explain?${new URLSearchParams({ tag, actor })}`);
 
   private deed<Asks extends DescMessage, Answers extends DescMessage>(path: string, asks: Asks, answers: Answers) {
-    return (request: MessageInitShape<Asks>) => this.client.post(asks, answers, `api/v1/${path}`, request);
+    return (request: MessageInitShape<Asks>, as?: { token: string }) => this.client.post(asks, answers, `api/v1/${path}`, request, as);
   }
 }

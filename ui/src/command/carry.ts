@@ -73,7 +73,9 @@ export async function carryThrough<Answer>(errand: Errand<Answer>, carrier: Carr
       // An answer that came at once, with nothing final in it, must not become a loop without a pause.
       pauseMs = PAUSE_MS_MIN;
     } catch (error) {
-      const over = errand.isOnce === true || (error instanceof Refusal && error.status < 500);
+      // A session that ends takes nothing back: what was handed over is followed again after the next login.
+      const isRefused = error instanceof Refusal && error.status < 500 && !(handedOver && error.status === 401);
+      const over = errand.isOnce === true || isRefused;
       report.trouble(errorOf(error), over);
       if (over) return;
       pauseMs = Math.min(PAUSE_MS_MAX, pauseMs * 2);

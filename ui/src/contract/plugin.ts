@@ -26,6 +26,17 @@ export const outlines: Plugin = {
   },
 };
 
+/** Of the table of rights, the page needs no routes, and no calls between nodes. */
+export const rights: Plugin = {
+  name: 'rights',
+  apply: 'build',
+  enforce: 'pre',
+  transform: {
+    filter: { id: /proto\/rights\.json$/ },
+    handler: (code) => JSON.stringify(JSON.parse(code), (key, value) => (key === 'routes' || value.needs === 'node' ? undefined : value)),
+  },
+};
+
 export function outlineOf(file: FileDescriptorProto): Outline {
   return [file.name, file.package, file.messageType.map(messageOf), file.enumType.map(enumOf)];
 }

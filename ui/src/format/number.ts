@@ -27,7 +27,9 @@ export function formatInteger(value: number | bigint): string {
 }
 
 /** A number as what its tag's declared type makes of it: "on", 48 213, 4.200. */
-export function formatTyped(value: number, type: string): string {
+export function formatTyped(value: number, type: string, labels?: Readonly<Record<string, string>>): string {
+  const label = labels?.[value];
+  if (label !== undefined) return label;
   if (type === 'bool' && (value === 0 || value === 1)) return value === 0 ? 'off' : 'on';
   return /^([iu]|bcd)\d+$/.test(type) && Number.isInteger(value) ? formatInteger(value) : formatNumber(value);
 }

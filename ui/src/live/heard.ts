@@ -3,7 +3,7 @@
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
 import type { Heard } from './link';
 
-/** Undefined for a kind of message that this version does not know. */
+/** Undefined for a kind of message that says nothing of the link, or that this version does not know. */
 export function heardOf({ kind }: LiveResponse): Heard | undefined {
   switch (kind.case) {
     case 'welcome': {
@@ -21,6 +21,7 @@ export function heardOf({ kind }: LiveResponse): Heard | undefined {
       return { kind: 'event' };
     case 'heartbeat':
       return { kind: 'heartbeat' };
+    case 'refused':
     case undefined:
       return undefined;
   }

@@ -30,6 +30,8 @@ export interface LinkView {
   known: number;
   /** Where nodes answer, the page's own address first. */
   urls: readonly string[];
+  /** Whether it knows of several nodes, has tried each more than once, and only one has ever answered. */
+  isAlone?: boolean;
   /** Whether the leader's words come late, though it lives. */
   isSlow: boolean;
   /** The node that this page came from, if it does not answer: its name or address; else empty. */

@@ -110,6 +110,13 @@ export class Link {
     }
   }
 
+  /** The page gives up all sockets, and begins anew with those that it knows: no node is to blame, and no leader was lost. */
+  handleRestart(now: number): void {
+    for (const url of this.peers.keys()) this.peers.set(url, peerAt(url, now));
+    this.leader = this.lastLeader = this.switched = undefined;
+    [this.termMax, this.began, this.relay.url] = [0, now, ''];
+  }
+
   /** The page is visible again, or the network is back: what waits is tried at once. */
   handleWake(now: number): Effect[] {
     for (const peer of this.peers.values()) {
@@ -166,6 +173,7 @@ export class Link {
     const open = [...this.peers.values()].filter((peer) => peer.phase === 'open' && peer.node !== '');
     const phase = this.leader?.live ? 'live' : this.lastLeader ? 'lost' : 'connecting';
     const leading = this.leader && this.peers.get(this.leader.url);
+    const unheard = [...this.peers.values()].filter((peer) => peer.node === '' && peer.failures > 1);
     return {
       phase,
       node: this.leader?.node ?? this.lastLeader?.node ?? '',
@@ -176,6 +184,7 @@ export class Link {
       reachable: open.length,
       known: [...this.peers.values()].filter((peer) => peer.phase !== 'parked').length,
       urls: open.map((peer) => peer.url).sort((a, b) => Number(b === this.base) - Number(a === this.base)),
+      isAlone: unheard.length > 0 && unheard.length === this.peers.size - 1,
       isSlow: leading !== undefined && isSlow(leading, now),
       originDown: this.originDown(),
       switched: this.switched,

@@ -1,6 +1,7 @@
 // The shell around the link: real sockets, a real clock, decoded messages. It decides nothing.
 
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import { isPrivate } from '../access/private';
 import { EVERYTHING } from '../data/wanted';
 import { LiveRequestSchema, type LiveResponse, LiveResponseSchema } from '../gen/labkeeper/v1/live_pb.js';
 import { heardOf } from './heard';
@@ -60,10 +61,18 @@ export class Sockets {
     private readonly around: Surroundings,
     private readonly onData: (url: string, message: LiveResponse) => void,
     private readonly onChange: () => void,
+    private readonly access = { token: '', isLocked: false, doubt: () => {} },
   ) {}
 
   start(): void {
     this.carryOut(this.link.start(this.around.now()));
+  }
+
+  /** Another token is to be shown, which only a new socket can; a page that is locked has none. */
+  restart(): void {
+    for (const url of [...this.sockets.keys()]) this.close(url);
+    this.link.handleRestart(this.around.now());
+    this.wake();
   }
 
   /** See `Link.handleWake`. */
@@ -95,7 +104,7 @@ export class Sockets {
   }
 
   private carryOut(effects: readonly Effect[]): void {
-    for (const effect of effects) {
+    for (const effect of this.access.isLocked ? [] : effects) {
       if (effect.do === 'remember') this.around.remember(effect.urls);
       else if (effect.do === 'repeat') this.repeat();
       else if (effect.do === 'open') this.begin(effect.url);
@@ -108,7 +117,7 @@ export class Sockets {
   private arm(): void {
     this.cancelTimer();
     const due = this.link.pollTimeout();
-    if (due === undefined) return;
+    if (due === undefined || this.access.isLocked) return;
     const wait = Math.max(0, due - this.around.now());
     this.cancelTimer = this.around.after(wait, () => this.carryOut(this.link.handleTimeout(this.around.now())));
   }
@@ -122,6 +131,7 @@ export class Sockets {
     socket.onopen = () => {
       this.link.handleOpen(url, this.around.now());
       this.open.add(socket);
+      if (this.access.token) socket.send(encoded({ kind: { case: 'token', value: this.access.token } }));
       socket.send(this.subscription(url));
       this.arm();
     };
@@ -135,8 +145,9 @@ export class Sockets {
     };
   }
 
-  /** Undefined where the browser does not even try: from a page that came over TLS, a plain address. */
+  /** Undefined where the browser does not even try: from a page that came over TLS, a plain address. Nor does a token go there. */
   private connect(url: string): Socket | undefined {
+    if (this.access.token && !isPrivate(url)) return undefined;
     try {
       return this.around.connect(`${url.replace(/^http/, 'ws')}/${PATH}`);
     } catch {
@@ -154,6 +165,7 @@ export class Sockets {
   }
 
   private hear(url: string, message: LiveResponse): void {
+    if (message.kind.case === 'refused') this.access.doubt();
     const heard = heardOf(message);
     if (!heard) return;
     const { accept, effects } = this.link.handleMessage(url, heard, this.around.now());

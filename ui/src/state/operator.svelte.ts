@@ -11,7 +11,7 @@ const NOBODY = 'operator';
 
 export class Operator {
   /** As they gave it; empty if they have not. */
-  name = $state.raw('');
+  private claimed = $state.raw('');
   theme = $state.raw<Theme>('system');
   /** Whether single keys lead anywhere: those who steer by voice would set them off. */
   hasKeys = $state.raw(true);
@@ -25,8 +25,11 @@ export class Operator {
   pinned = $state.raw<readonly string[]>([]);
   hidden = $state.raw<readonly string[]>([]);
 
-  constructor(private readonly browser: Pick<Browser, 'recall' | 'keep'>) {
-    this.name = browser.recall('actor') ?? '';
+  constructor(
+    private readonly browser: Pick<Browser, 'recall' | 'keep'>,
+    private readonly proven = () => '',
+  ) {
+    this.claimed = browser.recall('actor') ?? '';
     this.theme = THEMES.find((theme) => theme === browser.recall('theme')) ?? 'system';
     this.hasKeys = browser.recall('keys') !== 'off';
     this.hasSound = browser.recall('sound') !== 'off';
@@ -35,14 +38,19 @@ export class Operator {
     for (const list of ['pinned', 'hidden'] as const) this[list] = browser.recall(list)?.match(/\S+/g) ?? [];
   }
 
+  /** The proven one, if there is one. */
+  get name(): string {
+    return this.proven() || this.claimed;
+  }
+
   /** The name that goes with every action. */
   get actor(): string {
     return this.name || NOBODY;
   }
 
   setName(name: string): void {
-    this.name = name.trim();
-    this.browser.keep('actor', this.name);
+    this.claimed = name.trim();
+    this.browser.keep('actor', this.claimed);
   }
 
   setTheme(theme: Theme): void {

@@ -8,6 +8,7 @@ import { ELECTION_MS_MAX } from '../live/link-view';
 import { Sockets } from '../live/sockets';
 import { baseOf } from '../view/route';
 import { Absence } from './absence.svelte';
+import { Access } from './access.svelte';
 import { Address } from './address.svelte';
 import { Alarms } from './alarms.svelte';
 import type { Timer } from './asked.svelte';
@@ -30,6 +31,9 @@ const BEAT_MS = 500;
 const FALLBACK_MS = 2_000;
 
 export class Page {
+  /** Where the page has come from. */
+  readonly base: string;
+  readonly access: Access;
   readonly address: Address;
   readonly operator: Operator;
   readonly client: Client;
@@ -55,14 +59,20 @@ export class Page {
   private fallbackAt = 0;
 
   constructor(private readonly browser: Browser) {
-    const base = baseOf(browser.address());
+    const base = (this.base = baseOf(browser.address()));
     const link = new Link(base, browser.remembered, Math.random);
     this.address = new Address(browser);
-    this.operator = new Operator(browser);
-    this.sockets = new Sockets(link, browser, this.onData, this.askFrame);
+    const access = new Access(browser, {
+      door: () => this.client.door,
+      site: () => this.declared.site,
+      onchange: () => this.sockets.restart(),
+    });
+    this.access = access;
+    this.operator = new Operator(browser, () => access.name);
+    this.sockets = new Sockets(link, browser, this.onData, this.askFrame, access);
     this.site = new Site(browser, this.sockets, (generation) => this.tags.store.isClosest(generation));
     const urls = () => [this.site.link.url, ...this.site.link.urls, base, ...browser.remembered].filter((url) => url !== '');
-    this.client = new Client({ fetch: browser.fetch, urls });
+    this.client = new Client({ fetch: browser.fetch, urls, access });
     this.tags = new Tags((selectors, closer) => this.sockets.subscribe(selectors, closer));
     this.timer = { after: browser.after, siteMs: this.site.now };
     this.alarms = new Alarms(this.client, this.timer, this.site.isLive);
@@ -73,9 +83,20 @@ export class Page {
     this.absence = new Absence(this.client, this.timer, browser, this.log);
     this.commands = new Commands(this.client, this.timer, this.site.isLive, (tag) => this.declared.tagOf(tag));
     this.deeds = new Deeds(this.timer);
-    this.trends = new Trends(this.client, this.timer, this.tags, browser);
+    this.trends = new Trends(this.client, this.timer, this.tags, browser, () => !access.isRemote);
     // The trends take from the tags what these have heard, and the holders from the log.
-    this.parts = [this.site, this.tags, this.commands, this.alarms, this.declared, this.log, this.holders, this.absence, this.trends];
+    this.parts = [
+      access,
+      this.site,
+      this.tags,
+      this.commands,
+      this.alarms,
+      this.declared,
+      this.log,
+      this.holders,
+      this.absence,
+      this.trends,
+    ];
   }
 
   start(): void {
@@ -93,9 +114,15 @@ export class Page {
     return new Past(this, this.browser, this.sockets, ms);
   }
 
-  /** Whether something can be done from here: what is over cannot be changed, and nobody stands at a wall. */
+  /** Whether something can be done from here: what is over cannot be changed, nobody stands at a wall, and guests only look. */
   get isOperable(): boolean {
-    return this.past === undefined && !this.address.route.kiosk;
+    return this.past === undefined && !this.address.route.kiosk && !this.access.isRemote;
+  }
+
+  /** Opens what is shown here at another node. Whoever is logged in stays so, by a ticket; if there is none to be had, he is asked there. */
+  async moveTo(url: string): Promise<void> {
+    const issued = this.access.token ? await this.client.door.issueTicket(url).catch(() => {}) : undefined;
+    this.browser.tab.go(`${url}/${this.address.to({})}${issued ? `#ticket=${issued.ticket}` : ''}`);
   }
 
   dismissSwitch(): void {
@@ -128,6 +155,7 @@ export class Page {
   };
 
   private beat = (): void => {
+    this.access.beat();
     this.site.beat();
     this.sound.beat();
     this.trends.paint();

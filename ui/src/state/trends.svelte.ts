@@ -67,6 +67,8 @@ export class Trends implements Part {
     private readonly timer: Timer,
     private readonly tags: Tags,
     private readonly browser: Pick<Browser, 'recall' | 'keep'>,
+    /** Without one, all that is known is what was heard. */
+    private readonly hasHistory: () => boolean,
   ) {
     this.presets = presetsOf(browser.recall('trends'));
   }
@@ -137,6 +139,7 @@ export class Trends implements Part {
   }
 
   private async ask({ tags, lengthMs, until }: Question): Promise<Past> {
+    if (!this.hasHistory()) return this.known;
     const to = until ?? this.timer.siteMs();
     const span = { from: to - lengthMs, to };
     const told = await Promise.all(tags.map(({ tag, isWritable }) => this.tell(tag, span, isWritable)));

@@ -1,6 +1,7 @@
 <!-- The frame around every page, and the keys that work everywhere. -->
 <script lang="ts">
   import type { Page } from '../state/page.svelte';
+  import Login from './access/Login.svelte';
   import AlarmLine from './AlarmLine.svelte';
   import CriticalAlert from './CriticalAlert.svelte';
   import GoTo from './GoTo.svelte';
@@ -9,7 +10,7 @@
   import { nextOf, TURN_MS } from './kiosk';
   import LinkStrip from './LinkStrip.svelte';
   import MomentDialog from './MomentDialog.svelte';
-  import { pageNamed, PAGES } from './pages';
+  import { pageNamed, pagesFor } from './pages';
   import Known from './parts/Known.svelte';
   import Link from './parts/Link.svelte';
   import Rail from './Rail.svelte';
@@ -23,10 +24,13 @@
   let goTo = $state<GoTo>();
   let you = $state<You>();
   let moment = $state<MomentDialog>();
+  let logsIn = $state(false);
 
-  const current = $derived(pageNamed(page.address.route.page));
+  const { isLocked, isRemote, holder } = $derived(page.access);
+  const pages = $derived(pagesFor(page.access));
+  const current = $derived(pageNamed(pages, page.address.route.page));
   /** Nobody knows what is to come: an address that says so shows now. */
-  const pastMs = $derived((page.address.pastMs ?? Infinity) < page.site.ms ? page.address.pastMs : undefined);
+  const pastMs = $derived(!isRemote && (page.address.pastMs ?? Infinity) < page.site.ms ? page.address.pastMs : undefined);
 
   function onKey(event: KeyboardEvent) {
     const deed = isTyping(event) || !page.operator.hasKeys ? undefined : deedOf(event, EVERYWHERE);
@@ -39,7 +43,7 @@
     else if (deed === 'past') moment?.open();
     else if (deed === 'now') page.address.go({ past: '' });
     else {
-      const wanted = PAGES.find(({ digit }) => String(digit) === event.key);
+      const wanted = pages.find(({ digit }) => String(digit) === event.key);
       if (wanted) page.address.go({ page: wanted.name });
     }
   }
@@ -56,7 +60,7 @@
   });
   const isKiosk = $derived(page.address.route.kiosk !== '');
   $effect(() => {
-    const next = nextOf(PAGES, current).name;
+    const next = nextOf(pages, current).name;
     return isKiosk ? page.timer.after(TURN_MS, () => page.address.go({ page: next })) : undefined;
   });
   $effect(() => {
@@ -66,35 +70,45 @@
 
 <svelte:window onkeydown={onKey} />
 
-<div class="frame" class:kiosk={isKiosk} class:lost={page.site.link.phase !== 'live'}>
-  <TopBar {page} onoperator={() => you?.open()} onmoment={() => moment?.open()} />
-  <div class="strips"><LinkStrip {page} {pastMs} /></div>
-  {#if !isKiosk}<Rail {page} pages={PAGES} {current} />{/if}
-  <main bind:this={main} class:past={pastMs !== undefined}>
-    <h1 class="spoken">{current.title}</h1>
-    {#if pastMs === undefined || current.past === 'own'}
-      <current.default {page} />
-    {:else if current.past === 'none'}
-      <p class="card">
-        {current.title}: nothing of this page is recorded. Who did what until then is in the <Link {page} to={{ page: 'audit' }}>audit</Link
-        >.
-      </p>
-    {:else}
-      {#key pastMs}
-        <Known asked={page.declared.asked} what="What the site consists of">
-          {#snippet children()}<Then {page} ms={pastMs} View={current.Past} />{/snippet}
-        </Known>
-      {/key}
-    {/if}
-  </main>
-  {#if (page.operator.hasAlarmLine && !current.listsAlarms) || pastMs !== undefined}<AlarmLine {page} isPast={pastMs !== undefined} />{/if}
-  <div class="spoken" role="status" aria-live="polite">{page.commands.announced}</div>
-  <CriticalAlert {page} />
-</div>
+<!-- What one person had on the screen is not shown to the next. -->
+{#key holder}{#if !isLocked || holder !== undefined}
+    <div class="frame" class:kiosk={isKiosk} class:lost={page.site.link.phase !== 'live'}>
+      <TopBar {page} onoperator={() => you?.open()} onmoment={() => moment?.open()} />
+      <div class="strips"><LinkStrip {page} {pastMs} onlogin={() => (logsIn = true)} /></div>
+      {#if !isKiosk}<Rail {page} {pages} {current} />{/if}
+      <main bind:this={main} class:past={pastMs !== undefined}>
+        <h1 class="spoken">{current.title}</h1>
+        {#if pastMs === undefined || current.past === 'own'}
+          <current.default {page} />
+        {:else if current.past === 'none'}
+          <p class="card">
+            {current.title}: nothing of this page is recorded. Who did what until then is in the <Link {page} to={{ page: 'audit' }}
+              >audit</Link
+            >.
+          </p>
+        {:else}
+          {#key pastMs}
+            <Known asked={page.declared.asked} what="What the site consists of">
+              {#snippet children()}<Then {page} ms={pastMs} View={current.Past} />{/snippet}
+            </Known>
+          {/key}
+        {/if}
+      </main>
+      {#if (page.operator.hasAlarmLine && !current.listsAlarms) || pastMs !== undefined}<AlarmLine
+          {page}
+          isPast={pastMs !== undefined}
+        />{/if}
+      <div class="spoken" role="status" aria-live="polite">{page.commands.announced}</div>
+      <CriticalAlert {page} />
+    </div>
+  {/if}{/key}
+{#if isLocked || logsIn}<Login {page} onclose={() => (logsIn = false)} />{/if}
 <Help own={current.keys ?? []} bind:this={help} />
-<GoTo {page} bind:this={goTo} />
-<You {page} bind:this={you} onhelp={() => help?.open()} />
-<MomentDialog {page} bind:this={moment} />
+<You {page} bind:this={you} onhelp={() => help?.open()} onlogin={() => (logsIn = true)} />
+{#if !isRemote}
+  <GoTo {page} bind:this={goTo} />
+  <MomentDialog {page} bind:this={moment} />
+{/if}
 
 <style>
   .frame {

@@ -1,31 +1,47 @@
 <!-- What there is to say about the link, and that a past moment is shown, in rows of their own. Empty, and without height, when all is well. -->
 <script lang="ts">
   import { formatClock } from '../format/time';
-  import { noticesOf, pastNotice, recheckedOf, versionNotice } from './notices';
+  import { endNotice, noticesOf, OPEN, pastNotice, recheckedOf, remoteNotice, trustNotice, versionNotice } from './notices';
   import type { Page } from '../state/page.svelte';
   import { momentOf } from './route';
 
   /** `pastMs` is the moment that the pages show, UTC; undefined: the present. */
-  let { page, pastMs }: { page: Page; pastMs: number | undefined } = $props();
+  let { page, pastMs, onlogin }: { page: Page; pastMs: number | undefined; onlogin: () => void } = $props();
 
   const MINUTE = 60_000;
 
   /** Behind a proxy it is so every day; the top bar goes on saying it. */
-  let knowsOfRelay = $state(false);
+  let dismissed = $state.raw<readonly string[]>([]);
+
+  const { me, isLocked, isRemote, isExposed } = $derived(page.access);
 
   const valuesAt = $derived.by(() => {
+    void page.site.ms;
     if (page.tags.snapshots === 0) return '';
     const newest = page.tags.store.times.reduce((a, b) => Math.max(a, b), 0);
     return newest > 0 ? `${formatClock(newest)} UTC` : '';
   });
   // A site that was never founded has no leader to lose: the page says what to do instead.
   const unfounded = $derived(page.site.cluster?.initialised === false);
-  const notices = $derived([
-    ...(pastMs === undefined ? [] : [pastNotice(pastMs, page.site.ms)]),
-    ...(unfounded ? [] : noticesOf(page.site.link, page.now(), valuesAt).filter(({ id }) => id !== 'relay' || !knowsOfRelay)),
-    ...(page.site.version === page.site.firstVersion ? [] : [versionNotice(page.site.version)]),
-  ]);
+  const notices = $derived.by(() => {
+    const { link, ms, version, firstVersion } = page.site;
+    const all = [
+      pastMs !== undefined && pastNotice(pastMs, ms),
+      isRemote ? remoteNotice(valuesAt) : isExposed && OPEN,
+      // The remote view has one node, which tells in the leader's place.
+      ...(unfounded || isLocked ? [] : noticesOf(isRemote ? { ...link, via: '' } : link, page.now(), valuesAt)),
+      me?.caFingerprint && link.isAlone && link.phase === 'live' && page.base.startsWith('https:') && trustNotice(me.caFingerprint),
+      me && endNotice(me, ms),
+      version !== firstVersion && versionNotice(version),
+    ];
+    return all.flatMap((notice) => (notice && !dismissed.includes(notice.id) ? [notice] : []));
+  });
   const goBy = (ms: number) => page.address.go({ past: momentOf((pastMs ?? 0) + ms) });
+
+  function move(event: MouseEvent) {
+    event.preventDefault();
+    void page.moveTo(page.site.link.url);
+  }
 </script>
 
 {#each notices as { kind, id, title, detail, link } (id)}
@@ -34,11 +50,14 @@
     <b>{title}</b>
     <span
       >{detail}
-      {#if link}<a href={link.url}>{link.text}</a>.{/if}</span
+      {#if link}<a href={link.url} onclick={id === 'origin' ? move : undefined}>{link.text}</a>.{/if}</span
     >
-    {#if id === 'relay'}
+    {#if id === 'idle' || id === 'ending'}
       <span class="gap"></span>
-      <button onclick={() => (knowsOfRelay = true)}>Dismiss</button>
+      <button onclick={id === 'idle' ? page.access.renew : onlogin}>{id === 'idle' ? 'Stay logged in' : 'Log in again'}</button>
+    {:else if id === 'relay' || id === 'trust'}
+      <span class="gap"></span>
+      <button onclick={() => (dismissed = [...dismissed, id])}>Dismiss</button>
     {:else if id === 'switched'}
       {#if page.site.switches[0]}{recheckedOf(page.commands.flows.values(), page.site.switches[0])}{/if}
       <span class="gap"></span>
@@ -74,6 +93,9 @@
   .urgent .mark {
     border: 1.5px solid var(--p1);
     color: var(--p1);
+  }
+  a {
+    overflow-wrap: anywhere;
   }
   .gap {
     flex: 1;

@@ -15,11 +15,14 @@
   const calling = $derived(counts.filter(({ count }) => count > 0));
   const waiting = $derived([unseen > 0 && `${unseen} to acknowledge`, shelved > 0 && `${shelved} shelved`].filter(Boolean).join(', '));
 
+  const roles = $derived([...new Set(page.access.me?.grants.map((grant) => grant.split('@')[0]))].join(', '));
+
   const segments = $derived(page.site.cluster?.segments ?? []);
   const driven = $derived(segments.filter((segment) => page.site.cluster && isDriven(segment, page.site.cluster)).length);
 
   const leader = $derived.by(() => {
     const { phase, node, via, term, sinceMs, reachable, known, isSlow } = page.site.link;
+    if (page.access.isLocked) return { who: 'Not logged in', term: '', more: '' };
     if (phase === 'connecting') return { who: reachable > 0 ? 'No leader' : 'Connecting …', term: '', more: '' };
     if (phase === 'lost') return { who: 'Leader lost', term: '', more: `, ${reachable} of ${known} nodes` };
     const { slowHz } = page.site;
@@ -64,11 +67,13 @@
     >{leader.who}<span class="quiet"><span class="term">{leader.term}</span><span class:ms={leader.isUsual}>{leader.more}</span></span
     ></span
   >
-  <button class="who" title="{formatDate(page.site.ms)}. See all pages at a past moment" onclick={onmoment}
+  <button class="who" title="{formatDate(page.site.ms)}{page.access.isRemote ? '' : '. See all pages at a past moment'}" onclick={onmoment}
     ><time>{formatClock(page.site.ms)}</time> UTC</button
   >
   {#if page.operator.hasLocalTime}<span class="quiet">{new Date(page.site.ms).toTimeString().slice(0, 5)} local</span>{/if}
-  <button class="who" title="Your name, the theme and the keys" onclick={onoperator}>{page.operator.name || 'Your name?'}</button>
+  <button class="who" title="Your name, the theme and the keys" onclick={onoperator}
+    >{page.operator.name || (page.access.isRemote ? 'Guest' : 'Your name?')}<span class="wide quiet">{roles}</span></button
+  >
 </header>
 
 <style>
@@ -108,6 +113,12 @@
   }
   .old .none {
     color: var(--ink);
+  }
+  .who span:empty {
+    display: none;
+  }
+  .who span::before {
+    content: '· ';
   }
   .gap {
     flex: 1;

@@ -5,9 +5,11 @@
   import Check from './parts/Check.svelte';
   import Tabs from './parts/Tabs.svelte';
 
-  let { page, onhelp }: { page: Page; onhelp: () => void } = $props();
+  let { page, onhelp, onlogin }: { page: Page; onhelp: () => void; onlogin: () => void } = $props();
 
   let dialog = $state<HTMLDialogElement>();
+
+  const { name, me, isRemote } = $derived(page.access);
 
   export function open(): void {
     dialog?.showModal();
@@ -15,19 +17,29 @@
 
   function keep(event: SubmitEvent) {
     const name = new FormData(event.currentTarget as HTMLFormElement).get('name');
-    page.operator.setName(String(name ?? ''));
+    if (name !== null) page.operator.setName(String(name));
   }
 
-  function help() {
+  function leaveFor(next: () => unknown) {
     dialog?.close();
-    onhelp();
+    next();
   }
 </script>
 
 <dialog aria-label="You" bind:this={dialog}>
   <form method="dialog" onsubmit={keep} autocomplete="off">
-    <label for="your-name">Your name</label>
-    <input id="your-name" name="name" value={page.operator.name} />
+    {#if name}
+      <p class="both">
+        <span><b>{name}</b>: {me?.grants.join(', ')}</span><button type="button" onclick={() => leaveFor(onlogin)}>Log in again</button
+        ><button type="button" onclick={() => leaveFor(() => page.access.logOut())}>Log out</button>
+      </p>
+    {:else if !isRemote}
+      <label for="your-name">Your name</label>
+      <input id="your-name" name="name" value={page.operator.name} />
+      {#if me?.caFingerprint}<p class="both">
+          It is a claim until you prove it. <button type="button" onclick={() => leaveFor(onlogin)}>Log in</button>
+        </p>{/if}
+    {/if}
     <span>Theme</span>
     <Tabs
       label="Theme"
@@ -44,7 +56,7 @@
     <span>Keys</span>
     <span>
       <Check text="single keys work" checked={page.operator.hasKeys} onchange={(is) => page.operator.setKeys(is)} />
-      <button type="button" onclick={help}>Which?</button>
+      <button type="button" onclick={() => leaveFor(onhelp)}>Which?</button>
     </span>
     <p class="quiet small">Kept in this browser. The name stands beside everything that you do.</p>
     <button class="primary">Done</button>
@@ -65,10 +77,18 @@
     align-items: center;
     gap: 10px 12px;
   }
+  .both,
   form > span:last-of-type {
     display: flex;
     justify-content: space-between;
     align-items: center;
+  }
+  .both {
+    flex-wrap: wrap;
+    gap: 6px;
+  }
+  .both span {
+    flex: auto;
   }
   p {
     grid-column: 1 / -1;

@@ -17,7 +17,7 @@ export interface Keys<Deed extends string = string> {
 const keysOf = <Deed extends string>(where: string, keys: readonly Key<Deed>[]): Keys<Deed> => ({ where, keys });
 
 export const EVERYWHERE = keysOf('Everywhere', [
-  { deed: 'page', keys: ['1', '2', '3', '4', '5', '6', '7', '8', '9'], words: 'the page with that number' },
+  { deed: 'page', keys: ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9'], words: 'the page with that number' },
   { deed: 'filter', keys: ['/'], words: 'filter' },
   { deed: 'segment', keys: ['g'], words: 'then a letter: the devices of that segment' },
   { deed: 'silence', keys: ['m'], words: 'silence the alarms for a minute' },

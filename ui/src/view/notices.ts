@@ -4,21 +4,37 @@
 import type { Flow } from '../command/deed';
 import { isOver, nameOf } from '../command/progress';
 import { formatClock, formatDate, formatSpan } from '../format/time';
+import type { WhoAmIResponse } from '../gen/labkeeper/v1/access_pb.js';
 import { ELECTION_MS_MAX, type LinkView } from '../live/link-view';
 import { DAY } from './windows';
 
 export interface Notice {
   /** `urgent` interrupts a screen reader, the others do not. */
   kind: 'info' | 'warning' | 'urgent';
-  id: 'lost' | 'no-leader' | 'no-node' | 'switched' | 'origin' | 'past' | 'version' | 'relay';
+  id:
+    | 'lost'
+    | 'no-leader'
+    | 'no-node'
+    | 'switched'
+    | 'origin'
+    | 'past'
+    | 'version'
+    | 'relay'
+    | 'open'
+    | 'remote'
+    | 'idle'
+    | 'ending'
+    | 'trust';
   title: string;
   detail: string;
-  /** Where else the page is to be had. */
+  /** What helps. */
   link?: { url: string; text: string };
 }
 
 /** How long a switch is shown, in ms: time to walk to the screen. */
 export const SWITCHED_MS = 30_000;
+/** How long before its end a session is warned of, in ms: time to come back from the next room. */
+const WARNED_MS = 120_000;
 /** The page says nothing about a first connection that takes a moment. */
 const FIRST_MS_MAX = 1_500;
 
@@ -38,6 +54,37 @@ export function pastNotice(ms: number, nowMs: number): Notice {
 /** That the nodes run another version than the one that this page came with. */
 export function versionNotice(version: string): Notice {
   return { kind: 'info', id: 'version', title: `The leader runs ${version} now.`, detail: 'Reload this page when it suits you.' };
+}
+
+export const OPEN: Notice = {
+  kind: 'warning',
+  id: 'open',
+  title: 'This site is open.',
+  detail: 'Whoever reaches a node drives every device, under any name. docs/security.md says how to close it.',
+};
+
+/** That this is the remote view; `valuesAt` as above. */
+export function remoteNotice(valuesAt: string): Notice {
+  return { kind: 'info', id: 'remote', title: 'Telemetry only', detail: valuesAt && `As of ${valuesAt}.` };
+}
+
+/** That a session or token ends within two minutes of `nowMs` (UTC at the site). */
+export function endNotice({ endsUnixMs, endsAtLastUnixMs }: WhoAmIResponse, nowMs: number): Notice | undefined {
+  const leftMs = Number(endsUnixMs) - nowMs;
+  if (endsUnixMs === 0n || leftMs > WARNED_MS) return undefined;
+  const title = `You are logged out at ${formatClock(Number(endsUnixMs))} UTC.`;
+  return { kind: 'warning', id: endsUnixMs < endsAtLastUnixMs ? 'idle' : 'ending', title, detail: 'No values or alarms come after that.' };
+}
+
+/** That the browser opens sockets to this node alone, as it does when a warning was clicked away. It tells no page why. */
+export function trustNotice(fingerprint: string): Notice {
+  return {
+    kind: 'warning',
+    id: 'trust',
+    title: 'This browser reaches one node only, and the page stops with it.',
+    detail: 'If it has warned of this page, have it trust',
+    link: { url: 'ca.crt', text: `the site’s certificate, ${fingerprint}` },
+  };
 }
 
 /** What has become of this page's commands that were under way while it had no leader; empty if none was. */

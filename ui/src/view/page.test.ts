@@ -63,6 +63,7 @@ class FakeBrowser implements Browser {
   };
   every = (_: number, run: () => void) => void this.beats.push(run);
   nextFrame = (run: () => void) => void this.frames.push(run);
+  tab = { token: () => '', keep() {}, tell() {}, listen() {}, takeTicket: () => undefined, go() {} };
   remember = () => {};
   play = () => true;
 
@@ -509,7 +510,7 @@ describe('the keys', () => {
     await open();
     press(document.body, '?');
     const listed = document.querySelector('dialog[open]')?.textContent?.replace(/\s+/g, ' ');
-    for (const line of ['1 to 9 the page with that number', '↓j next row', 'Ctrl+Enter write what was reviewed'])
+    for (const line of ['0 to 9 the page with that number', '↓j next row', 'Ctrl+Enter write what was reviewed'])
       expect(listed).toContain(line);
   });
 });
@@ -775,5 +776,28 @@ describe('with nothing to show', () => {
   });
   it('says that it waits', async () => {
     expect(await empty(() => undefined)).toContain('Waiting for values');
+  });
+});
+
+describe('the door', () => {
+  it('of a site that is open to a network is a strip on every page', async () => {
+    const { browser, page } = await open();
+    const strip = () => document.querySelector('[data-testid=notice-open]');
+    expect(strip()).toBeNull();
+    browser.say(N1, { case: 'welcome', value: { node: 'n1', isLeader: true, term: 3n, exposed: true } });
+    for (const name of ['tags', 'audit']) {
+      page.address.go({ page: name });
+      await browser.pass(16);
+      expect(strip()?.textContent).toContain('This site is open.');
+    }
+  });
+
+  it('that closes before a page in clear takes no password there, and no socket knocks at it', async () => {
+    const { browser } = await open();
+    browser.say(N1, { case: 'refused', value: { code: 'LAB8001' } });
+    browser.sockets.clear();
+    await browser.pass(10_000);
+    const door = document.querySelector('dialog[aria-label="Log in"]');
+    expect([door?.querySelector('a')?.href, door?.querySelector('input'), browser.sockets.size]).toEqual(['https://n1:1/', null, 0]);
   });
 });

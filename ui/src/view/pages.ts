@@ -8,7 +8,7 @@ import type { Keys } from './keys';
 interface Module {
   default: Component<{ page: Page }>;
   title: string;
-  /** The digit that leads there, which is also its place in the rail. */
+  /** The digit that leads there, which is also its place in the rail, as on a keyboard. */
   digit: number;
   /** Whether it gives way to others where a phone has no room for all. */
   isRare?: boolean;
@@ -16,6 +16,8 @@ interface Module {
   listsAlarms?: boolean;
   /** Whether it draws any past by itself, or has none, as nothing of it is recorded; else it is shown as it was at the moment that is asked for. */
   past?: 'own' | 'none';
+  /** Who has it: guests of the remote view, too; or only who has proven a name. Else everybody but guests. */
+  isFor?: 'guests' | 'named';
   /** Keys of its own, for the help. */
   keys?: readonly Keys[];
 }
@@ -30,13 +32,18 @@ export interface Entry extends Module {
 const found = import.meta.glob<Module>('./*/View.svelte', { eager: true });
 const pasts = import.meta.glob<Module['default']>('./*/Past.svelte', { eager: true, import: 'default' });
 
-export const PAGES: readonly Entry[] = Object.entries(found)
+const PAGES: readonly Entry[] = Object.entries(found)
   .map(([path, module]) => ({ ...module, name: path.split('/')[1] ?? '', Past: pasts[path.replace('View.', 'Past.')] ?? module.default }))
-  .sort((a, b) => a.digit - b.digit);
+  .sort((a, b) => (a.digit || 10) - (b.digit || 10));
 
-/** The page of an address: the first if it names none, or one that this version does not have. */
-export function pageNamed(name: string): Entry {
-  const entry = PAGES.find((page) => page.name === name) ?? PAGES[0];
+/** Those that there are for whoever looks. */
+export function pagesFor({ isRemote, holder }: Page['access']): Entry[] {
+  return PAGES.filter(({ isFor }) => (isRemote ? isFor === 'guests' : isFor !== 'named' || holder));
+}
+
+/** The page of an address: the first if it names none, or one that is not among them. */
+export function pageNamed(pages: readonly Entry[], name: string): Entry {
+  const entry = pages.find((page) => page.name === name) ?? pages[0];
   if (!entry) throw new Error('there is at least one folder with a View.svelte');
   return entry;
 }

@@ -41,7 +41,7 @@
 
   /** What one click acknowledges: the ticked as they were then, else those that are whole on the screen. Never what nobody can see. */
   const several = $derived.by(() => {
-    const unseen = shown.filter(({ acknowledged }) => !acknowledged);
+    const unseen = shown.filter(({ alarm, acknowledged }) => !acknowledged && !page.access.lacks('AcknowledgeAlarm', alarm));
     const marked = unseen.flatMap(({ alarm }) => ticked.get(alarm) ?? []);
     return marked.length > 0
       ? { which: 'ticked', alarms: marked }
@@ -95,17 +95,17 @@
       {choice}
       onchoose={(choice) => page.address.go({ filter: filterOf(choice), subject: '' })}
     />
-    <section class="card counts" aria-label="Last 10 min">
-      <h2>Last 10 min</h2>
-      <dl>
-        <dt>New alarms</dt>
-        <dd>{freshOf(recent).length}</dd>
-        <dt class="quiet">A flood begins at</dt>
-        <dd class="quiet">{FLOOD_BEGINS_AT}</dd>
-        <dt>Chattering</dt>
-        <dd>{chatteringOf(recent).length}</dd>
-      </dl>
-    </section>
+    {#if !page.access.isRemote}<section class="card counts" aria-label="Last 10 min">
+        <h2>Last 10 min</h2>
+        <dl>
+          <dt>New alarms</dt>
+          <dd>{freshOf(recent).length}</dd>
+          <dt class="quiet">A flood begins at</dt>
+          <dd class="quiet">{FLOOD_BEGINS_AT}</dd>
+          <dt>Chattering</dt>
+          <dd>{chatteringOf(recent).length}</dd>
+        </dl>
+      </section>{/if}
   </div>
   <section class="card list" aria-label="Active alarms">
     {#if !isOnlyRead && several.alarms.length > 1}

@@ -3,6 +3,7 @@
   import { describeAlarm, priorityOf } from '../../format/alarm';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import May from '../parts/May.svelte';
   import Mark from '../parts/Mark.svelte';
   import { asideOf } from './words';
 
@@ -30,10 +31,13 @@
         <span>{how}</span>
         <span class="why">{by && `${by}: `}{reason}</span>
         {#if deed && !isOnlyRead}
-          <button
+          <May
+            {page}
+            call={deed.name === 'unshelve' ? 'UnshelveAlarm' : 'ReturnAlarmToService'}
+            on={alarm.alarm}
             disabled={doing?.trouble === '' || page.site.link.phase !== 'live'}
             onclick={() => void page.alarms.act(deed.name, alarm.alarm, { actor: page.operator.actor, reason: deed.reason })}
-            >{deed.text}</button
+            >{deed.text}</May
           >
         {/if}
         {#if doing?.trouble}<span class="trouble" role="alert">{doing.trouble}</span>{/if}
@@ -55,7 +59,7 @@
   .why {
     overflow-wrap: anywhere;
   }
-  button {
+  li :global(button) {
     grid-column: 5;
   }
   .trouble {
@@ -70,7 +74,7 @@
     li > span {
       grid-column: 2;
     }
-    button {
+    li :global(button) {
       grid-column: 3;
       grid-row: 1 / 3;
     }

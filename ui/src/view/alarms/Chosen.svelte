@@ -8,6 +8,7 @@
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Alarm } from '../../gen/labkeeper/v1/site_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import May from '../parts/May.svelte';
   import Link from '../parts/Link.svelte';
   import Moment from '../parts/Moment.svelte';
   import LastMinutes from './LastMinutes.svelte';
@@ -33,13 +34,14 @@
   const tag = $derived(tagOfAlarm(alarm.alarm));
   const deed = $derived(page.alarms.deeds.get(alarm.alarm));
   const isBusy = $derived(page.site.link.phase !== 'live' || deed?.trouble === '');
+  const lack = $derived(page.access.lacks('AcknowledgeAlarm', alarm.alarm));
   const needsComment = $derived(page.declared.site?.classes[declared?.class ?? '']?.needsComment === true);
   const place = $derived(placeOf(alarm, page.declared.site));
   const driver = $derived(driverOf(alarm.alarm, page.site.cluster));
   const left = $derived(timeLeft(alarm, page.site.ms));
 
   export async function acknowledge(): Promise<void> {
-    if (alarm.acknowledged || isBusy) return;
+    if (alarm.acknowledged || isBusy || lack) return;
     // What it has become was told, so that is what is seen now.
     if (deed?.hasChanged) seen = alarm;
     if (await page.alarms.acknowledge(seen, page.operator.actor, comment)) comment = '';
@@ -82,12 +84,12 @@
     >
   {:else if tag}
     <div>
-      <LastMinutes
-        {page}
-        {tag}
-        unit={alarm.unit}
-        limit={(declared && passedOf(declared, numberOf(alarm.value), alarm.active)?.at) ?? NaN}
-      />
+      {#if !page.access.isRemote}<LastMinutes
+          {page}
+          {tag}
+          unit={alarm.unit}
+          limit={(declared && passedOf(declared, numberOf(alarm.value), alarm.active)?.at) ?? NaN}
+        />{/if}
       <p class="links">
         {#if place && place !== 'cluster'}
           <Link {page} to={{ page: 'devices', subject: place.path }}>Go to {place.name}</Link>
@@ -101,15 +103,25 @@
 {#if !isOnlyRead}
   <div class="deeds">
     {#if !alarm.acknowledged}
-      <button class="primary" disabled={isBusy || (needsComment && !comment.trim())} onclick={() => void acknowledge()}>Acknowledge</button>
+      <May
+        {page}
+        call="AcknowledgeAlarm"
+        on={alarm.alarm}
+        primary
+        disabled={isBusy || (needsComment && !comment.trim())}
+        onclick={() => void acknowledge()}>Acknowledge</May
+      >
     {/if}
     <input aria-label="Comment" placeholder={needsComment ? 'What was done, needed' : 'What was done'} bind:value={comment} />
-    <button disabled={isBusy || !comment.trim()} onclick={() => void say()}>Only comment</button>
+    <May {page} call="CommentAlarm" on={alarm.alarm} disabled={isBusy || !comment.trim()} onclick={() => void say()}>Only comment</May>
     {#if alarm.latched}
-      <button
+      <May
+        {page}
+        call="ResetAlarm"
+        on={alarm.alarm}
         disabled={isBusy || alarm.active || !alarm.acknowledged}
         title="Once its condition has ended and somebody has acknowledged it"
-        onclick={() => void page.alarms.act('reset', alarm.alarm, { actor: page.operator.actor })}>Reset</button
+        onclick={() => void page.alarms.act('reset', alarm.alarm, { actor: page.operator.actor })}>Reset</May
       >
     {/if}
   </div>
@@ -117,6 +129,7 @@
     {#if alarm.acknowledged}Acknowledged{alarm.acknowledgedBy && ` by ${alarm.acknowledgedBy}`} at {formatClock(
         msOf(alarm.acknowledgedUnixNs),
       )}.
+    {:else if lack}{lack}
     {:else}Occurrence {seen.occurrence}, as you see it. If it changes first, you are asked again.{/if}
   </p>
   <PutAside {page} {alarm} {declared} {isBusy} bind:this={aside} />
@@ -153,7 +166,7 @@
     gap: 6px 10px;
     margin-top: 10px;
   }
-  .deeds button {
+  .deeds :global(button) {
     min-height: 28px;
   }
   input {

@@ -22,7 +22,7 @@
   import Moment from '../parts/Moment.svelte';
   import Table from '../parts/Table.svelte';
   import Tabs from '../parts/Tabs.svelte';
-  import { search, whatHappened } from './journal';
+  import { remarkOf, search, whatHappened } from './journal';
   import { LONG_WINDOWS, longWindowNamed } from '../windows';
   import { formatWhen } from './words';
 
@@ -59,13 +59,14 @@
     {#snippet cells(entry, shows)}
       {@const words = describeAlarm(entry.alarm, page.declared.site)}
       {@const priority = priorityOf(entry.priority)}
+      {@const remark = remarkOf(entry, page.declared.tagOf(entry.alarm))}
       <span role="rowheader" class="name" title={entry.alarm}>
         {#if priority}<Mark {priority} />{/if}<span class="cut"><b>{words.what}</b> <span class="quiet">{words.where}</span></span>
       </span>
       <span role="gridcell"><Moment {page} ms={timeOf(entry)} text={formatWhen(timeOf(entry), page.site.ms)} /></span>
       <span role="gridcell">{whatHappened(entry)}</span>
       <span role="gridcell" class="cut" title={entry.actor}>{entry.actor}</span>
-      {#if shows.has('text')}<span role="gridcell" class="cut" title={entry.text}>{entry.text}</span>{/if}
+      {#if shows.has('text')}<span role="gridcell" class="cut" title={remark}>{remark}</span>{/if}
     {/snippet}
     {#snippet none()}Nothing in this time fits.{/snippet}
   </Table>

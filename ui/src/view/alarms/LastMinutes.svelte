@@ -1,7 +1,7 @@
 <!-- The last ten minutes of the tag that an alarm is about, with its limit. -->
 <script lang="ts">
   import { curve } from '../../data/trend';
-  import { formatNumber, formatUnit } from '../../format/number';
+  import { formatTyped, formatUnit } from '../../format/number';
   import { Asked } from '../../state/asked.svelte';
   import type { Page } from '../../state/page.svelte';
   import Curve from '../parts/Curve.svelte';
@@ -34,9 +34,10 @@
   });
   $effect(() => asked.start());
 
+  const format = (value: number) => formatTyped(value, '', page.declared.tagOf(tag)?.labels);
   const range = $derived(
     asked.answer && !Number.isNaN(asked.answer.least)
-      ? `lowest ${formatNumber(asked.answer.least)}, highest ${formatNumber(asked.answer.most)} ${formatUnit(unit)}`
+      ? `lowest ${format(asked.answer.least)}, highest ${format(asked.answer.most)} ${formatUnit(unit)}`
       : 'nothing recorded',
   );
 </script>

@@ -4,6 +4,7 @@
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Alarm } from '../../gen/labkeeper/v1/site_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import May from '../parts/May.svelte';
   import Tabs from '../parts/Tabs.svelte';
   import { formatMinute, shelfMax } from './words';
 
@@ -16,6 +17,8 @@
   let { page, alarm, declared, isBusy }: Props = $props();
 
   const MINUTE = 60_000;
+  /** A longer shelf needs the right that takes an alarm out of service. */
+  const SHIFT_MINUTES = 480;
   const TIMES = [
     { name: '15', text: '15 min' },
     { name: '60', text: '1 h' },
@@ -55,13 +58,20 @@
   {/if}
   <input class="reason" aria-label="Reason" placeholder="Reason, needed" bind:this={box} bind:value={reason} />
   {#if max > 0}
-    <button disabled={isBusy || !hasReason || !isRight} onclick={() => void shelve()}
-      >Shelve{isRight ? ` until ${formatMinute(page.site.ms + minutes * MINUTE, page.site.ms)}` : ''}</button
+    <May
+      {page}
+      call={minutes > SHIFT_MINUTES ? 'TakeAlarmOutOfService' : 'ShelveAlarm'}
+      on={alarm.alarm}
+      disabled={isBusy || !hasReason || !isRight}
+      onclick={() => void shelve()}>Shelve{isRight ? ` until ${formatMinute(page.site.ms + minutes * MINUTE, page.site.ms)}` : ''}</May
     >
   {/if}
-  <button
+  <May
+    {page}
+    call="TakeAlarmOutOfService"
+    on={alarm.alarm}
     disabled={isBusy || !hasReason}
-    onclick={() => void page.alarms.act('out-of-service', alarm.alarm, { actor: page.operator.actor, reason })}>Out of service</button
+    onclick={() => void page.alarms.act('out-of-service', alarm.alarm, { actor: page.operator.actor, reason })}>Out of service</May
   >
 </div>
 <p class="quiet small">

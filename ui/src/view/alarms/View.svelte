@@ -4,6 +4,7 @@
 
   export const title = 'Alarms';
   export const digit = 5;
+  export const isFor = 'guests';
   export const listsAlarms = true;
   export const keys = [ALARMS];
 </script>
@@ -36,8 +37,12 @@
     { name: '', text: `Active ${alarms.filter(isCalling).length}` },
     { name: 'shelved', text: `Shelved ${shelved.length}` },
     { name: 'out', text: `Out of service ${silent.length}` },
-    { name: 'history', text: 'History' },
-    { name: 'performance', text: 'Performance' },
+    ...(page.access.isRemote
+      ? []
+      : [
+          { name: 'history', text: 'History' },
+          { name: 'performance', text: 'Performance' },
+        ]),
   ]);
   const tab = $derived(page.address.route.tab);
 

@@ -4,7 +4,7 @@ import { AlarmJournalEntrySchema, AlarmStatusSchema } from '../../gen/labkeeper/
 import { AlarmClassSchema, AlarmSchema } from '../../gen/labkeeper/v1/site_pb.js';
 import { groupsOf } from './groups';
 import { Journal } from '../../data/journal';
-import { search } from './journal';
+import { remarkOf, search } from './journal';
 import { cellsOf, choiceOf, filterOf, isWithin, matrixOf } from './matrix';
 import { asideOf, conditionOf, shelfMax, timeLeft, troubleOf } from './words';
 
@@ -142,4 +142,9 @@ describe('the journal', () => {
     const found = (filter: string) => search(entries, 5 * MINUTE, filter).map(({ number }) => Number(number));
     expect(['', 'ann', 'by:ann', 'acknowledged gas', 'flow low'].map(found)).toEqual([[9, 8, 7], [9, 8], [9], [7], [9, 8]]); // prettier-ignore
   });
+});
+
+it('the journal says what raised an alarm by its label, and a code that has none as it is', () => {
+  const raised = (value: bigint) => create(AlarmJournalEntrySchema, { transition: 'RAISED', value: { kind: { case: 'unsigned', value } } });
+  expect([4n, 5n].map((code) => remarkOf(raised(code), { labels: { 4: 'fault' }, unit: '' }))).toEqual(['fault', '5']);
 });

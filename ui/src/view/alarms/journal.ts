@@ -1,8 +1,11 @@
 // The journal of alarms in words, and searched. Pure.
 
+import { formatValue } from '../../command/entry';
 import { timeOf } from '../../data/journal';
 import { describeAlarm } from '../../format/alarm';
+import { formatUnit } from '../../format/number';
 import type { AlarmJournalEntry } from '../../gen/labkeeper/v1/alarm_pb.js';
+import type { Tag } from '../../gen/labkeeper/v1/site_pb.js';
 
 const WORDS = new Map([
   ['RAISED', 'raised'],
@@ -29,6 +32,13 @@ const WORDS = new Map([
 /** What happened; the site's own word for one that this page does not know. */
 export function whatHappened({ transition }: AlarmJournalEntry): string {
   return WORDS.get(transition) ?? transition.toLowerCase();
+}
+
+/** What somebody said; of a raising, what the tag read, by its label if that has one. */
+export function remarkOf({ text, value, transition }: AlarmJournalEntry, tag: Pick<Tag, 'labels' | 'unit'> | undefined): string {
+  const isRaised = ['RAISED', 'ESCALATED'].includes(transition);
+  const read = isRaised && value ? `${formatValue(value, tag?.labels)} ${formatUnit(tag?.unit ?? '')}`.trim() : '';
+  return [read, text].filter(Boolean).join(': ');
 }
 
 /** Entries since then that have each of the words in the alarm's name, the person or what they said. `by:` looks for the person only. */

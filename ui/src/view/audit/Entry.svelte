@@ -18,6 +18,8 @@
   const facts = $derived(
     Object.entries({
       By: entry.actor,
+      'Proven by': entry.proof,
+      From: entry.from,
       Refused: entry.refused,
       'In words': entry.detail,
       Before: entry.before,

@@ -43,7 +43,8 @@
   const { filter, subject, window: span } = $derived(page.address.route);
   const words = $derived(parse(filter));
   const entries = $derived(log.ledger.entries);
-  const breach = $derived(breachOf(log.ledger));
+  const isPartial = $derived(log.ledger.partialFrom !== undefined);
+  const breach = $derived(isPartial ? undefined : breachOf(log.ledger));
   const nowMs = $derived(Math.ceil(page.site.ms / STEP_MS) * STEP_MS);
   const sinceMs = $derived(Math.max(0, nowMs - (WINDOWS.find(({ name }) => name === span)?.ms ?? Infinity)));
   const shown = $derived(entries.filter(filterOf(words, sinceMs)).reverse());
@@ -95,21 +96,26 @@
           an earlier export.
         </span>
         <button onclick={() => choose(idOf(breach))}>Show it</button>
+      {:else if isPartial}
+        <span data-testid="chain">Only your own, and those of what you operate.</span>
       {:else if entries.at(-1)?.hash.length}
         <span data-testid="chain" title="This browser has hashed each loaded entry with the one before it">✓ Chain checked</span>
       {/if}
       {#if !log.ledger.isWhole && entries.length > 0}<button onclick={() => log.older.start()}>Load older</button>{/if}
       {#if log.older.trouble}<span class="trouble">Older ones are not known. Asking again.</span>{/if}
       <span class="gap"></span>
-      <button disabled={shown.length === 0} onclick={() => save('audit.jsonl', toJsonl(rows()))}>JSON lines</button>
-      <button disabled={shown.length === 0} onclick={() => save('audit.csv', toCsv(rows()))}>CSV</button>
+      {#if !isPartial}
+        <button disabled={shown.length === 0} onclick={() => save('audit.jsonl', toJsonl(rows()))}>JSON lines</button>
+        <button disabled={shown.length === 0} onclick={() => save('audit.csv', toCsv(rows()))}>CSV</button>{/if}
     </div>
     <Table label="Who did what" columns={COLUMNS} rows={shown} {idOf} chosen={subject} onchoose={choose} onopen={() => {}}>
       {#snippet cells(entry)}
         {@const member = memberOf(entry.reason)}
         <span role="rowheader" class="text" title="{entry.action} {entry.target}"><b>{entry.action}</b> {entry.target}</span>
         <span role="gridcell" class="quiet">{formatDay(msOf(entry))}</span>
-        <span role="gridcell" class="who">{entry.actor}</span>
+        <span role="gridcell" class="who" title="{entry.actor}{entry.proof && `, proven by ${entry.proof}`}"
+          >{entry.proof && '✓ '}{entry.actor}</span
+        >
         <span role="gridcell" class="text" title={entry.detail}
           >{#if entry.refused}<b class="refused">Refused, {entry.refused}:</b>{/if}
           {#if member}<span class="chip">{member.place}</span>{/if}
@@ -122,7 +128,7 @@
           >
         {:else if log.newer.trouble}The audit is not known. Asking again.
         {:else if log.newer.answer && page.past !== undefined}The audit keeps nothing from before then.
-        {:else}{log.newer.answer ? 'Nobody has done anything yet.' : 'Asking …'}{/if}
+        {:else}{isPartial ? 'None.' : log.newer.answer ? 'Nobody has done anything yet.' : 'Asking …'}{/if}
       {/snippet}
     </Table>
   </section>

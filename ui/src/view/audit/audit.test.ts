@@ -27,6 +27,15 @@ describe('the loaded part', () => {
     expect(numbers(withNewer(newest, answer(30, 31)))).toEqual([30, 31]);
   });
 
+  it('has gaps where the reader sees only a part, and goes back through a stretch without any of his', () => {
+    const part = (from: number, to: number) => ({ ...answer(from, to, 40), partial: true });
+    const own = withNewer(withNewer(EMPTY, part(20, 20)), part(30, 30));
+    const further = withOlder(own, earlierOf(own, 10), part(20, 20));
+    expect([numbers(further), further.isWhole, earlierOf(further, 10)]).toEqual([[20, 30], false, 1n]);
+    expect(numbers(withOlder(further, 1n, part(3, 3)))).toEqual([3, 20, 30]);
+    expect(withNewer(own, answer(31, 32))).toBe(EMPTY);
+  });
+
   it('goes back to where the site begins, and says so', () => {
     expect([earlierOf(newest, 3), earlierOf(newest, 100)]).toEqual([4n, 1n]);
     const more = withOlder(newest, 4n, answer(4, 8));
@@ -77,4 +86,10 @@ describe('an export', () => {
     expect(values).toContain('2,7,2026-11-22T16:24:05Z,ann,,,"said ""no"", twice",');
     expect(toCsv([])).toBe('');
   });
+});
+
+it('an export has the proof where there is one, and a sheet has it in every row then', () => {
+  const rows = [entry(1), entry(2, { proof: 'password', from: '::1' })].map((entry) => ({ entry, hashBefore: hash(0) }));
+  expect(toJsonl(rows).match(/"(proof|from)":"[^"]*"/g)).toEqual(['"proof":"password"', '"from":"::1"']);
+  expect(toCsv(rows).match(/,[^,\n]*,[^,\n]*$/gm)).toEqual([',proof,from', ',,', ',password,::1']);
 });

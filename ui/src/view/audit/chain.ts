@@ -30,16 +30,23 @@ export function breachOf({ entries, hashBefore }: Pick<Ledger, 'entries' | 'hash
 
 /** Both hashes in hexadecimal. */
 export function hashOf(before: string, entry: AuditEntry): string {
-  const texts = [entry.actor, entry.action, entry.target, entry.detail, entry.reason, entry.before, entry.after].map(utf8ToBytes);
+  const texts = [entry.actor, entry.action, entry.target, entry.detail, entry.reason, entry.before, entry.after];
+  const proven = entry.proof || entry.from ? [entry.proof, entry.from] : [];
   const id = entry.commandId.match(/[\da-f]{2}/g)?.join('');
   const bytes = concatBytes(
     hexToBytes(before),
     ...[entry.number, entry.logIndex, entry.timeUnixNs].map((number) => bigEndian(number, 8)),
-    ...texts.flatMap((text) => [bigEndian(text.length, 4), text]),
+    ...texts.flatMap(withLength),
     hexToBytes(id ? `01${id}` : '00'),
     bigEndian(BigInt(entry.refused.replace(/\D/g, '')), 2),
+    ...proven.flatMap(withLength),
   );
   return bytesToHex(sha256(bytes));
+}
+
+function withLength(text: string): Uint8Array[] {
+  const bytes = utf8ToBytes(text);
+  return [bigEndian(bytes.length, 4), bytes];
 }
 
 function bigEndian(number: bigint | number, bytes: number): Uint8Array {

@@ -23,11 +23,13 @@ export function toCsv(rows: readonly Row[]): string {
     return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
   };
   const line = (cells: readonly unknown[]) => `${cells.map(cell).join(',')}\n`;
-  const all = rows.map(fieldsOf);
+  const isWide = rows.some(({ entry }) => entry.proof || entry.from);
+  const all = rows.map((row) => fieldsOf(row, isWide));
   return all.length === 0 ? '' : line(Object.keys(all[0] ?? {})) + all.map((fields) => line(Object.values(fields))).join('');
 }
 
-function fieldsOf({ entry, hashBefore }: Row) {
+/** Where a name was only claimed, proof and address are left out, unless other rows of a sheet have them. */
+function fieldsOf({ entry, hashBefore }: Row, isWide = false) {
   return {
     number: Number(entry.number),
     log_index: Number(entry.logIndex),
@@ -43,6 +45,8 @@ function fieldsOf({ entry, hashBefore }: Row) {
     refused: entry.refused || null,
     hash_before: bytesToHex(hashBefore.length > 0 ? hashBefore : new Uint8Array(HASH_BYTES)),
     hash: bytesToHex(entry.hash),
+    ...((entry.proof || isWide) && { proof: entry.proof }),
+    ...((entry.from || isWide) && { from: entry.from }),
   };
 }
 

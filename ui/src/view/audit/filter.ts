@@ -1,6 +1,6 @@
 // Which entries of the audit are shown. A filter is words with spaces between them; an entry must satisfy each:
 //
-//   argon                     its target, detail, reason or code has "argon" (any case)
+//   argon                     its target, detail, reason, code, proof or address has "argon" (any case)
 //   by:ann by:"run 42"        who did it
 //   action:setpoint           what was done
 //   is:refused                it was refused
@@ -38,10 +38,10 @@ export function print({ by, action, isRefused, rest }: Words): string {
 /** `sinceMs` is UTC. */
 export function filterOf(words: Words, sinceMs: number): (entry: AuditEntry) => boolean {
   const texts = words.rest.toLowerCase().split(/\s+/).filter(Boolean);
-  return ({ timeUnixNs, actor, action, target, detail, reason, refused }) => {
+  return ({ timeUnixNs, actor, action, target, detail, reason, refused, proof, from }) => {
     if (timeUnixNs < BigInt(Math.round(sinceMs)) * 1_000_000n || (words.isRefused && refused === '')) return false;
     if ((words.by && actor !== words.by) || (words.action && action !== words.action)) return false;
-    const all = `${target} ${detail} ${reason} ${refused}`.toLowerCase();
+    const all = `${target} ${detail} ${reason} ${refused} ${proof} ${from}`.toLowerCase();
     return texts.every((text) => all.includes(text));
   };
 }

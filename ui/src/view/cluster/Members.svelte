@@ -3,6 +3,7 @@
   import { listed } from '../../format/list';
   import type { GetClusterStatusResponse } from '../../gen/labkeeper/v1/cluster_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import May from '../parts/May.svelte';
   import Deed from '../parts/Deed.svelte';
   import Panel from '../parts/Panel.svelte';
   import { isOperated } from '../parts/phone';
@@ -18,16 +19,24 @@
   {#if initialised}
     <p>Voting: {listed(voters)}.{page.site.isTold ? ` The site may lose ${mayLose || 'none'} of them.` : ''} Its level is {level || 1}.</p>
     <p class="quiet">
-      To add a node, start it, open Cluster on its own page, and let it join {nodes.find(({ name }) => name === answeredBy)?.grpc}.
+      {#if page.access.me?.caFingerprint}To add a node, run on it the line that <code>labkeeper cluster invite</code> prints.{:else}
+        To add a node, start it, open Cluster on its own page, and let it join {nodes.find(({ name }) => name === answeredBy)?.grpc}.{/if}
     </p>
-    {#if level < newestLevel && isOperated(page)}<div><button onclick={onraise}>Raise the level</button></div>{/if}
+    {#if level < newestLevel && isOperated(page)}<div><May {page} call="RaiseLevel" onclick={onraise}>Raise the level</May></div>{/if}
   {:else}
     <p>{answeredBy} belongs to no site yet.</p>
     {#if isOperated(page)}
       <div>
         <label>A node of the site <input placeholder="lab-a:7600" autocomplete="off" spellcheck="false" bind:value={to} /></label>
-        <Deed {page} name="join" hand={() => page.client.joinCluster(to.trim())} disabled={!to.trim()} needsLeader={false} isOnce primary
-          >Join</Deed
+        <Deed
+          {page}
+          call="JoinCluster"
+          name="join"
+          hand={() => page.client.joinCluster(to.trim())}
+          disabled={!to.trim()}
+          needsLeader={false}
+          isOnce
+          primary>Join</Deed
         >
       </div>
     {/if}

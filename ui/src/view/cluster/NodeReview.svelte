@@ -8,6 +8,14 @@
 
   let { page, deed, node, onclose }: { page: Page; deed: Deed; node: string; onclose: () => void } = $props();
 
+  const CALLS = {
+    drain: 'DrainNode',
+    undrain: 'UndrainNode',
+    lead: 'TransferLeader',
+    remove: 'LeaveCluster',
+    raise: 'RaiseLevel',
+  } as const;
+
   // svelte-ignore state_referenced_locally (the page is the same for as long as this is there)
   const explained = new Asked(page.client.explainCluster, page.timer);
   $effect(() => explained.start());
@@ -26,6 +34,7 @@
 
 <Review
   {page}
+  call={CALLS[deed]}
   title={titleOf(deed, node)}
   isPossible={outlook?.isPossible ?? false}
   takesName={deed !== 'lead'}

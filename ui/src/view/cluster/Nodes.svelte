@@ -4,6 +4,7 @@
   import { describeAlarm, priorityOf } from '../../format/alarm';
   import { NodeRole, type NodeStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import May from '../parts/May.svelte';
   import Mark from '../parts/Mark.svelte';
   import { isOperated } from '../parts/phone';
   import type { Deed } from './deed';
@@ -52,12 +53,14 @@
       {#if page.site.isTold && isOperated(page)}
         <div class="deeds">
           {#if isHeard(node)}
-            <button disabled={!isLive} onclick={() => ondeed(node.draining ? 'undrain' : 'drain', node)}
-              >{node.draining ? 'Undrain' : 'Drain'}</button
+            <May {page} call="DrainNode" disabled={!isLive} onclick={() => ondeed(node.draining ? 'undrain' : 'drain', node)}
+              >{node.draining ? 'Undrain' : 'Drain'}</May
             >
-            {#if node.role === NodeRole.FOLLOWER}<button disabled={!isLive} onclick={() => ondeed('lead', node)}>Let it lead</button>{/if}
+            {#if node.role === NodeRole.FOLLOWER}<May {page} call="TransferLeader" disabled={!isLive} onclick={() => ondeed('lead', node)}
+                >Let it lead</May
+              >{/if}
           {/if}
-          {#if nodes.length > 1}<button disabled={!isLive} onclick={() => ondeed('remove', node)}>Remove</button>{/if}
+          {#if nodes.length > 1}<May {page} call="LeaveCluster" disabled={!isLive} onclick={() => ondeed('remove', node)}>Remove</May>{/if}
         </div>
       {/if}
     </article>
@@ -98,7 +101,7 @@
     gap: 6px;
     margin-top: 6px;
   }
-  button {
+  .deeds :global(button) {
     min-height: 24px;
     padding: 1px 8px;
   }

@@ -5,6 +5,7 @@
 
   export const title = 'Cluster';
   export const digit = 7;
+  export const isFor = 'guests';
   export const isRare = true;
   export const keys = [REVIEW];
 </script>
@@ -29,17 +30,17 @@
 {#if page.site.cluster}
   <div>
     {#if page.site.cluster.demonstration}<Demonstration {page} url={page.site.cluster.demonstration} />{/if}
-    <Warnings {page} />
+    {#if !page.access.isRemote}<Warnings {page} />{/if}
     <Nodes {page} ondeed={(deed, { name }) => (asked = { deed, node: name })} />
     {#if asked}
       {#key asked}<NodeReview {page} {...asked} onclose={() => (asked = undefined)} />{/key}
     {/if}
     {#if page.site.cluster.segments.length > 0}
       <Segments {page} />
-      <Takeovers {page} />
+      {#if !page.access.isRemote}<Takeovers {page} />{/if}
     {/if}
     <Switches {page} />
-    <Members {page} cluster={page.site.cluster} onraise={() => (asked = { deed: 'raise', node: '' })} />
+    {#if !page.access.isRemote}<Members {page} cluster={page.site.cluster} onraise={() => (asked = { deed: 'raise', node: '' })} />{/if}
   </div>
 {/if}
 

@@ -36,7 +36,13 @@
     {#if command.error}<span>{command.error.code} {command.error.message}</span>{/if}
     <span class="quiet small">{stages}</span>
     {#if isCancellable(command, epoch) && isOperated(page)}
-      <Deed {page} name="cancel {command.id}" hand={() => page.client.hands.cancel({ id: command.id, actor: page.operator.actor })}>
+      <Deed
+        {page}
+        call="CancelCommand"
+        on={command.tag}
+        name="cancel {command.id}"
+        hand={() => page.client.hands.cancel({ id: command.id, actor: page.operator.actor })}
+      >
         Cancel
       </Deed>
     {/if}

@@ -36,6 +36,8 @@
         {#if state === 'latched' && isOperated(page)}
           <Deed
             {page}
+            call="ResetInterlock"
+            on={tags}
             name="reset {name}"
             hand={(id) => page.client.hands.resetInterlock({ id, interlock: name, actor: page.operator.actor })}
             ondone={asked.start}>Reset</Deed

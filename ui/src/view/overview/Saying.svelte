@@ -10,7 +10,7 @@
   let { page }: { page: Page } = $props();
 
   const control = $derived(page.holders.asked);
-  $effect(() => (page.past === undefined ? page.holders.want() : undefined));
+  $effect(() => (page.past === undefined && !page.access.isRemote ? page.holders.want() : undefined));
 
   const said = $derived.by(() => {
     const { listed } = page.alarms;

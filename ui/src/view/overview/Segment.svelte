@@ -44,10 +44,12 @@
     {#each tags as { tag, name, device } (tag)}
       <KeyTagRow {page} {tag} {name} {device} />
       {#if tag === opens}
-        <div class="past"><Trend {page} {tag} unit={page.tags.readingOf(tag)?.unit ?? ''} writable={false} /></div>
+        {#if !page.access.isRemote}<div class="past">
+            <Trend {page} {tag} unit={page.tags.readingOf(tag)?.unit ?? ''} writable={false} />
+          </div>{/if}
       {/if}
     {/each}
-    {#if tags[0]}<Spark {page} tag={tags[0].tag} name={tags[0].name} />{/if}
+    {#if tags[0] && !page.access.isRemote}<Spark {page} tag={tags[0].tag} name={tags[0].name} />{/if}
   </div>
   {#if priority && words}
     <p class="other"><Mark {priority} unseen={!other?.acknowledged} /> {words.what} <span class="quiet">{words.where}</span></p>

@@ -4,6 +4,7 @@
 
   export const title = 'Overview';
   export const digit = 1;
+  export const isFor = 'guests';
   export const listsAlarms = true;
   export const keys = [SETPOINT];
 </script>
@@ -94,7 +95,7 @@
       <aside aria-label={shown ? 'Chosen tag' : 'Lately'}>
         {#if shown}
           <SetpointPanel {page} tag={shown} bind:this={panel} onleave={() => rowOfChoice()?.focus()} onclose={close} />
-        {:else}
+        {:else if !page.access.isRemote}
           <RecentCommands {page} />
         {/if}
       </aside>

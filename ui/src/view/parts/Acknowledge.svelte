@@ -3,6 +3,7 @@
   import { formatClock } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import May from './May.svelte';
   import { isOperated } from './phone';
 
   interface Props {
@@ -33,8 +34,12 @@
 {:else}
   <span class="deed">
     {#if deed?.trouble && !isBrief}<span class="trouble" role="alert">{deed.trouble}</span>{/if}
-    <button disabled={isUnderWay || isOffline} onclick={() => void page.alarms.acknowledge(alarm, page.operator.actor, comment)}
-      >Acknowledge</button
+    <May
+      {page}
+      call="AcknowledgeAlarm"
+      on={alarm.alarm}
+      disabled={isUnderWay || isOffline}
+      onclick={() => void page.alarms.acknowledge(alarm, page.operator.actor, comment)}>Acknowledge</May
     >
   </span>
 {/if}

@@ -1,10 +1,9 @@
 <!-- A button for something that is done once, and why nothing came of it. -->
 <script lang="ts">
-  import type { Snippet } from 'svelte';
-  import type { Page } from '../../state/page.svelte';
+  import type { ComponentProps, Snippet } from 'svelte';
+  import May from './May.svelte';
 
-  interface Props {
-    page: Page;
+  interface Props extends Pick<ComponentProps<typeof May>, 'page' | 'call' | 'on'> {
     /** What is done to what: two buttons of one name are one deed. */
     name: string;
     /** Hands it to the site under an id. */
@@ -18,7 +17,19 @@
     primary?: boolean;
     children: Snippet;
   }
-  let { page, name, hand, ondone, disabled = false, isOnce = false, needsLeader = true, primary = false, children }: Props = $props();
+  let {
+    page,
+    call,
+    on,
+    name,
+    hand,
+    ondone,
+    disabled = false,
+    isOnce = false,
+    needsLeader = true,
+    primary = false,
+    children,
+  }: Props = $props();
 
   const deed = $derived(page.deeds.all.get(name));
   const isOffline = $derived(needsLeader && page.site.link.phase !== 'live');
@@ -30,7 +41,7 @@
   }
 </script>
 
-<button class:primary disabled={isClosed} onclick={run}>{@render children()}</button>
+<May {page} {call} {on} {primary} disabled={isClosed} onclick={run} {children} />
 {#if deed?.trouble}
   <span class="trouble" role="alert">{deed.trouble.code} {deed.trouble.message} {deed.trouble.remedy}</span>
 {/if}

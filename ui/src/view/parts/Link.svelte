@@ -21,4 +21,7 @@
   }
 </script>
 
-<a href={page.address.to(to)} {onclick} class={kind} {title} {tabindex} aria-current={current}>{@render children()}</a>
+<!-- The remote view has neither a past nor a page of devices. -->
+{#if page.access.isRemote && (to.past || to.page === 'devices')}
+  {#if to.past}{@render children()}{/if}{:else}
+  <a href={page.address.to(to)} {onclick} class={kind} {title} {tabindex} aria-current={current}>{@render children()}</a>{/if}

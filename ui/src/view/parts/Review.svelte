@@ -5,7 +5,7 @@
   import WhyAndWho from '../setpoint/WhyAndWho.svelte';
   import Deed from './Deed.svelte';
 
-  interface Props extends Pick<ComponentProps<typeof Deed>, 'page' | 'isOnce' | 'needsLeader'> {
+  interface Props extends Pick<ComponentProps<typeof Deed>, 'page' | 'call' | 'isOnce' | 'needsLeader'> {
     /** What is to be done: "Drain lab-a". */
     title: string;
     /** Whether it can be done at all, as far as is known. */

@@ -1,7 +1,7 @@
 <!-- The past of a tag, up to now: a curve, and why something is missing in it. -->
 <script lang="ts">
   import { curve } from '../../data/trend';
-  import { formatNumber, formatUnit } from '../../format/number';
+  import { formatTyped, formatUnit } from '../../format/number';
   import { formatClock, formatDay, formatSpan } from '../../format/time';
   import { Asked } from '../../state/asked.svelte';
   import type { Page } from '../../state/page.svelte';
@@ -48,9 +48,10 @@
     return longest.sort((a, b) => a.from - b.from);
   });
   const when = $derived(chosen.ms < DAY ? formatClock : formatDay);
+  const format = (value: number) => formatTyped(value, '', page.declared.tagOf(tag)?.labels);
   const range = $derived(
     shown && !Number.isNaN(shown.least)
-      ? `lowest ${formatNumber(shown.least)}, highest ${formatNumber(shown.most)} ${formatUnit(unit)}`
+      ? `lowest ${format(shown.least)}, highest ${format(shown.most)} ${formatUnit(unit)}`
       : 'nothing recorded',
   );
 </script>
@@ -69,8 +70,8 @@
     <div class="picture" class:tall>
       <Curve curve={shown} label="The last {chosen.name}: {range}" normal={page.declared.scaleOf(tag)?.normal} />
       {#if tall && !Number.isNaN(shown.least)}
-        <span class="quiet">{formatNumber(shown.most)}</span>
-        <span class="quiet">{formatNumber(shown.least)}</span>
+        <span class="quiet">{format(shown.most)}</span>
+        <span class="quiet">{format(shown.least)}</span>
       {/if}
     </div>
     <div class="bar quiet">

@@ -37,7 +37,9 @@
     <p>
       {#if asked.trouble}<span class="quiet">As of {clock(asked.answeredMs)}:</span>{/if}
       {#if !control}
-        Nobody has control of {device}: anyone may operate it.{page.operator.name ? '' : ' To take it, give your name at the top right.'}
+        Nobody has control of {device}: {page.access.me?.closed ? 'any of its operators' : 'anyone'} may operate it.{page.operator.name
+          ? ''
+          : ' To take it, give your name at the top right.'}
       {:else}
         <b>{isMine ? 'You have' : `${control.holder} has`}</b> control of {control.scope} until {clock(control.untilUnixMs)}{control.reason
           ? `: ${control.reason}`
@@ -50,16 +52,32 @@
       {/if}
     </p>
     {#if isMine && control}
-      <Deed {page} name="give {control.scope}" hand={(id) => page.client.hands.giveControl({ id, scope: control.scope, actor })} {ondone}>
+      <Deed
+        {page}
+        call="GiveControl"
+        on={tag}
+        name="give {control.scope}"
+        hand={(id) => page.client.hands.giveControl({ id, scope: control.scope, actor })}
+        {ondone}
+      >
         Give it back
       </Deed>
     {:else if control && yieldsMs === undefined}
-      <Deed {page} name="ask {device}" hand={(id) => page.client.hands.askForControl({ id, scope: control.scope, actor })} {ondone}>
+      <Deed
+        {page}
+        call="AskForControl"
+        on={tag}
+        name="ask {device}"
+        hand={(id) => page.client.hands.askForControl({ id, scope: control.scope, actor })}
+        {ondone}
+      >
         Ask {control.holder} for it
       </Deed>
     {:else}
       <Deed
         {page}
+        call="TakeControl"
+        on={tag}
         name="take {device}"
         disabled={!page.operator.name || page.site.ms < (yieldsMs ?? 0)}
         hand={(id) => page.client.hands.takeControl({ id, scope: `device/${device}`, actor, client: 'page', holdMs: HOLD_MS })}

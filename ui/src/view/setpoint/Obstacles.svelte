@@ -28,6 +28,8 @@
   <div class="deeds">
     <Deed
       {page}
+      call="ConfirmHold"
+      on={tag}
       name="confirm {tag}"
       hand={(id) => page.client.hands.confirmHold({ id, tag, actor: page.operator.actor })}
       ondone={onchange}

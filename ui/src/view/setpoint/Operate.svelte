@@ -2,6 +2,7 @@
      is said of the tag itself stands above and below. -->
 <script lang="ts">
   import { type Snippet, tick } from 'svelte';
+  import { ANYWHERE } from '../../access/rights';
   import { formatValue, isWritable } from '../../command/entry';
   import { back, editable, kindOf, mayBegin, needsSelection, selectedMs } from '../../command/deed';
   import { isUnderWay } from '../../command/ramp';
@@ -10,6 +11,7 @@
   import type { Page } from '../../state/page.svelte';
   import { deedOf, SETPOINT } from '../keys';
   import { isOperated as isOperatedFrom, phone } from '../parts/phone';
+  import Countersign from './Countersign.svelte';
   import Obstacles from './Obstacles.svelte';
   import RampProgress from './RampProgress.svelte';
   import Review from './Review.svelte';
@@ -48,19 +50,25 @@
   // As values of their own: a list that is made anew around the same tag is no reason to forget the answer.
   const of = $derived(tag);
   const actor = $derived(page.operator.actor);
+  const selectedUntilMs = $derived(flow?.stage === 'review' && flow.selection?.untilMs);
   const why = $derived.by(() => {
     void [of, actor];
     return new Asked(() => page.client.hands.explain(of, actor), page.timer, WHY_MS);
   });
   $effect(() => {
-    void page.log.permission;
+    void [page.log.permission, selectedUntilMs];
     return isOperated ? why.start() : undefined;
   });
 
-  const isRefused = $derived(why.answer?.refused === true);
+  /** The selection of a tag that needs two people. */
+  const twofold = $derived(
+    why.answer?.twoPerson && page.site.ms < (why.answer.selection?.untilUnixMs ?? 0) ? why.answer.selection : undefined,
+  );
+  const lack = $derived(page.access.lacks(kind === 'action' ? 'RunAction' : 'SetSetpoint', tag));
+  const isRefused = $derived(why.answer?.refused === true || !!lack);
   const isLive = $derived(page.site.link.phase === 'live');
   const isOpen = $derived(isLive && !isRefused && reading !== undefined && mayBegin(reading, flow));
-  /** Neither an interlock nor somebody else's control keeps the value that harms nobody from being set. */
+  /** No interlock, nobody's control, and no grant for another place keeps the value that harms nobody from being set. */
   const safe = $derived(isRefused && isLive && reading && mayBegin(reading, flow) && kind !== 'action' ? declared?.safe : undefined);
   /** Which of the two states a switch does not have. */
   const other = $derived.by(() => {
@@ -127,7 +135,7 @@
 </script>
 
 {#snippet choices()}
-  <div class="buttons">
+  <div class="buttons" title={lack}>
     {#if kind === 'switch'}
       {#each ['on', 'off'] as state (state)}
         <button disabled={!isOpen} data-entry={state === other ? '' : undefined} onclick={() => propose(state)}>
@@ -141,7 +149,7 @@
         {kind === 'action' ? 'Run …' : isRamping ? 'New target …' : flow ? 'Set again' : 'Set …'}
       </button>
     {/if}
-    {#if safe}
+    {#if safe && !page.access.lacks('SetSetpoint', ANYWHERE)}
       <button onclick={() => propose(editable(safe))}
         >To the safe value, {formatValue(safe, reading?.labels)} {formatUnit(reading?.unit ?? '')}</button
       >
@@ -153,16 +161,27 @@
 <section class="card" class:compact aria-label={label} tabindex="-1" bind:this={panel} onkeydown={onKey}>
   {@render above()}
   {#if reading && isOperated}
+    {#if lack}<p class="quiet" data-testid="lack">{lack}</p>{/if}
     <Obstacles {page} {reading} reasons={why.answer?.reasons ?? []} onchange={why.start} />
     {#if isRamping}<RampProgress {page} {reading} beside={isTyping ? undefined : choices} />{/if}
     {#if flow?.stage === 'editing'}
       <SetpointForm {page} {reading} {flow} {focusEntry} {keepFocus} />
     {:else if flow?.stage === 'review'}
-      <Review {page} {reading} {flow} onconfirm={confirm} onback={onBack} {focusEntry} bind:this={reviewed} />
+      <Review
+        {page}
+        {reading}
+        {flow}
+        lacksSecond={why.answer?.twoPerson === true && !twofold?.countersignedBy}
+        onconfirm={confirm}
+        onback={onBack}
+        {focusEntry}
+        bind:this={reviewed}
+      />
     {:else}
       {#if flow && !isRamping}<SetpointProgress {flow} labels={reading?.labels} />{/if}
       {#if !isRamping && (!flow || flow.over)}{@render choices()}{/if}
     {/if}
+    {#if twofold}<Countersign {page} {reading} selection={twofold} ondone={why.start} />{/if}
   {:else if reading && isWritable(reading) && phone.current}
     <p class="quiet">On a phone it is only read.</p>
   {/if}

@@ -1,11 +1,12 @@
 <!-- A setpoint that is approached step by step: where it is, how long it takes yet, and the ways to hold it, go on, or stop. -->
 <script lang="ts">
   import type { Snippet } from 'svelte';
+  import { ANYWHERE } from '../../access/rights';
   import { formatValue } from '../../command/entry';
   import { formatRate, shareOf, steersOf } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import { formatAge, formatClock } from '../../format/time';
-  import { RampState } from '../../gen/labkeeper/v1/command_pb.js';
+  import { RampState, RampSteer } from '../../gen/labkeeper/v1/command_pb.js';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { Page } from '../../state/page.svelte';
   import Deed from '../parts/Deed.svelte';
@@ -53,6 +54,8 @@
         {#each steersOf(ramp) as { how, text, isOpen } (how)}
           <Deed
             {page}
+            call="SteerRamp"
+            on={how === RampSteer.RESUME ? tag : ANYWHERE}
             name="{text} {tag}"
             disabled={!isOpen}
             hand={(id) => page.client.hands.steer({ id, tag, how, actor: page.operator.actor, waitMsMax: 1_000 })}>{text}</Deed

@@ -15,11 +15,13 @@
     page: Page;
     reading: TagReading;
     flow: Extract<Flow, { stage: 'review' }>;
+    /** Whether a second person has yet to countersign it. */
+    lacksSecond: boolean;
     onconfirm: () => void;
     onback: () => void;
     focusEntry: () => Promise<void>;
   }
-  let { page, reading, flow, onconfirm, onback, focusEntry }: Props = $props();
+  let { page, reading, flow, lacksSecond, onconfirm, onback, focusEntry }: Props = $props();
 
   let who = $state<WhyAndWho>();
 
@@ -37,10 +39,11 @@
   const leftMs = $derived(selectedMs(flow, page.site.ms));
   const others = $derived([...page.commands.flows.values()].filter(({ stage, tag }) => stage === 'review' && tag !== reading.tag).length);
   const toSelect = $derived(needsSelection(flow) && leftMs === 0);
+  const waits = $derived(offline || (lacksSecond && leftMs > 0));
 
   /** Sends it, or selects it first. */
   export function confirm(): void {
-    if (offline) return;
+    if (waits) return;
     who?.keepName();
     onconfirm();
   }
@@ -95,7 +98,7 @@
     </p>
   {/if}
   <div class="buttons">
-    <button class="primary" disabled={offline || isSelecting(flow)} onclick={confirm}>
+    <button class="primary" disabled={waits || isSelecting(flow)} onclick={confirm}>
       {toSelect ? 'Select' : 'Confirm'} <span class="key">Ctrl+Enter</span>
     </button>
     {#if overtaken}<button onclick={onLookAgain}>Start from the present one</button>{/if}

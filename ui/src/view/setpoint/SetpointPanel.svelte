@@ -90,7 +90,7 @@
       {/if}
     {/snippet}
     {#snippet below()}
-      {#if reading}<Trend {page} {tag} unit={reading.unit} writable={hasSetpoint(page.declared.tagOf(tag))} />{/if}
+      {#if reading && !page.access.isRemote}<Trend {page} {tag} unit={reading.unit} writable={hasSetpoint(page.declared.tagOf(tag))} />{/if}
     {/snippet}
   </Operate>
 </div>

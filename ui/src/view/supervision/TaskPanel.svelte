@@ -3,6 +3,7 @@
   import { formatInteger } from '../../format/number';
   import { ChildAction, ChildState } from '../../gen/labkeeper/v1/tree_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import May from '../parts/May.svelte';
   import Panel from '../parts/Panel.svelte';
   import Path from '../parts/Path.svelte';
   import { isOperated } from '../parts/phone';
@@ -83,12 +84,13 @@
     </dl>
     {#if task.level > 1 && isOperated(page)}
       <div class="deeds">
-        {#each actions as action (action)}<button onclick={() => (asked = action)}>{TITLES[action]}</button>{/each}
+        {#each actions as action (action)}<May {page} call="ControlChild" onclick={() => (asked = action)}>{TITLES[action]}</May>{/each}
         {#if asked}
           {#key asked}
             {@const action = asked}
             <Review
               {page}
+              call="ControlChild"
               title="{TITLES[action]} {task.name}"
               isOnce
               needsLeader={false}

@@ -4,6 +4,7 @@
 
   export const title = 'Tags';
   export const digit = 3;
+  export const isFor = 'guests';
   export const isRare = true;
   export const keys = [TAGS, SETPOINT];
 </script>
@@ -46,7 +47,7 @@
   {#if chosen}
     <aside aria-label="Chosen tag">
       <SetpointPanel {page} tag={chosen} bind:this={panel} onleave={() => table?.focus()} onclose={close} />
-      <RecentCommands {page} />
+      {#if !page.access.isRemote}<RecentCommands {page} />{/if}
     </aside>
   {/if}
 </div>

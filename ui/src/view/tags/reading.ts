@@ -27,7 +27,7 @@ export function showReading(store: TagStore, id: number, nowMs: number): Shown {
   const at = store.times[id] ?? 0;
   const { trust, text } = trustNow(store, id, nowMs);
   const number = store.values[id] ?? NaN;
-  const last = store.texts.get(id) ?? reading?.labels[number] ?? formatTyped(number, reading?.type ?? '');
+  const last = store.texts.get(id) ?? formatTyped(number, reading?.type ?? '', reading?.labels);
   // A bad value is struck out: what is not known must not be read.
   const value = trust === 'bad' ? '—' : last;
   return {

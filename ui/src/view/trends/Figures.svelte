@@ -20,9 +20,9 @@
   const when = $derived(isLong ? formatDay : formatClock);
 </script>
 
-{#snippet figure(value: number, type: string, unit: string, at?: number)}
+{#snippet figure(text: string, unit: string, at?: number)}
   <td>
-    <span><b>{formatTyped(value, type)}</b> <span class="beside">{formatUnit(unit)}</span></span>
+    <span><b>{text}</b> <span class="beside">{formatUnit(unit)}</span></span>
     {#if at !== undefined}<span class="quiet small">at {when(at)}</span>{/if}
   </td>
 {/snippet}
@@ -32,13 +32,14 @@
     <tr><th>{title}</th><th>Highest</th><th>Lowest</th><th>Mean</th><th><span class="spoken">Take away</span></th></tr>
   </thead>
   <tbody>
-    {#each rows as { tag, what, where, unit, type, figures } (tag)}
+    {#each rows as { tag, what, where, unit, type, labels, figures } (tag)}
       <tr>
         <th scope="row" title={tag}>{what} <span class="quiet">{where}</span><span class="above">, {formatUnit(unit)}</span></th>
         {#if figures}
-          {@render figure(figures.most, type, unit, figures.mostAt)}
-          {@render figure(figures.least, type, unit, figures.leastAt)}
-          {@render figure(figures.mean, '', unit)}
+          {@render figure(formatTyped(figures.most, type, labels), unit, figures.mostAt)}
+          {@render figure(formatTyped(figures.least, type, labels), unit, figures.leastAt)}
+          <!-- Codes have no mean. -->
+          {@render figure(formatTyped(labels[figures.most] && labels[figures.least] ? NaN : figures.mean, ''), unit)}
         {:else}<td colspan="3" class="quiet">nothing is known of this time</td>{/if}
         <td class="away"
           >{#if onremove}<button title="Takes it out of the picture" aria-label="Take {what} of {where} away" onclick={() => onremove(tag)}

@@ -36,7 +36,12 @@
   const shown = $derived(lane.filter(({ isShown }) => isShown));
   const rows = $derived(shown.flatMap(({ series, commanded }) => [...series.rows, ...commanded.filter(({ to }) => to > span.from)]));
   const isSwitch = $derived(lane.every(({ type }) => type === 'bool'));
-  const axis = $derived(isSwitch ? SWITCH : axisOf(extentOf(rows), scale?.bounds));
+  /** Codes are no quantities: their axis ends at codes that were read, and not at round numbers. */
+  const labels = $derived((isAlone && lane[0]?.labels) || {});
+  const [bottom, top] = $derived(extentOf(rows));
+  const axis = $derived(
+    isSwitch ? SWITCH : labels[bottom] && labels[top] ? { bottom, top, isLog: false } : axisOf([bottom, top], scale?.bounds),
+  );
   const curves = $derived(shown.map(({ tag, series, commanded }) => ({ tag, ...draw(series, commanded, span, axis) })));
 
   const height = (value: number) => Math.max(0, Math.min(1, heightOf(value, axis)));
@@ -59,7 +64,7 @@
     }),
   );
 
-  const valueOf = ({ series, type }: Drawn, time: number) => formatTyped(rowAt(series, time)?.value ?? NaN, type);
+  const valueOf = ({ series, type, labels }: Drawn, time: number) => formatTyped(rowAt(series, time)?.value ?? NaN, type, labels);
 </script>
 
 <div class="lane" class:folded={shown.length === 0}>
@@ -122,8 +127,8 @@
       {/each}
     </div>
     <div class="figures small quiet">
-      {#each figures as { at, kind } (`${kind} ${at}`)}<span class={kind} style:bottom="{height(at) * 100}%"
-          >{isSwitch ? formatTyped(at, 'bool') : formatBound(at)}</span
+      {#each figures as { at, kind } (`${kind} ${at}`)}<span class={kind} class:label={labels[at]} style:bottom="{height(at) * 100}%"
+          >{labels[at] ?? (isSwitch ? formatTyped(at, 'bool') : formatBound(at))}</span
         >{/each}
     </div>
   {/if}
@@ -259,6 +264,13 @@
     transform: translateY(50%);
     line-height: 14px;
     white-space: nowrap;
+  }
+  /* A label that is longer than the axis is wide reaches into the picture. */
+  .figures .label {
+    left: auto;
+    right: 0;
+    min-width: calc(100% - 6px);
+    background: var(--panel);
   }
   .number {
     flex: none;

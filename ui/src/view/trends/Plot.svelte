@@ -53,9 +53,9 @@
     return [...happened.map(({ from, words }) => `${when(from)} ${words}`), ...lacking];
   });
   const values = $derived(
-    lanes.flat().map(({ what, unit, type, series }) => {
+    lanes.flat().map(({ what, unit, type, labels, series }) => {
       const row = rowAt(series, cursor ?? span.to);
-      return `${what} ${row ? `${formatTyped(row.value, type)} ${formatUnit(unit)}`.trim() : 'not known'}`;
+      return `${what} ${row ? `${formatTyped(row.value, type, labels)} ${formatUnit(unit)}`.trim() : 'not known'}`;
     }),
   );
 

@@ -4,6 +4,7 @@
 
   export const title = 'Trends';
   export const digit = 4;
+  export const isFor = 'guests';
   export const past = 'own';
   export const keys = [TRENDS];
 </script>
@@ -20,6 +21,8 @@
   import type { Page } from '../../state/page.svelte';
   import { deedOf, isTyping } from '../keys';
   import { momentOf } from '../route';
+  import Deed from '../parts/Deed.svelte';
+  import { save } from '../parts/save';
   import Tabs from '../parts/Tabs.svelte';
   import { DAY, windowNamed, WINDOWS } from '../windows';
   import AddTag from './AddTag.svelte';
@@ -93,14 +96,16 @@
     return tags.length > 0 ? done.start() : undefined;
   });
 
-  const unitOf = (tag: string) => page.declared.tagOf(tag)?.unit ?? page.trends.past.get(tag)?.unit ?? '';
+  const knownOfTag = (tag: string) => page.declared.tagOf(tag) ?? (page.tags.snapshots > 0 ? page.tags.readingOf(tag) : undefined);
+  const unitOf = (tag: string) => knownOfTag(tag)?.unit ?? page.trends.past.get(tag)?.unit ?? '';
   const { lanes, left } = $derived(lanesOf(tags.map((tag) => ({ tag, unit: unitOf(tag) }))));
   const drawn = $derived(
     lanes.map((lane) =>
       lane.map(({ tag, unit }): Drawn => {
         const told = page.trends.past.get(tag);
+        const { type = '', labels = {} } = knownOfTag(tag) ?? {};
         return {
-          ...{ tag, unit, ...describeTag(tag, page.declared.site), type: page.declared.tagOf(tag)?.type ?? '' },
+          ...{ tag, unit, type, labels, ...describeTag(tag, page.declared.site) },
           ...{ series: page.trends.seriesOf(tag, span), commanded: told?.commanded ?? [], trouble: told?.trouble ?? '' },
           isShown: isolated.length === 0 || isolated.includes(tag),
         };
@@ -109,7 +114,9 @@
   );
 
   const raised = $derived(raisedOf(journal.answer ?? [], page.alarms.all, site));
-  const commands = $derived(commandsOf([...(done.answer?.commands ?? []), ...page.commands.latest], tags, unitOf));
+  const commands = $derived(
+    commandsOf([...(done.answer?.commands ?? []), ...page.commands.latest], tags, unitOf, (tag) => knownOfTag(tag)?.labels),
+  );
   const takeovers = $derived(takeoversIn(done.answer?.moves ?? [], page.site.cluster?.takeovers ?? []));
   const alarms = $derived(alarmsOf(raised, tags));
   const marks = $derived(
@@ -135,7 +142,7 @@
     pause();
   }
 
-  const sheet = $derived(page.client.historySheet(tags, until ? span : { from: -chosen.ms, to: 0 }, SHEET_ROWS));
+  const saveSheet = async () => save('history.csv', await client.getSheet(tags, until ? span : { from: -chosen.ms, to: 0 }, SHEET_ROWS));
   const when = $derived(until ? `The ${chosen.words} until ${formatDate(until)}` : `The last ${chosen.words}`);
 </script>
 
@@ -151,7 +158,9 @@
   <Presets {page} {tags} onchoose={choose} />
   <span class="gap"></span>
   <AddTag {choices} {site} isFull={tags.length >= TRACES_MAX} onadd={(tag) => choose([...tags.filter((each) => each !== tag), tag])} />
-  {#if tags.length > 0}<a class="button" href={sheet} download>Save CSV</a>{/if}
+  {#if tags.length > 0 && !page.access.isRemote}<Deed {page} call="QueryHistory" name="sheet" hand={saveSheet} needsLeader={false} isOnce
+      >Save CSV</Deed
+    >{/if}
   <button class:primary={until !== undefined} onclick={pause}>{until === undefined ? 'Pause' : 'Go on live'}</button>
 </div>
 
@@ -168,7 +177,9 @@
     onisolate={(tag, adds) => (isolated = isolate(isolated, tag, adds))}
     bind:kept
   />
-  {#if done.trouble}
+  {#if page.access.isRemote}
+    <p class="quiet small">This view has no history: a curve begins when it is chosen.</p>
+  {:else if done.trouble}
     <p class="quiet small">Older commands and takeovers are not known. Asking again.</p>
   {:else if done.answer && done.answer.wholeSinceMs > span.from}
     <p class="quiet small">Before {formatDate(done.answer.wholeSinceMs)}, commands and takeovers may lack their marks.</p>
@@ -180,10 +191,10 @@
     traces={drawn.flat()}
     title={when}
     isLong={chosen.ms >= DAY}
-    onremove={page.isOperable ? (tag) => choose(tags.filter((each) => each !== tag)) : undefined}
+    onremove={page.isOperable || page.access.isRemote ? (tag) => choose(tags.filter((each) => each !== tag)) : undefined}
   />
 {/if}
-{#if journal.answer}<Day
+{#if journal.answer && !page.access.isRemote}<Day
     {span}
     now={page.site.ms}
     {raised}

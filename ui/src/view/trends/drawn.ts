@@ -1,5 +1,6 @@
 // What the parts of the page know of a tag that is drawn.
 
+import type { Labels } from '../../command/entry';
 import type { Row, Series } from '../../data/series';
 
 export interface Drawn {
@@ -7,6 +8,7 @@ export interface Drawn {
   unit: string;
   /** Its declared type. */
   type: string;
+  labels: Labels;
   /** "Cold head" at "cryostat-1". */
   what: string;
   where: string;

@@ -1,6 +1,6 @@
 // What happened while the curves were drawn: alarms that came, commands, and segments that another node took over. Pure.
 
-import { formatValue } from '../../command/entry';
+import { formatValue, type Labels } from '../../command/entry';
 import { startOf } from '../../command/recent';
 import type { Span } from '../../data/series';
 import { describeAlarm, priorityOf, type Priority, tagOfAlarm } from '../../format/alarm';
@@ -55,11 +55,19 @@ export function alarmsOf(marks: readonly Mark[], tags: readonly string[]): Mark[
 }
 
 /** Those to some tags, each once. */
-export function commandsOf(commands: readonly Command[], tags: readonly string[], unitOf: (tag: string) => string): Mark[] {
+export function commandsOf(
+  commands: readonly Command[],
+  tags: readonly string[],
+  unitOf: (tag: string) => string,
+  labelsOf?: (tag: string) => Labels | undefined,
+): Mark[] {
   // What was refused changed nothing.
   const taken = commands.filter(({ tag, state }) => tags.includes(tag) && state !== CommandState.REJECTED);
   return [...new Map(taken.map((command) => [command.id, command])).values()].map((command) => {
-    const what = command.kind === CommandKind.ACTION ? 'run' : `${formatValue(command.value)} ${formatUnit(unitOf(command.tag))}`;
+    const what =
+      command.kind === CommandKind.ACTION
+        ? 'run'
+        : `${formatValue(command.value, labelsOf?.(command.tag))} ${formatUnit(unitOf(command.tag))}`;
     const words = `${command.actor}: ${what}`.trim();
     return { id: command.id, kind: 'command', words, from: startOf(command), to: startOf(command) };
   });

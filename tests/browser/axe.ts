@@ -1,0 +1,22 @@
+// What bars somebody from a page, as axe-core finds it.
+
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import type { LabPage } from './lab-page';
+
+const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+
+interface Violation {
+  id: string;
+  nodes: { html: string }[];
+}
+
+/** What axe-core has against the page as it is. */
+export async function violations(lab: LabPage): Promise<string[]> {
+  await lab.page.evaluate(AXE);
+  const found = await lab.page.evaluate(async () => {
+    const { axe } = globalThis as unknown as { axe: { run(): Promise<{ violations: Violation[] }> } };
+    return (await axe.run()).violations;
+  });
+  return found.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' ')}`);
+}

@@ -1,0 +1,40 @@
+import { create } from '@bufbuild/protobuf';
+import { expect, it } from 'vitest';
+import table from '../../../proto/rights.json';
+import { SiteSchema } from '../gen/labkeeper/v1/site_pb.js';
+import { isPrivate } from './private';
+import { ANYWHERE, type Call, lackOf } from './rights';
+
+const SITE = create(SiteSchema, { groups: { pumps: { devices: ['pump-1'] } }, interlocks: { water: { tags: ['vacuum/pump-1/speed'] } } });
+const PUMP = 'vacuum/pump-1/speed';
+const may = (grant: string, call: Call, ...paths: string[]) => lackOf(grant.split(' '), call, paths, SITE) === undefined;
+
+it('each role is offered the deeds that the table of the nodes gives it, and only at its place', () => {
+  const calls = Object.entries(table.calls) as [Call, { needs: string; on?: string }][];
+  const deeds = calls.filter(([, { on }]) => on === 'site' || on === 'target');
+  expect(deeds.length).toBeGreaterThan(30);
+  for (const [call, { needs, on }] of deeds) {
+    for (const [role, rights] of Object.entries(table.roles)) {
+      const found = ['', '@segment/vacuum', '@segment/cryo'].map((scope) => may(role + scope, call, PUMP));
+      expect(found, `${role} ${call}`).toEqual([rights.includes(needs), rights.includes(needs) && on === 'target', false]);
+    }
+  }
+});
+
+it('a grant reaches as far as its scope, and one right is no other', () => {
+  for (const scope of ['device/pump-1', 'group/pumps']) {
+    expect([PUMP, 'vacuum/pump-10/speed'].map((tag) => may(`operate@${scope}`, 'SetSetpoint', tag))).toEqual([true, false]);
+  }
+  const alarms = ['interlock/water/tripped', 'system/pump-1/lab-a'];
+  expect(alarms.map((alarm) => may('operator@device/pump-1', 'AcknowledgeAlarm', alarm))).toEqual([true, false]);
+  expect(may('operate', 'AcknowledgeAlarm', PUMP)).toBe(false);
+  expect(may('operator@group/pumps', 'ResetInterlock', PUMP, 'cryo/chiller-1/flow')).toBe(false);
+  expect(may('operator@group/pumps operate@segment/cryo', 'ResetInterlock', PUMP, 'cryo/chiller-1/flow')).toBe(true);
+  expect(['operator@segment/cryo', 'acknowledge'].map((grant) => may(grant, 'SetSetpoint', ANYWHERE))).toEqual([true, false]);
+});
+
+it('secrets go over TLS, or stay on this machine', () => {
+  const kept = ['https://lab-a:7680', 'http://127.0.0.1:7680', 'http://localhost/lab', 'http://[::1]:1'];
+  const read = ['http://lab-a:7680', 'http://127.0.0.1.example', 'http://localhost.example:1', 'http://lab/https:'];
+  expect([...kept, ...read].filter(isPrivate)).toEqual(kept);
+});

@@ -1,0 +1,44 @@
+// What somebody may, by the table that the nodes go by (`proto/rights.json`). It only greys out: the site decides. Pure.
+
+import table from '../../../proto/rights.json';
+import { covers } from '../command/control';
+import type { Site } from '../gen/labkeeper/v1/site_pb.js';
+
+export type Call = keyof typeof table.calls;
+
+/** In place of a path, for what harms nobody: the right at any place is enough. */
+export const ANYWHERE = '*';
+
+const ROLES: Record<string, readonly string[] | undefined> = table.roles;
+
+/** An interlock's alarm is of all the tags that it guards, and the system's are of the whole site. */
+function placesOf(path: string, site: Pick<Site, 'interlocks'> | undefined): readonly string[] {
+  const [first, name = ''] = path.split('/');
+  return first === 'system' ? [''] : (first === 'interlock' && site?.interlocks[name]?.tags) || [path];
+}
+
+/**
+ * Why these grants do not allow a call; undefined if they do. `paths` begin with "segment/device", and it needs the right at each; without any,
+ * on the whole site.
+ */
+export function lackOf(
+  grants: readonly string[],
+  call: Call,
+  paths: readonly string[],
+  site?: Pick<Site, 'groups' | 'interlocks'>,
+): string | undefined {
+  const { needs, on } = table.calls[call] as { needs: string; on?: string };
+  if (on !== 'site' && on !== 'target') return undefined;
+  const isAllowed = (path: string) =>
+    grants.some((grant) => {
+      const [what = '', scope] = grant.split('@');
+      return (ROLES[what] ?? [what]).includes(needs) && (!scope || path === ANYWHERE || covers(scope, path, site));
+    });
+  const path = (on === 'target' && paths.length > 0 ? paths.flatMap((each) => placesOf(each, site)) : ['']).find(
+    (each) => !isAllowed(each),
+  );
+  if (path === undefined) return undefined;
+  const role = Object.keys(ROLES).find((name) => ROLES[name]?.includes(needs));
+  const [segment, device] = path.split('/');
+  return `Needs the role ${role}${path === ANYWHERE ? '' : ` for ${device || segment || 'the whole site'}`}. You have: ${grants.join(', ')}.`;
+}

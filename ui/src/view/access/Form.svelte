@@ -1,0 +1,97 @@
+<!-- A few fields that are handed to the site together, and what it had against them. -->
+<script lang="ts" module>
+  export interface Field {
+    name: string;
+    label: string;
+    /** What a password manager takes it for. Passwords are not shown, nor is a token. */
+    kind?: 'username' | 'current-password' | 'new-password' | 'one-time-code';
+    value?: string;
+    hint?: string;
+    isOptional?: boolean;
+  }
+
+  export const NAME: Field = { name: 'name', label: 'Name', kind: 'username' };
+  export const PASSWORD: Field = { name: 'password', label: 'Password', kind: 'current-password' };
+</script>
+
+<script lang="ts">
+  import type { Snippet } from 'svelte';
+  import { errorOf } from '../../api/client';
+
+  interface Props {
+    /** What its button says. */
+    title: string;
+    fields: readonly Field[];
+    hand: (typed: (name: string) => string) => Promise<unknown>;
+    /** Whether it comes by itself: then it leaves the focus where it is. */
+    isUnasked?: boolean;
+    /** Further buttons. */
+    children?: Snippet;
+  }
+  let { title, fields, hand, isUnasked, children }: Props = $props();
+
+  let form: HTMLFormElement;
+  let isUnderWay = $state(false);
+  let trouble = $state('');
+
+  $effect(() => {
+    if (isUnasked) return;
+    const inputs = [...form.querySelectorAll('input')];
+    (inputs.find(({ value, required }) => required && !value) ?? inputs[0])?.focus();
+  });
+
+  async function onsubmit(event: SubmitEvent) {
+    event.preventDefault();
+    const typed = new FormData(form);
+    [isUnderWay, trouble] = [true, ''];
+    await hand((name) => String(typed.get(name) ?? '')).catch((error: unknown) => {
+      const { code, message, remedy } = errorOf(error);
+      trouble = `${code} ${message}\n${remedy}`;
+    });
+    isUnderWay = false;
+  }
+</script>
+
+<form aria-label={title} method="post" bind:this={form} {onsubmit}>
+  {#each fields as field (field.name)}
+    <label>
+      {field.label}
+      <input
+        name={field.name}
+        type={field.kind?.includes('-') ? 'password' : 'text'}
+        autocomplete={field.kind ?? 'off'}
+        autocapitalize="none"
+        spellcheck="false"
+        required={!field.isOptional}
+        placeholder={field.hint}
+        value={field.value}
+      />
+    </label>
+  {/each}
+  {#if trouble}<p role="alert">{trouble}</p>{/if}
+  <div><button class="primary" disabled={isUnderWay}>{title}</button>{@render children?.()}</div>
+</form>
+
+<style>
+  form {
+    display: grid;
+    gap: 8px;
+    max-width: 560px;
+  }
+  label {
+    display: grid;
+    grid-template-columns: 8em minmax(0, 1fr);
+    align-items: center;
+  }
+  p {
+    padding-left: 8px;
+    border-left: 4px solid var(--p2);
+    white-space: pre-line;
+    overflow-wrap: anywhere;
+  }
+  div {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 8px;
+  }
+</style>

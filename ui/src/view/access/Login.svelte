@@ -1,0 +1,92 @@
+<!-- Asks for a proof. It stands before the page, which stays as it was for whoever comes back. -->
+<script lang="ts">
+  import { isPrivate } from '../../access/private';
+  import type { Page } from '../../state/page.svelte';
+  import Form, { type Field, NAME, PASSWORD } from './Form.svelte';
+
+  /** `onclose`: somebody has come in, or has left it where the page is not locked. */
+  let { page, onclose }: { page: Page; onclose: () => void } = $props();
+
+  const TOKEN: Field = { name: 'token', label: 'Token', kind: 'one-time-code', hint: 'lk_pat_…' };
+
+  let dialog: HTMLDialogElement;
+  let isShown = $state(false);
+  let hasToken = $state(false);
+
+  const { access } = $derived(page);
+  const { me } = $derived(access);
+  const fields = $derived(hasToken || access.isRemote ? [TOKEN] : [{ ...NAME, value: access.holder ?? '' }, PASSWORD]);
+
+  $effect(() => {
+    dialog.showModal();
+    isShown = true;
+  });
+
+  async function hand(typed: (name: string) => string) {
+    await (typed('token')
+      ? access.useToken(typed('token').trim())
+      : access.logIn({ name: typed('name').trim(), password: typed('password') }));
+    onclose();
+  }
+</script>
+
+<dialog
+  aria-label="Log in"
+  class="card"
+  bind:this={dialog}
+  onkeydown={(event) => event.stopPropagation()}
+  onclose={() => (access.isLocked ? dialog.showModal() : onclose())}
+>
+  <h1>{me?.siteName || 'Labkeeper'} <span class="quiet">{me?.node}</span></h1>
+  {#if access.why}<p class="why" role="status">{access.why}</p>{/if}
+  {#if access.isLocked && access.holder !== undefined}<p><b>No values or alarms come until you log in.</b> What you typed is kept.</p>{/if}
+  {#if !isPrivate(page.base)}
+    <p>Others could read a password here. <a href="{page.base.replace('http:', 'https:')}/">Open this page over HTTPS</a>.</p>
+  {:else if isShown}
+    {#key hasToken}
+      <Form title="Log in" {fields} {hand}>
+        {#if !access.isRemote}<button type="button" onclick={() => (hasToken = !hasToken)}>With a {hasToken ? 'password' : 'token'}</button
+          >{/if}
+        {#if !access.isLocked}<button type="button" onclick={onclose}>Leave it</button>{/if}
+      </Form>
+    {/key}
+  {/if}
+  {#if me?.caFingerprint && !access.isRemote}
+    <details class="quiet small">
+      <summary>Did the browser warn of this page?</summary>
+      Have it trust <a href="ca.crt">the site’s certificate</a>, if <code>labkeeper cluster status</code> says the same: {me.caFingerprint}
+    </details>
+  {/if}
+</dialog>
+
+<style>
+  dialog {
+    width: min(420px, 100vw);
+    padding: 16px;
+    color: inherit;
+    border-color: var(--ink2);
+    overflow-wrap: anywhere;
+  }
+  dialog[open] {
+    display: grid;
+    gap: 12px;
+  }
+  dialog::backdrop {
+    background: color-mix(in srgb, var(--bg) 80%, transparent);
+  }
+  h1 {
+    font-size: 19px;
+  }
+  h1 span {
+    font-size: 13px;
+    font-weight: 400;
+  }
+  summary {
+    padding: 2px 0;
+    cursor: pointer;
+  }
+  .why {
+    padding-left: 8px;
+    border-left: 4px solid var(--p2);
+  }
+</style>

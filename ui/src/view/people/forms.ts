@@ -1,0 +1,90 @@
+// What can be done about people and tokens: what is asked for each, and what the site is handed.
+
+import type { Door } from '../../api/door';
+import { Refusal } from '../../api/nodes';
+import type { PersonStatus, TokenStatus } from '../../gen/labkeeper/v1/access_pb.js';
+import { type Field, NAME, PASSWORD } from '../access/Form.svelte';
+import { DAY } from '../windows';
+
+export interface Wish {
+  /** What its button says, and behind that in its heading. */
+  verb: string;
+  whom: string;
+  /** What there is to know before. */
+  words: string;
+  fields: Field[];
+  hand(door: Door, typed: (name: string) => string, deed: { id: string; reason: string }): Promise<object>;
+}
+
+/** What was typed cannot be meant. */
+function wrong(message: string): never {
+  throw new Refusal(400, { message });
+}
+
+const GRANTS: Field = { name: 'grants', label: 'Grants', hint: 'operator@segment/cryo, acknowledge' };
+const ROLES = 'Roles are viewer, operator, engineer and admin; @segment/…, @device/… or @group/… narrows one.';
+const NEW: Field[] = [
+  { name: 'new', label: 'New password', kind: 'new-password', hint: '10 characters or more' },
+  { name: 'again', label: 'Once more', kind: 'new-password' },
+];
+const ENDS = 'All sessions and tokens of this person end at once.';
+
+const grantsOf = (typed: (name: string) => string) => typed('grants').match(/[^\s,;]+/g) ?? [];
+const passwordOf = (typed: (name: string) => string) =>
+  typed('new') === typed('again') ? typed('new') : wrong('The two passwords differ.');
+const wish = (verb: string, whom: string, words: string, fields: Field[], hand: Wish['hand']): Wish => ({
+  verb,
+  whom,
+  words,
+  fields,
+  hand,
+});
+
+export const ADD = wish('Add a person', '', ROLES, [NAME, GRANTS, ...NEW], (door, typed, deed) =>
+  door.addPerson({ ...deed, name: typed('name').trim(), grants: grantsOf(typed), password: passwordOf(typed) }),
+);
+
+export const OWN_PASSWORD = wish('Change your password', '', 'Your other sessions end.', [PASSWORD, ...NEW], (door, typed, deed) =>
+  door.setPassword({ ...deed, oldPassword: typed('password'), password: passwordOf(typed) }),
+);
+
+export function wishesOf({ name, grants, disabled }: PersonStatus): Wish[] {
+  return [
+    wish('Change grants', `of ${name}`, ROLES, [{ ...GRANTS, value: grants.join(', ') }], (door, typed, deed) =>
+      door.changePerson({ ...deed, name, grants: grantsOf(typed) }),
+    ),
+    wish('Set password', `of ${name}`, 'The sessions of this person end.', NEW, (door, typed, deed) =>
+      door.setPassword({ ...deed, name, password: passwordOf(typed) }),
+    ),
+    wish(disabled ? 'Enable' : 'Disable', name, disabled ? '' : ENDS, [], (door, _, deed) =>
+      door.changePerson({ ...deed, name, disabled: !disabled }),
+    ),
+    wish('Remove', name, ENDS, [], (door, _, deed) => door.removePerson({ ...deed, name })),
+  ];
+}
+
+/** One of the site's own outlives whoever has made it. */
+export function tokenWish(ofSite: boolean): Wish {
+  const fields = [
+    { name: 'label', label: 'For', hint: 'night-scan' },
+    ofSite ? GRANTS : { ...GRANTS, isOptional: true, hint: 'all of yours' },
+    { name: 'days', label: 'Days', value: '90' },
+  ];
+  return wish(ofSite ? 'Make one of the site’s' : 'Make a token', '', ROLES, fields, (door, typed, { reason }) => {
+    const days = Number(typed('days'));
+    if (!(days >= 1 && days <= 365)) wrong('A token lasts 1 to 365 days.');
+    return door.createToken({
+      reason,
+      ofSite,
+      label: typed('label').trim(),
+      grants: grantsOf(typed),
+      validMs: BigInt(Math.round(days * DAY)),
+    });
+  });
+}
+
+export function revocationOf({ tokenId, label, person }: TokenStatus): Wish {
+  return wish('Revoke', label || `a session of ${person}`, 'It ends at once, at every node.', [], (door, _, deed) =>
+    door.revokeToken({ ...deed, tokenId }),
+  );
+}

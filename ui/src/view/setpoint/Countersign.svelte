@@ -1,0 +1,34 @@
+<!-- The second person at a tag that needs two, at this screen or at their own. They log in for the signature alone: the page stays whose it is. -->
+<script lang="ts">
+  import { formatValue } from '../../command/entry';
+  import { formatUnit } from '../../format/number';
+  import type { ExplainTagResponse } from '../../gen/labkeeper/v1/interlock_pb.js';
+  import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
+  import type { Page } from '../../state/page.svelte';
+  import Form, { NAME, PASSWORD } from '../access/Form.svelte';
+
+  interface Props {
+    page: Page;
+    reading: TagReading;
+    selection: NonNullable<ExplainTagResponse['selection']>;
+    ondone: () => void;
+  }
+  let { page, reading, selection, ondone }: Props = $props();
+
+  const { id, actor, value, countersignedBy } = $derived(selection);
+
+  async function hand(typed: (name: string) => string) {
+    const { door, hands } = page.client;
+    // What is on the screen now, whatever is selected once the password has been checked.
+    const seen = { id, tag: reading.tag, value };
+    const { token } = await door.logIn({ name: typed('name').trim(), password: typed('password') });
+    await hands.countersign(seen, { token }).finally(() => door.logOut(token).catch(() => {}));
+    ondone();
+  }
+</script>
+
+<p data-testid="second">
+  {actor} has selected <b>{formatValue(value, reading.labels)} {formatUnit(reading.unit)}</b>.
+  {countersignedBy ? `${countersignedBy} has countersigned.` : 'A second person must countersign it.'}
+</p>
+{#if !countersignedBy}{#key id}<Form title="Countersign" fields={[NAME, PASSWORD]} {hand} isUnasked />{/key}{/if}
