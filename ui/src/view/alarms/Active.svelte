@@ -87,7 +87,7 @@
 <svelte:window onkeydown={onKey} />
 
 {#if flood}<FloodCard {page} {flood} onopen={choose} />{/if}
-<div class="two" class:moved={hasMoved}>
+<div class="two" class:moved={hasMoved} class:flood>
   <div class="side">
     <Matrix
       alarms={calling}
@@ -175,6 +175,10 @@
   @media (max-width: 699px) {
     .two {
       grid-template-columns: minmax(0, 1fr);
+    }
+    /* The matrix fills a phone's screen: it comes first only in a flood. */
+    .two:not(.flood) .list {
+      order: -1;
     }
     .counts {
       display: none;

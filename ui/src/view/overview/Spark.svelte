@@ -13,8 +13,10 @@
   const POINTS = 100;
   const EVERY_MS = 10_000;
 
+  // As a value of its own: a list that is made anew around the same tag is no reason to blank the line.
+  const of = $derived(tag);
   const asked = $derived.by(() => {
-    const of = tag;
+    void of;
     const ask = async () => {
       const to = page.site.now();
       const span = { from: to - SPAN_MS, to };

@@ -30,7 +30,7 @@
   <span class="quiet">{alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${seen}` : ''}</span>
   {#if remark && !isBrief}<span class="remark" title={remark}>“{remark}”</span>{/if}
 {:else if !isOperated(page)}
-  <span class="quiet">not yet</span>
+  <span class="quiet unseen">not yet</span>
 {:else}
   <span class="deed">
     {#if deed?.trouble && !isBrief}<span class="trouble" role="alert">{deed.trouble}</span>{/if}
@@ -62,6 +62,10 @@
   @media (max-width: 699px) {
     .remark {
       display: none;
+    }
+    /* Cards have no heading that says what. */
+    .unseen::after {
+      content: ' seen';
     }
   }
   .trouble {

@@ -3,6 +3,7 @@
   import { formatValue } from '../../command/entry';
   import { isFailure, isPending, nameOf } from '../../command/progress';
   import { startOf } from '../../command/recent';
+  import { formatUnit } from '../../format/number';
   import type { Page } from '../../state/page.svelte';
   import { formatWhen } from '../alarms/words';
   import Known from '../parts/Known.svelte';
@@ -27,7 +28,8 @@
           <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
           <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link>
           <span class="outcome">
-            {command.label || (command.value && formatValue(command.value))}
+            {command.label ||
+              (command.value && `${formatValue(command.value)} ${formatUnit(page.declared.tagOf(command.tag)?.unit ?? '')}`)}
             <span class:failed={isFailure(command.state)} class:moving={isPending(command)} class="state">{nameOf(command.state)}</span>
           </span>
           <span class="quiet">{command.actor}</span>

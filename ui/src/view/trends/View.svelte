@@ -181,6 +181,8 @@
     <p class="quiet small">This view has no history: a curve begins when it is chosen.</p>
   {:else if done.trouble}
     <p class="quiet small">Older commands and takeovers are not known. Asking again.</p>
+  {:else if done.answer?.isPartial && page.access.lacks('SetSetpoint', tags)}
+    <p class="quiet small">Older commands are marked only on what you operate.</p>
   {:else if done.answer && done.answer.wholeSinceMs > span.from}
     <p class="quiet small">Before {formatDate(done.answer.wholeSinceMs)}, commands and takeovers may lack their marks.</p>
   {/if}

@@ -13,6 +13,7 @@ export async function doneTo(client: Pick<Client, 'listAudit'>, tags: readonly s
   ]);
   return {
     commands: commands.entries.map(commandOf),
+    isPartial: commands.partial,
     moves: moves.entries,
     wholeSinceMs: Math.max(wholeSince(commands), wholeSince(moves)),
   };
