@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   node
-//!   ├── api          grpc, http                        answers from the first moment on
+//!   ├── api          grpc, http, door                  answers from the first moment on
+//!   ├── keys         keeps them in step with the site, renews the certificate, hangs up on removed nodes
 //!   ├── consensus    hands leadership over at a planned stop, while gRPC is still served
 //!   ├── telemetry    relay, peers, rate
 //!   ├── history      recorder, fetcher, sinks          what fails here for good is left out, and nothing else
@@ -70,7 +71,7 @@ async fn run_tree(config: NodeConfig) -> Result<(), StartError> {
 
 /// Everything that runs in a node.
 fn tree(parts: &Parts) -> SupervisorSpec {
-    let api = vec![parts.worker("grpc", Parts::grpc), parts.worker("http", Parts::http)];
+    let api = vec![parts.worker("grpc", Parts::grpc), parts.worker("http", Parts::http), parts.worker("door", Parts::door)];
     let telemetry = vec![parts.worker("relay", Parts::relay), parts.worker("peers", Parts::peers), parts.worker("rate", Parts::rate)];
     let history = vec![
         parts.worker("recorder", Parts::recorder),
@@ -95,6 +96,7 @@ fn tree(parts: &Parts) -> SupervisorSpec {
     let consensus = ChildSpec { shutdown: Duration::from_secs(4), ..parts.worker("consensus", Parts::consensus) };
     one_for_one(vec![
         ChildSpec::supervisor("api", one_for_one(api)),
+        parts.worker("keys", Parts::keys),
         consensus,
         ChildSpec::supervisor("telemetry", one_for_one(telemetry)),
         ChildSpec { on_give_up: OnGiveUp::Quarantine, ..ChildSpec::supervisor("history", one_for_one(history)) },

@@ -3,6 +3,7 @@
 use labkeeper_cli::NodeData;
 use labkeeper_config::NodeConfig;
 use labkeeper_host::StartError;
+use labkeeper_keys::JoinCode;
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_raft::OpenError;
 use labkeeper_raft::store::data_dir::DataDir;
@@ -27,7 +28,7 @@ impl NodeData for Data {
         self.0.identity().map(|identity| (identity.node_id, uuid_text(identity.site_id)))
     }
 
-    fn begin_anew(&self, to: &str) -> Result<PathBuf, StartError> {
-        self.0.begin_anew(to).map_err(refused)
+    fn begin_anew(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, StartError> {
+        self.0.begin_anew(to, code).map_err(refused)
     }
 }

@@ -8,10 +8,11 @@ use crate::{secret, start};
 use labkeeper_api::cluster::Membership;
 use labkeeper_api::commands::Commands;
 use labkeeper_api::commit::Entrance;
+use labkeeper_api::door::Door;
 use labkeeper_api::grpc::{self, Services};
 use labkeeper_api::history::History;
 use labkeeper_api::http::metrics::Metrics;
-use labkeeper_api::http::{self, HttpState};
+use labkeeper_api::http::{self, HttpState, Side};
 use labkeeper_api::status::StatusSource;
 use labkeeper_api::tags::Tags;
 use labkeeper_config::{HistoryConfig, NodeConfig};
@@ -25,6 +26,7 @@ use labkeeper_field::peers::Peers;
 use labkeeper_field::telemetry::latest::Latest;
 use labkeeper_field::telemetry::{files, history, relay};
 use labkeeper_host::StartError;
+use labkeeper_keys::Port;
 use labkeeper_machine::command::NodeInfo;
 use labkeeper_model::{CommandId, NodeId};
 use labkeeper_raft::Cluster;
@@ -60,7 +62,7 @@ pub(crate) struct Parts {
 /// Taken once, so that a restart of a server does not lose its port.
 struct Listeners {
     grpc: TcpListener,
-    http: TcpListener,
+    http: Vec<(Side, TcpListener)>,
 }
 
 impl Parts {
@@ -70,7 +72,13 @@ impl Parts {
     /// [`StartError`], with what to do about it.
     pub(crate) async fn open(config: NodeConfig) -> Result<Self, StartError> {
         let grpc = start::bind("listen.grpc", config.listen_grpc)?;
-        let http = start::bind("listen.http", config.listen_http)?;
+        let mut http = vec![(Side::All, start::bind("listen.http", config.listen_http)?)];
+        if let Some(address) = config.listen_view {
+            http.push((Side::View { anyone: config.view_for_anyone }, start::bind("listen.view", address)?));
+        }
+        if let Some(address) = config.listen_metrics {
+            http.push((Side::Metrics, start::bind("listen.metrics", address)?));
+        }
         let cluster = start::open_cluster(&config).await?;
         let me = start::node_info(&config, &cluster);
         tracing::info!(node = %me.name, grpc = me.grpc, http = me.http, version = labkeeper_host::VERSION, "started");
@@ -95,7 +103,7 @@ impl Parts {
         let latest = Arc::<Latest>::default();
         let tags = Tags { cluster: cluster.clone(), latest: latest.clone(), peers: peers.clone(), channels: Arc::default() };
         Ok(Self {
-            entrance: Entrance::new(cluster.clone()),
+            entrance: Entrance::new(Door::new(cluster.clone(), (&config).into())),
             reports: Reports::default(),
             unpublished: Trouble::default(),
             config: Arc::new(config),
@@ -129,21 +137,34 @@ impl Parts {
 
     pub(crate) async fn grpc(self, actor: Context) -> Result<(), ChildError> {
         let (listener, services, stop) = (self.listeners.grpc.try_clone()?, self.services(actor.token()), actor.token().clone());
+        let (keyring, config) = (self.cluster.keyring().clone(), self.config.clone());
         // Heartbeats come in by this port: it is served where neither devices nor the user interface can starve it.
         let serving = self.cluster.runtime().spawn(async move {
             let listener = tokio::net::TcpListener::from_std(listener).map_err(|error| error.to_string())?;
-            grpc::serve(services, listener, stop).await
+            grpc::serve(services, Port::grpc(listener, keyring, start::admin_socket(&config)), stop).await
         });
         actor.ready();
         Ok(AbortOnDropHandle::new(serving).await??)
     }
 
     pub(crate) async fn http(self, actor: Context) -> Result<(), ChildError> {
-        let listener = tokio::net::TcpListener::from_std(self.listeners.http.try_clone()?)?;
         let metrics = Metrics { latest: self.latest.clone(), taken: self.status.taken.clone() };
         let state = HttpState { services: self.services(actor.token()), metrics: Arc::new(metrics) };
+        let mut serving = vec![];
+        for (side, listener) in &self.listeners.http {
+            let port = Port::http(tokio::net::TcpListener::from_std(listener.try_clone()?)?, self.cluster.keyring().clone());
+            serving.push(http::serve(state.clone(), *side, port, actor.token().clone()));
+        }
         actor.ready();
-        Ok(http::serve(state, listener, actor.token().clone()).await?)
+        futures::future::try_join_all(serving).await?;
+        Ok(())
+    }
+
+    /// Brings refusals, and the use of tokens, into the log.
+    pub(crate) async fn door(self, actor: Context) -> Result<(), ChildError> {
+        actor.ready();
+        actor.token().run_until_cancelled(self.entrance.door().tell()).await;
+        Ok(())
     }
 
     /// Keeps consensus until it is told to end; then hands leadership over and closes the log.
@@ -151,6 +172,12 @@ impl Parts {
         actor.ready();
         actor.cancelled().await;
         self.cluster.shutdown().await;
+        Ok(())
+    }
+
+    pub(crate) async fn keys(self, actor: Context) -> Result<(), ChildError> {
+        actor.ready();
+        actor.token().run_until_cancelled(self.cluster.tend_keys()).await;
         Ok(())
     }
 
@@ -245,14 +272,7 @@ impl Parts {
 
     fn mqtt(&self) -> mqtt::Access {
         let [.., a, b, c, d] = self.cluster.identity().map(|identity| identity.site_id).unwrap_or_default();
-        let password = self.config.mqtt_password_file.clone().map(|file| -> mqtt::Password {
-            Arc::new(move || {
-                let file = file.clone();
-                Box::pin(
-                    async move { secret::aside(&file, secret::password).await.map_err(|why| format!("node.mqtt_password_file: {why}")) },
-                )
-            })
-        });
+        let password = Some(secret::for_brokers(self.cluster.clone(), self.config.mqtt_password_file.clone()));
         mqtt::Access { site: u32::from_be_bytes([a, b, c, d]), password, certificates: self.config.mqtt_ca_file.clone() }
     }
 

@@ -3,6 +3,7 @@
 use crate::disk_probe;
 use labkeeper_config::NodeConfig;
 use labkeeper_host::{StartError, clock};
+use labkeeper_keys::{ADMIN_SOCKET, AdminSocket, InstituteCertificate, KeyError};
 use labkeeper_machine::command::NodeInfo;
 use labkeeper_model::{CommandId, ErrorCode, NodeId};
 use labkeeper_proto::v1;
@@ -15,6 +16,7 @@ use tokio::net::TcpSocket;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Uri;
 
 /// How long a planned stop may take: a second for what is in flight, one for the end of the session, two for handing leadership over, five
 /// for open connections.
@@ -44,12 +46,40 @@ pub(crate) async fn open_cluster(config: &NodeConfig) -> Result<Cluster, StartEr
         election_min: config.timing.election_min,
         election_max: config.timing.election_max,
     };
-    let options = Options { timing, clock: clock::stamp, ..Options::new(&config.data_dir, config.name.clone()) };
+    let unusable = |error: KeyError| StartError::new(error.code, error.message);
+    let institute = config.http_cert.as_ref().zip(config.http_key.as_ref());
+    let institute = institute.map(|(certificate, key)| InstituteCertificate::open(certificate, key)).transpose().map_err(unusable)?;
+    let options = Options { timing, names: names(config), clock: clock::stamp, ..Options::new(&config.data_dir, config.name.clone()) };
     let cluster = Cluster::open(options).await.map_err(|error| StartError::new(error.code(), error.to_string()))?;
+    if let Some(institute) = institute {
+        cluster.keyring().show(institute);
+    }
+    if cluster.identity().is_none() || cluster.keyring().is_entering() {
+        cluster.keyring().begin_setup(config.closed, clock::own()).map_err(unusable)?;
+    }
     let site = cluster.site_clock();
     clock::agree(move |own| site.now(own));
     disk_probe::watch(&config.data_dir, config.timing);
     Ok(cluster)
+}
+
+/// The addresses and names under which people may call this node.
+fn names(config: &NodeConfig) -> Vec<String> {
+    let host = |url: &String| Some(url.parse::<Uri>().ok()?.host()?.trim_matches(['[', ']']).to_owned());
+    let advertised = [&config.advertise_grpc, &config.advertise_http].into_iter().filter_map(host);
+    let bound = [config.listen_grpc, config.listen_http].into_iter().chain(config.listen_view).map(|address| address.ip());
+    let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    advertised
+        .chain(bound.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()))
+        .chain([machine])
+        .chain(config.names.clone())
+        .collect()
+}
+
+/// Listens at `admin.sock`. A node runs without it where its file system has no sockets, or no room for one.
+pub(crate) fn admin_socket(config: &NodeConfig) -> Option<AdminSocket> {
+    let bound = AdminSocket::bind(&config.data_dir, config.name.as_str());
+    bound.inspect_err(|error| tracing::warn!(%error, dir = %config.data_dir.display(), "there is no {ADMIN_SOCKET}")).ok()
 }
 
 /// This node as it declares itself.
@@ -94,11 +124,18 @@ pub(crate) async fn membership(cluster: &Cluster) -> Option<NodeId> {
 /// Looks whether a seed belongs to a site, to name the right command.
 async fn say_how_to_begin(config: &NodeConfig) {
     let me = &config.advertise_grpc;
+    let socket = config.data_dir.join(ADMIN_SOCKET).display().to_string();
+    let (at, how) = if config.closed { (&socket, " --closed") } else { (me, "") };
     let mut silent = vec![];
     for seed in config.seeds.iter().filter(|seed| *seed != me) {
         match ask_seed(seed).await {
+            // It tells strangers nothing else: its site has keys.
+            Some(state) if state.name.is_empty() => {
+                tracing::warn!("this node belongs to no site yet; `labkeeper cluster invite` at {seed} prints the line that lets it join");
+                return;
+            }
             Some(state) if !state.site_id.is_empty() => {
-                tracing::warn!("this node belongs to no site yet; let it join: labkeeper cluster join --endpoint {me} --to {seed}");
+                tracing::warn!("this node belongs to no site yet; let it join: labkeeper cluster join --endpoint {at} --to {seed}");
                 return;
             }
             Some(_) => {}
@@ -109,7 +146,7 @@ async fn say_how_to_begin(config: &NodeConfig) {
         let code = ErrorCode::SeedUnreachable;
         tracing::warn!(%code, seeds = silent.join(", "), "seeds do not answer; {}", code.remedy());
     }
-    tracing::warn!("this node belongs to no site yet; found one, once per site: labkeeper cluster init --endpoint {me}");
+    tracing::warn!("this node belongs to no site yet; found one, once per site: labkeeper cluster init{how} --endpoint {at}");
 }
 
 async fn ask_seed(seed: &str) -> Option<v1::GetNodeStateResponse> {

@@ -7,6 +7,7 @@ use crate::applied::Replica;
 use crate::compare::Agreement;
 use crate::error::{ClusterError, OpenError, ProposeError};
 use crate::fault::{Fault, Faults};
+use crate::keys::guard::Guard;
 use crate::network::pool::{self, Lane, Pool};
 use crate::network::server::{Core, RaftRpc};
 use crate::network::tag::Addresses;
@@ -20,6 +21,7 @@ use crate::status::{RaftStatus, Role};
 use crate::store::data_dir::{DataDir, Identity};
 use crate::store::writer::WriterThread;
 use crate::types::Raft;
+use labkeeper_keys::{Keyring, Route};
 use labkeeper_machine::{Effect, Machine};
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
 use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
@@ -51,6 +53,8 @@ pub(crate) struct Shared {
     pub(crate) faults: Faults,
     pub(crate) clock: SiteClock,
     pub(crate) agreement: parking_lot::Mutex<Agreement>,
+    pub(crate) keyring: Keyring,
+    pub(crate) guard: Guard,
     pub(crate) pool: Pool,
     pub(crate) addresses: Addresses,
     pub(crate) core: Core,
@@ -115,6 +119,10 @@ impl Cluster {
         let (path, name) = (options.data_dir.clone(), options.name.clone());
         let dir = tokio::task::spawn_blocking(move || DataDir::open(&path, &name)).await;
         let dir = dir.map_err(|e| OpenError::NotStarted(e.to_string()))??;
+        let keyring = Keyring::open(dir.path(), options.names.clone())?;
+        if dir.identity().is_none() {
+            keyring.forget_site()?;
+        }
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(THREADS).thread_name("raft").enable_all().build();
         let runtime = runtime.map_err(|e| OpenError::NotStarted(e.to_string()))?;
         let replica = Replica::default();
@@ -125,7 +133,9 @@ impl Cluster {
             clock: SiteClock::default(),
             agreement: parking_lot::Mutex::new(Agreement::Same),
             replica,
-            pool: Pool::default(),
+            pool: Pool::new(keyring.clone()),
+            keyring,
+            guard: Guard::default(),
             addresses: Addresses::default(),
             core: Core::default(),
             member: OnceLock::new(),
@@ -252,10 +262,19 @@ impl Cluster {
         client(address, self.shared.pool.channel(address, lane))
     }
 
-    /// The same over a new connection: see [`pool::fresh`].
-    pub(crate) fn peer_afresh(&self, address: &str) -> Result<PeerServiceClient<Channel>, ClusterError> {
+    /// The same over a new connection, for whoever asks whether there is somebody at this moment: one that is kept may first tell of an
+    /// attempt that failed some time ago.
+    pub(crate) fn peer_afresh(&self, address: &str, route: &Route) -> Result<PeerServiceClient<Channel>, ClusterError> {
         let _within = self.shared.handle.enter();
-        client(address, pool::fresh(address, Lane::Peer))
+        client(address, pool::endpoint(address, Lane::Peer).map(|endpoint| route.connect_lazy(endpoint)))
+    }
+
+    /// A connection of its own to another node, as a member: for a client's call that is handed on.
+    ///
+    /// # Errors
+    /// It cannot be reached.
+    pub async fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
+        Route::Node(self.keyring().clone()).connect(pool::endpoint(address, Lane::Bulk)?).await
     }
 
     /// An error as a status for another node, which gets code and message back by [`Cluster::from_status`].

@@ -1,5 +1,6 @@
 //! What can go wrong, sorted by what the caller can do next. Every error has a code, and with it a remedy.
 
+use labkeeper_keys::KeyError;
 use labkeeper_machine::Rejection;
 use labkeeper_model::{ErrorCode, Name, NodeId};
 use std::io;
@@ -68,6 +69,9 @@ pub enum OpenError {
     /// The consensus core did not start.
     #[error("consensus did not start: {0}")]
     NotStarted(String),
+    /// The node's keys cannot be used.
+    #[error(transparent)]
+    Keys(#[from] KeyError),
 }
 
 impl OpenError {
@@ -90,6 +94,7 @@ impl OpenError {
             Self::Unusable { .. } => ErrorCode::DataDirUnusable,
             Self::BadOptions(_) => ErrorCode::ConfigInvalid,
             Self::NotStarted(_) => ErrorCode::Internal,
+            Self::Keys(error) => error.code,
         }
     }
 }
@@ -233,6 +238,12 @@ pub enum ClusterError {
         /// Its message.
         message: String,
     },
+}
+
+impl From<KeyError> for ClusterError {
+    fn from(error: KeyError) -> Self {
+        Self::Open(error.into())
+    }
 }
 
 impl ClusterError {

@@ -238,7 +238,9 @@ const fn too_late() -> ProposeError {
 /// What a call without an answer means.
 fn not_answered(status: &Status) -> ProposeError {
     match from_status(status) {
-        Some((ErrorCode::NotInitialised | ErrorCode::NoLeader, _)) => ProposeError::NoLeader { leader: None },
+        Some((ErrorCode::NotInitialised | ErrorCode::NoLeader | ErrorCode::MembersOnly | ErrorCode::NodeRemoved, _)) => {
+            ProposeError::NoLeader { leader: None }
+        }
         Some((ErrorCode::Overloaded, _)) => ProposeError::Overloaded,
         _ if never_sent(status) => ProposeError::NoLeader { leader: None },
         _ => ProposeError::TimedOut { in_doubt: true },

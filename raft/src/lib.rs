@@ -34,6 +34,7 @@ mod fault;
 mod forward;
 mod insist;
 pub mod kept;
+mod keys;
 mod level;
 mod lone_voter;
 mod membership;

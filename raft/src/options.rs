@@ -15,6 +15,8 @@ pub struct Options {
     pub data_dir: PathBuf,
     /// Its name. A directory that was written under another name is refused.
     pub name: Name,
+    /// The addresses and names under which people call it, for its certificate.
+    pub names: Vec<String>,
     /// Heartbeats and elections.
     pub timing: Timing,
     /// A snapshot is taken each time that this many entries have been applied since the last one. At 64 commands of 200 bytes
@@ -35,6 +37,7 @@ impl Options {
         Self {
             data_dir: data_dir.into(),
             name,
+            names: vec![],
             timing: Timing::default(),
             snapshot_every: 20_000,
             snapshot_keep: 5_000,

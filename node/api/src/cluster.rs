@@ -2,8 +2,11 @@
 
 use super::wire::cluster_error;
 use crate::error::ApiError;
+use crate::keys::key_error;
+use labkeeper_keys::{Arrival, Fingerprint, JoinCode};
 use labkeeper_machine::Level;
 use labkeeper_machine::command::NodeInfo;
+use labkeeper_machine::keys::Ticket;
 use labkeeper_model::{CommandId, ErrorCode, Name, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
@@ -11,6 +14,7 @@ use labkeeper_raft::{Cluster, ClusterError, JoinStage};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
@@ -21,6 +25,8 @@ type Leader = PeerServiceClient<Channel>;
 const ASK_AGAIN_FOR: Duration = Duration::from_secs(5);
 /// Between two such calls: some of them in the 300 ms of a quick election.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// The stages of a join and its error: none has to wait for a slow client.
+const JOIN_QUEUE: usize = 4;
 
 /// The service behind gRPC.
 #[derive(Clone)]
@@ -41,8 +47,15 @@ impl Membership {
         Ok(v1::InitClusterResponse { node_id: identity.node_id, site_id: CommandId(identity.site_id).to_string() })
     }
 
-    /// Joins the site of `to`, telling of each stage.
-    pub async fn join(&self, to: &str, out: &mpsc::Sender<Result<v1::JoinClusterResponse, tonic::Status>>) {
+    /// Joins the site of `to`, telling of each stage. Goes on if nobody listens.
+    #[must_use]
+    pub fn join(&self, to: String, code: Option<JoinCode>) -> ReceiverStream<Result<v1::JoinClusterResponse, Status>> {
+        let ((out, stages), membership) = (mpsc::channel(JOIN_QUEUE), self.clone());
+        tokio::spawn(async move { membership.tell_join(&to, code.as_ref(), &out).await });
+        ReceiverStream::new(stages)
+    }
+
+    async fn tell_join(&self, to: &str, code: Option<&JoinCode>, out: &mpsc::Sender<Result<v1::JoinClusterResponse, tonic::Status>>) {
         let progress = |stage: JoinStage| {
             let (node_id, message) = match stage {
                 JoinStage::Admitted { node_id } => (node_id, format!("admitted as node {node_id}")),
@@ -53,7 +66,7 @@ impl Membership {
             // Three stages fit into the channel; a client that is gone needs none.
             let _ = out.try_send(Ok(v1::JoinClusterResponse { stage: stage.as_str().to_owned(), node_id, message }));
         };
-        if let Err(error) = self.cluster.join(to, self.me.clone(), progress).await {
+        if let Err(error) = self.cluster.join_with(to, code, self.me.clone(), progress).await {
             let _ = out.send(Err(cluster_error(error).into())).await;
         }
     }
@@ -97,19 +110,22 @@ impl Membership {
         Ok(raised.level)
     }
 
-    /// Gives a joining node its number.
+    /// Gives a joining node its number and, for a join code, the site's keys.
     ///
     /// # Errors
     /// The request is malformed, the name is taken, or there is no leader.
-    pub async fn admit(&self, request: v1::AdmitRequest) -> Result<v1::AdmitResponse, ApiError> {
+    pub async fn admit(&self, request: v1::AdmitRequest, arrival: &Arrival) -> Result<v1::AdmitResponse, ApiError> {
         let bad = |what: String| ApiError::new(ErrorCode::BadRequest, what);
         let name = Name::new(&request.name).map_err(|error| bad(format!("name: {error}")))?;
         let instance = CommandId::parse(&request.instance).ok_or_else(|| bad("instance: not a UUID".into()))?.0;
         let node = NodeInfo { name, instance, grpc: request.grpc, http: request.http, reach: request.reach };
         // Version 0.1 says nothing, and knows the first. Whoever knows a later one than this node knows all that this node does.
         let newest = if request.level == 0 { Level::One } else { Level::from_number(request.level).unwrap_or(Level::NEWEST) };
-        let (identity, level) = self.cluster.admit(node, newest).await.map_err(cluster_error)?;
-        Ok(v1::AdmitResponse { node_id: identity.node_id, site_id: CommandId(identity.site_id).to_string(), level: level.number() })
+        let ticket =
+            arrival.key.filter(|_| !request.code.is_empty()).map(|key| Ticket { code: Fingerprint::of(&request.code).0, key: key.0 });
+        let (identity, level) = self.cluster.admit(node, newest, ticket).await.map_err(cluster_error)?;
+        let keys = ticket.map(|_| self.cluster.keyring().share()).transpose().map_err(key_error)?;
+        Ok(v1::AdmitResponse { node_id: identity.node_id, site_id: CommandId(identity.site_id).to_string(), level: level.number(), keys })
     }
 
     /// Makes an admitted node a member, with a vote if that makes sense yet; the leader does it.

@@ -133,6 +133,7 @@ impl StatusSource {
                 level: machine.level().number(),
                 newest_level: Level::NEWEST.number(),
                 demonstration: self.demonstration.clone(),
+                keys: crate::keys::status(machine, self.cluster.keyring()),
             }
         })
     }

@@ -4,7 +4,7 @@ use super::client::{Client, ClientArgs, Repeat, connect};
 use super::error::CliError;
 use super::failure::Failure;
 use super::output::{Form, Output};
-use super::{confirm, drain, level, status};
+use super::{confirm, drain, keys, level, status};
 use labkeeper_config::is_host_port;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -17,7 +17,9 @@ use tonic::Response;
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ClusterCommand {
     /// Found a site, once: the node of --endpoint becomes its first voter
-    Init(ClientArgs),
+    Init(InitArgs),
+    /// Print the line that lets one more node join a site that has keys
+    Invite(keys::InviteArgs),
     /// Let the (started, empty) node of --endpoint join a site: first as learner, then as voter
     Join(JoinArgs),
     /// Remove a node for good
@@ -32,8 +34,28 @@ pub(super) enum ClusterCommand {
     Undrain(drain::UndrainArgs),
     /// Show the level of the site's log and state, or raise it after an upgrade
     Level(level::LevelArgs),
+    /// Give the nodes keys, and let them speak only TLS to each other; at a node's admin.sock
+    Secure(keys::SecureArgs),
+    /// Replace the site's certificate authority, as after a stolen node has been removed
+    Rekey(ClientArgs),
     /// Say that a held tag was looked at and may be written again
     Confirm(confirm::ConfirmArgs),
+}
+
+/// Arguments of `init`.
+#[derive(Debug, clap::Args)]
+pub(super) struct InitArgs {
+    /// With keys and a first admin, whose token is left in your credentials; nobody else gets in
+    #[arg(long)]
+    closed: bool,
+    /// The first admin's name [default: yours]
+    #[arg(long, value_name = "NAME", requires = "closed")]
+    admin: Option<String>,
+    /// From another machine: what is in the file setup-code in the node's data directory
+    #[arg(long, value_name = "CODE", requires = "closed")]
+    setup_code: Option<String>,
+    #[command(flatten)]
+    client: ClientArgs,
 }
 
 /// Arguments of `join`.
@@ -42,6 +64,12 @@ pub(super) struct JoinArgs {
     /// Any node of the site
     #[arg(long, value_name = "HOST:PORT")]
     to: String,
+    /// What `cluster invite` printed, for a site that has keys
+    #[arg(long, value_name = "CODE")]
+    code: Option<String>,
+    /// From another machine: what is in the file setup-code in the joining node's data directory
+    #[arg(long, value_name = "CODE", requires = "code")]
+    setup_code: Option<String>,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -61,7 +89,11 @@ pub(super) struct NodeArgs {
 /// The cluster refuses, or no node answers.
 pub(super) async fn run(command: ClusterCommand) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Init(args) => init(&args).await,
+        ClusterCommand::Init(args) if args.closed => keys::init(args.admin.as_deref(), args.setup_code.as_deref(), &args.client).await,
+        ClusterCommand::Init(args) => init(&args.client).await,
+        ClusterCommand::Invite(args) => keys::invite(&args).await,
+        ClusterCommand::Secure(args) => keys::secure(&args).await,
+        ClusterCommand::Rekey(args) => keys::rekey(&args).await,
         ClusterCommand::Join(args) => join(&args).await,
         ClusterCommand::Leave(args) => leave(&args).await,
         ClusterCommand::Status(args) => status::run(&args).await,
@@ -97,10 +129,14 @@ async fn join(args: &JoinArgs) -> Result<(), CliError> {
     }
     let output = Output { json: args.client.json };
     // No overall time limit: copying a site's state takes as long as it takes, and each stage is shown.
-    let channel = connect(endpoint, client.patience()).await?;
     let failed = |status| CliError::from(Failure::answered(endpoint, &status));
-    let request = v1::JoinClusterRequest { to: args.to.clone() };
-    let mut stages = ClusterServiceClient::new(channel).join_cluster(request).await.map_err(failed)?.into_inner();
+    let mut stages = match &args.code {
+        Some(code) => keys::join(&client, &args.to, code, args.setup_code.as_deref()).await?,
+        None => {
+            let mut node = ClusterServiceClient::new(connect(endpoint, client.patience()).await?);
+            node.join_cluster(v1::JoinClusterRequest { to: args.to.clone() }).await.map_err(failed)?.into_inner()
+        }
+    };
     while let Some(stage) = stages.message().await.map_err(failed)? {
         let v1::JoinClusterResponse { stage, node_id, message } = stage;
         if output.json {

@@ -4,6 +4,7 @@ use super::error::CliError;
 use super::parent;
 use labkeeper_config::NodeConfig;
 use labkeeper_host::StartError;
+use labkeeper_keys::JoinCode;
 use std::path::PathBuf;
 use std::pin::Pin;
 
@@ -27,7 +28,7 @@ pub trait NodeData: Send + Sync {
     ///
     /// # Errors
     /// The disk's.
-    fn begin_anew(&self, to: &str) -> Result<PathBuf, StartError>;
+    fn begin_anew(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, StartError>;
 }
 
 /// Arguments of `node`.

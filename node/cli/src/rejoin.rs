@@ -4,15 +4,16 @@
 //! a node of the site answers ──► it removes this one, if it knows it yet ──► the data is moved aside ──► the next start joins
 //! ```
 //!
-//! Nothing is moved before the site has let go of the node: what it voted for and stored is counted until then.
+//! Nothing is moved before the site has let go of the node: what it voted for and stored is counted until then. A closed site tells
+//! that only to those it knows; for others the node waits at its next start until its name is free.
 
 use super::client::{Client, connect};
 use super::error::CliError;
 use super::failure::Failure;
 use super::identity::whoami;
 use super::node::NodeData;
-use super::output::{Form, Output};
-use super::status;
+use super::output::{Form, Output, note};
+use super::{keys, status};
 use labkeeper_config::NodeConfig;
 use labkeeper_host::StartError;
 use labkeeper_model::ErrorCode;
@@ -41,6 +42,9 @@ pub(super) struct RejoinArgs {
     /// A node of the site to join; by default, one of the seeds that belongs to the node's own
     #[arg(long, value_name = "HOST:PORT")]
     to: Option<String>,
+    /// What `cluster invite` printed, for a site that has keys
+    #[arg(long, value_name = "CODE")]
+    code: Option<String>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -52,6 +56,7 @@ pub(super) struct RejoinArgs {
 /// The node runs, no node of its site answers, or none can remove it.
 pub(super) async fn run(args: RejoinArgs, open: fn(&NodeConfig) -> Result<Box<dyn NodeData>, StartError>) -> Result<(), CliError> {
     let config = NodeConfig::load(&args.config)?;
+    let code = args.code.map(|code| keys::code("--code", &code)).transpose()?;
     // The node does not run, and does not start meanwhile.
     let data = open(&config)?;
     let Some((me, site)) = data.identity() else {
@@ -59,11 +64,18 @@ pub(super) async fn run(args: RejoinArgs, open: fn(&NodeConfig) -> Result<Box<dy
         return Err(CliError::failed(ErrorCode::NotInitialised, what));
     };
     let (to, state) = find(&config, &site, args.to).await?;
-    if state.site_id == site && (state.members.is_empty() || state.members.contains(&me)) {
+    // A site that has keys tells a stranger nothing but which it is.
+    if state.name.is_empty() && code.is_none() {
+        let remedy = "run `labkeeper cluster invite` at the site, and give its code with --code";
+        return Err(CliError::failed_with(ErrorCode::JoinCodeNeeded, format!("the site of {to} has keys"), remedy));
+    }
+    if code.is_some() && is_closed_to_us(&to).await? {
+        note(format!("you are not logged in: {0} joins once an admin has run `labkeeper cluster leave {0}`", config.name));
+    } else if state.site_id == site && (state.members.is_empty() || state.members.contains(&me)) {
         check_is_gone(&to, &config).await?;
         leave(&to, &config).await?;
     }
-    let kept = data.begin_anew(&to)?;
+    let kept = data.begin_anew(&to, code.as_ref())?;
     let output = Output { json: args.json };
     if output.json {
         return output.json(&json!({ "node": config.name.as_str(), "kept": kept, "to": to }), Form::Document);
@@ -88,6 +100,11 @@ async fn find(config: &NodeConfig, site: &str, to: Option<String>) -> Result<(St
         if places.is_empty() { "any seed: there are none".to_owned() } else { places.join(", ") }
     );
     Err(CliError::failed_with(ErrorCode::SeedUnreachable, what, "name a node that runs with --to HOST:PORT"))
+}
+
+async fn is_closed_to_us(to: &str) -> Result<bool, CliError> {
+    let asked = ClusterServiceClient::new(connect(to, ANSWER_MAX).await?).get_cluster_status(v1::GetClusterStatusRequest::default()).await;
+    Ok(asked.is_err_and(|status| Failure::answered(to, &status).code() == Some(ErrorCode::ProofNeeded)))
 }
 
 /// Refuses while a node of this name answers: this data is then a copy of that node's, which would lose its place.

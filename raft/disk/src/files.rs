@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 /// Writes a file under its name so that a power cut leaves the old one or the new one: written beside it, synced, renamed over
@@ -10,8 +11,20 @@ use std::path::Path;
 /// # Errors
 /// The operating system's.
 pub fn write(path: &Path, pieces: &[&[u8]]) -> io::Result<()> {
+    write_as(path, pieces, 0o666)
+}
+
+/// As [`write`], for a file that only its owner may read.
+///
+/// # Errors
+/// The operating system's.
+pub fn write_private(path: &Path, pieces: &[&[u8]]) -> io::Result<()> {
+    write_as(path, pieces, 0o600)
+}
+
+fn write_as(path: &Path, pieces: &[&[u8]], mode: u32) -> io::Result<()> {
     let beside = path.with_extension("tmp");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(&beside)?;
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&beside)?;
     for piece in pieces {
         file.write_all(piece)?;
     }

@@ -6,14 +6,18 @@
 use super::{STEP_MAX, call};
 use crate::cluster::Cluster;
 use crate::error::{ClusterError, ProposeError};
-use crate::start;
 use crate::store::data_dir::Identity;
+use crate::{aside, start};
+use labkeeper_keys::{JoinCode, Route, is_untrusted};
+use labkeeper_machine::keys::{KeyCommand, Ticket};
 use labkeeper_machine::{Command, Level, Machine, NodeInfo, Reply};
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::convert::{uuid_parse, uuid_text};
 use labkeeper_proto::v1;
+use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
 
 /// How long a learner may take to catch up: a snapshot of 100 MB at 10 Mbit/s is 80 s, and may have to be sent again.
 const CATCH_UP_MAX: Duration = Duration::from_secs(600);
@@ -59,9 +63,23 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError`]; asking again is always safe.
-    pub async fn join(&self, to: &str, node: NodeInfo, mut progress: impl FnMut(JoinStage) + Send) -> Result<Identity, ClusterError> {
+    pub async fn join(&self, to: &str, node: NodeInfo, progress: impl FnMut(JoinStage) + Send) -> Result<Identity, ClusterError> {
+        self.join_with(to, None, node, progress).await
+    }
+
+    /// The same with the code that a site with keys asks for.
+    ///
+    /// # Errors
+    /// As [`Cluster::join`].
+    pub async fn join_with(
+        &self,
+        to: &str,
+        code: Option<&JoinCode>,
+        node: NodeInfo,
+        mut progress: impl FnMut(JoinStage) + Send,
+    ) -> Result<Identity, ClusterError> {
         let _one_at_a_time = self.shared.settling.lock().await;
-        let identity = self.admitted(to, &node).await?;
+        let identity = self.admitted(to, code, &node).await?;
         if self.shared.member.get().is_none() {
             start::start(&self.shared, identity).await?;
         }
@@ -82,15 +100,19 @@ impl Cluster {
         // The leader counts it as soon as it is close. Over a thin link the rest of the log, which says so to this node, takes its time.
         timeout(CATCH_UP_MAX, member).await.map_err(|_| ClusterError::TimedOut("becoming a member"))?;
         timeout(CATCH_UP_MAX, self.recovered()).await.map_err(|_| ClusterError::TimedOut("catching up"))?;
+        if self.keyring().is_entering() {
+            aside(|| self.keyring().set_entering(false))?;
+        }
+        self.keyring().end_setup();
         progress(if self.status().voters.contains(&identity.node_id) { JoinStage::Voter } else { JoinStage::Standby });
         Ok(identity)
     }
 
     /// Joins by itself if `labkeeper rejoin` has left word where, and goes on trying until it has.
     pub async fn join_again(&self, node: &NodeInfo) {
-        while let Some(to) = self.shared.dir.joins() {
+        while let Some((to, code)) = self.shared.dir.joins() {
             let progress = |stage: JoinStage| tracing::info!(stage = stage.as_str(), to, "joining as a new node");
-            match self.join(&to, node.clone(), progress).await {
+            match self.join_with(&to, code.as_ref(), node.clone(), progress).await {
                 Ok(_) => match self.shared.dir.joined() {
                     Ok(()) => return,
                     Err(error) => tracing::warn!(%error, "that this node has joined cannot be written down"),
@@ -102,8 +124,11 @@ impl Cluster {
     }
 
     /// This node's identity in the site of the node at `to`, which gives it one if it has none.
-    async fn admitted(&self, to: &str, node: &NodeInfo) -> Result<Identity, ClusterError> {
-        let mut peer = self.peer(to)?;
+    async fn admitted(&self, to: &str, code: Option<&JoinCode>, node: &NodeInfo) -> Result<Identity, ClusterError> {
+        let mut peer = match code {
+            Some(code) => self.maker_of(code, to).await?,
+            None => self.peer(to)?,
+        };
         let state = call(to, STEP_MAX, peer.get_node_state(v1::GetNodeStateRequest {})).await?;
         if state.site_id.is_empty() {
             return Err(ClusterError::Remote { code: ErrorCode::NotInitialised, message: format!("{to} belongs to no cluster") });
@@ -119,12 +144,32 @@ impl Cluster {
             http: node.http.clone(),
             reach: node.reach.clone(),
             level: Level::NEWEST.number(),
+            code: code.map(|code| code.secret().to_vec()).unwrap_or_default(),
         };
         let admitted = call(to, STEP_MAX, peer.admit(request)).await?;
         // The site has taken this node, so it has no level that this version does not know.
         self.shared.dir.raise(Level::from_number(admitted.level).unwrap_or_default())?;
         let garbled = |e: labkeeper_proto::convert::ConvertError| ClusterError::Unreachable { address: to.to_owned(), what: e.to_string() };
-        Ok(Identity { node_id: admitted.node_id, site_id: uuid_parse("site_id", &admitted.site_id).map_err(garbled)? })
+        let me = Identity { node_id: admitted.node_id, site_id: uuid_parse("site_id", &admitted.site_id).map_err(garbled)? };
+        if code.is_some() {
+            aside(|| self.keyring().adopt(admitted.keys.unwrap_or_default(), me.site_id, me.node_id, self.site_now()))?;
+        }
+        Ok(me)
+    }
+
+    /// The node at `to`, once it has proven to be of the site that made the code.
+    async fn maker_of(&self, code: &JoinCode, to: &str) -> Result<PeerServiceClient<Channel>, ClusterError> {
+        aside(|| self.keyring().own_key())?;
+        let mut peer = self.peer_afresh(to, &Route::Tls(self.keyring().joining(code)))?;
+        let what = match timeout(STEP_MAX, peer.get_node_state(v1::GetNodeStateRequest {})).await {
+            Ok(Err(status)) if is_untrusted(&status) => "has other keys than the site that made the code",
+            Ok(Err(_)) => {
+                call(to, STEP_MAX, self.peer_afresh(to, &Route::Clear)?.get_node_state(v1::GetNodeStateRequest {})).await?;
+                "answers in clear only: it is of no site that has keys"
+            }
+            _ => return Ok(peer),
+        };
+        Err(ClusterError::Remote { code: ErrorCode::JoinCodeOfOther, message: format!("{to} {what}") })
     }
 
     /// Gives a joining node, whose program knows levels up to `newest`, its number, once it answers at its address; also says which level
@@ -132,13 +177,23 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ClusterError`]; asking again gets the same number.
-    pub async fn admit(&self, node: NodeInfo, newest: Level) -> Result<(Identity, Level), ClusterError> {
+    pub async fn admit(&self, node: NodeInfo, newest: Level, ticket: Option<Ticket>) -> Result<(Identity, Level), ClusterError> {
         let site_id = self.member()?.identity.site_id;
-        self.reached(&node).await?;
+        if ticket.is_some() || self.keyring().step() > 0 {
+            // The code may be a moment old. Who has no good one is called nowhere, and costs no entry.
+            self.catch_up().await?;
+            self.read(|machine| machine.check_ticket(&node, ticket)).map_err(ClusterError::Rejected)?;
+        }
+        // It has no certificate yet, and is told nothing.
+        self.reached(&node, &Route::Clear).await?;
         // No more than the site's own: until it is raised, the entry must be one that every node can read. If it has been raised since, the
         // machine refuses, and the node asks again.
         let level = newest.min(self.read(Machine::level));
-        match self.decide(Command::AdmitNode { node, level }).await? {
+        let admission = match ticket {
+            Some(ticket) => Command::Keys(KeyCommand::Admit { node, level, ticket }),
+            None => Command::AdmitNode { node, level },
+        };
+        match self.decide(admission).await? {
             Reply::Node(node_id) => Ok((Identity { node_id, site_id }, level)),
             other => Err(ProposeError::Malformed(format!("{other:?} is no answer to an admission")).into()),
         }
@@ -154,7 +209,7 @@ impl Cluster {
         let known = self.read(|machine| machine.nodes().get(&id).cloned()).ok_or(ClusterError::Removed(id))?;
         let node = NodeInfo { grpc: grpc.to_owned(), ..known.clone() };
         // From here too: the leader may be on another network than the node that was asked for a number.
-        self.reached(&node).await?;
+        self.reached(&node, &Route::Node(self.keyring().clone())).await?;
         if node != known {
             self.decide(Command::UpdateNode { id, node }).await?;
         }
@@ -184,9 +239,9 @@ impl Cluster {
     }
 
     /// Calls a node where it says that it is. By its name alone if it is of a version that does not tell its instance.
-    async fn reached(&self, node: &NodeInfo) -> Result<(), ClusterError> {
+    async fn reached(&self, node: &NodeInfo, route: &Route) -> Result<(), ClusterError> {
         let elsewhere = |what: String| ClusterError::NotThere { name: node.name.clone(), address: node.grpc.clone(), what };
-        let mut peer = self.peer_afresh(&node.grpc).map_err(|error| elsewhere(error.to_string()))?;
+        let mut peer = self.peer_afresh(&node.grpc, route).map_err(|error| elsewhere(error.to_string()))?;
         let state = call(&node.grpc, ANSWER_MAX, peer.get_node_state(v1::GetNodeStateRequest {})).await;
         let state = state.map_err(|error| match error {
             ClusterError::Unreachable { what, .. } => elsewhere(format!("nobody answers ({what})")),

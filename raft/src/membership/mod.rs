@@ -21,8 +21,8 @@ use crate::error::{ClusterError, ProposeError};
 use crate::start;
 use crate::store::data_dir::Identity;
 use crate::types;
-use labkeeper_machine::{Command, NodeInfo, Reply};
-use labkeeper_model::NodeId;
+use labkeeper_machine::{Command, Machine, NodeInfo, Reply};
+use labkeeper_model::{ErrorCode, NodeId};
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -30,9 +30,9 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// How long a single command or call may take that goes with a change: some elections.
-const STEP_MAX: Duration = Duration::from_secs(10);
+pub(crate) const STEP_MAX: Duration = Duration::from_secs(10);
 /// The founding node's number. No entry that admits a node has so small an index: founding alone takes three.
-const FOUNDER: NodeId = 1;
+pub(crate) const FOUNDER: NodeId = 1;
 
 impl Cluster {
     /// Founds a site with this node as its first voter, number 1. Goes on where a crash left off.
@@ -41,6 +41,32 @@ impl Cluster {
     /// [`ClusterError::AlreadyInitialised`], or what went wrong.
     pub async fn initialize(&self, node: NodeInfo) -> Result<Identity, ClusterError> {
         let _one_at_a_time = self.shared.settling.lock().await;
+        if self.keyring().is_entering() {
+            let message = "this node has begun with `cluster init --closed` or `cluster join --code`: repeat that".into();
+            return Err(ClusterError::Remote { code: ErrorCode::AlreadyInitialised, message });
+        }
+        self.found(node, false).await
+    }
+
+    /// The same with keys, from before consensus answers anybody. The node is guarded until its caller has closed the site, and up to then this
+    /// may be called again.
+    ///
+    /// # Errors
+    /// As [`Cluster::initialize`].
+    pub async fn initialize_with_keys(&self, node: NodeInfo, actor: &str) -> Result<Identity, ClusterError> {
+        let _one_at_a_time = self.shared.settling.lock().await;
+        if self.identity().is_some_and(|me| me.node_id != FOUNDER || !self.keyring().is_entering()) {
+            return Err(ClusterError::AlreadyInitialised);
+        }
+        let identity = match (self.found(node, true).await, self.identity()) {
+            (Err(ClusterError::AlreadyInitialised), Some(identity)) if !self.read(Machine::is_closed) => identity,
+            (founded, _) => founded?,
+        };
+        self.secure(actor).await?;
+        Ok(identity)
+    }
+
+    async fn found(&self, node: NodeInfo, with_keys: bool) -> Result<Identity, ClusterError> {
         if self.read(|machine| machine.site_id().is_some()) {
             return Err(ClusterError::AlreadyInitialised);
         }
@@ -51,6 +77,9 @@ impl Cluster {
         };
         self.shared.dir.raise(self.shared.options.level)?;
         if self.shared.member.get().is_none() {
+            if with_keys {
+                self.found_keys(identity)?;
+            }
             start::start(&self.shared, identity).await?;
         }
         self.shared.addresses.announce(&node.grpc);
@@ -117,7 +146,7 @@ fn refusal(cluster: &Cluster, error: &RaftError<types::TypeConfig, ClientWriteEr
 }
 
 /// A call to another node with a deadline.
-async fn call<T>(
+pub(crate) async fn call<T>(
     address: &str,
     at_most: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,

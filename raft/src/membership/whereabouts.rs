@@ -21,7 +21,8 @@ impl Cluster {
         let Ok(mut peer) = self.peer(seed) else { return };
         let Ok(state) = call(seed, ANSWER_MAX, peer.get_node_state(v1::GetNodeStateRequest {})).await else { return };
         let Some(me) = self.identity().filter(|me| uuid_text(me.site_id) == state.site_id) else { return };
-        if state.node_id != me.node_id && self.address_of(state.node_id).is_none_or(|known| known != seed) {
+        // One that takes this node for a stranger does not say its number.
+        if ![0, me.node_id].contains(&state.node_id) && self.address_of(state.node_id).is_none_or(|known| known != seed) {
             tracing::info!(node = state.node_id, seed, "a member of the site answers at another address than it had");
             self.shared.addresses.note(state.node_id, seed);
         }

@@ -1,5 +1,6 @@
 //! Connections to other nodes, kept and shared. A connection is made when it is first used and again when it broke.
 
+use labkeeper_keys::{Keyring, Route};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,20 +32,35 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The same where the sign of life may have to wait behind a megabyte, which is what the other side lets come without a word.
 const KEEP_ALIVE_BULK: Duration = Duration::from_secs(10);
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Pool {
-    channels: Arc<Mutex<BTreeMap<(String, Lane), Channel>>>,
+    keyring: Keyring,
+    kept: Arc<Mutex<Kept>>,
+}
+
+#[derive(Default)]
+struct Kept {
+    /// The step of the site's keys at which the connections were made. At the next they may be in the wrong language.
+    step: u64,
+    channels: BTreeMap<(String, Lane), Channel>,
 }
 
 impl Pool {
+    pub(crate) fn new(keyring: Keyring) -> Self {
+        Self { keyring, kept: Arc::default() }
+    }
+
     /// The connection to an address for a purpose. Must be called within a tokio runtime, which then carries the connection.
     pub(crate) fn channel(&self, address: &str, lane: Lane) -> Result<Channel, tonic::transport::Error> {
         let key = (address.to_owned(), lane);
-        let mut channels = self.channels.lock();
+        let Kept { step, channels } = &mut *self.kept.lock();
+        if std::mem::replace(step, self.keyring.step()) != *step {
+            channels.clear();
+        }
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
-        let channel = fresh(address, lane)?;
+        let channel = Route::Node(self.keyring.clone()).connect_lazy(endpoint(address, lane)?);
         if channels.len() >= CHANNELS_MAX {
             channels.clear();
         }
@@ -53,12 +69,10 @@ impl Pool {
     }
 }
 
-/// A connection of its own, for whoever asks whether there is somebody at this moment: one that is kept may first tell of an attempt that
-/// failed some time ago.
-pub(crate) fn fresh(address: &str, lane: Lane) -> Result<Channel, tonic::transport::Error> {
+/// How a connection for a purpose is made and kept.
+pub(crate) fn endpoint(address: &str, lane: Lane) -> Result<Endpoint, tonic::transport::Error> {
     let keep_alive = if lane == Lane::Bulk { KEEP_ALIVE_BULK } else { KEEP_ALIVE };
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-        .tcp_nodelay(true)
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(keep_alive)
         .keep_alive_timeout(keep_alive)
@@ -66,5 +80,5 @@ pub(crate) fn fresh(address: &str, lane: Lane) -> Result<Channel, tonic::transpo
         // A whole chunk or request fits without waiting for the other side's permission.
         .initial_stream_window_size(4 * 1024 * 1024)
         .initial_connection_window_size(8 * 1024 * 1024);
-    Ok(endpoint.connect_lazy())
+    Ok(endpoint)
 }

@@ -15,6 +15,7 @@
 use crate::error::OpenError;
 use crate::store::disk::Damage;
 use labkeeper_disk::files;
+use labkeeper_keys::JoinCode;
 use labkeeper_machine::Level;
 use labkeeper_model::{Name, NodeId};
 use labkeeper_proto::v1;
@@ -155,16 +156,19 @@ impl DataDir {
     ///
     /// # Errors
     /// The operating system's.
-    pub fn begin_anew(&self, to: &str) -> Result<PathBuf, OpenError> {
+    pub fn begin_anew(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, OpenError> {
         let kept = keep_as(&self.path, "left").map_err(|e| OpenError::io(&self.path, &e))?;
-        files::write(&self.path.join(JOINS), &[to.as_bytes()]).map_err(|e| OpenError::io(&self.path, &e))?;
+        let code = code.map(|code| format!("\n{code}")).unwrap_or_default();
+        files::write_private(&self.path.join(JOINS), &[to.as_bytes(), code.as_bytes()]).map_err(|e| OpenError::io(&self.path, &e))?;
         Ok(kept)
     }
 
-    /// The address at which the node is to join a site by itself, if [`DataDir::begin_anew`] said so.
+    /// The address at which the node is to join a site by itself, and with which code, if [`DataDir::begin_anew`] said so.
     #[must_use]
-    pub fn joins(&self) -> Option<String> {
-        std::fs::read_to_string(self.path.join(JOINS)).ok()
+    pub fn joins(&self) -> Option<(String, Option<JoinCode>)> {
+        let text = std::fs::read_to_string(self.path.join(JOINS)).ok()?;
+        let mut lines = text.lines();
+        Some((lines.next()?.to_owned(), lines.next().and_then(|code| code.parse().ok())))
     }
 
     /// Notes that it has joined.
@@ -242,7 +246,7 @@ fn set_aside(path: &Path, what: &str) -> OpenError {
     }
 }
 
-/// Moves identity, log and snapshots into a directory of their own below: on the same disk, so that nothing is copied, and
+/// Moves identity, log, snapshots and keys into a directory of their own below: on the same disk, so that nothing is copied, and
 /// beside the lock, so that nobody else takes the directory meanwhile. The identity goes last, so that a crash in between leaves a
 /// directory that is seen to lack its log, and never one that looks new and is not.
 fn keep_as(path: &Path, why: &str) -> io::Result<PathBuf> {
@@ -250,7 +254,7 @@ fn keep_as(path: &Path, why: &str) -> io::Result<PathBuf> {
     let free = (0..).map(|n: u32| path.join(if n == 0 { format!("{why}-{seconds}") } else { format!("{why}-{seconds}-{n}") }));
     let kept = free.into_iter().find(|kept| !kept.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
     std::fs::create_dir(&kept)?;
-    for part in ["log", "entries", "snapshot", "identity"] {
+    for part in ["log", "entries", "snapshot", labkeeper_keys::FOLDER, "identity"] {
         match std::fs::rename(path.join(part), kept.join(part)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

@@ -91,11 +91,11 @@ fn a_node_that_begins_anew_keeps_what_it_had_and_knows_where_to_join() {
     opened.settle(Identity { node_id: 17, site_id: [5; 16] }).expect("room");
     let before = opened.instance();
     std::fs::create_dir(dir.path().join("log")).expect("room");
-    let kept = opened.begin_anew("10.1.0.5:7600").expect("room");
+    let kept = opened.begin_anew("10.1.0.5:7600", None).expect("room");
     assert!(kept.join("log").exists() && kept.join("identity").exists());
     drop(opened);
     let opened = DataDir::open(dir.path(), &name("a")).expect("an empty directory");
-    assert_eq!((opened.identity(), opened.joins().as_deref()), (None, Some("10.1.0.5:7600")));
+    assert_eq!((opened.identity(), opened.joins()), (None, Some(("10.1.0.5:7600".into(), None))));
     assert_ne!(opened.instance(), before, "the site would give it its old number");
     opened.joined().expect("a file");
     assert_eq!(opened.joins(), None);

@@ -364,9 +364,13 @@ impl PeerService for Peer {
             http: request.http,
             reach: request.reach,
         };
-        let (identity, level) = self.0.admit(node, Level::NEWEST).await.map_err(|e| status(&e))?;
+        let (identity, level) = self.0.admit(node, Level::NEWEST, None).await.map_err(|e| status(&e))?;
         let site_id = uuid_text(identity.site_id);
-        Ok(Response::new(v1::AdmitResponse { node_id: identity.node_id, site_id, level: level.number() }))
+        Ok(Response::new(v1::AdmitResponse { node_id: identity.node_id, site_id, level: level.number(), keys: None }))
+    }
+
+    async fn fetch_keys(&self, _: Request<v1::FetchKeysRequest>) -> Result<Response<v1::SiteKeys>, Status> {
+        Err(Status::unimplemented("these nodes speak in clear"))
     }
 
     async fn promote(&self, request: Request<v1::PromoteRequest>) -> Result<Response<v1::PromoteResponse>, Status> {

@@ -2,6 +2,7 @@
 
 use super::Services;
 use crate::error::ApiError;
+use crate::keys::arrival;
 use labkeeper_field::telemetry::{files, history, relay};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -29,7 +30,11 @@ impl PeerService for Services {
     }
 
     async fn admit(&self, request: Request<v1::AdmitRequest>) -> Result<Response<v1::AdmitResponse>, Status> {
-        Ok(Response::new(self.membership.admit(request.into_inner()).await.map_err(for_peer)?))
+        Ok(Response::new(self.membership.admit(request.get_ref().clone(), arrival(&request)?).await.map_err(for_peer)?))
+    }
+
+    async fn fetch_keys(&self, request: Request<v1::FetchKeysRequest>) -> Result<Response<v1::SiteKeys>, Status> {
+        self.cluster.keys_for(arrival(&request)?).map(Response::new).map_err(|error| Cluster::to_status(&error))
     }
 
     async fn promote(&self, request: Request<v1::PromoteRequest>) -> Result<Response<v1::PromoteResponse>, Status> {
@@ -61,8 +66,8 @@ impl PeerService for Services {
         self.cluster.serve_compare(request.get_ref()).map(Response::new).map_err(|error| Cluster::to_status(&error))
     }
 
-    async fn get_node_state(&self, _: Request<v1::GetNodeStateRequest>) -> Result<Response<v1::GetNodeStateResponse>, Status> {
-        Ok(Response::new(self.status.node_state()))
+    async fn get_node_state(&self, request: Request<v1::GetNodeStateRequest>) -> Result<Response<v1::GetNodeStateResponse>, Status> {
+        Ok(Response::new(self.cluster.state_for(arrival(&request)?, self.status.node_state())))
     }
 
     async fn watch_owned(&self, request: Request<v1::WatchOwnedRequest>) -> Result<Response<Self::WatchOwnedStream>, Status> {

@@ -1,5 +1,6 @@
 //! The cluster's status in JSON. Its keys are a promise: they are only ever added to.
 
+use super::keys::KeysJson;
 use super::words;
 use crate::error::CliError;
 use crate::field::{Drift, DriftJson, Hold, HoldJson};
@@ -25,6 +26,8 @@ pub(super) struct StatusJson {
     voters: Vec<String>,
     may_lose: u32,
     removed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys: Option<KeysJson>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -171,6 +174,7 @@ impl TryFrom<v1::GetClusterStatusResponse> for StatusJson {
             voters: status.voters,
             may_lose: status.may_lose,
             removed: status.removed,
+            keys: status.keys.as_ref().map(KeysJson::from),
         })
     }
 }

@@ -1,6 +1,7 @@
 //! `labkeeper cluster status`: the cluster as one node sees it, in JSON with stable keys, or as tables for people.
 
 mod json;
+pub(crate) mod keys;
 mod text;
 pub(super) mod words;
 
@@ -164,6 +165,7 @@ pub(super) mod sample {
             may_lose: 0,
             removed: false,
             demonstration: String::new(),
+            keys: None,
             term: 4,
             nodes: vec![node("lab-a", 1, v1::NodeRole::Leader), node("lab-b", 5, v1::NodeRole::Unreachable)],
             segments: vec![segment()],

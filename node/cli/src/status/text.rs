@@ -37,6 +37,7 @@ fn text_at(status: &v1::GetClusterStatusResponse, now: Timestamp) -> String {
     } else {
         blocks.push(columns(&segments(status, now)));
     }
+    blocks.extend(status.keys.as_ref().map(super::keys::lines));
     blocks.push(attention(status, now));
     blocks.extend(status.segments.iter().filter_map(why));
     if !status.takeovers.is_empty() {

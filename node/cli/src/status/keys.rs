@@ -1,0 +1,43 @@
+//! Where a site stands with its keys, for people and in JSON.
+
+use crate::output::{columns, row};
+use labkeeper_proto::v1;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct KeysJson {
+    stage: String,
+    waits_for: Vec<String>,
+    authorities: Vec<String>,
+    nodes: BTreeMap<String, String>,
+    own: String,
+}
+
+impl From<&v1::KeyStatus> for KeysJson {
+    fn from(keys: &v1::KeyStatus) -> Self {
+        let v1::KeyStatus { stage, waits_for, authorities, nodes, own } = keys.clone();
+        Self { stage, waits_for, authorities, nodes, own }
+    }
+}
+
+/// What the nodes do, and who is waited for.
+pub(crate) fn stage(keys: &v1::KeyStatus) -> String {
+    let doing = match keys.stage.as_str() {
+        "clear" => "nodes speak in clear",
+        "listening" => "nodes speak in clear, and listen to TLS too",
+        "speaking" => "nodes speak TLS, and listen in clear too",
+        "secure" => "nodes speak TLS, and take only members for nodes",
+        "trusting" => "nodes trust the new authority beside the old one",
+        "using" => "nodes use the new authority, and still trust the old one",
+        other => other,
+    };
+    if keys.waits_for.is_empty() { format!("keys: {doing}") } else { format!("keys: {doing}; waiting for {}", keys.waits_for.join(", ")) }
+}
+
+/// The stage, and the fingerprints. Asked at each node, the mark must stand at that node's own name.
+pub(crate) fn lines(keys: &v1::KeyStatus) -> Vec<String> {
+    let authorities = ["authority", "also trusted"].into_iter().zip(&keys.authorities).map(|(what, print)| row([what, print, ""]));
+    let nodes = keys.nodes.iter().map(|(name, print)| row([name, print, if *print == keys.own { "(this node's)" } else { "" }]));
+    std::iter::once(stage(keys)).chain(columns(&authorities.chain(nodes).collect::<Vec<_>>())).collect()
+}

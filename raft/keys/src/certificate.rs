@@ -1,0 +1,92 @@
+//! A node's certificate: who it is, under which names it is called, and when it is due for renewal. Time is passed in.
+
+use crate::authority;
+use crate::fingerprint::{Fingerprint, hex};
+use crate::{KeyError, random};
+use labkeeper_model::{NodeId, Timestamp};
+use labkeeper_proto::v1::AuthorityKeys;
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, SanType, date_time_ymd};
+use rustls::pki_types::ServerName;
+use std::time::Duration;
+use x509_parser::extensions::GeneralName;
+
+/// The name that every node has, wherever it is: addresses change.
+pub const NODE_NAME: &str = "node.labkeeper.internal";
+
+const DAY_S: u64 = 86_400;
+/// Apple's systems take 825 days at most.
+const VALID_S: u64 = 365 * DAY_S;
+/// A third of its life: a node may be switched off over a summer and still show a valid one from its first moment.
+const RENEW_LEFT_S: u64 = 120 * DAY_S;
+/// A browser whose clock is in the wrong time zone takes a certificate that was made this moment.
+const BACKDATED_S: u64 = DAY_S;
+
+/// Whom a certificate is for.
+pub(crate) struct Subject<'a> {
+    pub(crate) site: &'a [u8],
+    pub(crate) node: NodeId,
+    /// Addresses and names that people type. What can be neither is left out.
+    pub(crate) names: &'a [String],
+    /// PKCS#8.
+    pub(crate) key: &'a [u8],
+}
+
+/// Signs a certificate.
+pub(crate) fn issue(by: &AuthorityKeys, subject: &Subject<'_>, now: Timestamp) -> Result<Vec<u8>, KeyError> {
+    let names = [NODE_NAME, "localhost", "127.0.0.1", "::1"].into_iter().chain(subject.names.iter().map(String::as_str));
+    let mut names: Vec<String> = names.filter(|name| ServerName::try_from(*name).is_ok()).map(str::to_ascii_lowercase).collect();
+    names.sort();
+    names.dedup();
+    let mut params = CertificateParams::new(names).map_err(KeyError::unusable)?;
+    let uri = format!("labkeeper://{}/node/{}", hex(subject.site), subject.node);
+    params.subject_alt_names.push(SanType::URI(uri.try_into().map_err(KeyError::unusable)?));
+    params.distinguished_name.push(DnType::CommonName, format!("Labkeeper node {}", subject.node));
+    params.not_before = date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds(now).saturating_sub(BACKDATED_S));
+    params.not_after = params.not_before + Duration::from_secs(VALID_S);
+    // Left alone it would follow from the key, which stays: Firefox refuses a second certificate of the same number.
+    params.serial_number = Some(random::<16>()?.to_vec().into());
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.use_authority_key_identifier_extension = true;
+    let key = KeyPair::try_from(subject.key).map_err(KeyError::unusable)?;
+    Ok(params.signed_by(&key, &authority::issuer(by)?).map_err(KeyError::unusable)?.der().to_vec())
+}
+
+/// A certificate that says nothing but "this key is mine": what a node shows before a site has given it keys.
+pub(crate) fn self_signed(key: &[u8]) -> Result<Vec<u8>, KeyError> {
+    let key = KeyPair::try_from(key).map_err(KeyError::unusable)?;
+    Ok(CertificateParams::default().self_signed(&key).map_err(KeyError::unusable)?.der().to_vec())
+}
+
+/// What a certificate says, whoever has signed it.
+pub(crate) struct Claims {
+    pub(crate) node: Option<NodeId>,
+    pub(crate) key: Fingerprint,
+    /// Seconds since 1970.
+    pub(crate) from_s: u64,
+    until_s: u64,
+}
+
+impl Claims {
+    pub(crate) fn of(der: &[u8]) -> Option<Self> {
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+        let names = certificate.subject_alternative_name().ok()?;
+        let node = names.iter().flat_map(|names| &names.value.general_names).find_map(|name| match name {
+            GeneralName::URI(uri) => uri.strip_prefix("labkeeper://")?.split_once("/node/")?.1.parse().ok(),
+            _ => None,
+        });
+        let validity = certificate.validity();
+        let [from_s, until_s] = [validity.not_before, validity.not_after].map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
+        Some(Self { node, key: Fingerprint::of(certificate.public_key().raw), from_s, until_s })
+    }
+
+    /// Whether it ends soon, or was made by a clock that was ahead.
+    pub(crate) fn is_due(&self, now: Timestamp) -> bool {
+        seconds(now) < self.from_s || seconds(now) + RENEW_LEFT_S >= self.until_s
+    }
+}
+
+fn seconds(time: Timestamp) -> u64 {
+    u64::try_from(time.0 / 1_000_000_000).unwrap_or(0)
+}

@@ -1,0 +1,96 @@
+//! One word that lets two strangers trust each other: a secret, and the beginning of the fingerprint of the only authority to which it may be
+//! shown. A checksum tells a slip in copying from a code that the site does not know.
+
+use crate::fingerprint::{Fingerprint, hex};
+use crate::{KeyError, random};
+use labkeeper_model::ErrorCode;
+use std::fmt;
+use std::str::FromStr;
+
+const PREFIX: &str = "lkj_";
+/// Secret, fingerprint and CRC-32, two digits a byte.
+const DIGITS: usize = 2 * (16 + 16 + 4);
+
+/// A code of `cluster invite`, or of a node's `setup-code`. `Display` gives it whole, `Debug` nothing of it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct JoinCode {
+    secret: [u8; 16],
+    pub(crate) pin: [u8; 16],
+}
+
+impl JoinCode {
+    /// A new one, to be shown to nodes of this authority.
+    ///
+    /// # Errors
+    /// There are no random numbers.
+    pub fn new(authority: Fingerprint) -> Result<Self, KeyError> {
+        Ok(Self { secret: random()?, pin: std::array::from_fn(|at| authority.0[at]) })
+    }
+
+    /// What is shown, once the other side has proven itself.
+    #[must_use]
+    pub const fn secret(&self) -> &[u8] {
+        &self.secret
+    }
+
+    /// What the other side remembers of it.
+    #[must_use]
+    pub fn hash(&self) -> Fingerprint {
+        Fingerprint::of(&self.secret)
+    }
+}
+
+impl fmt::Display for JoinCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let both = [self.secret, self.pin].concat();
+        write!(f, "{PREFIX}{}{:08x}", hex(&both), crc32fast::hash(&both))
+    }
+}
+
+impl fmt::Debug for JoinCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JoinCode(..)")
+    }
+}
+
+impl FromStr for JoinCode {
+    type Err = KeyError;
+
+    /// Takes capitals, and the spaces and line ends that a terminal or a mail puts into a long word.
+    fn from_str(text: &str) -> Result<Self, KeyError> {
+        let garbled = |what: String| KeyError::new(ErrorCode::JoinCodeGarbled, what);
+        let text = text.split_whitespace().collect::<String>().to_ascii_lowercase();
+        let digits = text.strip_prefix(PREFIX).ok_or_else(|| garbled(format!("the code does not begin with {PREFIX}")))?;
+        let count = digits.chars().count();
+        if count != DIGITS {
+            return Err(garbled(format!("the code has {count} characters behind {PREFIX}, not {DIGITS}")));
+        }
+        let half = |at: usize| Some(u128::from_str_radix(digits.get(at..at + 32)?, 16).ok()?.to_be_bytes());
+        let code = half(0).zip(half(32)).map(|(secret, pin)| Self { secret, pin });
+        code.filter(|code| code.to_string() == text)
+            .ok_or_else(|| garbled("a character of the code is wrong: its checksum does not fit".into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    #[test]
+    fn a_code_survives_a_mail_and_no_slip_goes_unnoticed() {
+        for seed in 0..500 {
+            let mut chance = StdRng::seed_from_u64(seed);
+            let code = JoinCode { secret: chance.random(), pin: chance.random() };
+            let text = code.to_string();
+            let (before, rest) = text.split_at(chance.random_range(0..text.len()));
+            assert_eq!(format!(" {before}\r\n  {}\n", rest.to_uppercase()).parse(), Ok(code), "seed {seed}");
+            let others = "0123456789abcdef+-_gö€".chars().filter(|other| !rest.starts_with(*other));
+            let slips = others.flat_map(|other| [format!("{before}{other}{}", &rest[1..]), format!("{before}{other}{rest}")]);
+            for slip in slips.chain([before.to_owned()]) {
+                assert_eq!(slip.parse::<JoinCode>().map_err(|error| error.code), Err(ErrorCode::JoinCodeGarbled), "seed {seed}: {slip}");
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! A site's keys, and the connections that are made with them.
+//!
+//! ```text
+//!   DATA/keys/ring ──► Keyring ──┬─► Port: clear or TLS by the first byte, admin.sock ──► Connection, and its Arrival
+//!                                ├─► Route: the way to another node
+//!                                └─► sealed secrets
+//! ```
+//!
+//! Every node has the key of the site's certificate authority, and signs its own certificate. Dates in certificates are for browsers:
+//! nothing here looks at another's.
+//!
+//! Knows nothing of consensus, people or rights: it says how a connection came, and others say what it may.
+
+mod admin_socket;
+mod arrival;
+mod authority;
+mod certificate;
+mod connection;
+mod fingerprint;
+mod institute;
+mod join_code;
+mod keyring;
+mod port;
+mod route;
+mod seal;
+mod store;
+mod tls;
+
+pub use admin_socket::{ADMIN_SOCKET, AdminSocket};
+pub use arrival::{Arrival, Way};
+pub use authority::Ca;
+pub use certificate::NODE_NAME;
+pub use connection::Connection;
+pub use fingerprint::Fingerprint;
+pub use institute::InstituteCertificate;
+pub use join_code::JoinCode;
+pub use keyring::{Keyring, Policy, SETUP_CODE};
+pub use port::Port;
+pub use route::{Route, first_contact};
+pub use store::FOLDER;
+pub use tls::{Tls, is_untrusted};
+
+use labkeeper_model::ErrorCode;
+use std::fmt::Display;
+use std::path::Path;
+
+/// What went wrong with a key, a certificate or a code. Never holds a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct KeyError {
+    /// Its code, and with it the remedy.
+    pub code: ErrorCode,
+    /// What and where.
+    pub message: String,
+}
+
+impl KeyError {
+    fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self { code, message: message.into() }
+    }
+
+    fn unusable(what: impl Display) -> Self {
+        Self::new(ErrorCode::KeysUnusable, what.to_string())
+    }
+
+    fn at(path: &Path, what: impl Display) -> Self {
+        Self::unusable(format_args!("{}: {what}", path.display()))
+    }
+
+    fn none() -> Self {
+        Self::new(ErrorCode::NotSecured, "this node has no keys of a site")
+    }
+}
+
+/// Bytes that nobody can guess.
+fn random<const N: usize>() -> Result<[u8; N], KeyError> {
+    let mut bytes = [0; N];
+    let filled = ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut bytes);
+    filled.map(|()| bytes).map_err(|_| KeyError::unusable("the operating system gives no random numbers"))
+}

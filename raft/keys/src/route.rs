@@ -1,0 +1,100 @@
+//! The ways to a node, for gRPC: in clear, by TLS, or by its `admin.sock`.
+
+use crate::connection::Wire;
+use crate::{Ca, Keyring, Tls, admin_socket};
+use futures::future::BoxFuture;
+use hyper_util::rt::TokioIo;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+use tokio_rustls::TlsStream;
+use tonic::transport::{Channel, Endpoint, Error, Uri};
+use tower::util::ServiceFn;
+
+/// How long a connection may take where its endpoint does not say: as long as a node waits for a handshake, twice.
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+
+type Connecting = BoxFuture<'static, io::Result<TokioIo<Box<dyn Wire>>>>;
+
+/// A way to a node. Its address is the endpoint's, which is written `http://host:port` for all of them.
+#[derive(Clone, Debug)]
+pub enum Route {
+    /// TCP.
+    Clear,
+    /// TLS over TCP.
+    Tls(Tls),
+    /// The `admin.sock` at this path; the endpoint's address is not looked at.
+    Socket(PathBuf),
+    /// As the node of this keyring calls others, at the moment at which a connection is made or made again.
+    Node(Keyring),
+}
+
+impl Route {
+    /// Connects.
+    ///
+    /// # Errors
+    /// Nobody answers in time, or not who was expected ([`crate::is_untrusted`]).
+    pub fn connect(&self, endpoint: Endpoint) -> BoxFuture<'static, Result<Channel, Error>> {
+        let (endpoint, connector) = self.connector(endpoint);
+        Box::pin(async move { endpoint.connect_with_connector(connector).await })
+    }
+
+    /// A channel that connects when it is first used.
+    #[must_use]
+    pub fn connect_lazy(&self, endpoint: Endpoint) -> Channel {
+        let (endpoint, connector) = self.connector(endpoint);
+        endpoint.connect_with_connector_lazy(connector)
+    }
+
+    /// The time is kept here, and tonic's own limit put behind it: only an error of the connector says that nothing was sent.
+    fn connector(&self, endpoint: Endpoint) -> (Endpoint, ServiceFn<impl FnMut(Uri) -> Connecting + use<>>) {
+        let (route, time) = (self.clone(), endpoint.get_connect_timeout().unwrap_or(CONNECT_MAX));
+        let connector = tower::service_fn(move |uri: Uri| -> Connecting {
+            let route = route.clone();
+            Box::pin(async move { timeout(time, route.open(&uri, time)).await?.map(TokioIo::new) })
+        });
+        (endpoint.connect_timeout(time.saturating_mul(2)), connector)
+    }
+
+    async fn open(self, uri: &Uri, time: Duration) -> io::Result<Box<dyn Wire>> {
+        let tls = match self {
+            Self::Socket(path) => return Ok(Box::new(admin_socket::connect(&path).await?)),
+            Self::Clear => None,
+            Self::Tls(tls) => Some(tls),
+            Self::Node(keyring) => keyring.spoken(),
+        };
+        let tcp = dial(uri.authority().map_or("", |address| address.as_str()), time).await?;
+        Ok(match tls {
+            Some(tls) => Box::new(TlsStream::from(tls.handshake(tcp).await?)),
+            None => Box::new(tcp),
+        })
+    }
+}
+
+/// Each address of a name gets its share of the time, so that one which swallows packets does not hide the next.
+async fn dial(address: &str, time: Duration) -> io::Result<TcpStream> {
+    let addresses: Vec<_> = lookup_host(address).await?.collect();
+    let share = time / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+    let mut failure = io::ErrorKind::AddrNotAvailable.into();
+    for address in addresses {
+        match timeout(share, TcpStream::connect(address)).await.unwrap_or_else(|late| Err(late.into())) {
+            Ok(tcp) => return tcp.set_nodelay(true).map(|()| tcp),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// The authority that the node at `host:port` says it is of. Nothing is sent to it, and nothing proven: a person compares the fingerprint.
+///
+/// # Errors
+/// Nobody answers, or a node without keys.
+pub async fn first_contact(address: &str) -> io::Result<Ca> {
+    // Every fingerprint begins with nothing.
+    let anybody = Tls::new(vec![vec![]], None);
+    let stream = timeout(CONNECT_MAX, async { anybody.handshake(dial(address, CONNECT_MAX).await?).await }).await??;
+    let ca = stream.get_ref().1.peer_certificates().and_then(<[_]>::last);
+    ca.cloned().map(Ca).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}

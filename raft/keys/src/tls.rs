@@ -1,0 +1,188 @@
+//! What either side of a handshake shows, and what it takes.
+//!
+//! A certificate is checked at the first second of its own validity, so no clock can part a site. A caller may show any certificate whose key
+//! it has, or none: what that is worth is said afterwards, in its [`crate::Arrival`], so that a refusal has words instead of an alert.
+
+use crate::certificate::{Claims, NODE_NAME};
+use crate::{Ca, Fingerprint, JoinCode, KeyError};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::TLS13;
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, PeerIncompatible, RootCertStore, ServerConfig, SignatureScheme,
+};
+use std::io;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// The name under which a node without a site shows the certificate of its setup code.
+pub(crate) const SETUP_NAME: &str = "setup.labkeeper.internal";
+/// What browsers get. A WebSocket needs it, and a page asks for little beside one.
+pub(crate) const HTTP1: &[&str] = &["http/1.1"];
+/// What gRPC needs, and what gRPC-Web may use.
+pub(crate) const HTTP2: &[&str] = &["h2", "http/1.1"];
+
+const HAS_VERSIONS: &str = "ring has cipher suites for every version of TLS";
+
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+
+/// How a node is called: TLS 1.3, and only one whose certificate is of a known authority.
+#[derive(Clone, Debug)]
+pub struct Tls {
+    config: Arc<ClientConfig>,
+    name: &'static str,
+}
+
+impl Tls {
+    /// For any node of this authority's site, under whichever address.
+    #[must_use]
+    pub fn trusting(ca: &Ca) -> Self {
+        Self::new(vec![ca.fingerprint().0.to_vec()], None)
+    }
+
+    /// For the node without a site that wrote this setup code.
+    #[must_use]
+    pub fn for_setup(code: &JoinCode) -> Self {
+        Self { name: SETUP_NAME, ..Self::new(vec![code.pin.to_vec()], None) }
+    }
+
+    /// For authorities whose fingerprint begins with one of `pins`.
+    pub(crate) fn new(pins: Vec<Vec<u8>>, shown: Option<Arc<CertifiedKey>>) -> Self {
+        let builder = ClientConfig::builder_with_provider(PROVIDER.clone()).with_protocol_versions(&[&TLS13]).expect(HAS_VERSIONS);
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(Pinned(pins)));
+        let mut config = match shown {
+            Some(shown) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown))),
+            None => builder.with_no_client_auth(),
+        };
+        config.alpn_protocols = protocols(HTTP2);
+        config.resumption = Resumption::disabled();
+        Self { config: Arc::new(config), name: NODE_NAME }
+    }
+
+    /// Shakes hands over a connection.
+    ///
+    /// # Errors
+    /// The other side speaks no TLS, or is of another authority ([`is_untrusted`]).
+    pub async fn handshake(&self, tcp: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        TlsConnector::from(self.config.clone()).connect(ServerName::try_from(self.name).map_err(io::Error::other)?, tcp).await
+    }
+}
+
+/// Whether a connection failed because the other side's certificate is not of the authority that was expected.
+#[must_use]
+pub fn is_untrusted(error: &(dyn std::error::Error + 'static)) -> bool {
+    let mut causes = std::iter::successors(Some(error), |error| error.source());
+    causes.any(|cause| {
+        let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+        matches!(inner.and_then(|inner| inner.downcast_ref()), Some(Error::InvalidCertificate(_)))
+    })
+}
+
+/// Certificates, the own one first, with its key in PKCS#8.
+pub(crate) fn certified(chain: Vec<Vec<u8>>, key: &[u8]) -> Result<Arc<CertifiedKey>, KeyError> {
+    let (chain, key) = (chain.into_iter().map(CertificateDer::from).collect(), PrivatePkcs8KeyDer::from(key.to_vec()));
+    CertifiedKey::from_der(chain, key.into(), &PROVIDER).map(Arc::new).map_err(KeyError::unusable)
+}
+
+/// For callers by [`NODE_NAME`]: TLS 1.3, and the question for a certificate, with which a browser would bother its user.
+pub(crate) fn for_nodes(shown: Arc<CertifiedKey>) -> Arc<ServerConfig> {
+    let builder = ServerConfig::builder_with_provider(PROVIDER.clone()).with_protocol_versions(&[&TLS13]).expect(HAS_VERSIONS);
+    let mut config = builder.with_client_cert_verifier(Arc::new(AnyKey)).with_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+    config.alpn_protocols = protocols(HTTP2);
+    // Each connection proves its key anew.
+    (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
+    Arc::new(config)
+}
+
+/// For everybody else.
+pub(crate) fn for_clients(shown: Arc<CertifiedKey>, spoken: &[&str]) -> Arc<ServerConfig> {
+    let builder = ServerConfig::builder_with_provider(PROVIDER.clone()).with_safe_default_protocol_versions().expect(HAS_VERSIONS);
+    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+    config.alpn_protocols = protocols(spoken);
+    Arc::new(config)
+}
+
+fn protocols(names: &[&str]) -> Vec<Vec<u8>> {
+    names.iter().map(|name| name.as_bytes().to_vec()).collect()
+}
+
+/// Whether an authority has signed a certificate, whenever that is valid.
+pub(crate) fn has_signed(ca: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
+    let mut roots = RootCertStore::empty();
+    let (Ok(()), Ok(parsed), Some(claims)) = (roots.add(ca.clone()), ParsedCertificate::try_from(certificate), Claims::of(certificate))
+    else {
+        return false;
+    };
+    let then = UnixTime::since_unix_epoch(Duration::from_secs(claims.from_s));
+    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], then, PROVIDER.signature_verification_algorithms.all).is_ok()
+}
+
+/// The half that both of rustls' verifiers have: the other side holds the key of the certificate that it shows.
+macro_rules! holds_its_key {
+    () => {
+        fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signed {
+            Err(PeerIncompatible::Tls12NotOfferedOrEnabled.into())
+        }
+
+        fn verify_tls13_signature(&self, message: &[u8], certificate: &CertificateDer<'_>, signature: &DigitallySignedStruct) -> Signed {
+            verify_tls13_signature(message, certificate, signature, &PROVIDER.signature_verification_algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            vec![SignatureScheme::ECDSA_NISTP256_SHA256]
+        }
+    };
+}
+
+type Signed = Result<HandshakeSignatureValid, Error>;
+
+/// A node shows its authority behind its own certificate, so the beginning of a fingerprint is all that a caller has to know.
+#[derive(Debug)]
+struct Pinned(Vec<Vec<u8>>);
+
+impl ServerCertVerifier for Pinned {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        behind: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        match behind {
+            [ca] if self.0.iter().any(|pin| Fingerprint::of(ca).0.starts_with(pin)) && has_signed(ca, certificate) => {
+                Ok(ServerCertVerified::assertion())
+            }
+            _ => Err(CertificateError::UnknownIssuer.into()),
+        }
+    }
+
+    holds_its_key!();
+}
+
+#[derive(Debug)]
+struct AnyKey;
+
+impl ClientCertVerifier for AnyKey {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[rustls::DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(&self, _: &CertificateDer<'_>, _: &[CertificateDer<'_>], _: UnixTime) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    holds_its_key!();
+}

@@ -1,0 +1,111 @@
+//! Join codes: each lets one node in. That node may ask again, as after a crash; it is known by its key, which nobody else can show.
+
+use super::{Hash, Stage};
+use crate::audit::Note;
+use crate::reply::{Effect, Rejection, Reply};
+use crate::text::{ACTOR_LEN_MAX, check_len};
+use crate::{Level, Machine, NODES_MAX, NodeInfo};
+use labkeeper_model::{ErrorCode, NodeId, Timestamp};
+use std::time::Duration;
+
+/// How long a code lasts at most: the way to another building, and an installation there.
+pub const INVITE_MAX: Duration = Duration::from_secs(3_600);
+/// Codes that are remembered, used and late ones too: one for each node of the largest site. Beyond, the oldest is forgotten.
+pub const INVITES_MAX: usize = NODES_MAX;
+
+/// A join code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Invite {
+    /// The hash of its secret.
+    pub code: Hash,
+    /// From when on it is late.
+    pub ends: Timestamp,
+    /// The node that it has let in.
+    pub used_by: Option<NodeId>,
+}
+
+/// What a joining node has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ticket {
+    /// The hash of a code's secret.
+    pub code: Hash,
+    /// Its own key.
+    pub key: Hash,
+}
+
+impl Machine {
+    /// Whether a node may come in with what it has shown, at the machine's time.
+    ///
+    /// # Errors
+    /// The code is missing, unknown, used or late.
+    pub fn check_ticket(&self, node: &NodeInfo, ticket: Option<Ticket>) -> Result<(), Rejection> {
+        let refuse = |code, message: String| Err(Rejection::new(code, message));
+        let Some(Ticket { code, key }) = ticket else {
+            let is_clear = self.keys.stage == Stage::Clear;
+            return if is_clear {
+                Ok(())
+            } else {
+                refuse(ErrorCode::JoinCodeNeeded, format!("the site takes {} only with a code", node.name))
+            };
+        };
+        let Some(invite) = self.keys.invites.iter().find(|invite| invite.code == code) else {
+            return refuse(ErrorCode::JoinCodeUnknown, "the site has made no such code, or has changed its keys since".into());
+        };
+        let known = self.nodes.iter().find(|(_, known)| known.instance == node.instance).map(|(id, _)| *id);
+        let is_other = known.is_some_and(|id| self.keys.node_keys.get(&id) != Some(&key));
+        match invite.used_by {
+            Some(id) if known != Some(id) || is_other => {
+                refuse(ErrorCode::JoinCodeUsed, format!("{} has used the code", self.node_name(id)))
+            }
+            None if self.time >= invite.ends => {
+                refuse(ErrorCode::JoinCodeLate, format!("the code ended {} s ago", self.time.saturating_since(invite.ends).as_secs()))
+            }
+            None if is_other => {
+                refuse(ErrorCode::KeysUnusable, format!("the site knows the data directory of {} by another key", node.name))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn invite(&mut self, code: Hash, lasts: Duration, actor: &str) -> Result<(), Rejection> {
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+        if lasts > INVITE_MAX {
+            return Err(Rejection::new(ErrorCode::BadRequest, "a join code lasts an hour at most"));
+        }
+        self.check_has_keys()?;
+        // It would name an authority that is about to go.
+        self.check_not_beyond(Stage::Secure)?;
+        if self.keys.invites.iter().all(|invite| invite.code != code) {
+            if self.keys.invites.len() >= INVITES_MAX {
+                self.keys.invites.remove(0);
+            }
+            self.keys.invites.push(Invite { code, ends: self.time.saturating_add(lasts), used_by: None });
+            self.note(Note {
+                actor,
+                action: "keys",
+                target: "site",
+                detail: format!("invited a node for {} s", lasts.as_secs()),
+                reason: "",
+            });
+        }
+        Ok(())
+    }
+
+    pub(super) fn admit_invited(
+        &mut self,
+        node: NodeInfo,
+        level: Level,
+        ticket: Ticket,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        self.check_ticket(&node, Some(ticket))?;
+        let reply = self.admit_node(node, level, effects)?;
+        if let (Reply::Node(id), Some(invite)) = (&reply, self.keys.invites.iter_mut().find(|invite| invite.code == ticket.code)) {
+            invite.used_by = Some(*id);
+            self.keys.node_keys.insert(*id, ticket.key);
+            // The node that has given it the keys may have been a step behind.
+            self.keys.awaited.insert(*id);
+        }
+        Ok(reply)
+    }
+}

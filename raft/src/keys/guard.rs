@@ -1,0 +1,122 @@
+//! Whom `RaftService` and `PeerService` answer, once a site has keys: whom its authority has signed and nobody has removed. So also a node
+//! that joined while this one was away.
+//!
+//! A heartbeat does not wait for the state, so calls are judged by a [`Roll`] that is copied from it. Streams outlive the call that was judged:
+//! their connections are remembered, and ended when they would not be let in any more.
+
+use crate::cluster::Cluster;
+use crate::error::ClusterError;
+use crate::network::errors::to_status;
+use labkeeper_keys::{Arrival, Way};
+use labkeeper_model::{ErrorCode, LogIndex, NodeId};
+use labkeeper_proto::v1;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeSet;
+use tonic::Status;
+
+/// The calls that judge for themselves what a stranger gets.
+const FOR_ANYBODY: [&str; 3] =
+    ["/labkeeper.v1.PeerService/Admit", "/labkeeper.v1.PeerService/FetchKeys", "/labkeeper.v1.PeerService/GetNodeState"];
+
+#[derive(Default)]
+pub(crate) struct Guard {
+    roll: RwLock<Roll>,
+    /// One for each connection that is open.
+    let_in: Mutex<Vec<Arrival>>,
+}
+
+/// Who belonged to the site a moment ago.
+#[derive(Default)]
+struct Roll {
+    applied: LogIndex,
+    /// With those that consensus still counts: a leader that removes itself leads until another can.
+    members: BTreeSet<NodeId>,
+    /// The site answers members only, and this node's keys do not say so: they were lost.
+    keys_behind: bool,
+}
+
+impl Cluster {
+    /// Whether a call to `RaftService` or `PeerService`, by its path, is answered.
+    ///
+    /// # Errors
+    /// What the caller is told instead.
+    pub fn lets_in(&self, arrival: &Arrival, path: &str) -> Result<(), Status> {
+        if FOR_ANYBODY.contains(&path) {
+            return Ok(());
+        }
+        self.judge(arrival).map_err(|(code, why)| to_status(code, why))?;
+        if arrival.mark() {
+            self.shared.guard.let_in.lock().push(arrival.clone());
+        }
+        Ok(())
+    }
+
+    /// Whether a connection has proven to be of a node that the site has.
+    #[must_use]
+    pub fn is_member(&self, arrival: &Arrival) -> bool {
+        self.check_member(arrival).is_ok()
+    }
+
+    /// As much of this node's state as a caller may know. A stranger learns which site this is; a removed node, that it was removed.
+    #[must_use]
+    pub fn state_for(&self, arrival: &Arrival, state: v1::GetNodeStateResponse) -> v1::GetNodeStateResponse {
+        match self.judge(arrival) {
+            Ok(()) => state,
+            Err((ErrorCode::NodeRemoved, _)) => {
+                let v1::GetNodeStateResponse { site_id, node_id, members, applied_index, .. } = state;
+                v1::GetNodeStateResponse { site_id, node_id, members, applied_index, ..Default::default() }
+            }
+            Err(_) => v1::GetNodeStateResponse { site_id: state.site_id, ..Default::default() },
+        }
+    }
+
+    /// The site's keys, for a caller who holds the key that the log has for a node. A certificate is not enough: whoever has stolen a node
+    /// can sign any.
+    ///
+    /// # Errors
+    /// The caller is somebody else, or this node has none.
+    pub fn keys_for(&self, arrival: &Arrival) -> Result<v1::SiteKeys, ClusterError> {
+        if !arrival.key.is_some_and(|key| self.read(|machine| machine.keys().node_keys.values().any(|known| *known == key.0))) {
+            return Err(ClusterError::Remote { code: ErrorCode::MembersOnly, message: "the caller's key is not that of a node".into() });
+        }
+        Ok(self.keyring().share()?)
+    }
+
+    /// Copies the roll, and ends the connections of those who are not on it.
+    pub(super) fn call_roll(&self) {
+        let status = self.status();
+        let roll = self.read(|machine| Roll {
+            // Before the entry that founds the site, not even its founder is in the state.
+            applied: if machine.site_id().is_some() { machine.applied() } else { 0 },
+            members: machine.nodes().keys().chain(&status.voters).chain(&status.learners).copied().collect(),
+            keys_behind: machine.keys().is_secured() && machine.keys().step > self.keyring().step(),
+        });
+        *self.shared.guard.roll.write() = roll;
+        self.shared.guard.let_in.lock().retain(|arrival| {
+            if self.judge(arrival).is_err() {
+                arrival.end();
+            }
+            !arrival.has_ended()
+        });
+    }
+
+    fn judge(&self, arrival: &Arrival) -> Result<(), (ErrorCode, &'static str)> {
+        let members_only = self.keyring().is_members_only() || self.shared.guard.roll.read().keys_behind;
+        if members_only { self.check_member(arrival) } else { Ok(()) }
+    }
+
+    fn check_member(&self, arrival: &Arrival) -> Result<(), (ErrorCode, &'static str)> {
+        let why = match arrival.way {
+            Way::Member(id) if arrival.authority.is_some_and(|authority| self.keyring().trusts(authority)) => {
+                let roll = self.shared.guard.roll.read();
+                // A node's number is the entry that admitted it.
+                let is_removed = id <= roll.applied && !roll.members.contains(&id);
+                return if is_removed { Err((ErrorCode::NodeRemoved, "the site has removed the node that calls")) } else { Ok(()) };
+            }
+            Way::Clear => "this call is for the site's nodes, and came in clear",
+            _ if arrival.key.is_some() => "this call is for the site's nodes, and the caller's certificate is not of the site's authority",
+            _ => "this call is for the site's nodes, and came without a certificate",
+        };
+        Err((ErrorCode::MembersOnly, why))
+    }
+}

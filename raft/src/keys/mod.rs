@@ -1,0 +1,98 @@
+//! The shell around a site's keys: what people ask of them, how a node keeps in step with the site ([`follow`]), and whom the nodes' own
+//! services answer ([`guard`]).
+
+mod follow;
+pub(crate) mod guard;
+
+use crate::cluster::Cluster;
+use crate::error::{ClusterError, ProposeError};
+use crate::membership::STEP_MAX;
+use crate::types::ReadKind;
+use crate::{Identity, aside};
+use labkeeper_keys::{Fingerprint, JoinCode, Keyring, Policy};
+use labkeeper_machine::keys::KeyCommand;
+use labkeeper_machine::{Command, Level, Machine};
+use labkeeper_model::Timestamp;
+use std::time::Duration;
+use tokio::time::Instant;
+
+impl Cluster {
+    /// This node's keys.
+    #[must_use]
+    pub fn keyring(&self) -> &Keyring {
+        &self.shared.keyring
+    }
+
+    /// Sets the nodes on their way from clear text to TLS. A node that has kept an authority from an earlier time proposes that one, which
+    /// clients may know.
+    ///
+    /// # Errors
+    /// [`ClusterError`]; asking again is safe.
+    pub async fn secure(&self, actor: &str) -> Result<(), ClusterError> {
+        self.catch_up().await?;
+        if self.read(Machine::level) < Level::Two {
+            return Err(ProposeError::LevelNeeded("keys need level 2, and the site has level 1".into()).into());
+        }
+        let authority = self.own_authority()?.0;
+        self.say(KeyCommand::Secure { authority, actor: actor.to_owned() }).await
+    }
+
+    /// Sets them on their way back.
+    ///
+    /// # Errors
+    /// The site is closed, or changes its authority.
+    pub async fn undo_secure(&self, actor: &str) -> Result<(), ClusterError> {
+        self.say(KeyCommand::Undo { actor: actor.to_owned() }).await
+    }
+
+    /// Makes a new authority, and sets the nodes on their way to it.
+    ///
+    /// # Errors
+    /// The site has no keys, or is in the middle of another change.
+    pub async fn rekey(&self, actor: &str) -> Result<(), ClusterError> {
+        self.catch_up().await?;
+        self.read(Machine::check_has_keys).map_err(ClusterError::Rejected)?;
+        let authority = aside(|| self.keyring().make_authority())?.0;
+        self.say(KeyCommand::Rekey { authority, actor: actor.to_owned() }).await
+    }
+
+    /// Makes a join code, and says when it ends.
+    ///
+    /// # Errors
+    /// The site has no keys, or is changing them.
+    pub async fn invite(&self, lasts: Duration, actor: &str) -> Result<(JoinCode, Timestamp), ClusterError> {
+        self.catch_up().await?;
+        let authority = self.read(|machine| machine.check_has_keys().map(|()| machine.keys().authorities.first().copied()));
+        let code = JoinCode::new(Fingerprint(authority.map_err(ClusterError::Rejected)?.unwrap_or_default()))?;
+        let ends = self.site_now().saturating_add(lasts);
+        self.say(KeyCommand::Invite { code: code.hash().0, lasts, actor: actor.to_owned() }).await?;
+        Ok((code, ends))
+    }
+
+    /// Gives the founder of a closed site its keys before consensus answers anybody.
+    pub(crate) fn found_keys(&self, me: Identity) -> Result<(), ClusterError> {
+        aside(|| self.keyring().set_entering(true))?;
+        let policy = Policy { step: 0, authorities: vec![self.own_authority()?], speaks_tls: true, members_only: true };
+        Ok(aside(|| self.keyring().follow(&policy, me.site_id, me.node_id, self.site_now()))?)
+    }
+
+    fn own_authority(&self) -> Result<Fingerprint, ClusterError> {
+        Ok(self.keyring().ca().map_or_else(|| aside(|| self.keyring().make_authority()), |ca| Ok(ca.fingerprint()))?)
+    }
+
+    /// Returns once this node has applied it.
+    async fn say(&self, command: KeyCommand) -> Result<(), ClusterError> {
+        let proposed = self.insist(Command::Keys(command), Some(Instant::now() + STEP_MAX), ProposeError::in_doubt).await?;
+        proposed.reply.map_err(ClusterError::Rejected)?;
+        self.catch_up().await
+    }
+
+    /// Returns once this node has applied what the site has decided so far.
+    pub(crate) async fn catch_up(&self) -> Result<(), ClusterError> {
+        Ok(self.read_barrier(ReadKind::ReadIndex, Instant::now() + STEP_MAX).await.map(drop)?)
+    }
+
+    pub(crate) fn site_now(&self) -> Timestamp {
+        self.shared.clock.now((self.shared.options.clock)())
+    }
+}

@@ -1,0 +1,174 @@
+//! A site with keys takes only its members for nodes: whatever their clocks say, while it changes its keys, and after one was stolen.
+
+use anyhow::{Context as _, ensure};
+use labkeeper_keys::{Ca, Keyring, Policy, Route, Tls};
+use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
+use labkeeper_proto::v1::raft_service_client::RaftServiceClient;
+use labkeeper_tests::load::{self, Load};
+use labkeeper_tests::outage::until_controlled;
+use labkeeper_tests::{Cluster, Lab, Node, Setup, wait};
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+use tonic::Streaming;
+use tonic::transport::{Channel, Endpoint};
+
+const DAY_MS: i64 = 86_400_000;
+
+async fn channel(node: &Node, route: &Route) -> anyhow::Result<Channel> {
+    Ok(route.connect(Endpoint::from_shared(format!("http://{}", node.grpc.address()))?).await?)
+}
+
+/// Fails unless a command, a vote, entries and the keys are all refused.
+async fn is_refused(node: &Node, route: &Route, code: ErrorCode, words: &str) -> anyhow::Result<()> {
+    let channel = channel(node, route).await?;
+    let (mut peer, mut raft) = (PeerServiceClient::new(channel.clone()), RaftServiceClient::new(channel));
+    for answer in [
+        peer.propose(v1::ProposeRequest::default()).await.map(drop),
+        raft.vote(v1::VoteRequest::default()).await.map(drop),
+        raft.append(futures::stream::empty()).await.map(drop),
+    ] {
+        let said = answer.err().with_context(|| format!("{} answers instead of saying {words:?}", node.name))?;
+        ensure!(said.message().starts_with(&code.to_string()) && said.message().contains(words), "{said:?}");
+    }
+    ensure!(peer.fetch_keys(v1::FetchKeysRequest {}).await.is_err(), "the keys were given away");
+    Ok(())
+}
+
+async fn samples(node: &Node, route: &Route) -> anyhow::Result<Streaming<v1::WatchOwnedResponse>> {
+    let mut stream = PeerServiceClient::new(channel(node, route).await?).watch_owned(v1::WatchOwnedRequest::default()).await?.into_inner();
+    stream.message().await?.context("a first message")?;
+    Ok(stream)
+}
+
+async fn ends(mut stream: Streaming<v1::WatchOwnedResponse>) -> anyhow::Result<()> {
+    tokio::time::timeout(wait::SOON, async { while let Ok(Some(_)) = stream.message().await {} }).await.context("the stream goes on")
+}
+
+/// Waits until the keys stand at a stage, and wait for just these nodes.
+async fn stands_at(node: &Node, stage: &str, waits_for: &[&str]) -> anyhow::Result<v1::KeyStatus> {
+    wait::until(stage, wait::SOON, || async {
+        let keys = node.client.status().await?.keys.context("no keys")?;
+        ensure!(keys.stage == stage && keys.waits_for == waits_for, "{keys:?}");
+        Ok(keys)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn strangers_and_a_stolen_node_are_not_taken_for_nodes() -> anyhow::Result<()> {
+    let mut cluster = Cluster::closed(3).await?;
+    let (ca, dir) = (Ca::from_pem(&cluster.ca()?)?, tempfile::tempdir()?);
+    let foreign = Keyring::open(dir.path(), vec![])?;
+    foreign.follow(&Policy { authorities: vec![foreign.make_authority()?], ..Policy::default() }, [9; 16], 1, Timestamp(0))?;
+    for (route, words) in [
+        (Route::Clear, "in clear"),
+        (Route::Tls(Tls::trusting(&ca)), "without a certificate"),
+        (Route::Tls(foreign.calling(ca.fingerprint())), "not of the site's authority"),
+    ] {
+        for node in &cluster.nodes {
+            is_refused(node, &route, ErrorCode::MembersOnly, words).await?;
+            let told = PeerServiceClient::new(channel(node, &route).await?).get_node_state(v1::GetNodeStateRequest {}).await?.into_inner();
+            ensure!(told == v1::GetNodeStateResponse { site_id: node.client.status().await?.site_id, ..Default::default() }, "{told:?}");
+        }
+    }
+
+    // The leader, which has to be answered until it has handed over.
+    let stolen = Keyring::open(&cluster.nodes[2].data_dir(), vec![])?;
+    let as_stolen = Route::Node(stolen.clone());
+    let open = samples(&cluster.nodes[0], &as_stolen).await?;
+    for deed in ["transfer", "leave"] {
+        cluster.admin(&["cluster", deed, &cluster.nodes[2].name]).await?.with_code(0)?;
+    }
+    ends(open).await?;
+    is_refused(&cluster.nodes[0], &as_stolen, ErrorCode::NodeRemoved, "has removed").await?;
+    cluster.nodes[2].kill9()?;
+
+    // With the authority's key the thief signs as any node, which does not get him the next authority.
+    foreign.adopt(stolen.share()?, [9; 16], 1, Timestamp(0))?;
+    let forged = Route::Node(foreign.clone());
+    let open = samples(&cluster.nodes[1], &forged).await?;
+    let fetched = PeerServiceClient::new(channel(&cluster.nodes[1], &forged).await?).fetch_keys(v1::FetchKeysRequest {}).await;
+    ensure!(fetched.is_err(), "a certificate was enough for the keys");
+    cluster.admin(&["cluster", "rekey"]).await?.with_code(0)?;
+    ends(open).await?;
+    let new = Ca::from_pem(&cluster.ca()?)?.fingerprint();
+    for node in &cluster.nodes[..2] {
+        is_refused(node, &Route::Tls(foreign.calling(new)), ErrorCode::MembersOnly, "not of the site's authority").await?;
+    }
+    let shown = cluster.admin(&["cluster", "status"]).await?.with_code(0)?.out;
+    ensure!(shown.contains(&new.to_string()) && !shown.contains(&ca.fingerprint().to_string()), "{shown}");
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn each_change_of_keys_waits_for_a_node_that_is_down_and_loses_no_command() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(3).await?;
+    let (clients, (done, is_done)) = (cluster.clients(), watch::channel(false));
+    let load = Load { clients: 2, pause: Duration::from_millis(40), tags: 4, first: 0, most: u64::MAX };
+    let changes = async {
+        let in_clear = samples(&cluster.nodes[0], &Route::Clear).await?;
+        let (desk, socket) = (cluster.desk("root")?, cluster.nodes[0].admin_sock().display().to_string());
+        let refused = desk.run(&cluster.endpoints(), &["cluster", "secure"]).await?.with_code(1)?;
+        ensure!(refused.err.contains(&ErrorCode::AdminSocketOnly.to_string()), "{refused:?}");
+        for (change, first) in [(["cluster", "secure"], "listening"), (["cluster", "rekey"], "trusting")] {
+            cluster.nodes[2].kill9()?;
+            let comes_back = async {
+                stands_at(&cluster.nodes[1], first, &[&cluster.nodes[2].name]).await?;
+                cluster.nodes[2].start().await
+            };
+            let (ran, ()) = tokio::try_join!(desk.run(&socket, &change), comes_back)?;
+            ensure!(ran.with_code(0)?.out.contains("waiting for"), "nobody was told why it took so long");
+        }
+        ends(in_clear).await?;
+        for node in &cluster.nodes {
+            let keys = stands_at(node, "secure", &[]).await?;
+            ensure!(keys.nodes[&node.name] == keys.own && keys.authorities == [cluster.fingerprint()?], "{keys:?}");
+            is_refused(node, &Route::Clear, ErrorCode::MembersOnly, "in clear").await?;
+        }
+        let ca = cluster.ca()?;
+        cluster.local(1, &["cluster", "secure", "--undo"]).await?.with_code(0)?;
+        samples(&cluster.nodes[0], &Route::Clear).await?;
+        cluster.local(2, &["cluster", "secure"]).await?.with_code(0)?;
+        ensure!(cluster.ca()? == ca, "clients have to learn another authority");
+        Ok(())
+    };
+    let (told, ()) = tokio::try_join!(load.run(&clients, is_done), load::beside(done, changes))?;
+    ensure!(!told.is_empty(), "there was no load");
+    for command in told {
+        wait::until("a command to be known", wait::SOON, || clients[2].command(&command.id)).await?;
+    }
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn with_clocks_and_certificates_years_apart_the_site_elects_commits_and_takes_over() -> anyhow::Result<()> {
+    let mut cluster = Setup::new(3, Lab::spread(3)?).with_clocks().closed().start().await?;
+    let now_ms = jiff::Timestamp::now().as_millisecond();
+    stands_at(&cluster.nodes[0], "secure", &[]).await?;
+    cluster.nodes.iter_mut().try_for_each(Node::kill9)?;
+    for (node, (clock_days, signed_days)) in cluster.nodes.iter_mut().zip([(0, -800), (366, -800), (-366, 800)]) {
+        Keyring::open(&node.data_dir(), vec![])?.renew(Timestamp::from_millis(now_ms + signed_days * DAY_MS))?;
+        // In the way of a renewal, as a full disk would be.
+        std::fs::create_dir(node.data_dir().join("keys/ring.tmp"))?;
+        node.clock()?.live_there()?;
+        node.clock()?.step(clock_days * DAY_MS)?;
+        node.launch()?;
+    }
+    for node in &cluster.nodes {
+        node.logged("a certificate stays as it was").await?;
+    }
+    cluster.at_home().await?;
+    cluster.admin(&["cluster", "transfer", &cluster.nodes[1].name]).await?.with_code(0)?;
+    cluster.nodes[1].kill9()?;
+    for segment in ["cryo", "furnace", "vacuum"] {
+        until_controlled(&cluster.clients_but(1), &format!("{segment}/bank-{segment}/s01"), 7, Instant::now()).await?;
+    }
+
+    let node = &cluster.nodes[0];
+    ensure!(node.client.trusting(&cluster.ca()?)?.get("/healthz").await.is_err(), "a browser takes the certificate, so it has not expired");
+    std::fs::remove_dir(node.data_dir().join("keys/ring.tmp"))?;
+    wait::until("a renewed certificate", wait::SOON, || node.client.get("/healthz")).await?;
+    cluster.finish()
+}
