@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 const FILES: &[&str] = &[
     "value",
+    "access",
     "alarm",
     "error",
     "driver",
@@ -14,6 +15,7 @@ const FILES: &[&str] = &[
     "cluster",
     "control",
     "interlock",
+    "keys",
     "live",
     "tree",
     "device",
@@ -22,9 +24,11 @@ const FILES: &[&str] = &[
     "audit",
     "notice",
     "record",
+    "record_access",
     "record_alarm",
     "record_authority",
     "record_interlock",
+    "record_keys",
     "record_notice",
     "record_operate",
     "record_reply",
@@ -43,6 +47,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(&files, [root])?;
     let encoded = descriptors.encode_to_vec();
     std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin"), &encoded)?;
+    let services = descriptors.file.iter().flat_map(|file| &file.service);
+    let methods = services.flat_map(|service| service.method.iter().map(move |method| (service.name(), method)));
+    let calls: Vec<String> =
+        methods.map(|(service, method)| format!("{service} {} {}", method.name(), method.server_streaming())).collect();
+    std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("calls.rs"), format!("calls!({});", calls.join(",\n")))?;
 
     // Canonical JSON is for what crosses HTTP: what nodes tell each other and what they store has none, which is two fifths of the code.
     let is_binary = |file: &str| BINARY.iter().any(|start| file.starts_with(&format!("labkeeper/v1/{start}")));

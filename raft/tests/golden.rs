@@ -252,6 +252,8 @@ fn first_state() -> Dump {
         refused: Some(ErrorCode::OutOfLimits),
         before: String::new(),
         after: String::new(),
+        proof: String::new(),
+        from: String::new(),
         hash: None,
     };
     Dump {

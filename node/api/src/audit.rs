@@ -1,6 +1,9 @@
 //! The audit for clients: pages of what this node has. The chain over them is checked by whoever reads them, as a node that was tampered
-//! with would find itself in order.
+//! with would find itself in order. Engineers of the whole site read all of it, operators their area, and everybody what he did himself.
 
+use crate::door::Caller;
+use labkeeper_model::access::{Place, Right};
+use labkeeper_model::{Name, Scope};
 use crate::watch::parts::PART_BYTES_MAX;
 use labkeeper_machine::{AuditEntry, Machine};
 use labkeeper_proto::v1;
@@ -14,7 +17,7 @@ const LIST_MAX: usize = 1_000;
 
 /// A page of the audit. Numbers have no gaps, so each entry's place is known: only who asks for some actions, targets or a time has them searched.
 #[must_use]
-pub fn list(machine: &Machine, request: &v1::ListAuditRequest) -> v1::ListAuditResponse {
+pub(crate) fn list(machine: &Machine, request: &v1::ListAuditRequest, reader: &Caller) -> v1::ListAuditResponse {
     let limit = if request.limit == 0 { LIST_DEFAULT } else { (request.limit as usize).min(LIST_MAX) };
     let is_in_time = |entry: &AuditEntry| request.until_unix_ms.is_none_or(|until| entry.time.as_millis() <= until);
     let last_number = machine.audit().rfind(|entry| is_in_time(entry)).map_or(0, |entry| entry.number);
@@ -25,6 +28,8 @@ pub fn list(machine: &Machine, request: &v1::ListAuditRequest) -> v1::ListAuditR
     let (is_action, is_target) = (any_of(&request.actions), any_of(&request.targets));
     let wanted = (request.from.max(first_number)..=last_number).filter_map(numbered);
     let wanted = wanted.filter(|entry| request.since_unix_ms.is_none_or(|since| entry.time.as_millis() >= since));
+    let (partial, name) = (!reader.may(Right::Configure), reader.name(""));
+    let wanted = wanted.filter(|entry| !partial || entry.actor == name || is_in_area(machine, entry, reader));
     let wanted = wanted.filter(|entry| is_action(&entry.action) && is_target(&entry.target)).map(|entry| to_wire(entry));
     let mut entries: Vec<_> = if request.from == 0 { wanted.rev().take(limit).collect() } else { wanted.take(limit).collect() };
     entries.sort_by_key(|entry| entry.number);
@@ -32,7 +37,20 @@ pub fn list(machine: &Machine, request: &v1::ListAuditRequest) -> v1::ListAuditR
     let earlier = numbered(entries.first().map_or(last_number, |entry| entry.number.saturating_sub(1)));
     let hash_before = earlier.map_or(Some(machine.audit_anchor()), |entry| entry.hash).map_or_else(Vec::new, |hash| hash.to_vec());
     let kept_from_unix_ms = oldest.filter(|entry| entry.number > 1).map(|entry| entry.time.as_millis());
-    v1::ListAuditResponse { hash_before, entries, last_number, kept_from_unix_ms }
+    v1::ListAuditResponse { hash_before, entries, last_number, kept_from_unix_ms, partial }
+}
+
+/// Whether an entry is about something that the reader operates. Who came and who may what is no area's.
+fn is_in_area(machine: &Machine, entry: &AuditEntry, reader: &Caller) -> bool {
+    const OF_THE_DOOR: [&str; 6] = ["access", "person", "token", "secret", "login", "refusal"];
+    // Tags and their alarms begin with segment and device.
+    let device = || {
+        let mut names = entry.target.split('/');
+        let (segment, device) = (names.next()?, Name::new(names.next()?).ok()?);
+        (machine.site().devices.get(&device)?.segment.as_str() == segment).then_some(Scope::Device(device))
+    };
+    let place = Scope::parse(&entry.target).or_else(device).map_or(Place::Site, Place::Scope);
+    !OF_THE_DOOR.contains(&entry.action.as_str()) && reader.may_at(Right::Operate, &place)
 }
 
 /// Whether a word is one of these; without any, each is.
@@ -44,15 +62,15 @@ fn any_of(words: &[String]) -> impl Fn(&str) -> bool {
 /// What follows for somebody who has been told of all before `from`: as much as a thin link carries between two heartbeats; `None` if that is
 /// nothing. 0 begins behind the newest entry, which `last_number` then names.
 #[must_use]
-pub(crate) fn since(machine: &Machine, from: u64) -> Option<v1::ListAuditResponse> {
+pub(crate) fn since(machine: &Machine, from: u64, reader: &Caller) -> Option<v1::ListAuditResponse> {
     let last_number = last(machine);
     if from == 0 {
-        return Some(v1::ListAuditResponse { last_number, ..Default::default() });
+        return Some(v1::ListAuditResponse { last_number, partial: !reader.may(Right::Configure), ..Default::default() });
     }
     if from > last_number {
         return None;
     }
-    let mut answer = list(machine, &v1::ListAuditRequest { from, ..Default::default() });
+    let mut answer = list(machine, &v1::ListAuditRequest { from, ..Default::default() }, reader);
     let mut bytes = 0;
     let fits = answer.entries.iter().take_while(|entry| {
         bytes += entry.encoded_len();
@@ -79,6 +97,8 @@ fn to_wire(entry: &AuditEntry) -> v1::AuditEntry {
         reason: entry.reason.clone(),
         before: entry.before.clone(),
         after: entry.after.clone(),
+        proof: entry.proof.clone(),
+        from: entry.from.clone(),
         command_id: entry.command_id.map_or_else(String::new, |id| id.to_string()),
         refused: entry.refused.map_or_else(String::new, |code| code.to_string()),
         hash: entry.hash.map_or_else(Vec::new, |hash| hash.to_vec()),
@@ -90,6 +110,14 @@ mod tests {
     use super::*;
     use labkeeper_machine::{AUDIT_MAX, Command, Deed, Level, NodeInfo, Origin, Stamp};
     use labkeeper_model::{Name, NodeId, Timestamp};
+
+    fn list(machine: &Machine, request: &v1::ListAuditRequest) -> v1::ListAuditResponse {
+        super::list(machine, request, &Caller::of_open_site())
+    }
+
+    fn since(machine: &Machine, from: u64) -> Option<v1::ListAuditResponse> {
+        super::since(machine, from, &Caller::of_open_site())
+    }
 
     /// A machine with five entries: a founding, and four nodes that could not be drained.
     fn machine() -> Machine {

@@ -58,10 +58,12 @@ pub async fn restore(cluster: &Entrance, request: v1::RestoreInterlockRequest) -
 /// It is not the name of a tag.
 pub fn explain(tags: &Tags, request: &v1::ExplainTagRequest) -> Result<v1::ExplainTagResponse, ApiError> {
     let tag = tag(&request.tag)?;
-    let mut reasons = tags.cluster.read(|machine| machine.explain(&tag, &request.actor));
+    let mut reasons = tags.cluster.read(|machine| machine.explain(&tag, &crate::door::caller().name(&request.actor)));
     reasons.extend(tags.with_readings(|_, readings| not_read(readings, &tag)));
     let refused = reasons.iter().any(|reason| reason.weight == Weight::Refuses);
-    Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(reason).collect() })
+    let selection = tags.cluster.read(|machine| machine.selection(&tag).map(crate::operate::selection_to_wire));
+    let two_person = tags.cluster.read(|machine| machine.site().tag(&tag).is_some_and(|(_, spec)| spec.two_person));
+    Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(reason).collect(), selection, two_person })
 }
 
 /// Why a tag is not read well, if its device or its driver has said so.

@@ -5,7 +5,7 @@
 use super::commit::{Entrance, commit_and_see, once};
 use super::{request, wire};
 use crate::error::ApiError;
-use labkeeper_machine::{Deed, Machine, Origin, RampState, SelectionRequest, Steer};
+use labkeeper_machine::{Deed, Machine, Origin, RampState, Selection, SelectionRequest, Steer};
 use labkeeper_model::{ErrorCode, TagPath};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
@@ -56,7 +56,34 @@ pub async fn select(cluster: &Entrance, request: v1::SelectTagRequest) -> Result
     let made = cluster.read(|machine| machine.selection(&tag).filter(|selection| selection.id == id).cloned());
     let void = || ApiError::new(ErrorCode::StaleSelection, format!("the selection of {tag} was void before it could be told"));
     let made = made.ok_or_else(void)?;
-    Ok(v1::SelectTagResponse { value: Some((&made.value).into()), until_unix_ms: made.until.as_millis() })
+    let needs_countersignature =
+        cluster.read(|machine| machine.site().tag(&tag).is_some_and(|(_, spec)| spec.two_person && !spec.is_safe(&made.value)));
+    Ok(v1::SelectTagResponse { value: Some((&made.value).into()), until_unix_ms: made.until.as_millis(), needs_countersignature })
+}
+
+/// Agrees to another's selection, as the second of two people.
+///
+/// # Errors
+/// The selection is another or void, the caller is not a second person who has just logged in, or no majority confirmed it in time.
+pub async fn countersign(
+    cluster: &Entrance,
+    request: v1::CountersignSelectionRequest,
+) -> Result<v1::CountersignSelectionResponse, ApiError> {
+    let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
+    let value = value_opt(request.value).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("value: {error}")))?;
+    commit_and_see(cluster, Deed::Countersign(SelectionRequest { id, tag, value }).of(Origin::default())).await?;
+    Ok(v1::CountersignSelectionResponse {})
+}
+
+pub(crate) fn selection_to_wire(selection: &Selection) -> v1::TagSelection {
+    v1::TagSelection {
+        id: selection.id.to_string(),
+        value: Some((&selection.value).into()),
+        actor: selection.actor.clone(),
+        client: selection.client.clone(),
+        until_unix_ms: selection.until.as_millis(),
+        countersigned_by: selection.countersigned_by.clone().unwrap_or_default(),
+    }
 }
 
 /// Gives a selection up.

@@ -152,6 +152,13 @@ impl CommandService for Fake {
         Err(Status::unimplemented("not told"))
     }
 
+    async fn countersign_selection(
+        &self,
+        _: Request<v1::CountersignSelectionRequest>,
+    ) -> Result<Response<v1::CountersignSelectionResponse>, Status> {
+        Err(Status::unimplemented("not told"))
+    }
+
     async fn deselect_tag(&self, _: Request<v1::DeselectTagRequest>) -> Result<Response<v1::DeselectTagResponse>, Status> {
         Err(Status::unimplemented("not told"))
     }

@@ -8,6 +8,7 @@
 //! Commands are thin: whatever is decided about devices, setpoints and members is decided by nodes. What they print with
 //! `--json` has stable keys; a golden test beside each shape holds it.
 
+mod access;
 mod alarms;
 mod audit;
 mod cancel;
@@ -15,7 +16,10 @@ mod client;
 mod cluster;
 mod commands;
 mod confirm;
+mod connection;
 mod control;
+mod credentials;
+mod countersign;
 mod demo;
 mod drain;
 mod error;
@@ -29,6 +33,7 @@ mod health;
 mod history;
 mod identity;
 mod interlocks;
+mod keys;
 mod level;
 mod node;
 mod notify;
@@ -39,6 +44,7 @@ mod probe;
 mod profile;
 #[cfg(test)]
 mod promises_tests;
+mod prompt;
 mod ramp;
 mod reading;
 mod rejoin;
@@ -55,6 +61,7 @@ mod site_sheet;
 mod status;
 mod stream;
 mod tree;
+mod trust;
 mod value;
 mod watch;
 mod why;
@@ -109,6 +116,7 @@ enum Command {
     #[command(subcommand)]
     Ramp(ramp::RampCommand),
     Select(select::SelectArgs),
+    Countersign(countersign::CountersignArgs),
     Commands(commands::CommandsArgs),
     #[command(subcommand)]
     Control(control::ControlCommand),
@@ -119,6 +127,14 @@ enum Command {
     #[command(subcommand)]
     Audit(audit::AuditCommand),
     Tree(tree::TreeArgs),
+    Login(access::login::LoginArgs),
+    Logout(access::login::LogoutArgs),
+    /// Show who the site takes you for, and what you may
+    Whoami(client::ClientArgs),
+    User(access::user::UserArgs),
+    Token(access::token::TokenArgs),
+    Secret(access::secret::SecretArgs),
+    Access(access::door::AccessArgs),
 }
 
 /// Runs the command line of this process and says how it ended: 0 done, 1 failed, 2 bad usage or a refused file.
@@ -178,6 +194,7 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Cancel(args) => cancel::run(args).await,
             Command::Ramp(command) => ramp::run(command).await,
             Command::Select(args) => select::run(args).await,
+            Command::Countersign(args) => countersign::run(args).await,
             Command::Commands(args) => commands::run(args).await,
             Command::Control(command) => control::run(command).await,
             Command::Interlocks(args) => interlocks::run(args).await,
@@ -185,6 +202,13 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Notify(args) => notify::run(args).await,
             Command::Audit(command) => audit::run(command).await,
             Command::Tree(args) => tree::run(args).await,
+            Command::Login(args) => access::login::login(args).await,
+            Command::Logout(args) => access::login::logout(args).await,
+            Command::Whoami(args) => access::login::whoami(&args).await,
+            Command::User(args) => access::user::run(args).await,
+            Command::Token(args) => access::token::run(args).await,
+            Command::Secret(args) => access::secret::run(args).await,
+            Command::Access(args) => access::door::run(args).await,
         }
     });
     // A thread may be in the middle of a large file of the history, or of an answer that nobody waits for: neither holds up a stop.
@@ -251,6 +275,7 @@ mod tests {
         "labkeeper ramp stop cryo/a/t --as ann --json",
         "labkeeper select cryo/a/t -2 --as ann --json",
         "labkeeper select cryo/a/start",
+        "labkeeper countersign cryo/a/t -2 --json",
         "labkeeper select cryo/a/t --drop 018f3e1c-7a2b-7c3d-8e4f-0123456789ab",
         "labkeeper set cryo/a/t 25 --select --yes",
         "labkeeper run cryo/a/start --select",
@@ -286,6 +311,13 @@ mod tests {
         "labkeeper notify ls --json",
         "labkeeper notify test oncall --reason commissioning --as ann",
         "labkeeper audit ls --limit 5 --json",
+        "labkeeper login ann --fingerprint 00:11",
+        "labkeeper logout --forget",
+        "labkeeper user add bob operator@segment/cryo acknowledge --reason new",
+        "labkeeper token create scan operator@device/magnet --site --for 30d",
+        "labkeeper token revoke --user bob",
+        "labkeeper secret set pager",
+        "labkeeper access open --reason repair",
         "labkeeper audit verify",
         "labkeeper audit verify audit.jsonl --json",
         "labkeeper audit export --format csv --endpoint a:1",

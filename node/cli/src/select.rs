@@ -9,8 +9,9 @@ use super::client::{Client, ClientArgs, Repeat};
 use super::error::CliError;
 use super::identity::new_id;
 use super::output::{Form, Output, note};
+use super::prompt;
 use super::reading::{Reading, bad_answer};
-use super::value;
+use super::{countersign, value};
 use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Timestamp, Value};
 use labkeeper_proto::convert::value_opt;
@@ -18,7 +19,6 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use serde::Serialize;
-use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use tonic::Response;
 
 /// Say what is about to be written to a tag, before the command that writes it
@@ -87,12 +87,16 @@ pub(super) async fn run(args: SelectArgs) -> Result<(), CliError> {
         return output.json(&SelectJson { id: request.id, tag: request.tag, value, until }, Form::Document);
     }
     let (value, until) = (value::to_text(selected.value.as_ref()), value::time(selected.until));
+    if selected.needs_countersignature {
+        note(format!("a second person must agree first: labkeeper countersign {} {value}", request.tag));
+    }
     output.line(format!("{} is selected for {value} until {until}; the command's id is {}", request.tag, request.id))
 }
 
 struct Selected {
     value: Option<Value>,
     until: Timestamp,
+    needs_countersignature: bool,
 }
 
 impl SelectFirst {
@@ -104,7 +108,7 @@ impl SelectFirst {
         if !self.select {
             return Ok(true);
         }
-        if !self.yes && !std::io::stdin().is_terminal() {
+        if !self.yes && !prompt::is_attended() {
             let nobody = "--select asks before anything is sent, and nobody is there to answer";
             return Err(CliError::usage(ErrorCode::BadRequest, nobody, "give --yes if that is meant"));
         }
@@ -124,7 +128,10 @@ impl SelectFirst {
             value::to_text(selected.value.as_ref()),
             value::time(selected.until)
         ));
-        if self.yes || agreed()? {
+        if self.yes || prompt::agrees("go on?")? {
+            if selected.needs_countersignature {
+                countersign::awaited(client, &request.tag, &request.id, &value::to_text(selected.value.as_ref())).await?;
+            }
             return Ok(true);
         }
         give_up(client, of(&request)).await?;
@@ -153,7 +160,7 @@ async fn select(client: &Client, request: &v1::SelectTagRequest) -> Result<Selec
         })
         .await?;
     let value = value_opt(answer.value).map_err(|error| bad_answer(&error))?;
-    Ok(Selected { value, until: Timestamp::from_millis(answer.until_unix_ms) })
+    Ok(Selected { value, until: Timestamp::from_millis(answer.until_unix_ms), needs_countersignature: answer.needs_countersignature })
 }
 
 async fn give_up(client: &Client, request: v1::DeselectTagRequest) -> Result<(), CliError> {
@@ -169,16 +176,6 @@ async fn reading(client: &Client, tag: &str) -> Result<String, CliError> {
     let tags = client.call(Repeat::Harmless, call).await?.tags;
     let first = tags.into_iter().next().ok_or_else(|| bad_answer(&"it has no reading"))?;
     Ok(Reading::try_from(first)?.row(clock::now()).into_iter().filter(|cell| !cell.is_empty()).collect::<Vec<_>>().join("  "))
-}
-
-/// Asks the person at the terminal, on standard error: standard output may be read by a program.
-fn agreed() -> Result<bool, CliError> {
-    let broken = |error| CliError::internal(format!("the terminal: {error}"));
-    let mut err = std::io::stderr().lock();
-    err.write_all(b"go on? [y/N] ").and_then(|()| err.flush()).map_err(broken)?;
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer).map_err(broken)?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
 /// This run of the program, as others see it who want to write to the tag.

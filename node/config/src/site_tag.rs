@@ -39,6 +39,7 @@ pub(super) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> O
         alarms: table.list_of_tables("alarms").into_iter().filter_map(site_alarm::read).collect(),
         action: action(&table),
         select: select(&table),
+        two_person: table.get("two_person", kinds::flag).unwrap_or_default(),
         ramp_per_s: table.get("ramp", kinds::number),
         record: record(&table),
         was: table.get("was", kinds::list(former_name)).unwrap_or_default(),

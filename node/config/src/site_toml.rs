@@ -156,6 +156,9 @@ pub(super) fn tag_table(tag: &TagSpec) -> Table {
         Some(ActionSpec { probe: Some(probe) }) => table["action"] = value(InlineTable::from_iter([("probe", probe.as_str())])),
     }
     set_duration(&mut table, "select", tag.select);
+    if tag.two_person {
+        table["two_person"] = value(true);
+    }
     if let Some(ramp) = tag.ramp_per_s {
         table["ramp"] = value(ramp);
     }

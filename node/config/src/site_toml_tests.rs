@@ -78,6 +78,7 @@ takeover = "reassert"
 safe = 20.0
 dangerous = true
 select = "10s"
+two_person = true
 ramp = 0.1
 alarms = [
   { name = "stuck", type = "discrepancy", tolerance = 0.5, settle = "5s", priority = "medium" },
@@ -148,7 +149,7 @@ fn every_word_survives_being_printed() {
     let mut site = SiteFile::parse(PRINTED, "site.toml").expect("a valid file").site;
     let tag = site.devices["chiller-1"].tags["temperature_setpoint"].clone();
     // Without what only a tag can have that is written, or read.
-    let plain = TagSpec { alarms: vec![], select: None, ramp_per_s: None, ..tag.clone() };
+    let plain = TagSpec { alarms: vec![], select: None, two_person: false, ramp_per_s: None, ..tag.clone() };
     let device = site.devices.get_mut("chiller-1").expect("the device");
     for (i, (takeover, _)) in TAKEOVER.iter().enumerate() {
         for (j, (access, _)) in ACCESS.iter().enumerate() {

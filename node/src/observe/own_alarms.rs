@@ -1,5 +1,5 @@
 //! What a node says about itself, as alarms: its clock is apart from the site's time, its disk is nearly full, states differ, its history has no
-//! room, its tags do not get to a broker.
+//! room, its tags do not get to a broker, it listens beyond loopback.
 //!
 //! Level-triggered: what is found is compared with what the replicated state has, and said again until that agrees.
 
@@ -9,6 +9,7 @@ use labkeeper_detect::{ClockWatch, DiskWatch, HistoryWatch, Now, apart_ms};
 use labkeeper_field::ownership::tenure::Tenure;
 use labkeeper_history::files::{day_of, oldest_day};
 use labkeeper_host::clock;
+use labkeeper_machine::access::AccessCommand;
 use labkeeper_machine::alarms::AlarmCommand;
 use labkeeper_machine::{Command, Level};
 use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
@@ -75,6 +76,7 @@ pub async fn run(context: OwnAlarmsContext, actor: Context) -> Result<(), ChildE
                 Some(context.unpublished.borrow().clone()).map(|why| (publish_id.clone(), why.is_some(), why.unwrap_or_default())),
             ];
             say(&context, session, words.into_iter().flatten()).await;
+            say_where_it_listens(&context).await;
         }
     };
     actor.token().run_until_cancelled(look).await;
@@ -179,7 +181,19 @@ async fn say(context: &OwnAlarmsContext, session: SessionId, found: impl Iterato
     for (alarm, found, text) in &words {
         tracing::warn!(%alarm, found, text, "a node about itself");
     }
-    let report = Command::Alarm(AlarmCommand::ReportSystem { node: context.me, session, words });
+    report(context, Command::Alarm(AlarmCommand::ReportSystem { node: context.me, session, words })).await;
+}
+
+/// Says whether other machines reach it, if the state has that otherwise: of an open site that is an alarm. Nothing at level 1.
+async fn say_where_it_listens(context: &OwnAlarmsContext) {
+    let (node, config) = (context.me, &context.config);
+    let beyond_loopback = [config.listen_grpc, config.listen_http].iter().any(|address| !address.ip().to_canonical().is_loopback());
+    if context.cluster.read(|machine| machine.level() >= Level::Two && machine.access().reachable.contains(&node) != beyond_loopback) {
+        report(context, Command::Access(AccessCommand::Listens { node, beyond_loopback })).await;
+    }
+}
+
+async fn report(context: &OwnAlarmsContext, report: Command) {
     if let Err(error) = context.cluster.propose(report, Instant::now() + ATTEMPT).await {
         tracing::debug!(%error, "what a node says about itself is said again");
     }

@@ -12,6 +12,7 @@
 //! | LAB5xxx | requests as such |
 //! | LAB6xxx | devices |
 //! | LAB7xxx | alarms, interlocks, the audit, notices |
+//! | LAB8xxx | who somebody is and what they may; keys |
 
 mod table;
 
@@ -127,6 +128,45 @@ pub enum ErrorCode {
     BadAuditFile = 7302,
     UnknownRoute = 7303,
     NobodyTold = 7304,
+
+    ProofNeeded = 8001,
+    BadToken = 8002,
+    TokenEnded = 8003,
+    Forbidden = 8004,
+    LoginFailed = 8005,
+    LoginDelayed = 8006,
+    TokenInUrl = 8007,
+    TokenInClear = 8008,
+    ForeignOrigin = 8009,
+    UnknownHost = 8010,
+    NotSecured = 8011,
+    UnknownPerson = 8012,
+    PersonExists = 8013,
+    UnknownToken = 8014,
+    BadGrant = 8015,
+    WeakPassword = 8016,
+    LastAdmin = 8017,
+    BadTokenTime = 8018,
+    UnknownSecret = 8019,
+    SecretInUse = 8020,
+    CountersignatureNeeded = 8021,
+    CannotCountersign = 8022,
+    UntrustedCertificate = 8023,
+
+    MembersOnly = 8101,
+    JoinCodeNeeded = 8102,
+    JoinCodeGarbled = 8103,
+    JoinCodeOfOther = 8104,
+    JoinCodeUnknown = 8105,
+    JoinCodeUsed = 8106,
+    JoinCodeLate = 8107,
+    SetupCodeNeeded = 8108,
+    AdminSocketOnly = 8109,
+    KeysChanging = 8110,
+    SiteClosed = 8111,
+    KeysUnusable = 8112,
+    SealedByOther = 8113,
+    HttpCertificateUnusable = 8114,
 }
 
 impl ErrorCode {

@@ -6,6 +6,7 @@
 //!
 //! It knows nothing of clocks, networks, consensus or drivers.
 
+pub mod access;
 mod alarm_id;
 mod alarm_word;
 pub mod code;

@@ -24,6 +24,7 @@ impl From<&TagSpec> for v1::Tag {
             takeover: v1::Takeover::from(tag.takeover).into(),
             safe: tag.safe.as_ref().map(Into::into),
             dangerous: tag.dangerous,
+            two_person: tag.two_person,
             alarms: tag.alarms.iter().map(Into::into).collect(),
             action: tag.action.as_ref().map(|action| v1::Action { probe: text_or_none(action.probe.as_ref()) }),
             select_ms: tag.select.map(millis),
@@ -62,6 +63,7 @@ impl TryFrom<v1::Tag> for TagSpec {
             takeover: v1::Takeover::try_from(tag.takeover).map_err(|_| unknown_number("takeover", tag.takeover))?.into(),
             safe: value_opt(tag.safe).map_err(|e| e.within("safe"))?,
             dangerous: tag.dangerous,
+            two_person: tag.two_person,
             alarms: alarms.map(|(i, a)| AlarmSpec::try_from(a).map_err(|e| e.within(&format!("alarms.{i}")))).collect::<Result<_, _>>()?,
             action: tag
                 .action

@@ -1,5 +1,6 @@
 //! Everything that can be asked of the machine. What is not here cannot change the replicated state.
 
+use crate::access::AccessCommand;
 use crate::alarms::AlarmCommand;
 use crate::interlocks::InterlockCommand;
 use crate::level::Level;
@@ -222,6 +223,10 @@ pub enum Command {
     Operate(OperateCommand),
     /// About what somebody is told.
     Notice(NoticeCommand),
+    /// About the site's keys.
+    Keys(crate::keys::KeyCommand),
+    /// About those who come to a node.
+    Access(AccessCommand),
     /// Does what has become due.
     FireTimers,
     /// An owner drives by this version of the declaration, or a later one: it has let go of what is not in it.

@@ -67,8 +67,12 @@ pub struct Dump {
     pub operate: crate::operate::Operation,
     /// What somebody is to be told.
     pub notices: crate::notices::Outbox,
+    /// People, tokens and secrets.
+    pub access: crate::access::Access,
     /// The deeds that were done, by their ids.
     pub deeds: crate::once::Deeds,
+    /// Where the site stands with its keys.
+    pub keys: crate::keys::Keys,
     /// The largest term of a leader that an entry was stamped with.
     pub term: u64,
     /// The running hash; zeros at level 1.

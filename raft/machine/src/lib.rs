@@ -11,6 +11,7 @@
 //!        authority who has taken control     interlocks what must not be driven
 //!        operate   actions, selections, ramps notices   who is to be told
 //!        once      deeds that are sent again         level      the language of all that
+//!        wish      what people ask for               access     who they are, and what they may
 //! ```
 //!
 //! **Deterministic.** The same entries give the same state to the last bit, on every node, at every replay: there is no clock
@@ -26,6 +27,7 @@
 //! What must hold at all times is listed with numbers in [`invariant`]. The machine knows nothing of bytes, disks, networks,
 //! consensus or drivers; it is told that an entry is committed, and believes it.
 
+pub mod access;
 mod admission;
 pub mod alarms;
 mod audit;
@@ -39,6 +41,7 @@ pub mod explain;
 mod hold;
 pub mod interlocks;
 pub mod invariant;
+pub mod keys;
 mod level;
 mod lifecycle;
 mod nodes;
@@ -76,6 +79,7 @@ pub use departures::Departures;
 pub use dump::Dump;
 pub use interlocks::{InterlockCommand, InterlockDeed};
 pub use invariant::{Fault, Faults, Invariant};
+pub use keys::KeyCommand;
 pub use level::Level;
 pub use nodes::NODES_MAX;
 pub use notices::NoticeCommand;
@@ -133,7 +137,11 @@ pub struct Machine {
     interlocks: interlocks::Interlocks,
     operate: operate::Operation,
     notices: notices::Outbox,
+    access: access::Access,
+    /// Of the command that is being applied; `None` between commands.
+    witness: Option<audit::Witness>,
     deeds: once::Deeds,
+    keys: keys::Keys,
     /// The largest term of a leader that an entry was stamped with.
     term: u64,
     /// Over everything that was applied since level 2.
@@ -181,7 +189,7 @@ impl Machine {
         match command {
             Command::Wish(wish) => self.answer(*wish, effects),
             Command::FoundSite { site_id, node, level } => self.found_site(site_id, node, level, effects),
-            Command::AdmitNode { node, level } => self.admit_node(node, level, effects),
+            Command::AdmitNode { node, level } => self.check_ticket(&node, None).and_then(|()| self.admit_node(node, level, effects)),
             Command::UpdateNode { id, node } => self.update_node(id, node, effects),
             Command::ReportCommands { node, reports } => Ok(self.report_commands(node, &reports, effects)),
             Command::ExpireCommands => Ok(self.expire_commands(effects)),
@@ -206,6 +214,8 @@ impl Machine {
             Command::Interlock(command) => self.interlocks_command(command, effects),
             Command::Operate(command) => self.operate_command(command, effects),
             Command::Notice(command) => self.notices_command(command),
+            Command::Access(command) => self.access_command(command, effects),
+            Command::Keys(command) => self.keys_command(command, effects),
             Command::FireTimers => Ok(self.fire_timers(effects)),
             Command::ConfirmSite { node, session, version } => self.confirm_site(node, session, version, effects),
         }

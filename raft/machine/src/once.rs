@@ -1,4 +1,4 @@
-//! What people do to alarms, control, interlocks, ramps and nodes is done once, however often it is sent.
+//! What people do to alarms, control, interlocks, ramps, nodes and access is done once, however often it is sent.
 //!
 //! ```text
 //!   a deed, its id --+-- the id is new ----------> decided --+-- done: remembered with what it was
@@ -107,6 +107,7 @@ fn takes_an_id(deed: &Deed) -> bool {
     match deed {
         Deed::Control(_, deed) => *deed != ControlDeed::Renew,
         Deed::Alarm(..) | Deed::Interlock(..) | Deed::Steer { .. } | Deed::SetDraining { .. } | Deed::ReleaseHold { .. } => true,
+        Deed::Access(_) | Deed::Permit { .. } => true,
         _ => false,
     }
 }

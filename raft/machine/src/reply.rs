@@ -124,6 +124,8 @@ pub enum Effect {
         /// Which one.
         interlock: Name,
     },
+    /// Somebody may be let in, or may do, what they did not before, or the other way round.
+    AccessChanged,
     /// A command reached a state.
     CommandChanged {
         /// Which command.

@@ -50,10 +50,14 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::SiteConflict, message));
         }
         check_site(&site, self.level())?;
+        self.check_secrets(&site)?;
         if site == *self.site {
             return Ok(Reply::SiteVersion(self.site_version));
         }
-        let changes = diff(&self.site, &site);
+        let mut changes = diff(&self.site, &site);
+        if self.level() >= Level::Two {
+            changes.iter_mut().for_each(crate::site_diff::veil);
+        }
         let moved = moves(&self.site, &site);
         // Saturates after 2^64 changes of the site: half a million years at one per microsecond.
         self.site_version = self.site_version.saturating_add(1);

@@ -46,6 +46,14 @@ pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
     lines
 }
 
+/// Takes the values out of a line about a webhook or its template: they hold keys, and the audit is read by many.
+pub(crate) fn veil(line: &mut String) {
+    let key = line.split(':').next().unwrap_or_default();
+    if key.starts_with("~ notify.") && (key.ends_with(".webhook") || key.ends_with(".template")) {
+        line.truncate(key.len());
+    }
+}
+
 /// As [`diff_maps`], of things that hold nothing but fields.
 fn diff_named<T: PartialEq>(
     path: &str,
@@ -145,6 +153,7 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         ("dangerous", tag.dangerous.to_string()),
         ("action", or_none(tag.action.as_ref().map(action))),
         ("select", or_none(tag.select.map(duration))),
+        ("two_person", tag.two_person.to_string()),
         ("ramp", or_none(tag.ramp_per_s)),
         ("record", tag.record.map_or_else(|| "false".to_owned(), recording)),
         ("was", or_none((!tag.was.is_empty()).then(|| tag.was.iter().map(former_name).collect::<Vec<_>>().join(" ")))),

@@ -137,6 +137,7 @@ fn no_field_of_a_device_or_tag_is_forgotten() {
         ("tags.setpoint.takeover: adopt -> hold", |_, t| t.takeover = Takeover::Hold),
         ("tags.setpoint.safe: none -> 20.5", |_, t| t.safe = Some(Value::F64(20.5))),
         ("tags.setpoint.safe: none -> \"off\"", |_, t| t.safe = Some(Value::Text("off".into()))),
+        ("tags.setpoint.two_person: false -> true", |_, t| t.two_person = true),
         ("tags.setpoint.dangerous: false -> true", |_, t| t.dangerous = true),
         ("effect: none -> 1s", |d, _| d.effect = Some(Duration::from_secs(1))),
         ("modbus.loose: none -> unit", |d, _| d.modbus.loose_unit = true),

@@ -1,13 +1,16 @@
 //! What people and their programs ask for, apart from what nodes say by themselves: a deed, and where it comes from.
 
 use crate::Machine;
+use crate::access::{AccessDeed, Credential, Who};
 use crate::alarms::AlarmDeed;
+use crate::audit::{Attempt, Witness};
 use crate::authority::ControlDeed;
 use crate::command::{Command, SetpointRequest};
 use crate::interlocks::InterlockDeed;
 use crate::level::Level;
 use crate::operate::{ActionRequest, SelectionRequest, Steer};
 use crate::reply::{Effect, Rejection, Reply};
+use labkeeper_model::access::{Place, Right};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{AlarmId, CommandId, Name, NodeId, Scope, TagPath};
 use std::collections::BTreeSet;
@@ -15,6 +18,8 @@ use std::collections::BTreeSet;
 /// A deed as somebody asks for it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Wish {
+    /// What proves a name, which then takes the place of the claimed one.
+    pub who: Option<Who>,
     /// Who asks, and why.
     pub origin: Origin,
     /// For what.
@@ -68,6 +73,8 @@ pub enum Deed {
     },
     /// Says what is to be written, before the command that writes it.
     Select(SelectionRequest),
+    /// Agrees to another's selection, as the second of two people.
+    Countersign(SelectionRequest),
     /// Gives a selection up.
     Deselect {
         /// The id under which it was made.
@@ -117,13 +124,26 @@ pub enum Deed {
         /// The nodes that have said that they know it.
         members: BTreeSet<NodeId>,
     },
+    /// About people, tokens and secrets.
+    Access(AccessDeed),
+    /// Asks for leave to do what does not go through the log: so it is decided and audited as all else.
+    Permit {
+        /// What it needs.
+        right: Right,
+        /// Where.
+        place: Place,
+        /// What is to be done.
+        call: String,
+        /// To what.
+        target: String,
+    },
 }
 
 impl Deed {
     /// The command by which somebody asks for it.
     #[must_use]
     pub fn of(self, origin: Origin) -> Command {
-        Command::Wish(Box::new(Wish { origin, deed: self }))
+        Command::Wish(Box::new(Wish { who: None, origin, deed: self }))
     }
 }
 
@@ -137,6 +157,15 @@ impl Command {
         self
     }
 
+    /// The same, by somebody who has proven a name. What nodes say stays as it is.
+    #[must_use]
+    pub fn by(mut self, who: Who) -> Self {
+        if let Self::Wish(wish) = &mut self {
+            wish.who = Some(who);
+        }
+        self
+    }
+
     /// What is asked for, unless it is a node's own.
     #[must_use]
     pub fn deed(&self) -> Option<&Deed> {
@@ -145,17 +174,41 @@ impl Command {
 }
 
 impl Machine {
+    /// Decides who asks and whether they may, and goes on under the proven name.
+    pub(crate) fn answer(&mut self, mut wish: Wish, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        let who = match self.asker(&wish, self.time) {
+            Ok(Some(who)) => who,
+            Ok(None) => return self.attempt(wish, Ok(()), effects),
+            Err(rejection) => {
+                self.note_stranger(&wish, rejection.code);
+                return Err(rejection);
+            }
+        };
+        let verdict = self.authorise(&who, &wish.deed, self.time);
+        // Without its proof it is the same deed after another login.
+        let from = wish.who.take().map(|who| who.from).unwrap_or_default();
+        let witness = Witness { credential: who.credential.map(Credential::id), ..Witness::new(&who.name, &who.proof(), &from) };
+        wish.origin.actor.clone_from(&witness.actor);
+        // A page renews control by itself, with nobody in front of it.
+        let used = witness.credential.filter(|_| !matches!(wish.deed, Deed::Control(_, ControlDeed::Renew)));
+        let reply = self.witnessed(witness, |machine| machine.attempt(wish, verdict, effects))?;
+        if let Some(id) = used {
+            self.see(id);
+        }
+        Ok(reply)
+    }
+
     /// Does what is wished, or notes why not.
-    pub(crate) fn answer(&mut self, wish: Wish, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        let attempt = crate::audit::Attempt::at(&wish);
-        let reply = self.once(wish, effects);
+    fn attempt(&mut self, wish: Wish, verdict: Result<(), Rejection>, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        let attempt = Attempt::at(&wish);
+        let reply = verdict.and_then(|()| self.once(wish, effects));
         if let (Some(attempt), Err(rejection)) = (&attempt, &reply) {
             self.note_attempt(attempt, rejection);
         }
         reply
     }
 
-    pub(crate) fn carry_out(&mut self, Wish { origin, deed }: Wish, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn carry_out(&mut self, Wish { origin, deed, .. }: Wish, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         let Origin { actor, reason, .. } = &origin;
         match deed {
             Deed::Setpoint(request) => self.submit_setpoint(request, origin, effects),
@@ -163,6 +216,7 @@ impl Machine {
             Deed::Cancel { id } => self.cancel(&id, actor, reason, effects),
             Deed::Steer { tag, how } => self.steer(&tag, how, (actor, reason), effects),
             Deed::Select(request) => self.select(request, origin, effects),
+            Deed::Countersign(request) => self.countersign(&request, actor, effects),
             Deed::Deselect { id, tag } => self.deselect(&id, &tag, actor, effects),
             Deed::ReleaseHold { tag } => self.release_hold(&tag, actor, reason, effects),
             Deed::Alarm(alarm, deed) => self.alarm_deed(&alarm, deed, origin, effects),
@@ -173,6 +227,8 @@ impl Machine {
             Deed::SetDraining { node, draining } => self.set_draining(node, draining, actor, reason, effects),
             Deed::RemoveNode { id } => self.remove_node(id, actor, effects),
             Deed::RaiseLevel { level, members } => self.raise_level(level, &members, actor, effects),
+            Deed::Access(deed) => self.access_deed(deed, &origin, effects),
+            Deed::Permit { call, target, .. } => self.note_permit(call, target, &origin),
         }
     }
 }

@@ -36,8 +36,8 @@ fn scripts() -> Vec<PathBuf> {
     files
 }
 
-/// What keeps a command from being committed, as people distinguish it, with the code by which it is told. There are no permissions: every
-/// name is believed.
+/// What keeps a command from being committed, as people distinguish it, with the code by which it is told. What lacks a right does not
+/// become a command at all: see `access_rights.txt`.
 const REJECTIONS: [(&str, ErrorCode); 7] = [
     ("limit", ErrorCode::OutOfLimits),
     ("interlock", ErrorCode::InterlockTripped),

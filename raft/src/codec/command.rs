@@ -3,7 +3,7 @@
 use super::CodecError;
 use super::field::{tag_outcome_from_wire, tag_outcome_to_wire};
 use super::tenure::{self, terms_from_wire, terms_to_wire};
-use super::{alarms, authority, interlocks, notices, operate, wish};
+use super::{access, alarms, authority, interlocks, keys, notices, operate, wish};
 use bytes::Bytes;
 use labkeeper_machine::{Command, CommandReport, Deed, Level, NodeInfo, Origin, SetpointRequest, TakeoverReport};
 use labkeeper_model::{ErrorCode, Timestamp, Value};
@@ -53,7 +53,7 @@ fn to_wire(command: &Command) -> Kind {
             Kind::FoundSite(v1::FoundSite { site_id: site_id.to_vec(), node: Some(node_to_wire(node)), level: level_to_wire(*level) })
         }
         Command::AdmitNode { node, level } => {
-            Kind::AdmitNode(v1::AdmitNode { node: Some(node_to_wire(node)), level: level_to_wire(*level) })
+            Kind::AdmitNode(v1::AdmitNode { node: Some(node_to_wire(node)), level: level_to_wire(*level), ticket: None })
         }
         Command::UpdateNode { id, node } => Kind::UpdateNode(v1::UpdateNode { node_id: *id, node: Some(node_to_wire(node)) }),
         Command::ReportCommands { node, reports } => {
@@ -96,6 +96,8 @@ fn to_wire(command: &Command) -> Kind {
         Command::SetQuarantine { node, device, epoch, reason } => {
             Kind::SetQuarantine(v1::SetQuarantine { node_id: *node, device: device.to_string(), epoch: *epoch, reason: reason.clone() })
         }
+        Command::Access(command) => Kind::Access(access::command_to_wire(command)),
+        Command::Keys(command) => keys::command_to_wire(command),
         Command::FireTimers => Kind::FireTimers(v1::Blank {}),
         Command::ConfirmSite { node, session, version } => Kind::ConfirmSite(tenure::confirmation_to_wire(*node, *session, *version)),
         Command::Alarm(command) => Kind::Alarm(alarms::command_to_wire(command)),
@@ -111,9 +113,8 @@ pub(super) fn from_wire(kind: Kind) -> Result<Command, ConvertError> {
             let (site_id, node) = (uuid("site_id", &found.site_id)?, node_from_wire(required("node", found.node)?)?);
             Command::FoundSite { site_id, node, level: level_from_wire(found.level)? }
         }
-        Kind::AdmitNode(admit) => {
-            Command::AdmitNode { node: node_from_wire(required("node", admit.node)?)?, level: level_from_wire(admit.level)? }
-        }
+        Kind::AdmitNode(admit) => keys::admission_from_wire(admit)?,
+        Kind::Keys(record) => Command::Keys(keys::command_from_wire(record)?),
         Kind::RaiseLevel(raise) => {
             Deed::RaiseLevel { level: level_from_wire(raise.level)?, members: raise.member_ids.into_iter().collect() }
                 .of(Origin::new(raise.actor, ""))
@@ -165,6 +166,9 @@ pub(super) fn from_wire(kind: Kind) -> Result<Command, ConvertError> {
             Command::SetQuarantine { node: set.node_id, device: name("device", &set.device)?, epoch: set.epoch, reason: set.reason }
         }
         Kind::Once(once) => wish::once_from_wire(*once).map(|(id, wish)| Command::Wish(wish).once(id))?,
+        Kind::By(by) => wish::by_from_wire(*by)?,
+        Kind::AccessDeed(record) => access::deed_from_wire(record)?,
+        Kind::Access(record) => Command::Access(access::command_from_wire(record)?),
         Kind::FireTimers(_) => Command::FireTimers,
         Kind::ConfirmSite(site) => Command::ConfirmSite { node: site.node_id, session: site.session_id, version: site.version },
         Kind::Alarm(record) => alarms::command_from_wire(record)?,
@@ -187,7 +191,7 @@ pub(super) fn level_to_wire(level: Level) -> u32 {
 }
 
 /// A level as it was stored.
-fn level_from_wire(number: u32) -> Result<Level, ConvertError> {
+pub(super) fn level_from_wire(number: u32) -> Result<Level, ConvertError> {
     let newer = || ConvertError::new("level", format!("{number} is newer than {}, the newest that this version knows", Level::NEWEST));
     if number == 0 { Ok(Level::One) } else { Level::from_number(number).ok_or_else(newer) }
 }

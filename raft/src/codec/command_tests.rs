@@ -361,3 +361,16 @@ fn what_is_no_command_is_refused_and_never_a_panic() {
         }
     }
 }
+
+#[test]
+fn an_id_and_a_proof_go_around_a_deed_only_and_in_that_order() {
+    let boxed = |kind| Some(Box::new(v1::CommandRecord { kind: Some(kind) }));
+    let once = |kind| Kind::Once(Box::new(v1::OnceRecord { id: vec![1; 16], deed: boxed(kind) }));
+    let who = || Some(v1::WhoRecord { from: String::new(), proof: Some(v1::who_record::Proof::CredentialId(1)) });
+    let by = |kind| Kind::By(Box::new(v1::ByRecord { who: who(), deed: boxed(kind) }));
+    let (deed, own) = (|| Kind::SetDraining(v1::SetDraining::default()), || to_wire(&Command::FireTimers));
+    assert!(from_wire(by(once(deed()))).is_ok());
+    for wrong in [once(own()), by(own()), once(once(deed())), by(by(deed())), once(by(deed()))] {
+        assert!(from_wire(wrong.clone()).is_err(), "{wrong:?}");
+    }
+}

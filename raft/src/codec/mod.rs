@@ -9,11 +9,13 @@
 //! Formats are promises: golden bytes in `tests/golden` hold what earlier versions wrote. Decoding is total: any bytes give a
 //! value or a [`CodecError`].
 
+mod access;
 mod alarms;
 mod authority;
 pub mod command;
 mod field;
 mod interlocks;
+mod keys;
 pub mod levels;
 pub mod log;
 mod notices;

@@ -52,6 +52,7 @@ pub(super) fn command_from_wire(record: v1::OperateCommandRecord) -> Result<Comm
             progress: progress_from_wire(required("progress", report.progress)?)?,
         }),
         Kind::Select(select) => select_from_wire(select, Deed::Select)?,
+        Kind::Countersign(signed) => select_from_wire(signed, Deed::Countersign)?,
         Kind::Deselect(deselect) => {
             Deed::Deselect { id: command_id("id", &deselect.id)?, tag: tag_path("tag", &deselect.tag)? }.of(Origin::new(deselect.actor, ""))
         }
@@ -167,6 +168,7 @@ fn selection_to_wire(tag: &TagPath, selection: &Selection) -> v1::SelectionRecor
         client: selection.client.clone(),
         until_unix_ns: selection.until.0,
         term: selection.term,
+        countersigned_by: selection.countersigned_by.clone(),
     }
 }
 
@@ -178,6 +180,7 @@ fn selection_from_wire(record: v1::SelectionRecord) -> Result<(TagPath, Selectio
         client: record.client,
         until: Timestamp(record.until_unix_ns),
         term: record.term,
+        countersigned_by: record.countersigned_by,
     };
     Ok((tag_path("selections.tag", &record.tag)?, selection))
 }

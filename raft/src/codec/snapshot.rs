@@ -10,7 +10,7 @@ use super::tenure::{
     takeover_to_wire, words_from_wire, words_to_wire,
 };
 use super::wish::{once_from_wire, once_to_wire};
-use super::{alarms, authority, interlocks, notices, operate};
+use super::{access, alarms, authority, interlocks, keys, notices, operate};
 use bytes::Bytes;
 use labkeeper_machine::chain::{Hash, ORIGIN};
 use labkeeper_machine::{AuditEntry, Departures, Dump, Level, Setpoint};
@@ -77,6 +77,8 @@ pub fn encode(dump: &Dump) -> Bytes {
         interlocks: Some(interlocks::state_to_wire(&dump.interlocks)),
         operate: Some(operate::state_to_wire(&dump.operate)),
         notices: Some(notices::state_to_wire(&dump.notices)),
+        keys: keys::state_to_wire(&dump.keys),
+        access: access::state_to_wire(&dump.access),
         term: dump.term,
         running_hash: if dump.running == ORIGIN { vec![] } else { dump.running.to_vec() },
         departures: departures_to_wire(&dump.departures),
@@ -126,14 +128,16 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         interlocks: interlocks::state_from_wire(snapshot.interlocks)?,
         operate: operate::state_from_wire(snapshot.operate)?,
         notices: notices::state_from_wire(snapshot.notices)?,
+        keys: keys::state_from_wire(snapshot.keys)?,
         deeds: all(snapshot.deeds, |once| once_from_wire(once).map(|(id, deed)| (id, Arc::from(deed))))?,
+        access: access::state_from_wire(snapshot.access)?,
         term: snapshot.term,
         running: hash("running_hash", &snapshot.running_hash)?.unwrap_or(ORIGIN),
         departures: departures_from_wire(snapshot.departures),
     })
 }
 
-fn all<W, M, C: FromIterator<M>>(wire: Vec<W>, convert: impl Fn(W) -> Result<M, ConvertError>) -> Result<C, ConvertError> {
+pub(super) fn all<W, M, C: FromIterator<M>>(wire: Vec<W>, convert: impl Fn(W) -> Result<M, ConvertError>) -> Result<C, ConvertError> {
     wire.into_iter().map(convert).collect()
 }
 
@@ -175,12 +179,14 @@ fn audit_to_wire(entry: &AuditEntry) -> v1::AuditRecord {
         error_code: entry.refused.map_or(0, |code| code.number().into()),
         before: entry.before.clone(),
         after: entry.after.clone(),
+        proof: entry.proof.clone(),
+        from: entry.from.clone(),
         hash: entry.hash.map_or_else(Vec::new, |hash| hash.to_vec()),
     }
 }
 
 /// Empty in what a version wrote that knew no hashes.
-fn hash(field: &'static str, bytes: &[u8]) -> Result<Option<Hash>, ConvertError> {
+pub(super) fn hash(field: &'static str, bytes: &[u8]) -> Result<Option<Hash>, ConvertError> {
     let wrong = |_| ConvertError::new(field, format!("{} bytes are no hash of SHA-256", bytes.len()));
     (!bytes.is_empty()).then(|| bytes.try_into().map_err(wrong)).transpose()
 }
@@ -199,6 +205,8 @@ fn audit_from_wire(record: v1::AuditRecord) -> Result<AuditEntry, ConvertError> 
         refused: (record.error_code != 0).then(|| error_code("audit.error_code", record.error_code)).transpose()?,
         before: record.before,
         after: record.after,
+        proof: record.proof,
+        from: record.from,
         hash: hash("audit.hash", &record.hash)?,
     })
 }

@@ -1,8 +1,8 @@
-//! What people ask for, as the log holds it: each record has those fields of the origin that its deed makes use of, and an id is a record
-//! around it.
+//! What people ask for, as the log holds it: each record has those fields of the origin that its deed makes use of, an id is a record around
+//! it, and a proof one around that.
 
 use super::command::{from_wire, level_to_wire};
-use super::{alarms, authority, interlocks, operate};
+use super::{access, alarms, authority, interlocks, operate};
 use labkeeper_machine::{Command, Deed, Origin, Wish};
 use labkeeper_model::CommandId;
 use labkeeper_proto::convert::{ConvertError, command_id, required};
@@ -12,9 +12,19 @@ use labkeeper_proto::v1::notice_command_record::Kind as Notice;
 use labkeeper_proto::v1::operate_command_record::Kind as Operate;
 
 pub(super) fn to_wire(wish: &Wish) -> Kind {
-    match &wish.origin.id {
+    let deed = match &wish.origin.id {
         Some(id) => Kind::Once(Box::new(once_to_wire(id, wish))),
         None => deed_to_wire(wish),
+    };
+    let Some(who) = &wish.who else { return deed };
+    Kind::By(Box::new(v1::ByRecord { who: Some(access::who_to_wire(who)), deed: Some(Box::new(v1::CommandRecord { kind: Some(deed) })) }))
+}
+
+/// What somebody did under a proven name, as it was stored.
+pub(super) fn by_from_wire(by: v1::ByRecord) -> Result<Command, ConvertError> {
+    match from_wire(required("by.deed", by.deed.and_then(|deed| deed.kind))?)? {
+        Command::Wish(wish) if wish.who.is_none() => Ok(Command::Wish(wish).by(access::who_from_wire(required("by.who", by.who)?)?)),
+        _ => Err(ConvertError::new("by.deed", "it is not a plain deed")),
     }
 }
 
@@ -26,7 +36,7 @@ pub(super) fn once_to_wire(id: &CommandId, wish: &Wish) -> v1::OnceRecord {
 /// What a person did under an id, as it was stored.
 pub(super) fn once_from_wire(once: v1::OnceRecord) -> Result<(CommandId, Box<Wish>), ConvertError> {
     match from_wire(required("once.deed", once.deed.and_then(|deed| deed.kind))?)? {
-        Command::Wish(wish) if wish.origin.id.is_none() => Ok((command_id("once.id", &once.id)?, wish)),
+        Command::Wish(wish) if wish.origin.id.is_none() && wish.who.is_none() => Ok((command_id("once.id", &once.id)?, wish)),
         _ => Err(ConvertError::new("once.deed", "it is not a plain deed")),
     }
 }
@@ -54,6 +64,7 @@ fn deed_to_wire(Wish { origin, deed, .. }: &Wish) -> Kind {
             operate(Operate::Steer(v1::SteerRecord { tag: tag.to_string(), how: operate::steer_to_wire(*how).into(), actor, reason }))
         }
         Deed::Select(request) => operate(Operate::Select(operate::select_to_wire(request, actor, client))),
+        Deed::Countersign(request) => operate(Operate::Countersign(operate::select_to_wire(request, actor, client))),
         Deed::Deselect { id, tag } => operate(Operate::Deselect(v1::DeselectRecord { id: id.0.to_vec(), tag: tag.to_string(), actor })),
         Deed::ReleaseHold { tag } => Kind::ReleaseHold(v1::ReleaseHold { tag: tag.to_string(), actor, reason }),
         Deed::Alarm(alarm, deed) => Kind::Alarm(alarms::deed_to_wire(alarm.to_string(), *deed, actor, reason)),
@@ -67,6 +78,12 @@ fn deed_to_wire(Wish { origin, deed, .. }: &Wish) -> Kind {
             Kind::ApplySite(v1::ApplySite { site: Some(site.into()), expected_version: *expected_version, actor, reason })
         }
         Deed::SetDraining { node, draining } => Kind::SetDraining(v1::SetDraining { node_id: *node, draining: *draining, actor, reason }),
+        Deed::Access(deed) => Kind::AccessDeed(v1::AccessDeedRecord { actor, reason, kind: Some(access::deed_to_wire(deed)) }),
+        Deed::Permit { right, place, call, target } => {
+            let permit =
+                v1::PermitRecord { right: right.to_string(), place: place.to_string(), call: call.clone(), target: target.clone() };
+            Kind::AccessDeed(v1::AccessDeedRecord { actor, reason, kind: Some(v1::access_deed_record::Kind::Permit(permit)) })
+        }
         Deed::RemoveNode { id } => Kind::RemoveNode(v1::RemoveNode { node_id: *id, actor }),
         Deed::RaiseLevel { level, members } => {
             Kind::RaiseLevel(v1::RaiseLevel { level: level_to_wire(*level), member_ids: members.iter().copied().collect(), actor })

@@ -11,6 +11,7 @@ mod network;
 mod oracle;
 mod site;
 mod strokes;
+mod tokens;
 mod world;
 
 use std::ops::Range;
@@ -79,6 +80,16 @@ fn promises_are_kept_whatever_happens() {
     let seeds: Vec<u64> = asked_for().unwrap_or(SEEDS).collect();
     let failed = play_all(&seeds);
     assert!(failed.is_empty(), "{} of {} seeds failed:\n{}", failed.len(), seeds.len(), failed.concat());
+}
+
+/// Every even seed is held to it; these show that the question comes up.
+#[test]
+fn nothing_is_accepted_after_its_revocation() {
+    for seed in [20, 22] {
+        let outcome = play(seed, Planted::default());
+        assert!(outcome.violations.is_empty(), "{}", show(seed, &outcome));
+        assert!(outcome.acknowledged > 50 && outcome.too_late > 10, "seed {seed}: {} and {}", outcome.acknowledged, outcome.too_late);
+    }
 }
 
 #[test]

@@ -6,7 +6,9 @@
 //! * Two nodes that have applied up to the same index have the same bytes, whichever way they got there: by the log, by a snapshot,
 //!   after a restart.
 //! * A linearizable read sees every setpoint that was acknowledged before it began.
+//! * On a closed site nothing is accepted after the entry that revoked its token.
 
+use crate::tokens::Revocations;
 use labkeeper_machine::{Machine, Reply};
 use labkeeper_model::{CommandId, LogIndex, Revision};
 use labkeeper_raft::applied::Replica;
@@ -18,6 +20,10 @@ pub(crate) struct Oracle {
     acknowledged: BTreeMap<LogIndex, (CommandId, Revision)>,
     states: BTreeMap<LogIndex, u32>,
     newest: Revision,
+    /// `None` on an open site.
+    pub(crate) revocations: Option<Revocations>,
+    /// Commands that were refused because their token had ended.
+    pub(crate) too_late: usize,
     pub(crate) violations: Vec<String>,
 }
 
@@ -68,6 +74,7 @@ impl Oracle {
         let mut found = vec![];
         for (node, replica) in replicas {
             replica.read(|machine| {
+                found.extend(self.revocations.iter().flat_map(|revocations| revocations.breaches(machine)));
                 for (index, (id, revision)) in &self.acknowledged {
                     match machine.command(id) {
                         None => found.push(format!("node {node} lost {id}, acknowledged at {index}")),

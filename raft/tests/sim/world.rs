@@ -6,7 +6,7 @@ use crate::oracle::Oracle;
 use crate::site::{admitting, applying, founding, setting};
 use bytes::Bytes;
 use labkeeper_machine::{Command, Machine, Reply};
-use labkeeper_model::{Revision, Timestamp};
+use labkeeper_model::{ErrorCode, Revision, Timestamp};
 use labkeeper_raft::applied::{Replica, StateMachine};
 use labkeeper_raft::codec::command::{encode, encode_batch};
 use labkeeper_raft::options::config;
@@ -44,6 +44,8 @@ pub(crate) struct Planted {
 pub(crate) struct Outcome {
     pub(crate) violations: Vec<String>,
     pub(crate) acknowledged: usize,
+    /// Commands that were refused because their token had ended.
+    pub(crate) too_late: usize,
     /// Nodes that were found to have an older copy of their disk.
     pub(crate) old_disks: usize,
     pub(crate) history: String,
@@ -63,7 +65,7 @@ pub(crate) struct World {
     over: Arc<AtomicBool>,
 }
 
-/// Plays one seed to its end.
+/// Plays one seed to its end. The site of an even seed is closed, unless a fault is planted.
 pub(crate) fn play(seed: u64, planted: Planted) -> Outcome {
     SimRuntime::with_seed(seed).block_on(async move {
         let world = World {
@@ -77,11 +79,12 @@ pub(crate) fn play(seed: u64, planted: Planted) -> Outcome {
             started: SimInstant::now(),
             over: Arc::default(),
         };
-        world.run().await;
+        world.run(seed.is_multiple_of(2) && planted == Planted::default()).await;
         let mut oracle = world.oracle.lock();
         Outcome {
             violations: std::mem::take(&mut oracle.violations),
             acknowledged: oracle.acknowledged(),
+            too_late: oracle.too_late,
             old_disks: world.wires.lock().ended.len(),
             history: std::mem::take(&mut world.history.lock()),
         }
@@ -89,7 +92,7 @@ pub(crate) fn play(seed: u64, planted: Planted) -> Outcome {
 }
 
 impl World {
-    async fn run(&self) {
+    async fn run(&self, closed: bool) {
         for id in NODES {
             self.start(id).await;
         }
@@ -106,6 +109,10 @@ impl World {
             let _runs_on = SimRuntime::spawn(self.clone().live(id, number));
         }
         while self.propose(applying(0)).await.is_none() {}
+        if closed {
+            self.close().await;
+            let _runs_on = SimRuntime::spawn(self.clone().replace_tokens());
+        }
         for client in 0..CLIENTS {
             let _runs_on = SimRuntime::spawn(self.clone().write(client));
         }
@@ -194,7 +201,13 @@ impl World {
         let mut number = 0;
         while self.goes_on() {
             number += 1;
-            self.propose(setting(client, number)).await;
+            let command = match &self.oracle.lock().revocations {
+                Some(revocations) => revocations.sign(setting(client, number)),
+                None => setting(client, number),
+            };
+            if let Some(Proposed { reply: Err(why), .. }) = self.propose(command).await {
+                self.oracle.lock().too_late += usize::from(why.code == ErrorCode::TokenEnded);
+            }
             SimRuntime::sleep(Duration::from_millis(1 + random(20))).await;
         }
     }

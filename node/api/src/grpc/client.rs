@@ -2,6 +2,9 @@
 
 use super::Services;
 use super::ready::Ready;
+use crate::commit::permit;
+use crate::door::caller;
+use labkeeper_model::access::Right;
 use crate::drain::{self, Drain};
 use crate::{operate, site};
 use futures::stream::Empty;
@@ -14,8 +17,6 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-/// Stages of a join, and an error.
-const JOIN_QUEUE: usize = 4;
 /// Messages between a drain's task and its connection; each tells everything so far, so one that is missed is made up for by the next.
 const DRAIN_QUEUE: usize = 1;
 /// Most commands in one list.
@@ -73,6 +74,13 @@ impl CommandService for Services {
         Ok(Response::new(operate::select(&self.cluster, request.into_inner()).await?))
     }
 
+    async fn countersign_selection(
+        &self,
+        request: Request<v1::CountersignSelectionRequest>,
+    ) -> Result<Response<v1::CountersignSelectionResponse>, Status> {
+        Ok(Response::new(operate::countersign(&self.cluster, request.into_inner()).await?))
+    }
+
     async fn deselect_tag(&self, request: Request<v1::DeselectTagRequest>) -> Result<Response<v1::DeselectTagResponse>, Status> {
         Ok(Response::new(operate::deselect(&self.cluster, request.into_inner()).await?))
     }
@@ -111,23 +119,23 @@ impl ClusterService for Services {
     }
 
     async fn join_cluster(&self, request: Request<v1::JoinClusterRequest>) -> Result<Response<Self::JoinClusterStream>, Status> {
-        let (out, stream) = mpsc::channel(JOIN_QUEUE);
-        let membership = self.membership.clone();
-        tokio::spawn(async move { membership.join(&request.get_ref().to, &out).await });
-        Ok(Response::new(ReceiverStream::new(stream)))
+        Ok(Response::new(self.membership.join(request.into_inner().to, None)))
     }
 
     async fn leave_cluster(&self, request: Request<v1::LeaveClusterRequest>) -> Result<Response<v1::LeaveClusterResponse>, Status> {
-        self.membership.leave(&request.get_ref().node, &request.get_ref().actor).await?;
+        permit(&self.cluster, Right::Admin, "LeaveCluster", &request.get_ref().node, "").await?;
+        self.membership.leave(&request.get_ref().node, &caller().name(&request.get_ref().actor)).await?;
         Ok(Response::new(v1::LeaveClusterResponse {}))
     }
 
     async fn transfer_leader(&self, request: Request<v1::TransferLeaderRequest>) -> Result<Response<v1::TransferLeaderResponse>, Status> {
+        permit(&self.cluster, Right::Admin, "TransferLeader", &request.get_ref().node, "").await?;
         Ok(Response::new(self.membership.transfer(&request.get_ref().node).await?))
     }
 
     async fn raise_level(&self, request: Request<v1::RaiseLevelRequest>) -> Result<Response<v1::RaiseLevelResponse>, Status> {
-        let level = self.membership.raise_level(&request.get_ref().actor).await?;
+        permit(&self.cluster, Right::Admin, "RaiseLevel", "site", "").await?;
+        let level = self.membership.raise_level(&caller().name(&request.get_ref().actor)).await?;
         Ok(Response::new(v1::RaiseLevelResponse { level }))
     }
 

@@ -4,17 +4,18 @@ use super::HttpState;
 use super::routes::{Answer, Body, parse};
 use crate::operate;
 use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use labkeeper_proto::v1;
+use super::table::Routes;
+use axum::Json;
+use labkeeper_proto::{Call, v1};
 
-pub(super) fn router() -> Router<HttpState> {
-    Router::new()
-        .route("/commands/run", post(run))
-        .route("/commands/cancel", post(cancel))
-        .route("/commands/steer", post(steer))
-        .route("/commands/select", post(select))
-        .route("/commands/deselect", post(deselect))
+pub(super) fn router() -> Routes<HttpState> {
+    Routes::new()
+        .post("/commands/run", Call::RunAction, run)
+        .post("/commands/cancel", Call::CancelCommand, cancel)
+        .post("/commands/steer", Call::SteerRamp, steer)
+        .post("/commands/select", Call::SelectTag, select)
+        .post("/commands/countersign", Call::CountersignSelection, countersign)
+        .post("/commands/deselect", Call::DeselectTag, deselect)
 }
 
 async fn run(State(state): State<HttpState>, body: Body) -> Answer<v1::RunActionResponse> {
@@ -31,6 +32,10 @@ async fn steer(State(state): State<HttpState>, body: Body) -> Answer<v1::SteerRa
 
 async fn select(State(state): State<HttpState>, body: Body) -> Answer<v1::SelectTagResponse> {
     Ok(Json(operate::select(&state.services.cluster, parse(body)?).await?))
+}
+
+async fn countersign(State(state): State<HttpState>, body: Body) -> Answer<v1::CountersignSelectionResponse> {
+    Ok(Json(operate::countersign(&state.services.cluster, parse(body)?).await?))
 }
 
 async fn deselect(State(state): State<HttpState>, body: Body) -> Answer<v1::DeselectTagResponse> {

@@ -260,6 +260,7 @@ fn changed(effects: &mut broadcast::Receiver<(LogIndex, Effect)>, machine: &Mach
             Ok((
                 _,
                 Effect::SessionRenewed { .. }
+                | Effect::AccessChanged
                 | Effect::ReachChanged { .. }
                 | Effect::ControlChanged { .. }
                 | Effect::AlarmChanged { .. }

@@ -7,6 +7,7 @@ use super::client::{ANSWER_BYTES_MAX, Client, ClientArgs, Repeat};
 use super::error::CliError;
 use super::failure::Failure;
 use super::output::{Form, Output};
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::audit_service_client::AuditServiceClient;
 use row::AuditRow;
@@ -78,7 +79,7 @@ pub(super) async fn run(command: AuditCommand) -> Result<(), CliError> {
 }
 
 async fn ls(args: &LsArgs) -> Result<(), CliError> {
-    let rows = page(&Client::new(&args.client)?, 0, args.limit).await.map_err(CliError::from)?.0;
+    let rows = chained(page(&Client::new(&args.client)?, 0, args.limit).await?);
     let output = Output { json: args.client.json };
     if output.json { output.json(&rows, Form::Document) } else { output.table(&row::table(&rows)) }
 }
@@ -95,12 +96,19 @@ async fn export(args: &ExportArgs) -> Result<(), CliError> {
 /// Every entry that the answering node has, oldest first.
 ///
 /// # Errors
-/// No node answers.
+/// No node answers, or it shows only a part.
 async fn all(client: &Client) -> Result<Vec<AuditRow>, CliError> {
     let mut rows: Vec<AuditRow> = vec![];
     loop {
         let from = rows.last().map_or(1, |last| last.number.saturating_add(1));
-        let (page, last_number) = page(client, from, PAGE).await?;
+        let answer = page(client, from, PAGE).await?;
+        if answer.partial {
+            return Err(CliError::failed(
+                ErrorCode::Forbidden,
+                "you are shown a part of the audit, and its chain holds only for the whole",
+            ));
+        }
+        let (last_number, page) = (answer.last_number, chained(answer));
         let is_last = page.last().is_none_or(|last| last.number >= last_number);
         rows.extend(page);
         if is_last {
@@ -109,14 +117,17 @@ async fn all(client: &Client) -> Result<Vec<AuditRow>, CliError> {
     }
 }
 
-/// One page, and the number of the newest entry.
-async fn page(client: &Client, from: u64, limit: u32) -> Result<(Vec<AuditRow>, u64), Failure> {
-    let answer = client
+async fn page(client: &Client, from: u64, limit: u32) -> Result<v1::ListAuditResponse, Failure> {
+    client
         .call(Repeat::Harmless, async |channel, _| {
             let mut service = AuditServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
             service.list_audit(v1::ListAuditRequest { from, limit, ..Default::default() }).await.map(Response::into_inner)
         })
-        .await?;
+        .await
+}
+
+/// Each entry with the hash of the one before it.
+fn chained(answer: v1::ListAuditResponse) -> Vec<AuditRow> {
     let mut before = answer.hash_before;
     let mut rows = Vec::with_capacity(answer.entries.len());
     for entry in answer.entries {
@@ -124,5 +135,5 @@ async fn page(client: &Client, from: u64, limit: u32) -> Result<(Vec<AuditRow>, 
         rows.push(AuditRow::new(&before, entry));
         before = hash;
     }
-    Ok((rows, answer.last_number))
+    rows
 }

@@ -29,6 +29,11 @@ pub(super) struct AuditRow {
     /// Hexadecimal, as [`AuditRow::hash`].
     hash_before: String,
     pub(super) hash: Option<String>,
+    /// Left out with [`AuditRow::from`] where a name was only claimed: what an open site exports, version 0.1 can verify.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    proof: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    from: Option<String>,
 }
 
 impl AuditRow {
@@ -51,7 +56,18 @@ impl AuditRow {
             refused: some(wire.refused),
             hash_before: to_hex(hash_before),
             hash: some(to_hex(&wire.hash)),
+            proof: some(wire.proof),
+            from: some(wire.from),
         }
+    }
+
+    fn is_witnessed(&self) -> bool {
+        self.proof.is_some() || self.from.is_some()
+    }
+
+    /// With both of the columns that may be left out.
+    fn widened(&self) -> Self {
+        Self { proof: Some(self.proof.clone().unwrap_or_default()), from: Some(self.from.clone().unwrap_or_default()), ..self.clone() }
     }
 
     /// The hash before it.
@@ -81,6 +97,8 @@ impl AuditRow {
             reason: self.reason.clone(),
             before: self.before.clone(),
             after: self.after.clone(),
+            proof: self.proof.clone().unwrap_or_default(),
+            from: self.from.clone().unwrap_or_default(),
             command_id: self.command_id.as_ref().map(|id| CommandId::parse(id).ok_or_else(|| wrong("command_id", id))).transpose()?,
             refused: self.refused.as_ref().map(|text| code(text).ok_or_else(|| wrong("refused", text))).transpose()?,
             hash: self.hash.as_ref().map(|hash| from_hex(hash).ok_or_else(|| wrong("hash", hash))).transpose()?,
@@ -111,7 +129,15 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
         let refused = entry.refused.as_deref().unwrap_or("");
         row([&entry.number.to_string(), &entry.time, &entry.by, &entry.action, &entry.target, &entry.detail, &entry.reason, refused])
     };
-    std::iter::once(heads).chain(rows.iter().map(cells)).collect()
+    let mut table: Vec<_> = std::iter::once(heads).chain(rows.iter().map(cells)).collect();
+    if rows.iter().any(AuditRow::is_witnessed) {
+        let more = rows.iter().map(|entry| row([&entry.proof, &entry.from].map(|cell| cell.as_deref().unwrap_or(""))));
+        for (line, more) in table.iter_mut().zip(std::iter::once(row(["PROOF", "FROM"])).chain(more)) {
+            // Beside the name.
+            line.splice(3..3, more);
+        }
+    }
+    table
 }
 
 /// As JSON lines.
@@ -130,7 +156,10 @@ pub(super) fn to_jsonl(rows: &[AuditRow]) -> Result<String, CliError> {
 pub(super) fn to_csv(rows: &[AuditRow]) -> Result<String, CliError> {
     let wrong = |error: &dyn std::fmt::Display| CliError::internal(format!("writing CSV: {error}"));
     let mut writer = csv::Writer::from_writer(vec![]);
-    rows.iter().try_for_each(|row| writer.serialize(row)).map_err(|error| wrong(&error))?;
+    let is_wide = rows.iter().any(AuditRow::is_witnessed);
+    rows.iter()
+        .try_for_each(|row| if is_wide { writer.serialize(row.widened()) } else { writer.serialize(row) })
+        .map_err(|error| wrong(&error))?;
     let bytes = writer.into_inner().map_err(|error| wrong(&error))?;
     String::from_utf8(bytes).map_err(|error| wrong(&error))
 }

@@ -87,6 +87,7 @@ async fn on_every_node(client: &Client) -> Result<Vec<Verdict>, CliError> {
                 verdict.error = verdict.error.or_else(|| difference(&mut seen, &node.name, &rows));
                 verdicts.push(verdict);
             }
+            Err(error) if error.is_about_access() => return Err(error),
             Err(_) => {
                 verdicts.push(Verdict { place: node.name, entries: 0, first: None, last: None, hash: None, error: None, asked: false });
             }
@@ -142,6 +143,8 @@ mod tests {
                 before: "4".into(),
                 command_id: CommandId([7; 16]).to_string(),
                 refused: if number == 2 { "LAB3005".into() } else { String::new() },
+                proof: if number == 3 { "password".into() } else { String::new() },
+                from: if number >= 3 { "10.0.0.7".into() } else { String::new() },
                 ..v1::AuditEntry::default()
             };
             let entry = AuditRow::new(&before, wire.clone()).entry().expect("an entry");
@@ -155,6 +158,15 @@ mod tests {
 
     fn error_of(rows: &[AuditRow]) -> Option<String> {
         judge("f".into(), rows).expect("a verdict").error
+    }
+
+    #[test]
+    fn a_proof_is_in_the_chain_and_has_no_column_where_there_is_none() {
+        for write in [row::to_jsonl, row::to_csv] {
+            assert!(!write(&rows(2)).expect("a text").contains("proof"));
+            let forged = row::parse(&write(&rows(4)).expect("a text").replace("password", "local")).expect("rows");
+            assert!(error_of(&forged).is_some_and(|error| error.starts_with("entry 3 ")));
+        }
     }
 
     #[test]

@@ -103,6 +103,7 @@ const TAGS: &[Column] = &[
     key("mqtt_publish", &["publish"], Text),
     key("mqtt_payload", &["payload"], Text),
     key("write_reply", &["reply"], Toml),
+    key("two_person", &["two_person"], Flag),
 ];
 
 impl Sheet {

@@ -131,6 +131,8 @@ pub struct TagSpec {
     pub action: Option<ActionSpec>,
     /// How long a selection lasts where a command needs one before it (select before operate); `None` where it does not.
     pub select: Option<Duration>,
+    /// Whether a second person countersigns the selection before it can be used.
+    pub two_person: bool,
     /// How fast a setpoint is approached at most, in units per second; `None`: in one step, unless a command asks for a rate.
     pub ramp_per_s: Option<f64>,
     /// Which of its readings are kept; `None`: none.
@@ -167,6 +169,7 @@ impl Default for TagSpec {
             alarms: vec![],
             action: None,
             select: None,
+            two_person: false,
             ramp_per_s: None,
             record: Some(Recording::default()),
             was: vec![],

@@ -55,7 +55,7 @@ impl Alarms {
     }
 
     /// Whose identities begin with a path, which ends with a slash.
-    pub(super) fn below(&self, path: &str) -> Vec<AlarmId> {
+    pub(crate) fn below(&self, path: &str) -> Vec<AlarmId> {
         let from = self.records.range::<str, _>((Bound::Included(path), Bound::Unbounded));
         from.map(|(id, _)| id).take_while(|id| id.as_str().starts_with(path)).cloned().collect()
     }

@@ -36,7 +36,7 @@ impl Machine {
     }
 
     /// Whether an owner of its segment may speak of it.
-    pub(super) fn is_field_alarm(&self, id: &AlarmId) -> bool {
+    pub(crate) fn is_field_alarm(&self, id: &AlarmId) -> bool {
         self.declared_alarm(id).is_some() || self.faulty_device(id).is_some()
     }
 
@@ -46,7 +46,7 @@ impl Machine {
     }
 
     /// The priority of the interlock that it is about.
-    pub(super) fn interlock_of(&self, id: &AlarmId) -> Option<Priority> {
+    pub(crate) fn interlock_of(&self, id: &AlarmId) -> Option<Priority> {
         let rest = id.as_str().strip_prefix("interlock/")?;
         let (name, what) = rest.split_once('/')?;
         matches!(what, "tripped" | "defeated").then_some(())?;
@@ -54,7 +54,7 @@ impl Machine {
     }
 
     /// The rules of an alarm; `None` if there is no such alarm.
-    pub(super) fn alarm_rules(&self, id: &AlarmId) -> Option<Rules> {
+    pub(crate) fn alarm_rules(&self, id: &AlarmId) -> Option<Rules> {
         if let Some(declared) = self.declared_alarm(id) {
             let class = declared.spec.class.as_ref().and_then(|class| self.site.classes.get(class));
             return Some(Rules::of(declared.spec, class.unwrap_or(&AlarmClass::default())));

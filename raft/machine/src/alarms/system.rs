@@ -12,7 +12,7 @@
 //! | `system/history-room/NODE`, `system/not-recorded/NODE` | the node says so of its history; from level 2 on |
 //! | `system/not-published/NODE` | the node says that a broker does not take its tags; from level 2 on |
 //!
-//! Others (interlocks, notices) are raised by the part of the state that knows of them.
+//! Others (interlocks, notices, access) are raised by the part of the state that knows of them.
 
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, check_len, cut};
@@ -131,6 +131,7 @@ impl Machine {
         }
         if nodes {
             self.clear_strays("system/node-lost/", effects);
+            self.warn_if_exposed(effects);
         }
         if keepers && !self.is_sessionless() {
             self.watch_keepers(effects);

@@ -15,6 +15,7 @@
 //! | 4 + n, seven times | actor, action, target, detail, reason, before, after: length in bytes, then UTF-8 |
 //! | 1, or 1 + 16 | 0, or 1 and the command's id |
 //! | 2 | number of the error code; 0 if it was not refused |
+//! | 4 + n, twice; or none | proof and address, as the texts above; nothing if both are empty, so the chains of 0.1 hold |
 //!
 //! The chain convinces whoever has kept a hash from elsewhere: an export, another node, a notebook. Somebody who may write the disks of all
 //! nodes can make another chain that is whole; its newest hash is then another than the one that was kept.
@@ -42,9 +43,7 @@ pub fn hash_of(before: &Hash, entry: &AuditEntry) -> Hash {
     bytes.extend(entry.log_index.to_be_bytes());
     bytes.extend(entry.time.0.to_be_bytes());
     for text in [&entry.actor, &entry.action, &entry.target, &entry.detail, &entry.reason, &entry.before, &entry.after] {
-        // A text that is kept has a few thousand bytes at most; saturating keeps the function total.
-        bytes.extend(u32::try_from(text.len()).unwrap_or(u32::MAX).to_be_bytes());
-        bytes.extend(text.as_bytes());
+        push_text(&mut bytes, text);
     }
     match entry.command_id {
         None => bytes.push(0),
@@ -54,7 +53,17 @@ pub fn hash_of(before: &Hash, entry: &AuditEntry) -> Hash {
         }
     }
     bytes.extend(entry.refused.map_or(0, ErrorCode::number).to_be_bytes());
+    if !entry.proof.is_empty() || !entry.from.is_empty() {
+        push_text(&mut bytes, &entry.proof);
+        push_text(&mut bytes, &entry.from);
+    }
     Sha256::digest(&bytes).into()
+}
+
+fn push_text(bytes: &mut Vec<u8>, text: &str) {
+    // A text that is kept has a few thousand bytes at most; saturating keeps the function total.
+    bytes.extend(u32::try_from(text.len()).unwrap_or(u32::MAX).to_be_bytes());
+    bytes.extend(text.as_bytes());
 }
 
 /// The first entry at which a chain breaks.
@@ -133,6 +142,8 @@ mod tests {
             reason: "cooldown".into(),
             command_id: Some(CommandId([7; 16])),
             refused: None,
+            proof: String::new(),
+            from: String::new(),
             hash: None,
         }
     }
@@ -153,8 +164,10 @@ mod tests {
     /// Computed by another program from the table above: the format is a promise.
     #[test]
     fn the_bytes_are_those_of_the_table() {
-        let hex: String = hash_of(&ORIGIN, &entry(1)).iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(hex, "cc02fcacc5247b1077fdeb28d43d1a76fa2c9961b93c5bbc3110e3e049b04484");
+        let hex = |entry| hash_of(&ORIGIN, &entry).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        assert_eq!(hex(entry(1)), "cc02fcacc5247b1077fdeb28d43d1a76fa2c9961b93c5bbc3110e3e049b04484");
+        let proven = AuditEntry { proof: "password".into(), from: "10.0.0.7".into(), ..entry(1) };
+        assert_eq!(hex(proven), "8dce23714420d404434edd49ee1f6a991a79af3846cbea81893186e81cd4b0e5");
     }
 
     #[test]
@@ -167,7 +180,9 @@ mod tests {
 
     #[test]
     fn whatever_is_changed_in_an_entry_is_found_there() {
-        let changes: [fn(&mut AuditEntry); 11] = [
+        let changes: [fn(&mut AuditEntry); 13] = [
+            |entry| entry.proof.push('a'),
+            |entry| entry.from.push('a'),
             |entry| entry.log_index += 1,
             |entry| entry.time.0 += 1,
             |entry| entry.actor.push('a'),

@@ -7,13 +7,14 @@
 pub mod chain;
 mod refusal;
 
-pub(crate) use refusal::Attempt;
+pub(crate) use refusal::{Attempt, TARGET_LEN_MAX};
 
 use crate::invariant::Invariant;
 use crate::state::AuditEntry;
-use crate::text::{DETAIL_LEN_MAX, cut};
+use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, cut};
 use crate::{Machine, state::CommandRecord};
 use chain::{Hash, ORIGIN, hash_of};
+use labkeeper_model::access::CredentialId;
 use labkeeper_model::{ErrorCode, Value};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -34,6 +35,22 @@ pub(crate) struct Note<'a> {
     pub(crate) target: &'a str,
     pub(crate) detail: String,
     pub(crate) reason: &'a str,
+}
+
+/// What a node has seen of whoever acts.
+#[derive(Clone, Debug)]
+pub(crate) struct Witness {
+    pub(crate) actor: String,
+    pub(crate) proof: String,
+    pub(crate) from: String,
+    pub(crate) credential: Option<CredentialId>,
+}
+
+impl Witness {
+    pub(crate) fn new(actor: &str, proof: &str, from: &str) -> Self {
+        let [actor, proof, from] = [actor, proof, from].map(|text| cut(text.to_owned(), ACTOR_LEN_MAX));
+        Self { actor, proof, from, credential: None }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -93,6 +110,14 @@ impl Audit {
 }
 
 impl Machine {
+    /// Does something of which each entry under the actor's name says how that was proven. What the machine does in its wake says nothing.
+    pub(crate) fn witnessed<T>(&mut self, witness: Witness, act: impl FnOnce(&mut Self) -> T) -> T {
+        self.witness = Some(witness);
+        let outcome = act(self);
+        self.witness = None;
+        outcome
+    }
+
     /// Writes an entry about something that was done.
     pub(crate) fn note(&mut self, note: Note<'_>) {
         let entry = self.entry(note);
@@ -123,6 +148,8 @@ impl Machine {
     }
 
     fn entry(&self, note: Note<'_>) -> AuditEntry {
+        let witness = self.witness.as_ref().filter(|witness| witness.actor == note.actor);
+        let (proof, from) = witness.map(|witness| (witness.proof.clone(), witness.from.clone())).unwrap_or_default();
         AuditEntry {
             number: self.audit.next_number(),
             log_index: self.applied,
@@ -136,6 +163,8 @@ impl Machine {
             after: String::new(),
             command_id: None,
             refused: None,
+            proof,
+            from,
             hash: None,
         }
     }

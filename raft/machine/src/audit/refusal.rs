@@ -5,12 +5,14 @@
 //! noted with that.
 
 use super::Note;
+use crate::access::Refused;
 use crate::reply::Rejection;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, cut};
 use crate::{AlarmDeed, ControlDeed, Deed, InterlockDeed, Machine, Wish};
+use labkeeper_model::ErrorCode;
 
 /// Longest name of what was asked about, in bytes, as a tag's path: what is refused may name anything.
-const TARGET_LEN_MAX: usize = 194;
+pub(crate) const TARGET_LEN_MAX: usize = 194;
 
 /// What a person asked for.
 pub(crate) struct Attempt {
@@ -38,6 +40,7 @@ fn in_words(deed: &Deed) -> Option<(&'static str, String, &'static str)> {
         Deed::Cancel { id } => ("command", format!("command {id}"), "cancel"),
         Deed::Steer { tag, how } => ("ramp", tag.to_string(), how.as_str()),
         Deed::Select(request) => ("select", request.tag.to_string(), "select"),
+        Deed::Countersign(request) => ("select", request.tag.to_string(), "countersign"),
         Deed::Deselect { tag, .. } => ("select", tag.to_string(), "deselect"),
         Deed::ReleaseHold { tag } => ("hold", tag.to_string(), "confirm"),
         Deed::Alarm(alarm, deed) => ("alarm", alarm.to_string(), alarm_verb(*deed)),
@@ -54,6 +57,8 @@ fn in_words(deed: &Deed) -> Option<(&'static str, String, &'static str)> {
         Deed::SetDraining { node, draining } => ("drain", format!("node {node}"), if *draining { "drain" } else { "undrain" }),
         Deed::RemoveNode { id } => ("node", format!("node {id}"), "remove"),
         Deed::RaiseLevel { .. } => ("level", "site".to_owned(), "raise"),
+        Deed::Access(deed) => deed.in_words(),
+        Deed::Permit { call, target, .. } => ("permit", format!("{call} {target}"), "ask"),
     })
 }
 
@@ -70,6 +75,13 @@ const fn alarm_verb(deed: AlarmDeed) -> &'static str {
 }
 
 impl Machine {
+    /// Counts the wish of somebody whose name is not proven among the refusals of strangers.
+    pub(crate) fn note_stranger(&mut self, wish: &Wish, code: ErrorCode) {
+        let Some((_, target, what)) = in_words(&wish.deed) else { return };
+        let (actor, from) = (wish.origin.actor.clone(), wish.who.as_ref().map(|who| who.from.clone()).unwrap_or_default());
+        self.count_refusal(&Refused { actor, proof: String::new(), from, call: format!("{what} {target}"), code, count: 1 });
+    }
+
     /// Notes that a wish was not granted, and why.
     pub(crate) fn note_attempt(&mut self, attempt: &Attempt, rejection: &Rejection) {
         let Attempt { actor, action, target, what, reason } = attempt;

@@ -10,7 +10,7 @@ use labkeeper_model::{ErrorCode, Scope};
 
 impl Machine {
     /// Control of others that lasts, and that shares a device with a scope.
-    pub(super) fn rivals(&self, scope: &Scope, actor: &str) -> Vec<Scope> {
+    pub(crate) fn rivals(&self, scope: &Scope, actor: &str) -> Vec<Scope> {
         let held = self.authority.held.iter();
         let others = held.filter(|(_, control)| control.lasts(self.time) && control.holder != actor);
         others.filter(|(rival, _)| rival.overlaps(scope, &self.site)).map(|(rival, _)| rival.clone()).collect()

@@ -17,7 +17,7 @@
 //! It survives whoever leads and owns, as it is replicated, and ends by itself when its holder has gone: the time until which it lasts is
 //! the machine's, moved on by each renewal. What a former holder lost, and to whom, is kept for it to be told.
 //!
-//! Nothing here knows who may break or take: every name is believed.
+//! Nothing here knows who may break or take: `access` has decided that before.
 
 mod contend;
 mod hold;

@@ -20,7 +20,7 @@ pub use select::{Selection, SelectionRequest};
 use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
 use labkeeper_model::site::{SiteSpec, TagSpec};
-use labkeeper_model::{CommandId, Epoch, NodeId, TagPath, Timestamp};
+use labkeeper_model::{CommandId, Epoch, NodeId, TagPath};
 use std::collections::BTreeMap;
 
 /// What owners say about ramps.
@@ -53,11 +53,6 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// When [`crate::Command::FireTimers`] is due for this part.
-    pub(crate) fn next_timer(&self) -> Option<Timestamp> {
-        None
-    }
-
     /// Forgets what is about tags that the site does not have, or not in this way.
     pub(crate) fn forget_what_is_gone(&mut self, site: &SiteSpec) {
         self.ramps.retain(|tag, _| is_ramped(site, tag));
@@ -85,8 +80,4 @@ impl Machine {
         let OperateCommand::ReportRamp { node, segment, epoch, tag, command, progress } = command;
         self.report_ramp((node, &segment, epoch), (&tag, &command), progress, effects)
     }
-
-    /// Does what is due by the machine's time.
-    #[expect(clippy::unused_self, reason = "nothing of this part waits for time to pass")]
-    pub(crate) fn fire_operate_timers(&mut self, _effects: &mut Vec<Effect>) {}
 }

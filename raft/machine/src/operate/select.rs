@@ -47,6 +47,8 @@ pub struct Selection {
     pub until: Timestamp,
     /// The leader's term under which it was made.
     pub term: u64,
+    /// The second person, where it takes two.
+    pub countersigned_by: Option<String>,
 }
 
 impl Machine {
@@ -81,7 +83,7 @@ impl Machine {
         self.note(Note { actor, action: "select", target: tag.as_str(), detail, reason: "" });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         let (SelectionRequest { id, tag, .. }, Origin { actor, client, .. }) = (request, origin);
-        self.operate.selections.insert(tag, Selection { id, value, actor, client, until, term: self.term });
+        self.operate.selections.insert(tag, Selection { id, value, actor, client, until, term: self.term, countersigned_by: None });
         Ok(Reply::Done)
     }
 
@@ -103,6 +105,34 @@ impl Machine {
             _ => refused((code, message)),
         })?;
         Ok((value, lasts))
+    }
+
+    /// A second person agrees to a selection: to its id and its value, so not to one that has taken its place meanwhile.
+    pub(crate) fn countersign(&mut self, request: &SelectionRequest, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        let SelectionRequest { id, tag, value } = request;
+        let gone = || Rejection::new(ErrorCode::StaleSelection, format!("{tag} is not selected under the id {id}"));
+        let (present, (_, spec)) = self.selection(tag).filter(|present| present.id == *id).zip(self.site.tag(tag)).ok_or_else(gone)?;
+        if !spec.two_person {
+            return Err(Rejection::new(ErrorCode::BadRequest, format!("{tag} is written without a second person")));
+        }
+        if present.actor == actor {
+            return Err(Rejection::new(
+                ErrorCode::CannotCountersign,
+                format!("{actor} has selected {tag}, and cannot be the second person"),
+            ));
+        }
+        let missing = || Rejection::new(ErrorCode::BadRequest, format!("the value of {tag} that is agreed to is missing"));
+        let asked = value.clone().or_else(|| spec.action.is_some().then(|| self.default_value(tag))).ok_or_else(missing)?;
+        let agreed = spec.accept(&asked).unwrap_or(asked);
+        check_value(tag, present, &agreed).map_err(|(code, message)| Rejection::new(code, message))?;
+        if present.countersigned_by.is_none() {
+            let detail = format!("countersigned {} for {}", text::value(&agreed), present.actor);
+            let signed = Selection { countersigned_by: Some(actor.to_owned()), ..present.clone() };
+            self.operate.selections.insert(tag.clone(), signed);
+            self.note(Note { actor, action: "select", target: tag.as_str(), detail, reason: "" });
+            effects.push(Effect::TagChanged { tag: tag.clone() });
+        }
+        Ok(Reply::Done)
     }
 
     /// Gives a selection up; what is not there is not there to be given up.
@@ -147,11 +177,11 @@ impl Machine {
             let why = if present.term == self.term { format!("it lasted until {until}") } else { "another node leads since".to_owned() };
             return Err((ErrorCode::StaleSelection, format!("the selection of {tag} is void: {why}")));
         }
-        if is_same_value(&present.value, value) {
-            return Ok(());
+        check_value(tag, present, value)?;
+        if spec.two_person && present.countersigned_by.is_none() {
+            return Err((ErrorCode::CountersignatureNeeded, format!("{tag} takes two people, and nobody has countersigned its selection")));
         }
-        let [selected, asked] = [&present.value, value].map(|value| text::cut(text::value(value), 100));
-        Err((ErrorCode::SelectionMismatch, format!("{tag} is selected for {selected}, not for {asked}")))
+        Ok(())
     }
 
     /// A command has used the selection that was made for it, whatever became of it.
@@ -165,9 +195,18 @@ impl Machine {
     pub(crate) fn selection_in_words(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<(Option<ErrorCode>, String)> {
         spec.select?;
         let other = self.selection(tag).filter(|present| present.actor != actor);
-        let needed = || (None, format!("{tag} is selected before it is written to: give the command with `--select`"));
+        let second = if spec.two_person { ", and countersigned by a second person," } else { "" };
+        let needed = || (None, format!("{tag} is selected{second} before it is written to: give the command with `--select`"));
         Some(other.map_or_else(needed, |present| (Some(ErrorCode::SelectionOfOther), in_words(tag, present))))
     }
+}
+
+fn check_value(tag: &TagPath, selection: &Selection, value: &Value) -> Result<(), (ErrorCode, String)> {
+    if is_same_value(&selection.value, value) {
+        return Ok(());
+    }
+    let [selected, asked] = [&selection.value, value].map(|value| text::cut(text::value(value), 100));
+    Err((ErrorCode::SelectionMismatch, format!("{tag} is selected for {selected}, not for {asked}")))
 }
 
 fn check_request(request: &SelectionRequest, origin: &Origin) -> Result<(), Rejection> {

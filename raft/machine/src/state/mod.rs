@@ -106,7 +106,8 @@ pub struct AuditEntry {
     /// Who.
     pub actor: String,
     /// What was done: `setpoint`, `site`, `node`, `session`, `ownership`, `drain`, `takeover`, `reconcile`, `hold`,
-    /// `quarantine`, `level`, `control`, `interlock`, `alarm`, `action`, `ramp` or `select`.
+    /// `quarantine`, `level`, `control`, `interlock`, `alarm`, `action`, `ramp`, `select`, `access`, `person`, `token`,
+    /// `secret`, `login`, `permit` or `refusal`.
     pub action: String,
     /// To what.
     pub target: String,
@@ -122,6 +123,10 @@ pub struct AuditEntry {
     pub before: String,
     /// What is there after it.
     pub after: String,
+    /// How the actor's name was proven: `password`, `token ID` or `local`; empty if it was claimed.
+    pub proof: String,
+    /// From which address; empty if that is not known.
+    pub from: String,
     /// The hash over this and every entry before it, as [`crate::chain`] says; `None` of a version that knew none.
     pub hash: Option<crate::chain::Hash>,
 }

@@ -113,6 +113,7 @@ fn tag_spec(words: &Words, address: u16) -> Result<TagSpec, String> {
         alarms: vec![],
         action: (words.key("action") == Some("true")).then(ActionSpec::default),
         select: words.key("select").map(duration).transpose()?,
+        two_person: words.key("two_person") == Some("true"),
         ramp_per_s: words.key("ramp").map(number).transpose()?,
         ..TagSpec::default()
     })

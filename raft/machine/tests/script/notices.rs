@@ -11,7 +11,7 @@ use super::{alarms, declare};
 use labkeeper_machine::notices::{Pending, RouteRecord};
 use labkeeper_machine::{Command, Deed, Machine, NoticeCommand, Origin};
 use labkeeper_model::Name;
-use labkeeper_model::site::RouteSpec;
+use labkeeper_model::site::{RouteSpec, Webhook};
 
 /// The command that the words stand for; `None` if it is about something else.
 pub(crate) fn command(words: &Words) -> Result<Option<Command>, String> {
@@ -37,7 +37,10 @@ pub(crate) fn route(words: &Words) -> Result<RouteSpec, String> {
     let minute = |text: &str| text.parse::<u16>().map_err(|error| error.to_string());
     let hours = words.key("hours").map(|text| text.split_once('-').ok_or("hours are written 1080-360")).transpose()?;
     Ok(RouteSpec {
-        webhook: Some(words.key("url").unwrap_or("http://pager.lab/").into()),
+        webhook: Some(match words.key("secret") {
+            Some(secret) => Webhook::Secret(declare::name(secret)?),
+            None => words.key("url").unwrap_or("http://pager.lab/").into(),
+        }),
         min_priority: alarms::priority_of(words.key("min").unwrap_or("low"))?,
         segments: words.key("segments").map_or(Ok(vec![]), |text| text.split(',').map(declare::name).collect())?,
         hours: hours.map(|(from, until)| Ok::<_, String>((minute(from)?, minute(until)?))).transpose()?,

@@ -5,6 +5,7 @@
 //! steer hold TAG by=ann because=..   steer resume TAG ..   steer stop TAG ..
 //! ramp NODE epoch=1 TAG id=7 started=20      held=20.5      resumed=20.5      stopped=21      stopped=unread
 //! select id=7 TAG VALUE by=ann through=desk          deselect id=7 TAG by=ann
+//! countersign id=7 TAG VALUE
 //! ```
 
 use super::player::{id, offset, value};
@@ -38,9 +39,10 @@ pub(crate) fn command(words: &Words, now: Timestamp) -> Result<Option<Command>, 
                 progress: progress(words)?,
             })
         }
-        "select" => {
+        verb @ ("select" | "countersign") => {
+            let deed = if verb == "select" { Deed::Select } else { Deed::Countersign };
             let value = words.word(2).ok().map(value);
-            Deed::Select(SelectionRequest { id: of_command(words)?, tag: tag(words, 1)?, value })
+            deed(SelectionRequest { id: of_command(words)?, tag: tag(words, 1)?, value })
                 .of(Origin::new(actor, "").through(text("through")))
         }
         "deselect" => Deed::Deselect { id: of_command(words)?, tag: tag(words, 1)? }.of(Origin::new(actor, "")),

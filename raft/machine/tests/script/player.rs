@@ -11,10 +11,10 @@
 //! expire (commands)          fire (timers)          wait 5s          restart (through a dump)          show WHAT
 //! ... once=7 (whatever a person does, under an id)
 //! ```
-//! and those of `tenure`, `control`, `operate`, `alarms` and `notices`. Time stands still but for `wait`; it begins at 1000 s.
+//! and those of `tenure`, `control`, `operate`, `alarms`, `access` and `notices`. Time stands still but for `wait`; it begins at 1000 s.
 
 use super::words::Words;
-use super::{alarms, control, declare, notices, operate, print, show, tenure};
+use super::{access, alarms, control, declare, notices, operate, print, show, tenure};
 use labkeeper_machine::{Command, CommandReport, Deed, Level, Machine, NodeInfo, Origin, SetpointRequest, Stamp};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, TagPath, Timestamp, Value};
 
@@ -34,6 +34,10 @@ impl Default for Player {
 impl Player {
     /// Plays one command and gives what it prints.
     pub(crate) fn play(&mut self, command: &str) -> Result<String, String> {
+        if let Some(tried) = command.strip_prefix("who-may ") {
+            let at = Stamp { index: self.index + 1, time: self.time, term: self.term };
+            return Ok(access::who_may(&self.machine, at, &self.command(&Words::parse(tried)?)?));
+        }
         let same_entry = command.strip_prefix("+ ");
         let words = Words::parse(same_entry.unwrap_or(command))?;
         match words.word(0)? {
@@ -56,6 +60,9 @@ impl Player {
         let mut command = self.command(&words)?;
         if let Some(id) = words.key("once") {
             command = command.once(self::id(id)?);
+        }
+        if let Some(token) = words.key("with") {
+            command = command.by(access::who(token));
         }
         self.index += u64::from(same_entry.is_none());
         let applied = self.machine.apply(Stamp { index: self.index, time: self.time, term: self.term }, command);
@@ -88,6 +95,7 @@ impl Player {
                 let command = about_control.or(about_commands).map_or_else(about_owners, |command| Ok(Some(command)))?;
                 let command = command.map_or_else(about_alarms, |command| Ok(Some(command)))?;
                 let command = command.map_or_else(|| notices::command(words), |command| Ok(Some(command)))?;
+                let command = command.or(access::command(words, &self.machine)?);
                 return command.ok_or(format!("{other:?} is not a command"));
             }
         })

@@ -46,6 +46,7 @@ fn effect_in_words(effect: &Effect) -> String {
         Effect::DeviceChanged { device } => format!("device {device}"),
         Effect::ControlChanged { scope } => format!("control of {scope}"),
         Effect::AlarmChanged { alarm } => format!("alarm {alarm}"),
+        Effect::AccessChanged => "access".to_owned(),
         Effect::InterlockChanged { interlock } => format!("interlock {interlock}"),
         Effect::CommandChanged { id } => format!("command {}", short(id)),
     }
@@ -71,6 +72,7 @@ pub(crate) fn plan(plan: &SitePlan) -> String {
 
 pub(crate) fn audit_line(entry: &labkeeper_machine::AuditEntry) -> String {
     let refused = entry.refused.map_or(String::new(), |code| format!(" refused {code}"));
+    let refused = if entry.from.is_empty() { refused } else { format!(" [{:?} from {}]{refused}", entry.proof, entry.from) };
     let id = entry.command_id.map_or(String::new(), |id| format!(" command {}", short(&id)));
     let detail = entry.detail.replace('\n', " | ");
     let reason = if entry.reason.is_empty() { String::new() } else { format!(" because {:?}", entry.reason) };

@@ -45,6 +45,7 @@ pub(crate) fn show(machine: &Machine, words: &Words) -> Result<String, String> {
             let of = |action: &str| words.key("of").is_none_or(|of| of.split(',').any(|wanted| wanted == action));
             machine.audit().filter(|entry| of(&entry.action)).map(|entry| audit_line(entry)).collect()
         }
+        "tokens" => words.plain[2..].iter().map(|token| super::access::in_words(machine, token)).collect(),
         "control" => super::control::show_control(machine, seconds),
         "alarms" => machine.alarm_records().map(|(id, alarm)| alarms::alarm_in_words((id, alarm))).collect(),
         "journal" => machine.alarm_journal().map(|row| alarms::row_in_words(row)).collect(),

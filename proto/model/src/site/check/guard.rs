@@ -84,6 +84,9 @@ pub(super) fn check_tag(found: &mut Findings, device: &super::DeviceSpec, tag: &
             found.error(&["action", "probe"], what, "name another tag of the device, a whole number without scale");
         }
     }
+    if tag.two_person && tag.select.is_none() {
+        found.error(&["two_person"], "the second person countersigns a selection, and the tag has none".into(), "add select = \"2m\"");
+    }
     if let Some(select) = tag.select {
         if !has_commands {
             found.error(&["select"], "the tag is never written".into(), "remove select");

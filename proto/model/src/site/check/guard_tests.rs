@@ -111,6 +111,7 @@ fn an_action_is_counted_by_another_tag() {
 #[test]
 fn selections_and_ramps_are_of_what_is_written() {
     assert_eq!(heater(|tag| (tag.select, tag.ramp_per_s) = (Some(SECOND), Some(0.5))), NOTHING);
+    assert_eq!(heater(|tag| tag.two_person = true), ["two_person"]);
     assert_eq!(heater(|tag| tag.select = Some(Duration::ZERO)), ["select"]);
     assert_eq!(heater(|tag| tag.select = Some(601 * SECOND)), ["select"]);
     for bad in [0.0, -1.0, f64::NAN, f64::INFINITY] {

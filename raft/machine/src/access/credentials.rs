@@ -1,0 +1,236 @@
+//! Tokens and sessions: how they begin and end. What has ended never lasts again, and nothing waits for an end: it is looked at on use.
+
+use super::check_room;
+use super::deed::Change;
+use super::people::listed;
+use crate::Machine;
+use crate::audit::{Note, SELF, Witness};
+use crate::reply::{Effect, Rejection};
+use crate::text;
+use labkeeper_model::access::{CredentialId, Grant};
+use labkeeper_model::{ErrorCode, Name, Timestamp};
+use sha2::{Digest as _, Sha256};
+use std::sync::Arc;
+use std::time::Duration;
+
+const DAY_S: u64 = 86_400;
+/// How long a token lasts where nobody says: a campaign.
+pub const TOKEN_DEFAULT: Duration = Duration::from_secs(90 * DAY_S);
+/// Longest life of a token: a leap year.
+pub const TOKEN_MAX: Duration = Duration::from_secs(366 * DAY_S);
+/// How long a session outlasts its last use: a meal.
+pub const SESSION_IDLE: Duration = Duration::from_secs(30 * 60);
+/// Longest life of a session: a long shift.
+pub const SESSION_MAX: Duration = Duration::from_secs(12 * 3_600);
+/// Most tokens that last: two for each of the most people. One takes 200 bytes, 2 KB at most.
+pub const TOKENS_MAX: usize = 1_000;
+/// Most sessions of one person; one more ends the one that was idle longest. Those of all people take 3 MB at most.
+pub const SESSIONS_MAX: usize = 32;
+/// How many that have ended are kept, so that their holders are told why: ten days of a hundred logins.
+pub const ENDED_MAX: usize = 1_000;
+/// How often the log hears that a session is in use: it ends that much early at most, and 60 people cost an entry a second.
+const SESSION_SEEN_EVERY: Duration = Duration::from_secs(60);
+/// How often it hears so of a token, whose last use only tells an admin whether it is still needed.
+const TOKEN_SEEN_EVERY: Duration = Duration::from_secs(3_600);
+
+/// SHA-256 of a token: its 256 random bits need no slow hash.
+pub type Digest = [u8; 32];
+
+/// What the state has in place of a token.
+#[must_use]
+pub fn digest(token: &str) -> Digest {
+    Sha256::digest(token).into()
+}
+
+/// A program's token, or a person's session.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Credential {
+    /// Of its text.
+    pub digest: Digest,
+    /// Whose it is; `None`: the site's own.
+    pub person: Option<Name>,
+    /// What a token is for; `None` of a session.
+    pub label: Option<Name>,
+    /// What it may at most; none: what its person may.
+    pub grants: Vec<Grant>,
+    /// Since when.
+    pub created: Timestamp,
+    /// Until when at most.
+    pub expires: Timestamp,
+    /// When it was last known to be used; at first, when it was made.
+    pub seen: Timestamp,
+    /// The address from which it was made.
+    pub from: String,
+    /// Whether it came where others could read it.
+    pub exposed: bool,
+    /// When it was taken away.
+    pub revoked: Option<Timestamp>,
+}
+
+impl Credential {
+    /// What it is called.
+    #[must_use]
+    pub fn id(&self) -> CredentialId {
+        CredentialId::of(&self.digest)
+    }
+
+    /// Whether a password was given for it.
+    #[must_use]
+    pub const fn is_session(&self) -> bool {
+        self.label.is_none()
+    }
+
+    /// When it has ended, or does unless it is used.
+    #[must_use]
+    pub fn ends(&self) -> Timestamp {
+        let idle = self.is_session().then(|| self.seen.saturating_add(SESSION_IDLE));
+        idle.into_iter().chain(self.revoked).fold(self.expires, Timestamp::min)
+    }
+
+    /// Whether it is of use.
+    #[must_use]
+    pub fn lasts(&self, now: Timestamp) -> bool {
+        self.revoked.is_none() && now < self.ends()
+    }
+
+    /// Whether a node at which it is used should say so.
+    #[must_use]
+    pub fn is_due_to_be_seen(&self, now: Timestamp) -> bool {
+        let unseen = now.saturating_since(self.seen);
+        if self.is_session() { unseen >= SESSION_SEEN_EVERY } else { unseen >= TOKEN_SEEN_EVERY || self.seen == self.created }
+    }
+
+    pub(super) fn in_words(&self) -> String {
+        let whose = self.person.as_ref().map_or("the site", Name::as_str);
+        self.label.as_ref().map_or_else(|| format!("{whose}'s session"), |label| format!("{whose}'s token {label}"))
+    }
+}
+
+impl Machine {
+    pub(super) fn make_token(&mut self, digest: Digest, label: Name, person: Option<Name>, grants: Vec<Grant>, lasts: Duration) -> Change {
+        if lasts.is_zero() || lasts > TOKEN_MAX {
+            return Err(Rejection::new(ErrorCode::BadTokenTime, format!("a token cannot last for {}", days(lasts))));
+        }
+        self.check_token_grants(person.as_ref(), &grants)?;
+        check_room("tokens", self.lasting().filter(|other| !other.is_session()).count(), TOKENS_MAX)?;
+        let may = if grants.is_empty() { "what its person may".to_owned() } else { listed(&grants) };
+        let token = Credential { digest, person, label: Some(label), grants, ..Credential::default() };
+        let detail = format!("made {} for {}: {may}", token.in_words(), days(lasts));
+        self.issue(token, lasts)?;
+        Ok(Some(detail))
+    }
+
+    fn check_token_grants(&self, person: Option<&Name>, grants: &[Grant]) -> Result<(), Rejection> {
+        self.check_grants(grants, &[])?;
+        let wrong = match person {
+            None => grants.is_empty().then(|| "a token that is nobody's needs grants of its own".to_owned()),
+            Some(name) if self.person(name)?.disabled => Some(format!("{name} is disabled")),
+            Some(name) => {
+                let had = &self.person(name)?.grants;
+                grants.iter().find(|grant| !grant.is_within(had, &self.site)).map(|grant| format!("{grant} is more than {name} may"))
+            }
+        };
+        wrong.map_or(Ok(()), |message| Err(Rejection::new(ErrorCode::BadGrant, message)))
+    }
+
+    pub(super) fn log_in(
+        &mut self,
+        name: &Name,
+        revision: u64,
+        digest: Digest,
+        from: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Rejection> {
+        if !self.person(name).is_ok_and(|person| person.password.is_some() && person.revision == revision && !person.disabled) {
+            return Err(Rejection::new(ErrorCode::LoginFailed, "the name or the password is wrong"));
+        }
+        let id = CredentialId::of(&digest);
+        if self.access.credentials.get(&id).is_some_and(|known| known.digest == digest) {
+            // The same login twice is one, also after its logout.
+            return Ok(());
+        }
+        let earlier = self.lasting().filter(|other| other.is_session() && other.person.as_ref() == Some(name));
+        let earlier: Vec<_> = earlier.map(|session| (session.seen, session.id())).collect();
+        self.witnessed(Witness::new(name.as_str(), "password", from), |machine| {
+            machine.issue(Credential { digest, person: Some(name.clone()), ..Credential::default() }, SESSION_MAX)?;
+            machine.note(Note {
+                actor: name.as_str(),
+                action: "login",
+                target: name.as_str(),
+                detail: format!("session {id}"),
+                reason: "",
+            });
+            Ok::<_, Rejection>(())
+        })?;
+        if let Some((_, idlest)) = earlier.iter().min().filter(|_| earlier.len() >= SESSIONS_MAX) {
+            self.revoke_of(name, |session| session.id() == *idlest);
+            effects.push(Effect::AccessChanged);
+        }
+        Ok(())
+    }
+
+    /// Lets a credential begin, and forgets those that ended longest ago.
+    fn issue(&mut self, credential: Credential, lasts: Duration) -> Result<(), Rejection> {
+        let (id, now, all) = (credential.id(), self.time, &mut self.access.credentials);
+        if all.contains_key(&id) {
+            return Err(Rejection::new(ErrorCode::BadRequest, format!("there is a token {id} already")));
+        }
+        let mut ended: Vec<_> = all.values().filter(|other| !other.lasts(now)).map(|other| (other.ends(), other.id())).collect();
+        ended.sort_unstable();
+        for (_, forgotten) in ended.iter().rev().skip(ENDED_MAX) {
+            all.remove(forgotten);
+        }
+        let from = self.witness.as_ref().map(|witness| witness.from.clone()).unwrap_or_default();
+        all.insert(id, Arc::new(Credential { created: now, seen: now, expires: now.saturating_add(lasts), from, ..credential }));
+        Ok(())
+    }
+
+    pub(super) fn revoke(&mut self, id: CredentialId) -> Change {
+        if !self.access.credentials.contains_key(&id) {
+            return Err(Rejection::new(ErrorCode::UnknownToken, format!("the site has no token {id}")));
+        }
+        let now = self.time;
+        Ok(self.lasting_mut(id).map(|credential| {
+            credential.revoked = Some(now);
+            format!("revoked {}", credential.in_words())
+        }))
+    }
+
+    /// Ends some of a person's tokens and sessions; how many.
+    pub(super) fn revoke_of(&mut self, name: &Name, which: impl Fn(&Credential) -> bool) -> usize {
+        let mut ended = 0;
+        for credential in self.access.credentials.values_mut() {
+            if credential.person.as_ref() == Some(name) && credential.lasts(self.time) && which(credential) {
+                Arc::make_mut(credential).revoked = Some(self.time);
+                ended += 1;
+            }
+        }
+        ended
+    }
+
+    pub(crate) fn see(&mut self, id: CredentialId) {
+        let now = self.time;
+        if let Some(credential) = self.lasting_mut(id) {
+            credential.seen = now;
+        }
+    }
+
+    pub(super) fn mark_exposed(&mut self, id: CredentialId, from: &str) {
+        let Some(credential) = self.lasting_mut(id).filter(|credential| !credential.exposed) else { return };
+        credential.exposed = true;
+        let detail = format!("exposed: {} came from {from} in a way that others can read", credential.in_words());
+        self.note(Note { actor: SELF, action: "token", target: &id.to_string(), detail, reason: "" });
+    }
+
+    pub(super) fn lasting(&self) -> impl Iterator<Item = &Arc<Credential>> {
+        self.access.credentials.values().filter(|credential| credential.lasts(self.time))
+    }
+
+    fn lasting_mut(&mut self, id: CredentialId) -> Option<&mut Credential> {
+        self.access.credentials.get_mut(&id).filter(|credential| credential.lasts(self.time)).map(Arc::make_mut)
+    }
+}
+
+fn days(time: Duration) -> String {
+    if time.as_secs() < 2 * DAY_S { text::duration(time) } else { format!("{} days", time.as_secs() / DAY_S) }
+}
