@@ -7,7 +7,9 @@
 
 use crate::etcd::{Etcd, KvClient, PutRequest};
 use crate::{Failover, machine};
-use labkeeper_tests::outage::{ASK_EVERY, first_answer, until_committed, until_controlled};
+use labkeeper_proto::v1::value::Kind;
+use labkeeper_tests::client::setpoint;
+use labkeeper_tests::outage::{ASK_EVERY, first_answer, until_controlled};
 use labkeeper_tests::spread::{ROW_HEAD, Spread};
 use labkeeper_tests::{Cluster, Lab, Setup, page};
 use std::fmt::Write as _;
@@ -36,7 +38,7 @@ pub(crate) async fn run(arguments: &Failover) -> anyhow::Result<()> {
     let mut results = Results::default();
     for round in 0..arguments.rounds {
         let etcd_leader = etcd_leader(&mut etcd, round).await?;
-        let our_leader = our_leader(&mut cluster, round).await?;
+        let our_leader = our_leader(&mut cluster, round, ASK_EVERY).await?;
         let owner = owner_lost(&mut cluster, round, false).await?;
         let owner_that_led = owner_lost(&mut cluster, round, true).await?;
         eprintln!("round {}: etcd {etcd_leader:?}, leader {our_leader:?}, owner {owner:?}, both {owner_that_led:?}", round + 1);
@@ -67,11 +69,15 @@ async fn put(mut client: KvClient<Channel>, round: usize) -> Result<(), tonic::S
     client.put(request).await.map(|_| ())
 }
 
-async fn our_leader(cluster: &mut Cluster, round: usize) -> anyhow::Result<Duration> {
+/// Kills the leader, and asks the others this often until a setpoint is committed.
+pub(crate) async fn our_leader(cluster: &mut Cluster, round: usize, ask_every: Duration) -> anyhow::Result<Duration> {
     let leader = cluster.leader().await?;
     let others = cluster.clients_but(leader);
     cluster.nodes[leader].kill9()?;
-    let felt = until_committed(&others, "cryo/bank-cryo/s14", round as u64, Instant::now()).await?;
+    let (died, request) = (Instant::now(), setpoint("cryo/bank-cryo/s14", Kind::Unsigned(round as u64)));
+    let command = first_answer(ask_every, |n| others[n % others.len()].set(request.clone())).await?;
+    let felt = died.elapsed();
+    anyhow::ensure!(command.revision > 0, "refused: {command:?}");
     revive(cluster, leader).await?;
     Ok(felt)
 }

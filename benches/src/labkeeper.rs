@@ -7,11 +7,11 @@
 use crate::load::TAGS;
 use anyhow::ensure;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
+use labkeeper_tests::client::Channel;
 use labkeeper_tests::ports::Port;
 use labkeeper_tests::{Cluster, Lab, Setup, wait};
 use std::fmt::Write as _;
 use std::path::Path;
-use tonic::transport::{Channel, Endpoint};
 
 /// Where setpoints end when they are committed.
 pub(crate) const COMMITTED_ONLY: &str = "bench/bank";
@@ -23,12 +23,20 @@ pub(crate) const DRIVEN: &str = "driven/bank-driven";
 /// # Errors
 /// When a node does not come up.
 pub(crate) async fn start_in(dir: &Path) -> anyhow::Result<Cluster> {
+    start(dir, false).await
+}
+
+/// The same, open or closed.
+///
+/// # Errors
+/// When a node does not come up.
+pub(crate) async fn start(dir: &Path, closed: bool) -> anyhow::Result<Cluster> {
     let ports = [Port::reserve()?, Port::reserve()?];
     let lab = Lab::empty().segment("bench", "lab-a").segment("driven", "lab-a");
     let lab = lab.text(&bank("bench", "bank", &ports[0])).text(&bank("driven", "bank-driven", &ports[1]));
     let [a, b] = ports;
     let mut cluster = Setup::new(3, lab.port(a).port(b)).reaching_only("driven").below(dir.to_path_buf()).uninitialised().await?;
-    cluster.found().await?;
+    if closed { cluster.found_closed().await } else { cluster.found().await }?;
     cluster.apply().await?;
     let client = cluster.nodes[cluster.leader().await?].client.clone();
     wait::until("the driven segment's owner", wait::SOON, || async {
@@ -73,8 +81,10 @@ pub(crate) async fn to_followers(cluster: &Cluster, count: usize) -> anyhow::Res
 async fn connect(cluster: &Cluster, nodes: &[usize], count: usize) -> anyhow::Result<Vec<CommandServiceClient<Channel>>> {
     let mut clients = Vec::new();
     for n in nodes.iter().cycle().take(count.max(nodes.len())) {
-        let endpoint = Endpoint::from_shared(format!("http://{}", cluster.nodes[*n].grpc.address()))?.tcp_nodelay(true);
-        clients.push(CommandServiceClient::new(endpoint.connect().await?));
+        let client = cluster.nodes[*n].client.apart();
+        // Connects.
+        client.status().await?;
+        clients.push(client.commands());
     }
     Ok(clients)
 }

@@ -19,7 +19,7 @@ pub(crate) const TAGS: u64 = 1_000;
 #[derive(Clone, Debug)]
 pub(crate) enum Client {
     /// Sets setpoints of a segment's device.
-    Labkeeper(CommandServiceClient<Channel>, &'static str),
+    Labkeeper(CommandServiceClient<labkeeper_tests::client::Channel>, &'static str),
     /// Puts the same bytes under the same names.
     Etcd(KvClient<Channel>),
 }

@@ -4,11 +4,12 @@
 //! that a dead leader costs, and a dead owner, `labkeeper-bench writes` one write with EPICS', `labkeeper-bench alarms` a burst of
 //! alarms, `labkeeper-bench fanout` live values to many with NATS and EPICS, `labkeeper-bench day` a day of samples with time series databases,
 //! `labkeeper-bench history` a question about a week with DuckDB's answer, `labkeeper-bench recording` control with and without a history,
-//! `labkeeper-bench polling` a poll with libmodbus' and pymodbus',
+//! `labkeeper-bench polling` a poll with libmodbus' and pymodbus', `labkeeper-bench closed` a closed site with an open one,
 //! `labkeeper-bench supervision` a supervised child with Erlang's. Figures are to be looked at; no test asserts them. Run them by `make bench`, which
 //! builds everything optimised first.
 
 mod alarms;
+mod closed;
 mod day;
 mod epics;
 mod etcd;
@@ -49,6 +50,8 @@ enum Arguments {
     History(History),
     /// What recording everything costs those who drive devices: commits, leases, takeovers
     Recording(Recording),
+    /// What TLS, proofs and rights cost, beside an open site
+    Closed(closed::Closed),
     /// What a poll costs and how punctual it is, beside libmodbus and pymodbus
     Polling(polling::Polling),
     /// One contestant of `polling`, which runs it
@@ -202,6 +205,7 @@ async fn main() -> anyhow::Result<()> {
         Arguments::Day(arguments) => day::run(&arguments).await,
         Arguments::History(arguments) => history::run(&arguments).await,
         Arguments::Recording(arguments) => recording::run(&arguments).await,
+        Arguments::Closed(arguments) => closed::run(&arguments).await,
         Arguments::Polling(arguments) => polling::run(&arguments).await,
         Arguments::PollingBuses(arguments) => polling::buses::run(&arguments).await,
         Arguments::Supervision(arguments) => supervision::run(&arguments).await,

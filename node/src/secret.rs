@@ -1,9 +1,14 @@
-//! A file with a secret of this machine: nobody but its owner may read it.
+//! Passwords and the like, fetched at each use so that they are changed without a restart: from the site's sealed secrets, or from a file of
+//! this machine that nobody but its owner may read.
 
+use labkeeper_drivers::mqtt;
+use labkeeper_model::Name;
+use labkeeper_raft::Cluster;
 use std::fs::File;
 use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
 /// Permissions of the group and of others.
@@ -14,6 +19,31 @@ const OTHERS: u32 = 0o007;
 /// Longest password, in bytes: as base64, with a user, it is still far below the 12,288 of a line of AUTH (RFC 4954, 4.3), and below the 4,096 of
 /// one that NATS takes.
 const PASSWORD_LEN_MAX: u64 = 1_024;
+
+/// A secret of the site.
+///
+/// # Errors
+/// In words, with the remedy.
+pub(crate) fn unsealed(cluster: &Cluster, name: &Name) -> Result<String, String> {
+    let unusable = |why: &str| format!("the secret {name}: {why}; set it with `labkeeper secret set {name}`");
+    let secret = cluster.read(|machine| machine.access().secrets.get(name).cloned()).ok_or_else(|| unusable("there is none"))?;
+    let bytes = cluster.keyring().unseal(name.as_str(), &secret.sealed).map_err(|error| unusable(&error.message))?;
+    String::from_utf8(bytes).map_err(|_| unusable("it is no text"))
+}
+
+/// The password for an MQTT broker: the secret that the declaration names, or else what is in this node's file, or else none.
+pub(crate) fn for_brokers(cluster: Cluster, file: Option<PathBuf>) -> mqtt::Password {
+    Arc::new(move |name| {
+        let (cluster, file) = (cluster.clone(), file.clone());
+        Box::pin(async move {
+            match (name, file) {
+                (Some(name), _) => unsealed(&cluster, &name),
+                (None, Some(file)) => aside(&file, password).await.map_err(|why| format!("node.mqtt_password_file: {why}")),
+                (None, None) => Ok(String::new()),
+            }
+        })
+    })
+}
 
 /// Reads a file aside: a disk that hangs must not hold up whatever else the node does. `read` is given what systemd has handed over, as below.
 ///

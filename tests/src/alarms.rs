@@ -1,9 +1,9 @@
 //! Alarms as a client sees them, through any node.
 
 use crate::Client;
+use crate::client::Channel;
 use anyhow::Context as _;
 use labkeeper_proto::v1::{self, alarm_service_client::AlarmServiceClient};
-use tonic::transport::Channel;
 
 /// Entries of the journal asked for at once.
 const PAGE: u32 = 500;

@@ -5,9 +5,10 @@ use anyhow::Context as _;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
 
 /// Longest run of one command: the longest wait that the tests ask for (10 s), and as much again for a busy machine.
-const RUN_MAX: Duration = Duration::from_secs(20);
+pub(crate) const RUN_MAX: Duration = Duration::from_secs(20);
 
 /// What a run of the program left behind.
 #[derive(Clone, Debug)]
@@ -39,6 +40,23 @@ impl Ran {
     pub fn json(&self) -> anyhow::Result<serde_json::Value> {
         serde_json::from_str(&self.out).with_context(|| format!("not JSON: {self:#?}"))
     }
+
+    /// The text under a key of that document.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn text(&self, key: &str) -> anyhow::Result<String> {
+        Ok(self.json()?[key].as_str().with_context(|| format!("no {key}: {self:#?}"))?.to_owned())
+    }
+
+    /// Fails unless it failed, and said so in these words.
+    ///
+    /// # Errors
+    /// When it did not.
+    pub fn refused(self, words: &str) -> anyhow::Result<Self> {
+        anyhow::ensure!(self.code != 0 && self.err.contains(words), "wanted a refusal with {words:?}\n{self:#?}");
+        Ok(self)
+    }
 }
 
 /// Runs `labkeeper ARGS...` against the nodes at `endpoints`; none leaves the program its default.
@@ -67,18 +85,46 @@ impl Program {
         Ok(Self { path: program()?, environment: Vec::new() })
     }
 
+    /// The same with one more variable.
+    #[must_use]
+    pub fn with(mut self, key: &str, value: &str) -> Self {
+        self.environment.push((key.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Ready to be started, without the endpoints and credentials of whoever runs the tests.
+    #[must_use]
+    pub fn command(&self, endpoints: &str, args: &[&str]) -> tokio::process::Command {
+        let mut command = tokio::process::Command::new(&self.path);
+        for key in ["LABKEEPER_ENDPOINTS", "LABKEEPER_TOKEN", "LABKEEPER_TOKEN_FILE", "LABKEEPER_CA_FILE"] {
+            command.env_remove(key);
+        }
+        // Below a file, where nothing is and nothing can be put.
+        command.env("LABKEEPER_CREDENTIALS", self.path.join("credentials.toml"));
+        command.args(args).envs(self.environment.iter().map(|(key, value)| (key, value))).kill_on_drop(true);
+        if !endpoints.is_empty() {
+            command.env("LABKEEPER_ENDPOINTS", endpoints);
+        }
+        command
+    }
+
     /// As [`run`].
     ///
     /// # Errors
     /// When it cannot be started, or does not end.
     pub async fn run(&self, endpoints: &str, args: &[&str]) -> anyhow::Result<Ran> {
-        let mut command = tokio::process::Command::new(&self.path);
-        command.args(args).env_remove("LABKEEPER_ENDPOINTS").envs(self.environment.iter().map(|(key, value)| (key, value)));
-        command.stdin(Stdio::null()).kill_on_drop(true);
-        if !endpoints.is_empty() {
-            command.env("LABKEEPER_ENDPOINTS", endpoints);
-        }
-        let output = command.output();
+        self.fed(endpoints, args, "").await
+    }
+
+    /// As [`run`], with a few lines on standard input.
+    ///
+    /// # Errors
+    /// When it cannot be started, or does not end.
+    pub async fn fed(&self, endpoints: &str, args: &[&str], input: &str) -> anyhow::Result<Ran> {
+        let mut child = self.command(endpoints, args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        // It may end without reading.
+        let _ = child.stdin.take().context("a pipe")?.write_all(input.as_bytes()).await;
+        let output = child.wait_with_output();
         let line = args.join(" ");
         let Output { status, stdout, stderr } =
             tokio::time::timeout(RUN_MAX, output).await.with_context(|| format!("`labkeeper {line}` does not end"))??;

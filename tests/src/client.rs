@@ -1,25 +1,47 @@
 //! A client of one node: gRPC and HTTP, as any user's program would be.
 
+use crate::web::{Answer, Socket, Web};
 use anyhow::Context as _;
+use labkeeper_keys::{Ca, Route, Tls};
 use labkeeper_proto::v1::{
     self, cluster_service_client::ClusterServiceClient, command_service_client::CommandServiceClient,
     site_service_client::SiteServiceClient, tag_service_client::TagServiceClient,
 };
 use std::net::SocketAddr;
 use std::time::Duration;
-use tonic::transport::{Channel, Endpoint};
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Endpoint;
 use tonic_types::StatusExt as _;
 
 /// Longest wait for one answer: the longest that a node itself waits for a command by default (5 s), and as much again for
 /// a busy machine.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
+/// What gRPC's clients are made of.
+pub type Channel = InterceptedService<tonic::transport::Channel, Bearer>;
+
+/// The `authorization` of every call, if there is one.
+#[derive(Clone, Debug, Default)]
+pub struct Bearer(Option<String>);
+
+impl Interceptor for Bearer {
+    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
+        if let Some(bearer) = &self.0 {
+            request.metadata_mut().insert("authorization", bearer.parse().map_err(|_| tonic::Status::internal("no header"))?);
+        }
+        Ok(request)
+    }
+}
+
 /// Talks to one node. Cheap to clone; connects by itself, again after each restart of the node.
 #[derive(Clone, Debug)]
 pub struct Client {
-    channel: Channel,
-    http: reqwest::Client,
-    http_url: String,
+    grpc: SocketAddr,
+    ca: Option<String>,
+    channel: tonic::transport::Channel,
+    web: Web,
+    bearer: Bearer,
 }
 
 impl Client {
@@ -28,16 +50,54 @@ impl Client {
     /// # Errors
     /// When the addresses cannot be written as URLs.
     pub fn new(grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<Self> {
-        let endpoint = Endpoint::from_shared(format!("http://{grpc}"))?;
-        let channel = endpoint.tcp_nodelay(true).connect_timeout(Duration::from_secs(1)).timeout(ANSWER_MAX).connect_lazy();
-        let http_client = reqwest::Client::builder().timeout(ANSWER_MAX).build()?;
-        Ok(Self { channel, http: http_client, http_url: format!("http://{http}") })
+        Self::of(grpc, http, None, Bearer::default())
+    }
+
+    fn of(grpc: SocketAddr, http: SocketAddr, ca: Option<&str>, bearer: Bearer) -> anyhow::Result<Self> {
+        let route = ca.map(Ca::from_pem).transpose()?.map_or(Route::Clear, |ca| Route::Tls(Tls::trusting(&ca)));
+        let endpoint = Endpoint::from_shared(format!("http://{grpc}"))?.tcp_nodelay(true);
+        // The kernel accepts a connection; a handshake waits for a node that may be busy.
+        let channel =
+            route.connect_lazy(endpoint.connect_timeout(Duration::from_secs(if ca.is_some() { 5 } else { 1 })).timeout(ANSWER_MAX));
+        Ok(Self { grpc, ca: ca.map(str::to_owned), channel, web: Web::new(http, ca)?, bearer })
+    }
+
+    /// The same by TLS, trusting this authority.
+    ///
+    /// # Errors
+    /// When it is no certificate in PEM.
+    pub fn trusting(&self, ca: &str) -> anyhow::Result<Self> {
+        Self::of(self.grpc, self.web.address, Some(ca), self.bearer.clone())
+    }
+
+    /// The same without TLS.
+    #[must_use]
+    pub fn in_clear(&self) -> Self {
+        Self::of(self.grpc, self.web.address, None, self.bearer.clone()).expect("the addresses were good before")
+    }
+
+    /// The same over connections of its own.
+    #[must_use]
+    pub fn apart(&self) -> Self {
+        Self::of(self.grpc, self.web.address, self.ca.as_deref(), self.bearer.clone()).expect("all of it was good before")
+    }
+
+    /// The same with this token.
+    #[must_use]
+    pub fn with_token(&self, token: &str) -> Self {
+        Self { bearer: Bearer(Some(format!("Bearer {token}"))), ..self.clone() }
+    }
+
+    /// The same without a token.
+    #[must_use]
+    pub fn nobody(&self) -> Self {
+        Self { bearer: Bearer::default(), ..self.clone() }
     }
 
     /// The gRPC channel, for services that this file does not name.
     #[must_use]
     pub fn channel(&self) -> Channel {
-        self.channel.clone()
+        Channel::new(self.channel.clone(), self.bearer.clone())
     }
 
     /// Membership and status.
@@ -71,6 +131,14 @@ impl Client {
     pub async fn status(&self) -> anyhow::Result<v1::GetClusterStatusResponse> {
         let answer = self.cluster().get_cluster_status(v1::GetClusterStatusRequest::default()).await;
         Ok(answer.map_err(explain)?.into_inner())
+    }
+
+    /// Whether the node answers, if only with a refusal.
+    pub(crate) async fn answers(&self) -> anyhow::Result<()> {
+        match self.cluster().get_cluster_status(v1::GetClusterStatusRequest::default()).await {
+            Err(status) if lab_code(&status).is_empty() => Err(explain(status)),
+            _ => Ok(()),
+        }
     }
 
     /// The readings that a selector chooses, from this node's own copy.
@@ -112,7 +180,24 @@ impl Client {
     /// The URL of a path of the node's HTTP port.
     #[must_use]
     pub fn url(&self, path: &str) -> String {
-        format!("{}{path}", self.http_url)
+        self.web.url(path)
+    }
+
+    /// Any request to the HTTP port, with the token unless `headers` have another.
+    ///
+    /// # Errors
+    /// When the node does not answer.
+    pub async fn request(&self, method: &str, path: &str, headers: &[(&str, &str)], body: impl Into<String>) -> anyhow::Result<Answer> {
+        let headers: Vec<_> = self.bearer.0.as_deref().map(|bearer| ("authorization", bearer)).iter().chain(headers).copied().collect();
+        tokio::time::timeout(ANSWER_MAX, self.web.request(method, path, &headers, body.into())).await?
+    }
+
+    /// Opens a web socket, without the token: browsers send it as the first message.
+    ///
+    /// # Errors
+    /// When the node refuses, or does not answer.
+    pub async fn socket(&self, path: &str, headers: &[(&str, &str)]) -> anyhow::Result<Socket> {
+        tokio::time::timeout(ANSWER_MAX, self.web.socket(path, headers)).await?
     }
 
     /// Asks the HTTP port: status and body.
@@ -120,8 +205,8 @@ impl Client {
     /// # Errors
     /// When the node does not answer.
     pub async fn get(&self, path: &str) -> anyhow::Result<(u16, String)> {
-        let answer = self.http.get(self.url(path)).send().await?;
-        Ok((answer.status().as_u16(), answer.text().await?))
+        let answer = self.request("GET", path, &[], "").await?;
+        Ok((answer.status, answer.body))
     }
 
     /// Asks the HTTP port for a form of the answer: status, content type and body.
@@ -129,9 +214,8 @@ impl Client {
     /// # Errors
     /// When the node does not answer.
     pub async fn get_as(&self, path: &str, accept: &str) -> anyhow::Result<(u16, String, String)> {
-        let answer = self.http.get(self.url(path)).header("accept", accept).send().await?;
-        let kind = answer.headers().get("content-type").and_then(|kind| kind.to_str().ok()).unwrap_or_default().to_owned();
-        Ok((answer.status().as_u16(), kind, answer.text().await?))
+        let answer = self.request("GET", path, &[("accept", accept)], "").await?;
+        Ok((answer.status, answer.header("content-type").to_owned(), answer.body))
     }
 
     /// Posts JSON to the HTTP port: status and body.
@@ -139,8 +223,8 @@ impl Client {
     /// # Errors
     /// When the node does not answer.
     pub async fn post(&self, path: &str, json: &serde_json::Value) -> anyhow::Result<(u16, String)> {
-        let answer = self.http.post(self.url(path)).json(json).send().await?;
-        Ok((answer.status().as_u16(), answer.text().await?))
+        let answer = self.request("POST", path, &[("content-type", "application/json")], json.to_string()).await?;
+        Ok((answer.status, answer.body))
     }
 
     /// Posts a text to the HTTP port: status and body.
@@ -148,8 +232,8 @@ impl Client {
     /// # Errors
     /// When the node does not answer.
     pub async fn post_text(&self, path: &str, text: String) -> anyhow::Result<(u16, String)> {
-        let answer = self.http.post(self.url(path)).body(text).send().await?;
-        Ok((answer.status().as_u16(), answer.text().await?))
+        let answer = self.request("POST", path, &[], text).await?;
+        Ok((answer.status, answer.body))
     }
 }
 

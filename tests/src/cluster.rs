@@ -13,7 +13,7 @@ use crate::network::Network;
 use crate::node::Node;
 use crate::plant::Plant;
 use crate::setup::Setup;
-use crate::{cli, wait};
+use crate::wait;
 use anyhow::{Context as _, bail, ensure};
 use futures::StreamExt as _;
 use labkeeper_proto::v1::{self, Quality};
@@ -81,7 +81,12 @@ impl Cluster {
             let expected = if before % 2 == 0 || node.runs_other_program() { "voter" } else { "learner" };
             ensure!(stage == expected, "{} joined as {stage:?}", node.name);
         }
-        let first = &first.client;
+        self.in_session().await
+    }
+
+    /// Waits until every member may own segments.
+    pub(crate) async fn in_session(&self) -> anyhow::Result<()> {
+        let first = &self.nodes[0].client;
         wait::until("a session of every node", wait::SOON, || async {
             let nodes = first.status().await?.nodes;
             let without = nodes.iter().find(|node| !node.session.is_some_and(|session| session.alive));
@@ -96,7 +101,7 @@ impl Cluster {
     /// When it is refused.
     pub async fn apply(&self) -> anyhow::Result<()> {
         let site = self.site_file().display().to_string();
-        cli::run(&self.endpoints(), &["site", "apply", &site, "--yes"]).await?.with_code(0)?;
+        self.admin(&["site", "apply", &site, "--yes"]).await?.with_code(0)?;
         Ok(())
     }
 

@@ -18,6 +18,7 @@ pub mod cli;
 pub mod client;
 pub mod clock;
 pub mod clocks;
+pub mod closed;
 pub mod cluster;
 pub mod declare;
 pub mod disk;
@@ -53,8 +54,10 @@ pub mod scenario;
 pub mod setup;
 pub mod silence;
 pub mod spread;
+mod terminal;
 pub mod usage;
 pub mod wait;
+pub mod web;
 
 pub use client::Client;
 pub use cluster::Cluster;

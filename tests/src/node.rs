@@ -113,7 +113,16 @@ impl Node {
     /// # Errors
     /// When the file cannot be rewritten.
     pub fn add_key(&self, line: &str) -> anyhow::Result<()> {
-        let text = std::fs::read_to_string(&self.config)?.replacen("[node]\n", &format!("[node]\n{line}\n"), 1);
+        self.add_to("node", line)
+    }
+
+    /// The same for any table that it has.
+    ///
+    /// # Errors
+    /// When the file cannot be rewritten.
+    pub fn add_to(&self, table: &str, lines: &str) -> anyhow::Result<()> {
+        let head = format!("[{table}]\n");
+        let text = std::fs::read_to_string(&self.config)?.replacen(&head, &format!("{head}{lines}\n"), 1);
         Ok(std::fs::write(&self.config, text)?)
     }
 
@@ -160,6 +169,12 @@ impl Node {
         self.config.with_extension("")
     }
 
+    /// The socket at which whoever may open it is an admin.
+    #[must_use]
+    pub fn admin_sock(&self) -> PathBuf {
+        self.data_dir().join("admin.sock")
+    }
+
     /// Starts it, and waits until it answers.
     ///
     /// # Errors
@@ -192,7 +207,7 @@ impl Node {
         let name = self.name.clone();
         let process = std::cell::RefCell::new(self.process()?);
         wait::until(&format!("{name} to answer"), wait::SOON, || async {
-            client.status().await.map(|_| ()).with_context(|| match process.borrow_mut().must_run() {
+            client.answers().await.with_context(|| match process.borrow_mut().must_run() {
                 Ok(()) => "it runs but does not answer".to_owned(),
                 Err(ended) => ended.to_string(),
             })

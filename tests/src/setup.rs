@@ -16,6 +16,8 @@ pub struct Setup {
     parent: PathBuf,
     network: bool,
     clocks: bool,
+    closed: bool,
+    listen: String,
     reach: String,
     node_key: String,
     node_toml: String,
@@ -29,13 +31,28 @@ impl Setup {
     pub fn new(nodes: usize, lab: Lab) -> Self {
         let parent = std::env::temp_dir();
         let (reach, node_key, node_toml, environment) = ("*".into(), String::new(), String::new(), Vec::new());
-        Self { nodes, lab, parent, network: false, clocks: false, reach, node_key, node_toml, environment, program: None }
+        let (network, clocks, closed, listen) = (false, false, false, String::new());
+        Self { nodes, lab, parent, network, clocks, closed, listen, reach, node_key, node_toml, environment, program: None }
     }
 
     /// In a directory of its own below this one: for those who care on which disk.
     #[must_use]
     pub fn below(mut self, parent: PathBuf) -> Self {
         self.parent = parent;
+        self
+    }
+
+    /// Founded as a closed site: see [`crate::closed`].
+    #[must_use]
+    pub fn closed(mut self) -> Self {
+        self.closed = true;
+        self
+    }
+
+    /// With these lines in the table `[listen]` of every node.toml.
+    #[must_use]
+    pub fn with_listen(mut self, lines: &str) -> Self {
+        lines.clone_into(&mut self.listen);
         self
     }
 
@@ -93,7 +110,7 @@ impl Setup {
     /// # Errors
     /// When a process ends, or there is no network to be had.
     pub async fn uninitialised(self) -> anyhow::Result<Cluster> {
-        let Self { nodes: count, lab, parent, network, clocks, reach, node_key, node_toml, environment, program } = self;
+        let Self { nodes: count, lab, parent, network, clocks, closed: _, listen, reach, node_key, node_toml, environment, program } = self;
         let dir = TempDir::with_prefix_in("labkeeper-test-", parent)?;
         let (site, plant_site) = (dir.path().join("site.toml"), dir.path().join("plant.toml"));
         let (network, plant_seat, seats) = if network {
@@ -116,6 +133,7 @@ impl Setup {
                 node.own_clock()?;
             }
             node.add_key(&node_key)?;
+            node.add_to("listen", &listen)?;
             environment.iter().for_each(|(key, value)| node.set_environment(key, value));
             node.run_by(program.as_deref());
             node.launch()?;
@@ -134,8 +152,9 @@ impl Setup {
     /// # Errors
     /// When a process ends, or the cluster does not settle.
     pub async fn start(self) -> anyhow::Result<Cluster> {
+        let closed = self.closed;
         let mut cluster = self.uninitialised().await?;
-        cluster.found().await?;
+        if closed { cluster.found_closed().await } else { cluster.found().await }?;
         cluster.apply().await?;
         cluster.settled().await?;
         Ok(cluster)

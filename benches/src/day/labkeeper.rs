@@ -6,12 +6,12 @@ use futures::future::LocalBoxFuture;
 use futures::stream;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
+use labkeeper_tests::client::Channel;
 use labkeeper_tests::{Cluster, Lab, Setup, wait};
 use std::fmt::Write as _;
 use std::fs::DirEntry;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tonic::transport::Channel;
 
 const DEVICE: &str = "cryo/logger";
 /// How soon all files of a day are one: it is looked every five seconds.

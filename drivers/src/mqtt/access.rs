@@ -2,6 +2,7 @@
 
 use crate::driver::DriverError;
 use futures::future::{BoxFuture, ready};
+use labkeeper_model::Name;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpStream;
@@ -10,8 +11,9 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
-/// Fetches the password, at each connect so that it is changed without a restart; or says why it cannot, with the remedy.
-pub type Password = Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>;
+/// Fetches the password, at each connect so that it is changed without a restart; or says why it cannot, with the remedy. It is
+/// given the secret that the declaration names, if any.
+pub type Password = Arc<dyn Fn(Option<Name>) -> BoxFuture<'static, Result<String, String>> + Send + Sync>;
 
 /// A node's means to enter brokers. Cheap to clone.
 #[derive(Clone, Default)]
@@ -28,7 +30,7 @@ impl Access {
     /// With a password that is at hand.
     #[must_use]
     pub fn with_password(password: String) -> Self {
-        Self { password: Some(Arc::new(move || Box::pin(ready(Ok(password.clone()))))), ..Self::default() }
+        Self { password: Some(Arc::new(move |_| Box::pin(ready(Ok(password.clone()))))), ..Self::default() }
     }
 
     /// The client id of whoever has this role at the site.
@@ -42,9 +44,9 @@ impl Access {
     }
 
     /// The password; empty for none.
-    pub(super) async fn password(&self) -> Result<String, DriverError> {
+    pub(super) async fn password(&self, secret: Option<Name>) -> Result<String, DriverError> {
         let Some(fetch) = &self.password else { return Ok(String::new()) };
-        fetch().await.map_err(DriverError::permanent)
+        fetch(secret).await.map_err(DriverError::permanent)
     }
 
     /// Encrypts a connection to the broker at `host:port`, if it proves to be that host.

@@ -52,7 +52,7 @@ impl Session {
         let broker = link.address.clone();
         let (stream, login) = in_time(&broker, async {
             let user = match &login.user {
-                Some(user) => Some(v5::Login::new(user.clone(), access.password().await?)),
+                Some(user) => Some(v5::Login::new(user.clone(), access.password(login.password.clone()).await?)),
                 None => None,
             };
             let socket = link.open().await?;
@@ -79,9 +79,9 @@ impl Session {
         let refusal = format!("the broker {} refuses the connection: {why}", self.broker);
         match answer.code {
             ConnectReturnCode::Success => Ok(()),
-            ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized => {
-                Err(DriverError::permanent(format!("{refusal}; check user, and the password in node.mqtt_password_file of each node")))
-            }
+            ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized => Err(DriverError::permanent(format!(
+                "{refusal}; check user, and the password in its secret or in node.mqtt_password_file of each node"
+            ))),
             _ => Err(DriverError::unreachable(refusal)),
         }
     }

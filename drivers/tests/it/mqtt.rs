@@ -157,7 +157,7 @@ async fn a_broker_is_entered_by_tls_and_password_and_its_refusals_are_passed_on(
     broker.user("lab", "s3cret").await;
     broker.start("certfile cert\nkeyfile key\npassword_file passwords\nacl_file rights").await;
     let mut spec = weather(&broker);
-    spec.mqtt.login = Login { user: Some("lab".into()), tls: true };
+    spec.mqtt.login = Login { user: Some("lab".into()), password: None, tls: true };
     let with = |password: &str, file: &std::path::Path| BusOptions {
         mqtt: mqtt::Access { certificates: Some(file.into()), ..mqtt::Access::with_password(password.into()) },
         ..BusOptions::default()

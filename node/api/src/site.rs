@@ -2,11 +2,13 @@
 
 use super::{page, wire};
 use crate::commit::Entrance;
+use crate::door::caller;
 use crate::error::ApiError;
 use labkeeper_machine::reply::Reply;
 use labkeeper_machine::{Deed, Origin};
 use labkeeper_model::ErrorCode;
-use labkeeper_model::site::SiteSpec;
+use labkeeper_model::access::Right;
+use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use labkeeper_model::time::transfer_max;
 use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, aside};
@@ -26,7 +28,9 @@ pub fn get(cluster: &Cluster, request: &v1::GetSiteRequest) -> Result<v1::GetSit
     if version == 0 {
         return Ok(v1::GetSiteResponse::default());
     }
-    let page = || page::of_site(site.as_ref().into(), version, request.page_size, &request.page_token);
+    let is_whole = caller().may(Right::Configure);
+    let shown = || if is_whole { site.as_ref().into() } else { (&SiteSpec::clone(&site).veiled()).into() };
+    let page = || page::of_site(shown(), version, request.page_size, &request.page_token);
     let (site, next_page_token) = aside(page)?;
     Ok(v1::GetSiteResponse { site: Some(site), version, next_page_token })
 }
@@ -36,10 +40,16 @@ pub fn get(cluster: &Cluster, request: &v1::GetSiteRequest) -> Result<v1::GetSit
 /// # Errors
 /// The declaration is malformed as a message.
 pub fn plan(cluster: &Cluster, request: v1::PlanSiteRequest) -> Result<v1::PlanSiteResponse, ApiError> {
+    let is_whole = caller().may(Right::Configure);
     aside(|| {
         let site = parse(request.site)?;
         Ok(cluster.read(|machine| {
-            let plan = machine.plan_site(&site);
+            let mut plan = machine.plan_site(&site);
+            if !is_whole {
+                // Both sides, or the plan would tell whether a guess at a URL is right.
+                plan.changes = labkeeper_machine::diff(&SiteSpec::clone(machine.site()).veiled(), &site.veiled());
+                plan.problems.extend((!machine.site().routes.is_empty()).then(not_compared));
+            }
             let problems = plan.problems.iter().map(Into::into).collect();
             v1::PlanSiteResponse { base_version: machine.site_version(), changes: plan.changes, problems }
         }))
@@ -60,6 +70,7 @@ pub async fn apply(cluster: &Entrance, request: v1::ApplySiteRequest) -> Result<
         Ok::<_, ApiError>((site, warnings))
     })?;
     let command = Deed::ApplySite { site, expected_version: request.expected_version }.of(Origin::new(request.actor, request.reason));
+    let command = cluster.door().sign(command).await?;
     let proposed = cluster.propose(command, Instant::now() + longest).await.map_err(wire::propose_error)?;
     let log_index = proposed.log_index;
     Ok(match proposed.reply {
@@ -72,6 +83,11 @@ pub async fn apply(cluster: &Entrance, request: v1::ApplySiteRequest) -> Result<
             error: Some(ApiError::from(rejection).to_wire()),
         },
     })
+}
+
+fn not_compared() -> Problem {
+    let (what, remedy) = ("webhooks are compared by their servers only, and templates not at all", "ask somebody who may configure");
+    Problem { severity: Severity::Warning, path: vec!["notify".into()], what: what.into(), remedy: remedy.into() }
 }
 
 fn parse(site: Option<v1::Site>) -> Result<SiteSpec, ApiError> {

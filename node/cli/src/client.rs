@@ -9,9 +9,12 @@
 //! no leader. What must not be done twice is never asked of two nodes: it goes to one that has answered a harmless question a moment
 //! before. What a failure means is decided in [`super::failure`].
 
+pub(super) use super::connection::Channel;
+use super::connection::{self, is_socket};
 use super::error::CliError;
 use super::failure::{Failure, Kind};
 use super::identity::whoami;
+use super::trust::Trust;
 use clap::Args as _;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
@@ -24,12 +27,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-/// How long a connection may take to open: a lab's network needs milliseconds, and one lost packet a second.
-const CONNECT_MAX: Duration = Duration::from_millis(1_500);
 /// Shortest time that a node gets to answer while others are left to try: an election of the default timing takes
 /// at most 2 x 600 ms, and most take less than half of that.
 const ATTEMPT_MIN: Duration = Duration::from_millis(700);
@@ -49,7 +49,7 @@ pub(super) const ENDPOINT_DEFAULT: &str = "127.0.0.1:7600";
 /// Which nodes to ask, and for how long.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ClientArgs {
-    /// Nodes to ask; they are tried in turn
+    /// Nodes to ask; they are tried in turn. On a node itself, the path of its admin.sock needs no login
     #[arg(long, env = "LABKEEPER_ENDPOINTS", value_name = "HOST:PORT", value_delimiter = ',', default_value = ENDPOINT_DEFAULT)]
     pub(super) endpoint: Vec<String>,
     /// Give up after this long, trying all nodes again and again until then
@@ -58,7 +58,7 @@ pub(super) struct ClientArgs {
     /// Print JSON with stable keys
     #[arg(long)]
     pub(super) json: bool,
-    /// In whose name [default: USER@HOST]
+    /// In whose name, where none is proven [default: USER@HOST]
     #[arg(long = "as", value_name = "NAME")]
     pub(super) actor: Option<String>,
 }
@@ -117,6 +117,7 @@ pub(super) struct Client {
     pub(super) next_after: Duration,
     /// The node that answered last: the next request goes there first.
     first: AtomicUsize,
+    pub(super) trust: Trust,
 }
 
 impl Client {
@@ -131,14 +132,16 @@ impl Client {
     /// Several nodes, asked for up to `patience`.
     ///
     /// # Errors
-    /// One of them is not `host:port`, or there is none.
+    /// One of them is not `host:port`, there is none, or the credentials cannot be read.
     pub(super) fn of(endpoints: Vec<String>, patience: Duration) -> Result<Self, CliError> {
-        match endpoints.iter().find(|endpoint| !is_host_port(endpoint)) {
-            Some(bad) => {
-                Err(CliError::usage(ErrorCode::BadRequest, format!("--endpoint {bad:?} is not host:port"), "write it like 10.1.0.5:7600"))
-            }
+        match endpoints.iter().find(|endpoint| !is_host_port(endpoint) && !is_socket(endpoint)) {
+            Some(bad) => Err(CliError::usage(
+                ErrorCode::BadRequest,
+                format!("--endpoint {bad:?} is not host:port"),
+                "write it like 10.1.0.5:7600, or as the path of admin.sock",
+            )),
             None if endpoints.is_empty() => Err(CliError::usage(ErrorCode::BadRequest, "no --endpoint is given", "name a node")),
-            None => Ok(Self { endpoints, patience, next_after: NEXT_AFTER, first: AtomicUsize::new(0) }),
+            None => Ok(Self { endpoints, patience, next_after: NEXT_AFTER, first: AtomicUsize::new(0), trust: Trust::of_this_user()? }),
         }
     }
 
@@ -233,7 +236,7 @@ impl Client {
                         thinking.insert(at);
                         let left = give_up.saturating_duration_since(Instant::now());
                         let time = if count == 1 { left } else { left.min((left / 2).max(ATTEMPT_MIN)) };
-                        attempts.push(async move { (at, attempt_at(&self.endpoints[at], time, ask).await) });
+                        attempts.push(async move { (at, attempt_at(&self.endpoints[at], time, &self.trust, ask).await) });
                     }
                     next_at = Instant::now() + self.next_after;
                 }
@@ -251,9 +254,9 @@ pub(super) async fn is_ready(channel: Channel) -> Result<bool, Status> {
     Ok(answer.get_ref().status() == tonic_health::pb::health_check_response::ServingStatus::Serving)
 }
 
-async fn attempt_at(endpoint: &str, time: Duration, ask: &Ask<'_>) -> Result<(), Failure> {
+async fn attempt_at(endpoint: &str, time: Duration, trust: &Trust, ask: &Ask<'_>) -> Result<(), Failure> {
     let deadline = Instant::now() + time;
-    let channel = connect(endpoint, time).await?;
+    let channel = connection::open(endpoint, time, trust).await?;
     let left = deadline.saturating_duration_since(Instant::now());
     match timeout(left, ask(channel, left)).await {
         Ok(Ok(())) => Ok(()),
@@ -262,26 +265,12 @@ async fn attempt_at(endpoint: &str, time: Duration, ask: &Ask<'_>) -> Result<(),
     }
 }
 
-/// Opens a connection within `time`.
+/// Opens a connection within `time`, with this user's credentials.
 ///
 /// # Errors
-/// Nobody is there.
-pub(super) async fn connect(endpoint: &str, time: Duration) -> Result<Channel, Failure> {
-    let target = Endpoint::from_shared(format!("http://{endpoint}")).map_err(|error| Failure::unreached(endpoint, &error.to_string()))?;
-    match timeout(time.min(CONNECT_MAX), target.tcp_nodelay(true).connect()).await {
-        Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(Failure::unreached(endpoint, &innermost(&error))),
-        Err(_) => Err(Failure::unreached(endpoint, "no connection in time")),
-    }
-}
-
-/// The cause at the bottom: "Connection refused" says more than "transport error".
-fn innermost(error: &dyn std::error::Error) -> String {
-    let mut error = error;
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
+/// Nobody is there or trusted, or the credentials cannot be read.
+pub(super) async fn connect(endpoint: &str, time: Duration) -> Result<Channel, CliError> {
+    Ok(connection::open(endpoint, time, &Trust::of_this_user()?).await?)
 }
 
 /// The one failure that stands for all nodes: what a node said before what no node said, and all nodes by name if nobody

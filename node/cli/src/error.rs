@@ -59,6 +59,12 @@ impl CliError {
         Self { text: String::new(), exit: 0 }
     }
 
+    /// Whether a node is there, and a proof, a right or trust is lacking: the codes from 8000 on.
+    #[must_use]
+    pub(super) fn is_about_access(&self) -> bool {
+        self.text.starts_with("LAB8")
+    }
+
     /// The process's exit code.
     #[must_use]
     pub(super) fn exit_code(&self) -> ExitCode {

@@ -1,6 +1,6 @@
 //! `labkeeper interlocks`: how interlocks stand, resetting a latch, and taking one out of force for a time.
 
-use super::client::{Client, ClientArgs, Repeat, positive_duration};
+use super::client::{Channel, Client, ClientArgs, Repeat, positive_duration};
 use super::error::CliError;
 use super::identity::new_id;
 use super::output::{Form, Output, row};
@@ -12,7 +12,6 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::interlock_service_client::InterlockServiceClient;
 use serde::Serialize;
 use std::time::Duration;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 /// Look at interlocks, reset them, or defeat them for a time

@@ -339,15 +339,15 @@ mod tests {
             assert!(matches!(parsed(&line), Ok(Some(_))), "{line}: {:?}", parsed(&line).err());
         }
         let client = |line: &str| match parsed(line).map(|arguments| arguments.map(|arguments| arguments.command)) {
-            Ok(Some(Command::Cluster(cluster::ClusterCommand::Init(client)))) => client,
+            Ok(Some(Command::Cluster(cluster::ClusterCommand::Rekey(client)))) => client,
             other => panic!("{line}: {other:?}"),
         };
-        let before = client(&format!("labkeeper {common} cluster init"));
+        let before = client(&format!("labkeeper {common} cluster rekey"));
         assert_eq!(before.endpoint, ["a:1", "b:1"]);
         assert_eq!((before.timeout.as_secs(), before.actor().as_str(), before.json), (7, "ann", true));
-        assert_eq!(client("labkeeper cluster --endpoint a:1 init").endpoint, ["a:1"]);
-        assert_eq!(client("labkeeper --endpoint a:1 cluster init --endpoint b:1").endpoint, ["b:1"]);
-        assert_eq!(client("labkeeper cluster init").timeout.as_secs(), 5);
+        assert_eq!(client("labkeeper cluster --endpoint a:1 rekey").endpoint, ["a:1"]);
+        assert_eq!(client("labkeeper --endpoint a:1 cluster rekey --endpoint b:1").endpoint, ["b:1"]);
+        assert_eq!(client("labkeeper cluster rekey").timeout.as_secs(), 5);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `labkeeper notify`: who is told about alarms, whether it worked, and trying it.
 
-use super::client::{Client, ClientArgs, Repeat};
+use super::client::{Channel, Client, ClientArgs, Repeat};
 use super::error::CliError;
 use super::output::{Form, Output, row};
 use super::value;
@@ -12,7 +12,6 @@ use serde::Serialize;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Response;
-use tonic::transport::Channel;
 
 /// How long a test is watched: the first attempt takes 30 s at most.
 const WATCH_MAX: Duration = Duration::from_secs(35);

@@ -9,7 +9,7 @@
 //!
 //! Knows nothing of what the command is: whoever sends it says how.
 
-use super::client::{Client, Repeat};
+use super::client::{Channel, Client, Repeat};
 use super::error::{CliError, ErrorJson};
 use super::failure::{Failure, Kind};
 use super::output::{Form, Output};
@@ -23,7 +23,6 @@ use serde::Serialize;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
-use tonic::transport::Channel;
 
 /// Longest wait that a node grants in one request; a longer one is several requests.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -56,6 +56,14 @@ pub(super) fn name(value: &DeValue<'_>) -> Result<Name, Wrong> {
     Name::new(text).map_err(|why| Wrong::new(format!("{text:?}: {why}"), "choose a name like \"chiller-1\""))
 }
 
+/// `{ secret = "pager" }`. What stands there instead may be the secret itself, and is not repeated.
+pub(super) fn secret(value: &DeValue<'_>) -> Result<Name, Wrong> {
+    let named = value.as_table().filter(|table| table.len() == 1).and_then(|table| table.get("secret"));
+    named.and_then(|named| name(named.get_ref()).ok()).ok_or_else(|| {
+        Wrong::new("names no secret", "give it to `labkeeper secret set NAME`, and write { secret = \"NAME\" } with a name like \"pager\"")
+    })
+}
+
 /// A real number; an integer counts as one.
 pub(super) fn number(value: &DeValue<'_>) -> Result<f64, Wrong> {
     let parsed = match value {

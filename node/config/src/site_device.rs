@@ -150,7 +150,11 @@ fn texts(table: &Table<'_>, key: &'static str, pair: Pair) -> Option<(String, St
 }
 
 fn login(table: &Table<'_>) -> Login {
-    Login { user: table.get("user", kinds::text), tls: table.get("tls", kinds::flag).unwrap_or_default() }
+    Login {
+        user: table.get("user", kinds::text),
+        password: table.get("password", kinds::secret),
+        tls: table.get("tls", kinds::flag).unwrap_or_default(),
+    }
 }
 
 /// `[publish.NAME]`: a broker that is entered as those of devices are.

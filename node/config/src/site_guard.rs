@@ -23,7 +23,7 @@ use super::kinds::{self, Wrong};
 use super::site_alarm::tag;
 use super::source::Table;
 use labkeeper_model::Name;
-use labkeeper_model::site::{ConditionSpec, InterlockSpec, MailSpec, Priority, RouteSpec, SinkSpec, Stage};
+use labkeeper_model::site::{ConditionSpec, InterlockSpec, MailSpec, Priority, RouteSpec, SinkSpec, Stage, Webhook};
 use toml::de::DeValue;
 
 /// Reads one group.
@@ -56,7 +56,7 @@ pub(super) fn interlock(table: Table<'_>) -> Option<InterlockSpec> {
 /// Reads one way to tell somebody.
 pub(super) fn route(table: Table<'_>) -> RouteSpec {
     let route = RouteSpec {
-        webhook: table.get("webhook", kinds::text),
+        webhook: table.get("webhook", webhook),
         email: table.get("email", kinds::list(kinds::text)).unwrap_or_default(),
         min_priority: table.get("min_priority", kinds::word(&Priority::ALL)).unwrap_or_default(),
         segments: table.get("segments", kinds::list(kinds::name)).unwrap_or_default(),
@@ -74,9 +74,9 @@ pub(super) fn mail(table: Table<'_>) -> Option<MailSpec> {
     let server = table.need("server", "\"mail.example.org:587\"", kinds::text);
     let from = table.need("from", "\"lab@example.org\"", kinds::text);
     let tls = table.get("tls", kinds::flag).unwrap_or(true);
-    let user = table.get("user", kinds::text);
+    let (user, password) = (table.get("user", kinds::text), table.get("password", kinds::secret));
     table.finish();
-    Some(MailSpec { server: server?, from: from?, tls, user })
+    Some(MailSpec { server: server?, from: from?, tls, user, password })
 }
 
 /// Reads where the history goes.
@@ -84,8 +84,13 @@ pub(super) fn sink(table: Table<'_>) -> Option<SinkSpec> {
     let text = |key| table.get(key, kinds::text).unwrap_or_default();
     let (postgres, nats, stream, subject) = (text("postgres"), text("nats"), text("stream"), text("subject"));
     let tags = table.get("tags", kinds::list(kinds::text)).unwrap_or_default();
+    let password = table.get("password", kinds::secret);
     table.finish();
-    Some(SinkSpec { postgres, nats, stream, subject, tags })
+    Some(SinkSpec { postgres, nats, stream, subject, tags, password })
+}
+
+fn webhook(value: &DeValue<'_>) -> Result<Webhook, Wrong> {
+    if value.is_table() { kinds::secret(value).map(Webhook::Secret) } else { kinds::text(value).map(Webhook::Url) }
 }
 
 /// `"18:00-08:00"` as minutes since midnight.

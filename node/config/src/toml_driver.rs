@@ -3,6 +3,7 @@
 use super::site_device::WRITE;
 use super::site_source::WORD_ORDER;
 use super::site_toml::{set_duration, set_word};
+use super::toml_guard::set_secret;
 use labkeeper_model::site::{
     DeviceSpec, LineOptions, Login, ModbusOptions, PublishSpec, Question, RegisterSource, Source, Topic, ValueType,
 };
@@ -121,6 +122,7 @@ pub(super) fn publish(publish: &PublishSpec) -> Table {
 
 fn set_login(table: &mut Table, login: &Login) {
     set_texts(table, &[("user", &login.user)]);
+    set_secret(table, "password", login.password.as_ref());
     if login.tls {
         table["tls"] = value(true);
     }

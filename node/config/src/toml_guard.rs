@@ -2,8 +2,8 @@
 
 use super::site_toml::{set_duration, set_text};
 use labkeeper_model::Name;
-use labkeeper_model::site::{ConditionSpec, InterlockSpec, MailSpec, Priority, RouteSpec, SinkSpec};
-use toml_edit::{Array, Table, value};
+use labkeeper_model::site::{ConditionSpec, InterlockSpec, MailSpec, Priority, RouteSpec, SinkSpec, Webhook};
+use toml_edit::{Array, InlineTable, Table, value};
 
 fn list(texts: impl Iterator<Item = String>) -> Array {
     texts.collect()
@@ -37,8 +37,10 @@ pub(super) fn interlock(interlock: &InterlockSpec) -> Table {
 
 pub(super) fn route(route: &RouteSpec) -> Table {
     let mut table = Table::new();
-    if let Some(webhook) = &route.webhook {
-        table["webhook"] = value(webhook);
+    match &route.webhook {
+        Some(Webhook::Url(url)) => table["webhook"] = value(url),
+        Some(Webhook::Secret(name)) => set_secret(&mut table, "webhook", Some(name)),
+        None => {}
     }
     if !route.email.is_empty() {
         table["email"] = value(list(route.email.iter().cloned()));
@@ -70,6 +72,7 @@ pub(super) fn mail(mail: &MailSpec) -> Table {
     if let Some(user) = &mail.user {
         table["user"] = value(user);
     }
+    set_secret(&mut table, "password", mail.password.as_ref());
     table
 }
 
@@ -80,10 +83,17 @@ pub(super) fn sink(sink: &SinkSpec) -> Table {
             table[key] = value(text);
         }
     }
+    set_secret(&mut table, "password", sink.password.as_ref());
     if !sink.tags.is_empty() {
         table["tags"] = value(list(sink.tags.iter().cloned()));
     }
     table
+}
+
+pub(super) fn set_secret(table: &mut Table, key: &str, name: Option<&Name>) {
+    if let Some(name) = name {
+        table[key] = value(InlineTable::from_iter([("secret", name.as_str())]));
+    }
 }
 
 pub(super) fn set_priority(table: &mut Table, key: &str, priority: Priority) {

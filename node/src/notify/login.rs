@@ -1,4 +1,4 @@
-//! The login at the mail server. The site declares who; the password is in a file of this machine, and in no log, no state, no answer and no
+//! The login at the mail server. The site declares who; the password is a sealed secret or in a file of this machine, and in no log, no answer and no
 //! `Debug`.
 //!
 //! The file is read anew for every mail, so that a password is changed without a restart. It knows nothing of SMTP but how a password is
@@ -34,7 +34,7 @@ impl Login {
         Ok(Self::new(user, password))
     }
 
-    fn new(user: &str, password: String) -> Self {
+    pub(super) fn new(user: &str, password: String) -> Self {
         let credentials = Credentials::new(user.to_owned(), password.clone());
         let sent = |mechanism, challenge: Option<&str>| {
             let command = Auth::new(mechanism, credentials.clone(), challenge.map(str::to_owned)).ok()?.to_string();

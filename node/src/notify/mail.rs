@@ -48,7 +48,10 @@ pub(super) async fn send(
     let email = email(&mail.from, to, message)?;
     let login = match &mail.user {
         Some(_) if !mail.tls => return Err("tls is false, and nobody logs in over a connection that is not encrypted".to_owned()),
-        Some(user) => Some(Login::read(user, context.mail_password_file.as_deref(), &context.name).await?),
+        Some(user) => Some(match &mail.password {
+            Some(name) => Login::new(user, crate::secret::unsealed(&context.cluster, name)?),
+            None => Login::read(user, context.mail_password_file.as_deref(), &context.name).await?,
+        }),
         None => None,
     };
     receivers.begin(fingerprint(mail, login.as_ref()));
@@ -193,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_server_is_a_host_and_a_port() {
-        let mail = |server: &str| MailSpec { server: server.into(), from: "lab@lab.org".into(), tls: true, user: None };
+        let mail = |server: &str| MailSpec { server: server.into(), from: "lab@lab.org".into(), tls: true, user: None, password: None };
         assert_eq!(server(&mail("mail.lab:25")), Ok(("mail.lab", 25)));
         assert_eq!(server(&mail("[::1]:465")), Ok(("::1", 465)));
         assert!(server(&mail("mail.lab")).is_err() && server(&mail("mail.lab:smtp")).is_err());

@@ -19,7 +19,7 @@ use desk::Desk;
 use labkeeper_host::clock;
 use labkeeper_machine::notices::Pending;
 use labkeeper_machine::{Command, Level, Machine, NoticeCommand};
-use labkeeper_model::site::{MailSpec, RouteSpec};
+use labkeeper_model::site::{MailSpec, RouteSpec, Webhook};
 use labkeeper_model::{Name, Timestamp};
 use labkeeper_raft::{Cluster, Role};
 use labkeeper_supervision::{ChildError, Context};
@@ -80,14 +80,18 @@ impl Office {
     }
 
     async fn post(&self, route: &Name, ways: &RouteSpec, messages: Vec<Message>) -> Result<(), String> {
-        let (Some(url), Some(message)) = (&ways.webhook, Message::about(messages)) else { return Ok(()) };
+        let (Some(webhook), Some(message)) = (&ways.webhook, Message::about(messages)) else { return Ok(()) };
         let lane = {
             let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(lanes.entry(route.clone()).or_insert_with(|| Arc::new(Semaphore::new(LANE_MAX))))
         };
         // Nobody closes a lane.
         let _turn = lane.acquire().await;
-        self.webhooks.post(url, &message.key, message.json(ways.template.as_deref())?).await
+        let url = match webhook {
+            Webhook::Url(url) => url.clone(),
+            Webhook::Secret(name) => crate::secret::unsealed(&self.context.cluster, name)?,
+        };
+        self.webhooks.post(&url, &message.key, message.json(ways.template.as_deref())?).await
     }
 
     async fn mail(&self, server: &MailSpec, to: &[String], messages: Vec<Message>, mut receivers: Receivers) -> Mailed {

@@ -60,6 +60,7 @@ struct Sink {
     name: Name,
     spec: SinkSpec,
     site: String,
+    cluster: Cluster,
     recorder: Arc<Recorder>,
     told: Sinks,
     passwords: Passwords,
@@ -137,9 +138,9 @@ pub async fn run(context: SinksContext, actor: Context) -> Result<(), ChildError
             if running.contains_key(&name) {
                 continue;
             }
-            let SinksContext { recorder, told, passwords, .. } = context.clone();
+            let SinksContext { cluster, recorder, told, passwords } = context.clone();
             let site = labkeeper_model::CommandId(identity.site_id).to_string();
-            let sink = Sink { name: name.clone(), spec: spec.clone(), site, recorder, told, passwords };
+            let sink = Sink { name: name.clone(), spec: spec.clone(), site, cluster, recorder, told, passwords };
             running.insert(name, (spec, AbortOnDropHandle::new(tokio::spawn(sink.run()))));
         }
     }

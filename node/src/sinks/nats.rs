@@ -94,8 +94,12 @@ async fn connect(sink: &Sink) -> Result<async_nats::Client, String> {
         .request_timeout(Some(SILENCE_MAX))
         .ping_interval(SILENCE_MAX)
         .max_reconnects(servers.len());
-    if let Some(file) = &sink.passwords.nats {
-        let password = secret::aside(file, secret::password).await.map_err(|why| format!("node.nats_password_file: {why}"))?;
+    let password = match (&sink.spec.password, &sink.passwords.nats) {
+        (Some(name), _) => Some(secret::unsealed(&sink.cluster, name)?),
+        (None, Some(file)) => Some(secret::aside(file, secret::password).await.map_err(|why| format!("node.nats_password_file: {why}"))?),
+        (None, None) => None,
+    };
+    if let Some(password) = password {
         options = match servers.iter().find_map(ServerAddr::username) {
             Some(user) => options.user_and_password(user.to_owned(), password),
             None => options.token(password),
@@ -103,7 +107,7 @@ async fn connect(sink: &Sink) -> Result<async_nats::Client, String> {
     }
     options.connect(servers).await.map_err(|error| match error.kind() {
         ConnectErrorKind::AuthorizationViolation => {
-            "the server refuses the login; its password is to be in the file that node.nats_password_file names, on every node".to_owned()
+            "the server refuses the login; check its secret, or the file that node.nats_password_file names, on every node".to_owned()
         }
         _ => in_words(error),
     })

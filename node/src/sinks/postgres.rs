@@ -65,7 +65,9 @@ const PUT_POSITION: &str = "
 pub(super) async fn run(sink: &Sink) -> Result<(), String> {
     let mut config: Config = sink.spec.postgres.parse().map_err(in_words)?;
     config.connect_timeout(CONNECT_MAX).tcp_user_timeout(SILENCE_MAX).keepalives_idle(SILENCE_MAX).application_name("labkeeper");
-    if let Some(password) = password(&config, sink.passwords.postgres.as_deref()).await? {
+    if let Some(name) = &sink.spec.password {
+        config.password(secret::unsealed(&sink.cluster, name)?);
+    } else if let Some(password) = password(&config, sink.passwords.postgres.as_deref()).await? {
         config.password(password);
     }
     let (mut client, connection) =

@@ -2,7 +2,7 @@
 //!
 //! What has its default is left out, so that a plain Modbus device has the bytes that it has at the first level.
 
-use super::site::{millis, text_or_none};
+use super::site::{millis, name_opt, text_or_none};
 use super::{ConvertError, unknown_number};
 use crate::v1;
 use labkeeper_model::site::{
@@ -135,27 +135,34 @@ impl From<v1::LineOptions> for LineOptions {
 
 impl From<&MqttOptions> for v1::MqttOptions {
     fn from(options: &MqttOptions) -> Self {
-        let MqttOptions { login: Login { user, tls }, online } = options.clone();
-        Self { user, tls, online: online.map(|Online { topic, is }| v1::MqttOnline { topic, is }) }
+        let MqttOptions { login: Login { user, password, tls }, online } = options.clone();
+        Self {
+            user,
+            password_secret: text_or_none(password.as_ref()),
+            tls,
+            online: online.map(|Online { topic, is }| v1::MqttOnline { topic, is }),
+        }
     }
 }
 
-impl From<v1::MqttOptions> for MqttOptions {
-    fn from(v1::MqttOptions { user, tls, online }: v1::MqttOptions) -> Self {
-        Self { login: Login { user, tls }, online: online.map(|v1::MqttOnline { topic, is }| Online { topic, is }) }
+impl TryFrom<v1::MqttOptions> for MqttOptions {
+    type Error = ConvertError;
+    fn try_from(v1::MqttOptions { user, password_secret, tls, online }: v1::MqttOptions) -> Result<Self, ConvertError> {
+        let login = Login { user, password: name_opt("password_secret", &password_secret)?, tls };
+        Ok(Self { login, online: online.map(|v1::MqttOnline { topic, is }| Online { topic, is }) })
     }
 }
 
 impl From<&PublishSpec> for v1::Publish {
     fn from(publish: &PublishSpec) -> Self {
-        let PublishSpec { mqtt, prefix, tags, login: Login { user, tls } } = publish.clone();
-        Self { mqtt, prefix, tags, user, tls }
+        let PublishSpec { mqtt, prefix, tags, login: Login { user, password, tls } } = publish.clone();
+        Self { mqtt, prefix, tags, user, password_secret: text_or_none(password.as_ref()), tls }
     }
 }
 
 impl TryFrom<v1::Publish> for PublishSpec {
     type Error = ConvertError;
-    fn try_from(v1::Publish { mqtt, prefix, tags, user, tls }: v1::Publish) -> Result<Self, ConvertError> {
-        Ok(Self { mqtt, prefix, tags, login: Login { user, tls } })
+    fn try_from(v1::Publish { mqtt, prefix, tags, user, password_secret, tls }: v1::Publish) -> Result<Self, ConvertError> {
+        Ok(Self { mqtt, prefix, tags, login: Login { user, password: name_opt("password_secret", &password_secret)?, tls } })
     }
 }

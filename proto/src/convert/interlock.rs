@@ -1,11 +1,11 @@
 //! The declarations of groups, conditions, interlocks, and of who is told about alarms.
 
 use super::alarm::priority;
-use super::site::millis;
+use super::site::{millis, name_opt, text_or_none};
 use super::{ConvertError, name, tag_path};
 use crate::v1;
 use labkeeper_model::Name;
-use labkeeper_model::site::{ConditionSpec, InterlockSpec, MailSpec, RouteSpec, Stage};
+use labkeeper_model::site::{ConditionSpec, InterlockSpec, MailSpec, RouteSpec, Stage, Webhook};
 use std::time::Duration;
 
 pub(super) fn group_to_wire(devices: &[Name]) -> v1::Group {
@@ -61,8 +61,14 @@ impl TryFrom<v1::Interlock> for InterlockSpec {
 impl From<&RouteSpec> for v1::Route {
     fn from(route: &RouteSpec) -> Self {
         let hours = |(from, until): (u16, u16)| v1::Hours { from_min: from.into(), until_min: until.into() };
+        let (webhook, webhook_secret) = match &route.webhook {
+            Some(Webhook::Url(url)) => (url.clone(), String::new()),
+            Some(Webhook::Secret(name)) => (String::new(), name.to_string()),
+            None => Default::default(),
+        };
         Self {
-            webhook: route.webhook.clone().unwrap_or_default(),
+            webhook,
+            webhook_secret,
             email: route.email.clone(),
             min_priority: route.min_priority.as_str().to_owned(),
             segments: route.segments.iter().map(ToString::to_string).collect(),
@@ -78,8 +84,13 @@ impl TryFrom<v1::Route> for RouteSpec {
     type Error = ConvertError;
     fn try_from(route: v1::Route) -> Result<Self, ConvertError> {
         let minute = |minute: u32| u16::try_from(minute).map_err(|_| ConvertError::new("hours", format!("{minute} is no minute of a day")));
+        let webhook = match name_opt("webhook_secret", &route.webhook_secret)? {
+            secret if route.webhook.is_empty() => secret.map(Webhook::Secret),
+            None => Some(Webhook::Url(route.webhook)),
+            Some(_) => return Err(ConvertError::new("webhook_secret", "is there beside webhook")),
+        };
         Ok(Self {
-            webhook: (!route.webhook.is_empty()).then_some(route.webhook),
+            webhook,
             email: route.email,
             min_priority: priority("min_priority", &route.min_priority)?,
             segments: names("segments", &route.segments)?,
@@ -93,12 +104,14 @@ impl TryFrom<v1::Route> for RouteSpec {
 
 impl From<&MailSpec> for v1::Mail {
     fn from(mail: &MailSpec) -> Self {
-        Self { server: mail.server.clone(), from: mail.from.clone(), tls: mail.tls, user: mail.user.clone().unwrap_or_default() }
+        let MailSpec { server, from, tls, user, password } = mail.clone();
+        Self { server, from, tls, user: user.unwrap_or_default(), password_secret: text_or_none(password.as_ref()) }
     }
 }
 
-impl From<v1::Mail> for MailSpec {
-    fn from(mail: v1::Mail) -> Self {
-        Self { server: mail.server, from: mail.from, tls: mail.tls, user: (!mail.user.is_empty()).then_some(mail.user) }
+impl TryFrom<v1::Mail> for MailSpec {
+    type Error = ConvertError;
+    fn try_from(v1::Mail { server, from, tls, user, password_secret }: v1::Mail) -> Result<Self, ConvertError> {
+        Ok(Self { server, from, tls, user: (!user.is_empty()).then_some(user), password: name_opt("password_secret", &password_secret)? })
     }
 }

@@ -58,7 +58,7 @@ impl TryFrom<v1::Site> for SiteSpec {
             interlocks: named("interlocks", site.interlocks)?,
             classes: named("classes", site.classes)?,
             routes: named("routes", site.routes)?,
-            mail: site.mail.map(|mail| Box::new(mail.into())),
+            mail: site.mail.map(|mail| mail.try_into().map(Box::new)).transpose()?,
             sinks: named("sinks", site.sinks)?,
             publish: named("publish", site.publish)?,
         })
@@ -100,15 +100,15 @@ pub(super) fn named<W, M: TryFrom<W, Error = ConvertError>>(
 
 impl From<&SinkSpec> for v1::Sink {
     fn from(sink: &SinkSpec) -> Self {
-        let SinkSpec { postgres, nats, stream, subject, tags } = sink.clone();
-        Self { postgres, tags, nats, stream, subject }
+        let SinkSpec { postgres, nats, stream, subject, tags, password } = sink.clone();
+        Self { postgres, tags, nats, stream, subject, password_secret: text_or_none(password.as_ref()) }
     }
 }
 
 impl TryFrom<v1::Sink> for SinkSpec {
     type Error = ConvertError;
-    fn try_from(v1::Sink { postgres, tags, nats, stream, subject }: v1::Sink) -> Result<Self, ConvertError> {
-        Ok(Self { postgres, nats, stream, subject, tags })
+    fn try_from(v1::Sink { postgres, tags, nats, stream, subject, password_secret }: v1::Sink) -> Result<Self, ConvertError> {
+        Ok(Self { postgres, nats, stream, subject, tags, password: name_opt("password_secret", &password_secret)? })
     }
 }
 
@@ -189,7 +189,7 @@ impl TryFrom<v1::Device> for DeviceSpec {
             heartbeat: device.heartbeat.as_ref().map(heartbeat).transpose()?,
             modbus: ModbusOptions::try_from(device.modbus.unwrap_or_default()).map_err(|e| e.within("modbus"))?,
             line: device.line.map_or_else(|| driver.line_default(), Into::into),
-            mqtt: device.mqtt.unwrap_or_default().into(),
+            mqtt: device.mqtt.unwrap_or_default().try_into()?,
             quirks: device.quirks,
         })
     }

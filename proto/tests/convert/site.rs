@@ -119,12 +119,19 @@ fn sink() -> SinkSpec {
         nats: "nats://lab@mq".into(),
         stream: "HISTORY".into(),
         subject: "lab.history".into(),
+        password: Some(name_of("archive")),
         tags: vec!["cryo/**".into()],
     }
 }
 
 fn mail() -> MailSpec {
-    MailSpec { server: "mail:25".into(), from: "lab@example.org".into(), tls: true, user: Some("lab".into()) }
+    MailSpec {
+        server: "mail:25".into(),
+        from: "lab@example.org".into(),
+        tls: true,
+        user: Some("lab".into()),
+        password: Some(name_of("mail")),
+    }
 }
 
 fn interlock() -> InterlockSpec {

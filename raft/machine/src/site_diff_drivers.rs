@@ -1,6 +1,6 @@
 //! The difference between what two declarations say for drivers: the options of devices, the sources of tags, and brokers.
 
-use super::guards::list;
+use super::guards::{list, secret};
 use super::{Field, duration, or_none, quoted};
 use labkeeper_model::site::{DeviceSpec, Exchange, Invalid, PublishSpec, TagSpec, WordOrder};
 
@@ -45,6 +45,7 @@ pub(super) fn device(device: &DeviceSpec) -> Vec<Field> {
         ("line.start", list(&line.start.iter().map(|line| quoted(line)).collect::<Vec<_>>())),
         ("line.select", text(line.select.as_ref())),
         ("user", text(mqtt.login.user.as_ref())),
+        ("password", secret(mqtt.login.password.as_ref())),
         ("tls", mqtt.login.tls.to_string()),
         ("online", or_none(mqtt.online.as_ref().map(|online| format!("{} is {}", quoted(&online.topic), quoted(&online.is))))),
     ]
@@ -90,6 +91,7 @@ pub(super) fn publish(publish: &PublishSpec) -> Vec<Field> {
         ("prefix", quoted(&publish.prefix)),
         ("tags", list(&publish.tags)),
         ("user", text(publish.login.user.as_ref())),
+        ("password", secret(publish.login.password.as_ref())),
         ("tls", publish.login.tls.to_string()),
     ]
 }

@@ -2,10 +2,14 @@
 
 use super::{Field, duration, or_none, quoted};
 use labkeeper_model::Name;
-use labkeeper_model::site::{AlarmClass, ConditionSpec, InterlockSpec, MailSpec, RouteSpec, SinkSpec};
+use labkeeper_model::site::{AlarmClass, ConditionSpec, InterlockSpec, MailSpec, RouteSpec, SinkSpec, Webhook};
 
 pub(super) fn list<T: ToString>(things: &[T]) -> String {
     or_none((!things.is_empty()).then(|| things.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")))
+}
+
+pub(super) fn secret(name: Option<&Name>) -> String {
+    or_none(name.map(|name| format!("secret {name}")))
 }
 
 #[expect(clippy::ptr_arg, reason = "the declaration has vectors, and they are compared as such")]
@@ -41,8 +45,12 @@ pub(super) fn class(class: &AlarmClass) -> Vec<Field> {
 
 pub(super) fn route(route: &RouteSpec) -> Vec<Field> {
     let clock = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
+    let webhook = route.webhook.as_ref().map(|webhook| match webhook {
+        Webhook::Url(url) => quoted(url),
+        Webhook::Secret(name) => secret(Some(name)),
+    });
     vec![
-        ("webhook", or_none(route.webhook.as_deref().map(quoted))),
+        ("webhook", or_none(webhook)),
         ("email", list(&route.email)),
         ("min_priority", route.min_priority.as_str().to_owned()),
         ("segments", list(&route.segments)),
@@ -59,6 +67,7 @@ pub(super) fn mail(mail: &MailSpec) -> Vec<Field> {
         ("from", quoted(&mail.from)),
         ("tls", mail.tls.to_string()),
         ("user", or_none(mail.user.as_deref().map(quoted))),
+        ("password", secret(mail.password.as_ref())),
     ]
 }
 
@@ -69,6 +78,7 @@ pub(super) fn sink(sink: &SinkSpec) -> Vec<Field> {
         ("stream", quoted(&sink.stream)),
         ("subject", quoted(&sink.subject)),
         ("tags", list(&sink.tags)),
+        ("password", secret(sink.password.as_ref())),
     ]
 }
 

@@ -44,7 +44,7 @@ fn scope() -> String {
     format!("device/{DEVICE}")
 }
 
-fn service(node: &Client) -> ControlServiceClient<tonic::transport::Channel> {
+fn service(node: &Client) -> ControlServiceClient<crate::client::Channel> {
     ControlServiceClient::new(node.channel())
 }
 

@@ -9,14 +9,13 @@ mod json;
 mod show;
 mod watch;
 
-use super::client::{ANSWER_BYTES_MAX, Client, ClientArgs, PAGE, Repeat};
+use super::client::{ANSWER_BYTES_MAX, Channel, Client, ClientArgs, PAGE, Repeat};
 use super::error::CliError;
 use super::output::{Form, Output};
 use labkeeper_proto::convert::urgency;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::alarm_service_client::AlarmServiceClient;
 use tonic::Response;
-use tonic::transport::Channel;
 
 /// Look at alarms, and do something about them
 #[derive(Debug, clap::Args)]

@@ -6,7 +6,7 @@
 mod json;
 mod keep;
 
-use super::client::{Client, ClientArgs, Repeat, positive_duration};
+use super::client::{Channel, Client, ClientArgs, Repeat, positive_duration};
 use super::error::CliError;
 use super::identity::new_id;
 use super::output::{Form, Output, columns, row};
@@ -14,7 +14,6 @@ use json::{ControlJson, ListJson};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::control_service_client::ControlServiceClient;
 use std::time::Duration;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 /// How long control lasts that nobody renews, where `take` is not told: the longest that is allowed.

@@ -88,7 +88,10 @@ pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
             Ok(one) => ask(&one, &node.name, read).await,
             Err(error) => Err(error),
         };
-        nodes.push(NodeJson::new(node.name, told.ok()));
+        match told {
+            Err(error) if error.is_about_access() => return Err(error),
+            told => nodes.push(NodeJson::new(node.name, told.ok())),
+        }
     }
     if output.json {
         return output.json(&nodes, Form::Document);

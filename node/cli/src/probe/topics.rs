@@ -38,7 +38,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
         ));
     }
     let (filter, time) = (args.what.first().map_or("#", String::as_str), args.watch.unwrap_or(LISTEN_FOR));
-    let (login, access) = (Login { user: args.user.clone(), tls: args.address.is_encrypted }, access(args)?);
+    let (login, access) = (Login { user: args.user.clone(), password: None, tls: args.address.is_encrypted }, access(args)?);
     note(format!("listening to {filter} for {time:?}"));
     let mut topics: BTreeMap<String, Heard> = BTreeMap::new();
     let keep = |topic: &str, payload: &[u8], is_retained: bool| {

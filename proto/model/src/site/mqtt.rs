@@ -1,5 +1,7 @@
 //! Values that come from an MQTT broker, commands that go there, and brokers that are told every tag.
 
+use crate::Name;
+
 /// The messages of one tag. Topics have no wildcards; pointers into JSON are those of RFC 6901.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topic {
@@ -38,8 +40,10 @@ pub struct Online {
 /// How a broker is entered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Login {
-    /// Who logs in; nobody if `None`. The password is each node's own to know, and not declared.
+    /// Who logs in; nobody if `None`.
     pub user: Option<String>,
+    /// The secret that has the password; `None`: each node has it in a file.
+    pub password: Option<Name>,
     /// Whether the connection is encrypted.
     pub tls: bool,
 }

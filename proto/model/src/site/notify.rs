@@ -12,15 +12,32 @@ pub struct MailSpec {
     pub from: String,
     /// Whether the connection is encrypted (STARTTLS).
     pub tls: bool,
-    /// Who logs in there; nobody if `None`. The password is each node's own to know, and not declared.
+    /// Who logs in there; nobody if `None`.
     pub user: Option<String>,
+    /// The secret that has the password; `None`: each node has it in a file.
+    pub password: Option<Name>,
+}
+
+/// A URL that takes a JSON message by POST. Whoever knows it can post, too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Webhook {
+    /// Spelled out.
+    Url(String),
+    /// In the secret of this name.
+    Secret(Name),
+}
+
+impl From<&str> for Webhook {
+    fn from(url: &str) -> Self {
+        Self::Url(url.to_owned())
+    }
 }
 
 /// One way to tell somebody, and what about.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouteSpec {
-    /// A URL that takes a JSON message by POST.
-    pub webhook: Option<String>,
+    /// Where programs are told.
+    pub webhook: Option<Webhook>,
     /// Addresses that get an e-mail.
     pub email: Vec<String>,
     /// The least urgent priority that is told.

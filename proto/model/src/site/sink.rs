@@ -1,9 +1,11 @@
 //! The declaration of where the history goes besides.
 
+use crate::Name;
+
 /// A database, or a stream of messages, that gets what is recorded. It names one of the two.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SinkSpec {
-    /// `postgresql://user@host:port/database`; empty for none. The password is each node's own to know, and not declared.
+    /// `postgresql://user@host:port/database`; empty for none. Without a password.
     pub postgres: String,
     /// `nats://user@host:port`, or several with commas between them, which are servers of one cluster; empty for none. The same holds for it.
     pub nats: String,
@@ -13,6 +15,8 @@ pub struct SinkSpec {
     pub subject: String,
     /// Globs over `segment/device/tag` whose samples go there; all if empty.
     pub tags: Vec<String>,
+    /// The secret that has the password; `None`: each node has it in a file.
+    pub password: Option<Name>,
 }
 
 impl SinkSpec {

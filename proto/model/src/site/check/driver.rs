@@ -134,6 +134,7 @@ fn check_connection(found: &mut Findings, device: &DeviceSpec, (name, other): (&
     for (key, differs) in [
         ("driver", other.driver != device.driver),
         ("user", other.mqtt.login.user != device.mqtt.login.user),
+        ("password", other.mqtt.login.password != device.mqtt.login.password),
         ("tls", other.mqtt.login.tls != device.mqtt.login.tls),
     ] {
         if differs {

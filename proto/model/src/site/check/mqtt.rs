@@ -108,6 +108,9 @@ fn check_topic(found: &mut Findings, key: &str, topic: &str) {
 }
 
 fn check_login(found: &mut Findings, login: &Login) {
+    if login.password.is_some() && login.user.is_none() {
+        found.error(&["password"], "is there without a user".into(), "add user, or leave the key out");
+    }
     found.text("user", "", login.user.as_deref().unwrap_or_default());
     if login.user.as_ref().is_some_and(|user| user.is_empty() || user.contains(char::is_control)) {
         found.error(&["user"], "is no name".into(), "name who logs in, or leave the key out");

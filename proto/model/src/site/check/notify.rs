@@ -1,7 +1,8 @@
 //! What is wrong with how people are told about alarms. Whether a server answers is seen only when something is sent.
 
 use super::{Findings, is_host_port};
-use crate::site::{MailSpec, RouteSpec, SiteSpec, Template};
+use crate::site::secret::VEIL;
+use crate::site::{MailSpec, RouteSpec, SiteSpec, Template, Webhook};
 
 /// Minutes of a day.
 const DAY: u16 = 24 * 60;
@@ -25,6 +26,9 @@ fn check_mail(found: &mut Findings, mail: &MailSpec) {
     if !is_address(&mail.from) {
         found.error(&["from"], format!("{:?} is no address", mail.from), "write it like \"lab@example.org\"");
     }
+    if mail.password.is_some() && mail.user.is_none() {
+        found.error(&["password"], "is there without a user".into(), "add user, or leave the key out");
+    }
     if let Some(user) = &mail.user {
         found.text("user", "", user);
         if user.is_empty() || user.contains(char::is_control) {
@@ -40,9 +44,11 @@ fn check_route(found: &mut Findings, site: &SiteSpec, route: &RouteSpec) {
     if route.webhook.is_none() && route.email.is_empty() {
         found.error(&["webhook"], "is missing, and so is email".into(), "say who is told");
     }
-    if let Some(url) = &route.webhook {
+    if let Some(Webhook::Url(url)) = &route.webhook {
         found.text("webhook", "", url);
-        if !is_url(url) {
+        if url.ends_with(VEIL) {
+            found.error(&["webhook"], "is cut short, as it is shown to those who may not configure".into(), "write the whole URL");
+        } else if !is_url(url) {
             found.error(&["webhook"], format!("{url:?} is no URL"), "write it like \"https://pager.example.org/lab\"");
         }
     }

@@ -4,7 +4,7 @@ use crate::site::{MailSpec, RouteSpec};
 const NOTHING: [&str; 0] = [];
 
 fn mail(server: &str, from: &str) -> MailSpec {
-    MailSpec { server: server.into(), from: from.into(), tls: true, user: None }
+    MailSpec { server: server.into(), from: from.into(), tls: true, user: None, password: None }
 }
 
 fn wrong(route: RouteSpec, mail: Option<MailSpec>) -> Vec<String> {

@@ -9,14 +9,14 @@ const POSTGRES: Kind = Kind {
     schemes: ["postgresql://", "postgres://"],
     what: "no database",
     example: "write it like \"postgresql://lab@db.example.org/history\"",
-    password: "write it into the file that postgres_password_file of each node.toml names",
+    password: "add password = { secret = \"NAME\" }, or write it into the file that postgres_password_file of each node.toml names",
 };
 const NATS: Kind = Kind {
     key: "nats",
     schemes: ["nats://", "tls://"],
     what: "no NATS server",
     example: "write it like \"nats://lab@nats.example.org\"",
-    password: "write it into the file that nats_password_file of each node.toml names",
+    password: "add password = { secret = \"NAME\" }, or write it into the file that nats_password_file of each node.toml names",
 };
 
 /// How a kind of server is named.

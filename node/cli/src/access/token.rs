@@ -1,0 +1,175 @@
+//! `labkeeper token`: what programs prove their names with, and the sessions of people.
+
+use super::{ask, ask_once, done, grant, name, time};
+use crate::client::{Client, ClientArgs, positive_duration};
+use crate::error::CliError;
+use crate::identity::new_id;
+use crate::output::{Output, columns, note, row};
+use labkeeper_model::ErrorCode;
+use labkeeper_model::access::CredentialId;
+use labkeeper_proto::v1;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// List, create and revoke tokens for programs
+#[derive(Debug, clap::Args)]
+pub(crate) struct TokenArgs {
+    #[command(subcommand)]
+    command: Option<TokenCommand>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum TokenCommand {
+    /// List your tokens and sessions; everybody's, for an admin
+    Ls,
+    /// Create one and print it, this once
+    Create(CreateArgs),
+    /// End a token or a session, or all of a person's
+    Revoke(RevokeArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct CreateArgs {
+    /// What it is for
+    #[arg(value_parser = name)]
+    label: String,
+    /// Roles or rights, like viewer or operator@device/magnet [default: all that its person may]
+    #[arg(value_name = "GRANT", value_parser = grant)]
+    grants: Vec<String>,
+    /// Whose it is [default: yours]
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Make it the site's own, so that it outlasts whoever leaves
+    #[arg(long, conflicts_with = "user", requires = "grants")]
+    site: bool,
+    /// How long it lasts, a year at most
+    #[arg(long = "for", value_name = "DURATION", default_value = "90d", value_parser = positive_duration)]
+    lasts: Duration,
+    /// Why
+    #[arg(long, default_value = "")]
+    reason: String,
+}
+
+#[derive(Debug, clap::Args)]
+struct RevokeArgs {
+    /// Its id or label, as `token ls` shows them
+    #[arg(required_unless_present = "user", conflicts_with = "user")]
+    which: Option<String>,
+    /// All tokens and sessions of this person
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Why
+    #[arg(long, default_value = "")]
+    reason: String,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The site refuses, or no node answers.
+pub(crate) async fn run(args: TokenArgs) -> Result<(), CliError> {
+    let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
+    match args.command.unwrap_or(TokenCommand::Ls) {
+        TokenCommand::Ls => {
+            let tokens = fetch(&client).await?;
+            let heads = row(["ID", "LABEL", "USER", "GRANTS", "USED", "ENDS", ""]);
+            let rows: Vec<_> = std::iter::once(heads).chain(tokens.iter().map(cells)).collect();
+            done(output, &json!({ "tokens": tokens.iter().map(in_json).collect::<Vec<_>>() }), columns(&rows).join("\n"))
+        }
+        TokenCommand::Create(args) => create(&client, output, args).await,
+        TokenCommand::Revoke(args) => revoke(&client, output, args).await,
+    }
+}
+
+async fn fetch(client: &Client) -> Result<Vec<v1::TokenStatus>, CliError> {
+    Ok(ask(client, async |mut node| node.list_tokens(v1::ListTokensRequest {}).await).await?.tokens)
+}
+
+/// Standard output has the token alone, so that it can go into a file.
+async fn create(client: &Client, output: Output, args: CreateArgs) -> Result<(), CliError> {
+    let CreateArgs { label, grants, user, site, lasts, reason } = args;
+    let valid_ms = u64::try_from(lasts.as_millis().max(1)).unwrap_or(u64::MAX);
+    let request = v1::CreateTokenRequest { label, person: user.unwrap_or_default(), of_site: site, grants, valid_ms, reason };
+    let created = ask_once(client, async |mut node| node.create_token(request.clone()).await).await?;
+    let status = created.status.unwrap_or_default();
+    if !output.json {
+        note(format!("token {} ends {}; it is shown only this once", status.token_id, time(status.ends_unix_ms).unwrap_or_default()));
+    }
+    let mut json = in_json(&status);
+    json["token"] = created.token.as_str().into();
+    done(output, &json, created.token)
+}
+
+async fn revoke(client: &Client, output: Output, RevokeArgs { which, user, reason }: RevokeArgs) -> Result<(), CliError> {
+    let id = match which {
+        Some(which) if CredentialId::parse(&which).is_none() => Some(labelled(&fetch(client).await?, &which)?),
+        id => id,
+    };
+    let (token_id, person) = (id.clone().unwrap_or_default(), user.clone().unwrap_or_default());
+    let words =
+        if id.is_some() { format!("token {token_id} has ended") } else { format!("all sessions and tokens of {person} have ended") };
+    let request = v1::RevokeTokenRequest { token_id, person, reason, id: new_id() };
+    ask(client, async |mut node| node.revoke_token(request.clone()).await).await?;
+    done(output, &json!({ "id": id, "user": user, "revoked": true }), words)
+}
+
+/// The id of the one token with this label. The label is not repeated: somebody may have given the token itself.
+fn labelled(tokens: &[v1::TokenStatus], label: &str) -> Result<String, CliError> {
+    let ids: Vec<&str> = tokens.iter().filter(|token| !token.session && token.label == label).map(|token| &*token.token_id).collect();
+    match ids[..] {
+        [id] => Ok(id.to_owned()),
+        [] => Err(CliError::failed_with(ErrorCode::UnknownToken, "no token has this id or label", "see `labkeeper token ls`")),
+        _ => {
+            Err(CliError::usage(ErrorCode::BadRequest, format!("several tokens have this label: {}", ids.join(", ")), "name one by its id"))
+        }
+    }
+}
+
+fn cells(token: &v1::TokenStatus) -> Vec<String> {
+    let or = |text: &str, otherwise: &str| if text.is_empty() { otherwise } else { text }.to_owned();
+    let when = |unix_ms| time(unix_ms).unwrap_or_else(|| "-".to_owned());
+    row([
+        &token.token_id,
+        &or(&token.label, "(session)"),
+        &or(&token.person, "(site)"),
+        &or(&token.grants.join(" "), "(the user's)"),
+        &when(token.used_unix_ms),
+        &when(token.ends_unix_ms),
+        if token.exposed { "! was sent in clear: revoke it" } else { "" },
+    ])
+}
+
+fn in_json(token: &v1::TokenStatus) -> Value {
+    json!({
+        "id": token.token_id, "label": token.label, "session": token.session, "user": token.person, "grants": token.grants,
+        "created": time(token.created_unix_ms), "used": time(token.used_unix_ms), "ends": time(token.ends_unix_ms), "exposed": token.exposed,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn token(id: &str, label: &str) -> v1::TokenStatus {
+        v1::TokenStatus { token_id: id.into(), label: label.into(), ends_unix_ms: 1_772_366_400_123, ..Default::default() }
+    }
+
+    #[test]
+    fn a_label_stands_for_a_token_only_if_no_other_has_it() {
+        let tokens = [token("1", "scan"), token("2", "grafana"), token("3", "scan")];
+        assert_eq!(labelled(&tokens, "grafana"), Ok("2".into()));
+        assert!(labelled(&tokens, "scan").is_err_and(|error| error.to_string().contains("1, 3")));
+        assert!(labelled(&tokens, "lk_pat_x").is_err_and(|error| !error.to_string().contains("lk_pat_x")));
+    }
+
+    #[test]
+    fn the_keys_of_a_token_are_a_promise() {
+        let promised = json!({
+            "id": "1", "label": "scan", "session": false, "user": "", "grants": [], "created": null, "used": null,
+            "ends": "2026-03-01T12:00:00Z", "exposed": false,
+        });
+        assert_eq!(in_json(&token("1", "scan")), promised);
+    }
+}

@@ -1,0 +1,191 @@
+//! `credentials.toml`: the sites that this user trusts, and the token for each. Other clients read it too, so its keys are a promise.
+//!
+//! ```toml
+//! [[site]]
+//! id = "0199c2f4-..."
+//! endpoints = ["cryo-a:7600"]
+//! ca = "-----BEGIN CERTIFICATE-----..."
+//! user = "ann"
+//! token = "lk_s_..."
+//! ```
+
+use crate::error::CliError;
+use labkeeper_keys::Ca;
+use labkeeper_model::ErrorCode;
+use serde::{Deserialize, Serialize};
+use std::fmt::Display;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+/// One site. Without `Debug`, which would show the token.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(super) struct Site {
+    pub(super) id: String,
+    /// Where it was met. Its other nodes are known by their certificates.
+    #[serde(default)]
+    pub(super) endpoints: Vec<String>,
+    /// The certificate of its authority, in PEM.
+    pub(super) ca: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) user: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) token: String,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Content {
+    #[serde(default)]
+    site: Vec<Site>,
+}
+
+/// A variable of the environment, unless it is empty.
+pub(super) fn variable(name: &str) -> Option<std::ffi::OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
+}
+
+fn path() -> Option<PathBuf> {
+    let config = || variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".config")));
+    variable("LABKEEPER_CREDENTIALS").map(PathBuf::from).or_else(|| Some(config()?.join("labkeeper/credentials.toml")))
+}
+
+/// The sites in this user's file; none if there is none.
+///
+/// # Errors
+/// The file is damaged, or open to others.
+pub(super) fn sites() -> Result<Vec<Site>, CliError> {
+    path().map_or(Ok(Vec::new()), |path| read(&path))
+}
+
+/// Keeps a site in place of what was known of it, and says in which file.
+///
+/// # Errors
+/// As [`change`].
+pub(super) fn remember(site: Site) -> Result<PathBuf, CliError> {
+    change(|sites| put(sites, site))
+}
+
+/// Tries the file, before a token is made that would have no other place.
+///
+/// # Errors
+/// As [`change`].
+pub(super) fn writable() -> Result<(), CliError> {
+    change(|_| ()).map(drop)
+}
+
+/// Rewrites the file as a whole or not at all, and says which it is.
+///
+/// # Errors
+/// It cannot be read or written.
+pub(super) fn change(edit: impl FnOnce(&mut Vec<Site>)) -> Result<PathBuf, CliError> {
+    let path = path().ok_or_else(|| unusable("credentials.toml", "this user has no home", "name a file in LABKEEPER_CREDENTIALS"))?;
+    change_at(&path, edit).map(|()| path)
+}
+
+/// An address belongs to the site that was met there last.
+fn put(sites: &mut Vec<Site>, mut site: Site) {
+    site.endpoints.retain(|endpoint| !crate::connection::is_socket(endpoint));
+    for known in sites.iter_mut() {
+        known.endpoints.retain(|endpoint| !site.endpoints.contains(endpoint));
+    }
+    let before: Vec<Site> = sites.extract_if(.., |known| known.id == site.id).collect();
+    site.endpoints.extend(before.into_iter().flat_map(|known| known.endpoints));
+    sites.push(site);
+}
+
+fn read(path: &Path) -> Result<Vec<Site>, CliError> {
+    const AFRESH: &str = "mend it, or remove it and run `labkeeper login`";
+    let file = path.display();
+    // Also a home that this user may not enter, as after `su`: whoever needs no credentials is not stopped by that.
+    let Ok(metadata) = fs::metadata(path) else { return Ok(Vec::new()) };
+    let mode = metadata.permissions().mode() & 0o777;
+    if !metadata.is_file() {
+        return Err(unusable(file, "is no file", "name a file in LABKEEPER_CREDENTIALS"));
+    }
+    if mode & 0o077 != 0 {
+        return Err(unusable(file, format!("is open to others (mode {mode:03o})"), "chmod 600 it, and revoke what they may have read"));
+    }
+    let text = fs::read_to_string(path).map_err(|error| unusable(&file, error, AFRESH))?;
+    // The parser's own words would quote the line, which may be the token's.
+    let content: Content = toml::from_str(&text).map_err(|error| {
+        let line = text.bytes().take(error.span().map_or(0, |span| span.start)).filter(|byte| *byte == b'\n').count() + 1;
+        unusable(format!("{file}:{line}"), "is no [[site]] with id and ca", AFRESH)
+    })?;
+    match content.site.iter().find(|site| Ca::from_pem(&site.ca).is_err()) {
+        Some(site) => Err(unusable(file, format!("the ca of site {} is no certificate", site.id), AFRESH)),
+        None => Ok(content.site),
+    }
+}
+
+fn change_at(path: &Path, edit: impl FnOnce(&mut Vec<Site>)) -> Result<(), CliError> {
+    let unwritable = |error: io::Error| unusable(path.display(), error, "check its directory, or name another in LABKEEPER_CREDENTIALS");
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(unwritable)?;
+    let folder = File::open(folder).map_err(unwritable)?;
+    // Two logins at once take turns. A home on NFS locks no directory: there the later one wins.
+    let _ = folder.lock();
+    let mut site = read(path)?;
+    edit(&mut site);
+    replace(path, &Content { site }).map_err(unwritable)
+}
+
+fn replace(path: &Path, content: &Content) -> io::Result<()> {
+    let text = toml::to_string(content).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+    let draft = path.with_extension(format!("{:08x}", rand::random::<u32>()));
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
+    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&draft, path));
+    written.inspect_err(|_| drop(fs::remove_file(&draft)))
+}
+
+/// A file or variable with credentials is of no use.
+pub(super) fn unusable(place: impl Display, what: impl Display, remedy: &str) -> CliError {
+    CliError::usage(ErrorCode::ConfigUnreadable, format!("{place}: {what}"), remedy)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// With an authority of its own.
+    pub(crate) fn site(id: &str, endpoints: &[&str]) -> Site {
+        let ca = rcgen::generate_simple_self_signed([id.to_owned()]).expect("a certificate").cert.pem();
+        let endpoints = endpoints.iter().map(ToString::to_string).collect();
+        Site { id: id.into(), endpoints, ca, user: "ann".into(), token: format!("lk_s_{id}") }
+    }
+
+    #[test]
+    fn an_address_belongs_to_the_site_that_was_met_there_last() {
+        let mut sites = vec![site("one", &["a:1", "b:1"]), site("two", &["c:1"])];
+        put(&mut sites, site("two", &["b:1", "data/admin.sock"]));
+        let kept: Vec<_> = sites.iter().map(|site| format!("{} {}", site.id, site.endpoints.join(","))).collect();
+        assert_eq!(kept, ["one a:1", "two b:1,c:1"]);
+    }
+
+    #[test]
+    fn logins_at_the_same_time_lose_nothing() {
+        let home = tempfile::tempdir().expect("a directory");
+        let path = &home.path().join("labkeeper/credentials.toml");
+        std::thread::scope(|threads| {
+            for n in 0..8 {
+                threads.spawn(move || change_at(path, |sites| put(sites, site(&format!("s{n}"), &[]))).expect("written"));
+            }
+        });
+        assert_eq!(read(path).map(|sites| sites.len()), Ok(8));
+    }
+
+    #[test]
+    fn a_file_that_is_damaged_or_open_is_refused_unquoted_and_left_as_it_is() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for (text, mode, why) in [
+            ("[[site]]\ntoken = lk_s_secret\n", 0o600, ":2: is no [[site]]"),
+            ("[[site]]\nid = 'a'\nca = 'lk_s_secret'\n", 0o600, "is no certificate"),
+            ("", 0o640, "mode 640"),
+        ] {
+            fs::write(&file, text).and_then(|()| fs::set_permissions(&file, fs::Permissions::from_mode(mode))).expect("written");
+            let refusal = change_at(file.path(), Vec::clear).expect_err("a refusal").to_string();
+            assert!(refusal.contains(why) && !refusal.contains("lk_s_"), "{refusal}");
+            assert_eq!(fs::read_to_string(&file).expect("still there"), text);
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Whether a node is spoken to by TLS, in clear or not at all, and which token it is shown.
+//!
+//! A site is known by its authority, not by an address: one login serves at all of its nodes, and no other site sees the token. What was
+//! met by TLS is never spoken to in clear again, but on loopback, where demonstrations and tunnels come and go under one address.
+
+use crate::credentials::{self, Site, unusable, variable};
+use crate::error::CliError;
+use crate::failure::{Failure, Kind};
+use labkeeper_keys::Ca;
+use labkeeper_model::ErrorCode;
+use std::net::SocketAddr;
+
+/// Whom this process trusts, and what it has to show.
+#[derive(Default)]
+pub(super) struct Trust {
+    /// The only authority that counts, whatever `sites` say.
+    pub(super) ca: Option<Ca>,
+    /// Shown in place of those of `sites`.
+    pub(super) token: Option<String>,
+    pub(super) sites: Vec<Site>,
+    /// Whether requests hold a password or a secret.
+    pub(super) confidential: bool,
+}
+
+/// How a node is spoken to.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Terms<'t> {
+    pub(super) tls: bool,
+    pub(super) token: Option<&'t str>,
+}
+
+impl std::fmt::Debug for Trust {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Trust").finish_non_exhaustive()
+    }
+}
+
+impl Trust {
+    /// What the environment and `credentials.toml` say.
+    ///
+    /// # Errors
+    /// A file is missing, or holds something else.
+    pub(super) fn of_this_user() -> Result<Self, CliError> {
+        if cfg!(test) {
+            // Whoever runs the tests may be logged in somewhere.
+            return Ok(Self::default());
+        }
+        let no_certificate = |_| unusable("LABKEEPER_CA_FILE", "holds no certificate in PEM", "copy keys/ca.crt from a node's data");
+        let ca = named_file("LABKEEPER_CA_FILE")?.map(|pem| Ca::from_pem(&pem).map_err(no_certificate)).transpose()?;
+        let token = match variable("LABKEEPER_TOKEN") {
+            Some(text) => Some(token("LABKEEPER_TOKEN", &text.to_string_lossy())?),
+            None => named_file("LABKEEPER_TOKEN_FILE")?.map(|text| token("LABKEEPER_TOKEN_FILE", &text)).transpose()?,
+        };
+        Ok(Self { ca, token, sites: credentials::sites()?, confidential: false })
+    }
+
+    /// Whether every node is spoken to in clear, so that none need be asked for its certificate.
+    pub(super) const fn is_blank(&self) -> bool {
+        self.ca.is_none() && self.token.is_none() && self.sites.is_empty() && !self.confidential
+    }
+
+    /// The site that has this authority.
+    pub(super) fn site_of(&self, shown: &Ca) -> Option<&Site> {
+        self.sites.iter().find(|site| Ca::from_pem(&site.ca).is_ok_and(|ca| is_same(&ca, shown)))
+    }
+
+    /// Whether this authority is trusted.
+    pub(super) fn knows(&self, shown: &Ca) -> bool {
+        self.ca.as_ref().map_or_else(|| self.site_of(shown).is_some(), |ca| is_same(ca, shown))
+    }
+
+    /// Whether a certain authority is expected at an address.
+    pub(super) fn expects_one_at(&self, endpoint: &str) -> bool {
+        self.ca.is_some() || self.sites.iter().any(|site| site.endpoints.iter().any(|met| met == endpoint))
+    }
+
+    /// The terms for a node that has shown this authority, or speaks no TLS.
+    ///
+    /// # Errors
+    /// It is not spoken to.
+    pub(super) fn terms(&self, endpoint: &str, shown: Option<&Ca>) -> Result<Terms<'_>, Failure> {
+        let (expected, here) = (self.expects_one_at(endpoint), is_loopback(endpoint));
+        let would_leak = !here && (self.token.is_some() || self.confidential);
+        match shown {
+            Some(ca) if self.knows(ca) => {
+                let kept = self.site_of(ca).map(|site| site.token.as_str()).filter(|token| !token.is_empty());
+                Ok(Terms { tls: true, token: self.token.as_deref().or(kept) })
+            }
+            Some(ca) if expected || would_leak => Err(untrusted(endpoint, ca, expected)),
+            Some(_) => Ok(Terms { tls: false, token: self.token.as_deref() }),
+            // A node that dies within the handshake looks the same, so the others are tried.
+            None if would_leak => Err(Failure::unreached(endpoint, "speaks no TLS, and no token, password or secret is sent in clear")),
+            None if expected && !here => {
+                Err(Failure::unreached(endpoint, "speaks no TLS (if that is meant: `labkeeper logout --forget`, and no LABKEEPER_CA_FILE)"))
+            }
+            None => Ok(Terms::default()),
+        }
+    }
+}
+
+/// The refusal of an authority that nobody here has vouched for.
+pub(super) fn untrusted(endpoint: &str, shown: &Ca, another_is_expected: bool) -> Failure {
+    let which = if another_is_expected { "is not the one that was expected" } else { "is not known here" };
+    let what = format!("{endpoint}: its authority, with the fingerprint {}, {which}", shown.fingerprint());
+    let mut failure = Failure::new(Kind::Final, ErrorCode::UntrustedCertificate, what);
+    "Compare it with what `labkeeper whoami` shows on a node, then give it to `labkeeper login --fingerprint`; or name a copy of \
+     that node's keys/ca.crt in LABKEEPER_CA_FILE."
+        .clone_into(&mut failure.error.remedy);
+    failure
+}
+
+/// The token in a text, without the white space and the byte order mark that editors add.
+///
+/// # Errors
+/// It is something else, which is not repeated.
+pub(super) fn token(place: &str, text: &str) -> Result<String, CliError> {
+    let token = text.trim_start_matches('\u{feff}').trim();
+    if token.starts_with("lk_") && token.chars().all(|c| c.is_ascii_graphic()) {
+        return Ok(token.to_owned());
+    }
+    Err(unusable(place, "holds no token", "give the one word that `labkeeper token create` printed, which begins with lk_"))
+}
+
+fn named_file(name: &str) -> Result<Option<String>, CliError> {
+    let Some(path) = variable(name) else { return Ok(None) };
+    // Not the path: it is the token itself if somebody has mixed up the two variables.
+    std::fs::read_to_string(path).map(Some).map_err(|error| unusable(name, error, "check the path in it, and the file's permissions"))
+}
+
+fn is_same(one: &Ca, other: &Ca) -> bool {
+    one.fingerprint() == other.fingerprint()
+}
+
+fn is_loopback(endpoint: &str) -> bool {
+    endpoint.starts_with("localhost:") || endpoint.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::credentials::tests::site;
+
+    fn ca(site: &Site) -> Ca {
+        Ca::from_pem(&site.ca).expect("a certificate")
+    }
+
+    #[test]
+    fn a_kept_token_is_shown_to_any_node_of_its_site_and_to_nobody_else() {
+        let (ours, second, foreign) = (site("ours", &["a:1", "127.0.0.1:1"]), site("second", &[]), ca(&site("foreign", &[])));
+        let trust = Trust { sites: vec![second, ours.clone()], ..Trust::default() };
+        assert_eq!(trust.terms("b:1", Some(&ca(&ours))), Ok(Terms { tls: true, token: Some("lk_s_ours") }));
+        for (endpoint, shown) in [("b:1", Some(&foreign)), ("b:1", None), ("127.0.0.1:1", None), ("127.0.0.1:2", Some(&foreign))] {
+            assert_eq!(trust.terms(endpoint, shown), Ok(Terms::default()), "{endpoint}");
+        }
+        assert_eq!(trust.terms("a:1", Some(&foreign)).map_err(|failure| failure.code()), Err(Some(ErrorCode::UntrustedCertificate)));
+        assert_eq!(trust.terms("a:1", None).map_err(|failure| failure.kind), Err(Kind::Unreached), "never in clear again");
+    }
+
+    #[test]
+    fn no_token_or_password_leaves_this_machine_for_somebody_unknown() {
+        let foreign = ca(&site("foreign", &[]));
+        for trust in [Trust { token: Some("lk_pat_x".into()), ..Trust::default() }, Trust { confidential: true, ..Trust::default() }] {
+            assert!(!trust.is_blank());
+            for endpoint in ["a:1", "localhost.example.org:1", "127.0.0.1.example.org:1"] {
+                assert!(trust.terms(endpoint, None).is_err() && trust.terms(endpoint, Some(&foreign)).is_err(), "{endpoint}");
+            }
+            assert_eq!(trust.terms("[::1]:1", Some(&foreign)), Ok(Terms { tls: false, token: trust.token.as_deref() }));
+        }
+    }
+
+    #[test]
+    fn the_variables_win_over_the_file() {
+        let (ours, second) = (site("ours", &[]), site("second", &[]));
+        let sites = vec![ours.clone(), second.clone()];
+        let trust = Trust { ca: Some(ca(&ours)), token: Some("lk_pat_x".into()), sites, confidential: false };
+        assert_eq!(trust.terms("a:1", Some(&ca(&ours))), Ok(Terms { tls: true, token: Some("lk_pat_x") }));
+        assert!(trust.terms("a:1", Some(&ca(&second))).is_err());
+    }
+}

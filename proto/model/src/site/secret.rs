@@ -1,0 +1,64 @@
+//! What a declaration keeps to itself: the secrets that it names, and what it spells out although it opens doors.
+
+use super::{SiteSpec, Webhook};
+use crate::Name;
+
+/// Stands for what is left out. It is neither part of a URL nor JSON, so a veiled declaration is refused instead of being put in force.
+pub(super) const VEIL: char = '…';
+
+impl SiteSpec {
+    /// The secrets that it names, each as often as it is named.
+    pub fn secrets(&self) -> impl Iterator<Item = &Name> {
+        let webhooks = self.routes.values().filter_map(|route| match &route.webhook {
+            Some(Webhook::Secret(name)) => Some(name),
+            _ => None,
+        });
+        let brokers = self.devices.values().map(|device| &device.mqtt.login).chain(self.publish.values().map(|publish| &publish.login));
+        webhooks
+            .chain(self.mail.iter().flat_map(|mail| &mail.password))
+            .chain(self.sinks.values().flat_map(|sink| &sink.password))
+            .chain(brokers.flat_map(|login| &login.password))
+    }
+
+    /// As it is shown to those who may not configure: of a webhook the server only, and no template, where paging services want their keys.
+    #[must_use]
+    pub fn veiled(mut self) -> Self {
+        for route in self.routes.values_mut() {
+            if let Some(Webhook::Url(url)) = &mut route.webhook {
+                *url = veiled_url(url);
+            }
+            if let Some(template) = &mut route.template {
+                *template = VEIL.to_string();
+            }
+        }
+        self
+    }
+}
+
+fn veiled_url(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://") else { return VEIL.to_string() };
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    format!("{scheme}://{}/{VEIL}", authority.rsplit('@').next().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::site::{RouteSpec, check};
+
+    #[test]
+    fn of_a_url_only_the_server_is_shown() {
+        for url in ["https://pager:8443/T0/key", "https://ann:key@pager:8443", "https://pager:8443?key=a@b", "https://pager:8443#key"] {
+            assert_eq!(veiled_url(url), "https://pager:8443/…", "{url}");
+        }
+    }
+
+    #[test]
+    fn a_veiled_declaration_shows_no_key_and_cannot_be_put_in_force() {
+        let route =
+            RouteSpec { webhook: Some("https://pager/k3y".into()), template: Some(r#"{"key": "k3y"}"#.into()), ..RouteSpec::default() };
+        let site = SiteSpec { routes: [(Name::new("ops").expect("a name"), route)].into(), ..SiteSpec::default() }.veiled();
+        assert!(!format!("{site:?}").contains("k3y"));
+        assert!(format!("{:?}", check(&site)).contains("cut short"));
+    }
+}

@@ -1,0 +1,99 @@
+//! A node's HTTP port as a browser meets it: in clear, or by TLS with names and dates checked. No redirection is followed.
+
+use axum::body::{Body, to_bytes};
+use axum::http::{HeaderMap, HeaderName, Request};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+use tokio_tungstenite::{WebSocketStream, client_async};
+use tokio_util::either::Either;
+
+/// A web socket, in clear or not.
+pub type Socket = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
+
+/// What a node has answered.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    /// 200 and the like.
+    pub status: u16,
+    /// All of them.
+    pub headers: HeaderMap,
+    /// As text.
+    pub body: String,
+}
+
+impl Answer {
+    /// A header; empty if there is none.
+    #[must_use]
+    pub fn header(&self, name: &str) -> &str {
+        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+}
+
+/// The way to one port.
+#[derive(Clone, Debug)]
+pub(crate) struct Web {
+    pub(crate) address: SocketAddr,
+    tls: Option<Arc<ClientConfig>>,
+    pool: Client<HttpsConnector<HttpConnector>, Body>,
+}
+
+impl Web {
+    /// By TLS if there is an authority, in PEM.
+    pub(crate) fn new(address: SocketAddr, ca: Option<&str>) -> anyhow::Result<Self> {
+        let mut roots = RootCertStore::empty();
+        for certificate in CertificateDer::pem_slice_iter(ca.unwrap_or_default().as_bytes()) {
+            roots.add(certificate?)?;
+        }
+        let config =
+            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider())).with_safe_default_protocol_versions()?;
+        let config = config.with_root_certificates(roots).with_no_client_auth();
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        let connector = HttpsConnectorBuilder::new().with_tls_config(config.clone()).https_or_http().enable_http1().wrap_connector(tcp);
+        Ok(Self { address, tls: ca.map(|_| Arc::new(config)), pool: Client::builder(TokioExecutor::new()).build(connector) })
+    }
+
+    pub(crate) fn url(&self, path: &str) -> String {
+        format!("{}://{}{path}", if self.tls.is_some() { "https" } else { "http" }, self.address)
+    }
+
+    pub(crate) async fn request(&self, method: &str, path: &str, headers: &[(&str, &str)], body: String) -> anyhow::Result<Answer> {
+        let url = reqwest::Url::parse(&self.url(path))?;
+        let mut request = Request::builder().method(method).uri(url.as_str()).header("accept", "*/*").body(Body::from(body))?;
+        set(request.headers_mut(), headers)?;
+        let (head, body) = self.pool.request(request).await?.into_parts();
+        let body = String::from_utf8_lossy(&to_bytes(Body::new(body), usize::MAX).await?).into_owned();
+        Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+    }
+
+    pub(crate) async fn socket(&self, path: &str, headers: &[(&str, &str)]) -> anyhow::Result<Socket> {
+        let mut request = self.url(path).replacen("http", "ws", 1).into_client_request()?;
+        set(request.headers_mut(), headers)?;
+        let tcp = TcpStream::connect(self.address).await?;
+        let stream = match self.tls.clone() {
+            None => Either::Left(tcp),
+            Some(config) => Either::Right(TlsConnector::from(config).connect(self.address.ip().into(), tcp).await?),
+        };
+        Ok(client_async(request, stream).await?.0)
+    }
+}
+
+/// Of two with one name the latter counts.
+fn set(map: &mut HeaderMap, headers: &[(&str, &str)]) -> anyhow::Result<()> {
+    for (name, value) in headers {
+        map.insert(name.parse::<HeaderName>()?, value.parse()?);
+    }
+    Ok(())
+}
