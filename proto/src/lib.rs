@@ -3,7 +3,10 @@
 //!
 //! Formats must not follow internal refactors, so nothing here knows the machine, the drivers or the node.
 
+mod call;
 pub mod convert;
+
+pub use call::Call;
 
 /// The generated messages, clients and servers of package `labkeeper.v1`.
 pub mod v1 {

@@ -2,10 +2,10 @@
 //! with would find itself in order. Engineers of the whole site read all of it, operators their area, and everybody what he did himself.
 
 use crate::door::Caller;
-use labkeeper_model::access::{Place, Right};
-use labkeeper_model::{Name, Scope};
 use crate::watch::parts::PART_BYTES_MAX;
 use labkeeper_machine::{AuditEntry, Machine};
+use labkeeper_model::access::{Place, Right};
+use labkeeper_model::{Name, Scope};
 use labkeeper_proto::v1;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -40,9 +40,12 @@ pub(crate) fn list(machine: &Machine, request: &v1::ListAuditRequest, reader: &C
     v1::ListAuditResponse { hash_before, entries, last_number, kept_from_unix_ms, partial }
 }
 
-/// Whether an entry is about something that the reader operates. Who came and who may what is no area's.
+/// Whether an entry is about something that the reader operates. Who came and who may what is no area's; which node drives is every area's.
 fn is_in_area(machine: &Machine, entry: &AuditEntry, reader: &Caller) -> bool {
     const OF_THE_DOOR: [&str; 6] = ["access", "person", "token", "secret", "login", "refusal"];
+    if matches!(entry.action.as_str(), "ownership" | "takeover") {
+        return true;
+    }
     // Tags and their alarms begin with segment and device.
     let device = || {
         let mut names = entry.target.split('/');

@@ -1,9 +1,11 @@
 //! The way into the log of whatever a client wants: one for all of it, with one bound. What is not the same twice goes under an id ([`once`]).
 
 use super::{request, wire};
+use crate::door::{Door, caller};
 use crate::error::ApiError;
-use labkeeper_machine::Command;
 use labkeeper_machine::reply::Reply;
+use labkeeper_machine::{Command, Deed, Level, Machine, Origin};
+use labkeeper_model::access::{Place, Right};
 use labkeeper_model::{CommandId, ErrorCode, LogIndex};
 use labkeeper_raft::{Cluster, ProposeError};
 use std::ops::Deref;
@@ -21,22 +23,28 @@ const UNDER_WAY_MAX: usize = 4_096;
 /// The cluster as clients get it: read freely, and changed by as many at a time as it can bear.
 #[derive(Clone)]
 pub struct Entrance {
-    cluster: Cluster,
+    door: Arc<Door>,
     permits: Arc<Semaphore>,
 }
 
 impl Deref for Entrance {
     type Target = Cluster;
     fn deref(&self) -> &Cluster {
-        &self.cluster
+        self.door.cluster()
     }
 }
 
 impl Entrance {
-    /// The way into this cluster, one for a node.
+    /// The way into the cluster behind this door, one for a node.
     #[must_use]
-    pub fn new(cluster: Cluster) -> Self {
-        Self { cluster, permits: Arc::new(Semaphore::new(UNDER_WAY_MAX)) }
+    pub fn new(door: Arc<Door>) -> Self {
+        Self { door, permits: Arc::new(Semaphore::new(UNDER_WAY_MAX)) }
+    }
+
+    /// Who may come in.
+    #[must_use]
+    pub const fn door(&self) -> &Arc<Door> {
+        &self.door
     }
 
     /// Lets a client's wish in; it is under way until the answer is dropped.
@@ -45,25 +53,26 @@ impl Entrance {
     /// Too many are under way.
     pub(super) fn admit(&self) -> Result<Admitted<'_>, ApiError> {
         let full = |_| ApiError::new(ErrorCode::Overloaded, format!("{UNDER_WAY_MAX} commands are under way at this node"));
-        Ok(Admitted { cluster: &self.cluster, _permit: self.permits.try_acquire().map_err(full)? })
+        Ok(Admitted { door: &self.door, _permit: self.permits.try_acquire().map_err(full)? })
     }
 }
 
 /// A wish that is one of those under way.
 pub(super) struct Admitted<'a> {
-    cluster: &'a Cluster,
+    door: &'a Door,
     _permit: SemaphorePermit<'a>,
 }
 
 impl Admitted<'_> {
-    /// Brings a command into the log, again if the leader died over it; what came of it, and the entry. Only for commands that may be
+    /// Brings a command into the log as the caller's, again if the leader died over it; what came of it, and the entry. Only for commands that may be
     /// repeated.
     ///
     /// # Errors
     /// The machine refuses it, or no majority confirmed it in time.
     pub(super) async fn commit(&self, command: Command) -> Result<(Reply, LogIndex), ApiError> {
+        let command = self.door.sign(command).await?;
         let until = Instant::now() + COMMIT_MAX;
-        let proposed = self.cluster.insist(command, Some(until), ProposeError::in_doubt).await.map_err(wire::propose_error)?;
+        let proposed = self.door.cluster().insist(command, Some(until), ProposeError::in_doubt).await.map_err(wire::propose_error)?;
         Ok((proposed.reply?, proposed.log_index))
     }
 }
@@ -97,6 +106,34 @@ pub(super) async fn commit_and_see(entrance: &Entrance, command: Command) -> Res
     Ok(index)
 }
 
+/// Has the machine permit what does not go through the log itself, so that it is in the audit and a node that is cut off does not do it for
+/// somebody whose token has ended. Claims need no permit: they count on an open site alone.
+///
+/// # Errors
+/// As [`commit`].
+pub(super) async fn permit(entrance: &Entrance, right: Right, call: &str, target: &str, reason: &str) -> Result<(), ApiError> {
+    permit_at(entrance, right, Place::Site, call, target, reason).await
+}
+
+/// As [`permit`], for a part of the site.
+///
+/// # Errors
+/// As [`commit`].
+pub(super) async fn permit_at(
+    entrance: &Entrance,
+    right: Right,
+    place: Place,
+    call: &str,
+    target: &str,
+    reason: &str,
+) -> Result<(), ApiError> {
+    if !caller().is_proven() || entrance.read(Machine::level) == Level::One {
+        return entrance.door.require(right, &place);
+    }
+    let permit = Deed::Permit { right, place, call: call.to_owned(), target: target.to_owned() };
+    commit(entrance, once("", permit.of(Origin::new(caller().name(""), reason)))?).await.map(drop)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,7 +144,7 @@ mod tests {
     async fn whatever_clients_want_is_under_one_bound() {
         let dir = tempfile::tempdir().expect("a directory");
         let name = Name::new("lab-a").expect("a name");
-        let entrance = Entrance::new(Cluster::open(Options::new(dir.path(), name)).await.expect("a node"));
+        let entrance = Entrance::new(Door::new(Cluster::open(Options::new(dir.path(), name)).await.expect("a node"), Default::default()));
         let deed = || once("", Command::ExpireCommands).expect("a deed");
         let under_way: Vec<_> = (0..UNDER_WAY_MAX).map(|_| entrance.admit().expect("room")).collect();
         assert_eq!(commit(&entrance, deed()).await.expect_err("a refusal").code, ErrorCode::Overloaded);

@@ -11,22 +11,10 @@ use futures::StreamExt as _;
 use labkeeper_history::files::{Tier, day_of};
 use labkeeper_history::trend::HOUR_MS;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
-use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tonic::Streaming;
-use tonic::transport::{Channel, Endpoint, Error};
-
-/// How long a connection to another node may take to open: a lab's network needs milliseconds.
-const CONNECT_MAX: Duration = Duration::from_millis(1_500);
-
-/// Opens a connection to another node.
-///
-/// # Errors
-/// It cannot be reached.
-pub(crate) async fn connect(address: &str) -> Result<Channel, Error> {
-    Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(CONNECT_MAX).tcp_nodelay(true).connect().await
-}
+use tonic::transport::Channel;
 
 impl History {
     /// Another node, if it has samples of a time of which this one has only hours, and the question is about samples.
@@ -40,7 +28,7 @@ impl History {
         let others = nodes.into_iter().filter_map(|(id, address)| Some((keeps_since(id)?, address)));
         let (_, address) = others.filter(|(day, _)| *day < mine).min()?;
         // Without it, hours are better than nothing.
-        Some(HistoryServiceClient::new(connect(&address).await.ok()?))
+        Some(HistoryServiceClient::new(self.tags.cluster.channel(&address).await.ok()?))
     }
 }
 

@@ -44,7 +44,13 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
     match code {
         E::NoLeader | E::SeedUnreachable | E::NodeUnreachable => (Code::Unavailable, 503),
         E::CommitTimedOut | E::WaitTimedOut => (Code::DeadlineExceeded, 504),
-        E::Overloaded => (Code::ResourceExhausted, 429),
+        E::ProofNeeded | E::BadToken | E::TokenEnded | E::LoginFailed => (Code::Unauthenticated, 401),
+        E::Forbidden | E::TokenInClear | E::ForeignOrigin | E::UnknownHost => (Code::PermissionDenied, 403),
+        E::UnknownPerson | E::UnknownToken | E::UnknownSecret => (Code::NotFound, 404),
+        E::NotSecured | E::PersonExists | E::LastAdmin | E::SecretInUse | E::CountersignatureNeeded | E::CannotCountersign => {
+            (Code::FailedPrecondition, 409)
+        }
+        E::Overloaded | E::LoginDelayed => (Code::ResourceExhausted, 429),
         E::TooLarge => (Code::ResourceExhausted, 413),
         E::UnknownTag | E::UnknownCommand | E::UnknownNode | E::UnknownTask | E::UnknownAlarm | E::UnknownScope | E::UnknownInterlock => {
             (Code::NotFound, 404)
@@ -80,8 +86,18 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::SelectionOfOther
         | E::SelectionMismatch
         | E::SelectionNotTaken
+        | E::KeysChanging
+        | E::SiteClosed
+        | E::SealedByOther
         | E::AlreadyDecided => (Code::FailedPrecondition, 409),
-        E::Internal | E::DiskFull | E::DataDirCorrupt | E::DataDirUnusable => (Code::Internal, 500),
+        E::MembersOnly
+        | E::JoinCodeNeeded
+        | E::JoinCodeUnknown
+        | E::JoinCodeUsed
+        | E::JoinCodeLate
+        | E::SetupCodeNeeded
+        | E::AdminSocketOnly => (Code::PermissionDenied, 403),
+        E::Internal | E::DiskFull | E::KeysUnusable | E::DataDirCorrupt | E::DataDirUnusable => (Code::Internal, 500),
         _ => (Code::InvalidArgument, 400),
     }
 }

@@ -1,5 +1,7 @@
 //! Samples that were measured elsewhere or before, from whoever brings them.
 
+use crate::commit::{Entrance, permit_at};
+use crate::door::caller;
 use crate::error::ApiError;
 use crate::history::{History, impossible};
 use labkeeper_history::cell::Cell;
@@ -9,8 +11,9 @@ use labkeeper_history::record::{Sampled, TagHead};
 use labkeeper_history::series::Series;
 use labkeeper_history::trend::HOUR_MS;
 use labkeeper_host::clock;
+use labkeeper_model::access::{Place, Right};
 use labkeeper_model::site::{SiteSpec, ValueType};
-use labkeeper_model::{ErrorCode, NodeId, TagPath};
+use labkeeper_model::{ErrorCode, Name, NodeId, Scope, TagPath};
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
 use tokio::task::spawn_blocking;
@@ -24,12 +27,42 @@ const HOLD_MS: i64 = HOUR_MS;
 /// How far ahead the clock of whoever measured may be.
 const AHEAD_MS_MAX: i64 = 10_000;
 
+/// One import by one caller, in however many messages.
+pub(crate) struct Import {
+    history: History,
+    entrance: Entrance,
+    is_permitted: bool,
+}
+
+impl Import {
+    pub(crate) fn new(services: &crate::grpc::Services) -> Self {
+        Self { history: services.history.clone(), entrance: services.cluster.clone(), is_permitted: false }
+    }
+
+    /// Keeps a message, if the caller operates all its devices; what the site does not declare needs that right on the whole site. The audit has
+    /// one entry for the import.
+    ///
+    /// # Errors
+    /// He may not, or as [`History::ingest`].
+    pub(crate) async fn take(&mut self, request: v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, ApiError> {
+        let site = self.entrance.read(|machine| machine.site().clone());
+        let device = |tag: &str| Name::new(TagPath::parse(tag).ok().filter(|tag| site.tag(tag).is_some())?.device()).ok();
+        let place = |tag: &str| device(tag).map_or(Place::Site, |device| Place::Scope(Scope::Device(device)));
+        request.tags.iter().try_for_each(|series| self.entrance.door().require(Right::Operate, &place(&series.tag)))?;
+        if let Some(first) = request.tags.first().filter(|_| !self.is_permitted) {
+            permit_at(&self.entrance, Right::Operate, place(&first.tag), "IngestHistory", &first.tag, "").await?;
+            self.is_permitted = true;
+        }
+        self.history.ingest(v1::IngestHistoryRequest { actor: caller().name(&request.actor), ..request }).await
+    }
+}
+
 impl History {
     /// Keeps samples; all of a message or, if it makes no sense, none.
     ///
     /// # Errors
     /// A tag that the site does not have, columns that do not fit, a time that is still to come, another unit; a disk that cannot be written.
-    pub async fn ingest(&self, request: v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, ApiError> {
+    async fn ingest(&self, request: v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, ApiError> {
         let (site, identity) = (self.tags.cluster.read(|machine| machine.site().clone()), self.tags.cluster.identity());
         let me = identity.ok_or_else(|| ApiError::new(ErrorCode::NotInitialised, "this node belongs to no site yet"))?.node_id;
         let node = (me, self.tags.cluster.read(|machine| machine.node_name(me)));

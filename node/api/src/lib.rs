@@ -3,14 +3,16 @@
 //!
 //! Every node answers. What only the leader can do is handed to it by the layer below, once.
 
+mod access;
 pub mod alarms;
-pub mod audit;
+mod audit;
 mod check;
 mod choice;
 pub mod cluster;
 pub mod commands;
 pub mod commit;
 pub mod control;
+pub mod door;
 pub mod drain;
 mod elsewhere;
 pub mod error;
@@ -21,6 +23,7 @@ pub mod history;
 pub mod http;
 pub mod ingest;
 pub mod interlocks;
+mod keys;
 pub mod notices;
 pub mod operate;
 mod page;

@@ -6,7 +6,6 @@
 //! ```
 
 use super::status::StatusSource;
-use crate::elsewhere::connect;
 use crate::error::ApiError;
 use labkeeper_host::tail;
 use labkeeper_model::ErrorCode;
@@ -53,8 +52,8 @@ pub async fn whose(source: &StatusSource, node: &str, passed_on: bool) -> Result
     }
     let address = source.cluster.read(|machine| machine.node_by_name(node).map(|(_, info)| info.grpc.clone()));
     let address = address.ok_or_else(|| ApiError::new(ErrorCode::UnknownNode, format!("the site has no node {node:?}")))?;
-    let unreachable = |error: tonic::transport::Error| ApiError::new(ErrorCode::NodeUnreachable, format!("{node} at {address}: {error}"));
-    let channel = connect(&address).await.map_err(unreachable)?;
+    let unreachable = |error| ApiError::new(ErrorCode::NodeUnreachable, format!("{node} at {address}: {error}"));
+    let channel = source.cluster.channel(&address).await.map_err(unreachable)?;
     Ok(Whose::Other(TreeServiceClient::new(channel).max_decoding_message_size(TREE_BYTES_MAX)))
 }
 

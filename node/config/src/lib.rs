@@ -13,6 +13,7 @@ mod finding;
 mod history;
 mod kinds;
 mod lint;
+mod listen;
 mod node;
 mod profiles;
 mod samples;

@@ -6,6 +6,7 @@ use super::encoding::read_text;
 use super::finding::ConfigError;
 use super::history::HistoryConfig;
 use super::kinds::{self, Wrong, is_host_port};
+use super::listen::{check_together, host_name, loopback_port, needed_port, port, proxy};
 use super::source::{Source, Table};
 use super::timing::Timing;
 use labkeeper_model::{ErrorCode, Name};
@@ -26,6 +27,22 @@ pub struct NodeConfig {
     pub listen_grpc: SocketAddr,
     /// Where browsers are listened to.
     pub listen_http: SocketAddr,
+    /// Whether the node, while it belongs to no site, takes `init` and `join` only from its own admin.
+    pub closed: bool,
+    /// The certificates that browsers are shown in place of the node's own, in PEM. Relative paths are relative to the file.
+    pub http_cert: Option<PathBuf>,
+    /// Their key; there is one if there are certificates.
+    pub http_key: Option<PathBuf>,
+    /// Names that people type for this node beside the machine's and the advertised ones, in lower case.
+    pub names: Vec<String>,
+    /// Whose `X-Forwarded-For` is believed.
+    pub proxies: Vec<IpAddr>,
+    /// Where the remote view is served, if anywhere.
+    pub listen_view: Option<SocketAddr>,
+    /// Whether that asks for no token.
+    pub view_for_anyone: bool,
+    /// Where metrics are served without a token, if anywhere: on loopback.
+    pub listen_metrics: Option<SocketAddr>,
     /// `host:port` by which others reach the gRPC side.
     pub advertise_grpc: String,
     /// URL by which browsers reach the HTTP side, without a slash at its end.
@@ -67,6 +84,8 @@ impl NodeConfig {
             config.nats_password_file = config.nats_password_file.map(|file| folder.join(file));
             config.mqtt_password_file = config.mqtt_password_file.map(|file| folder.join(file));
             config.mqtt_ca_file = config.mqtt_ca_file.map(|file| folder.join(file));
+            config.http_cert = config.http_cert.map(|file| folder.join(file));
+            config.http_key = config.http_key.map(|file| folder.join(file));
             config.history.dir = folder.join(&config.history.dir);
         }
         Ok(config)
@@ -103,10 +122,18 @@ fn read(source: &Source<'_>) -> Option<NodeConfig> {
     let nats_password_file = node.as_ref().and_then(|t| t.get("nats_password_file", file_path));
     let mqtt_password_file = node.as_ref().and_then(|t| t.get("mqtt_password_file", file_path));
     let mqtt_ca_file = node.as_ref().and_then(|t| t.get("mqtt_ca_file", file_path));
-    let grpc = listen.as_ref().and_then(|t| listen_address(t, "grpc", "\"0.0.0.0:7600\""));
-    let http = listen.as_ref().and_then(|t| listen_address(t, "http", "\"0.0.0.0:7680\""));
-    if let (Some(listen), Some(address)) = (&listen, http.filter(|_| grpc == http)) {
-        listen.error("http", Wrong::new(format!("{address} is also listen.grpc"), "give each its own port"));
+    let grpc = listen.as_ref().and_then(|t| needed_port(t, "grpc", "\"0.0.0.0:7600\""));
+    let http = listen.as_ref().and_then(|t| needed_port(t, "http", "\"0.0.0.0:7680\""));
+    let closed = node.as_ref().and_then(|t| t.get("closed", kinds::flag)).unwrap_or_default();
+    let http_cert = listen.as_ref().and_then(|t| t.get("http_cert", file_path));
+    let http_key = listen.as_ref().and_then(|t| t.get("http_key", file_path));
+    let names = listen.as_ref().and_then(|t| t.get("names", kinds::list(host_name))).unwrap_or_default();
+    let proxies = listen.as_ref().and_then(|t| t.get("proxies", kinds::list(proxy))).unwrap_or_default();
+    let listen_view = listen.as_ref().and_then(|t| t.get("view", |value| port(value, "\"0.0.0.0:7690\"")));
+    let view_for_anyone = listen.as_ref().and_then(|t| t.get("view_for", kinds::word(&[(false, "token"), (true, "anyone")])));
+    let listen_metrics = listen.as_ref().and_then(|t| t.get("metrics", loopback_port));
+    if let Some(listen) = &listen {
+        check_together(listen, &[("grpc", grpc), ("http", http), ("view", listen_view), ("metrics", listen_metrics)]);
     }
     let advertise_grpc = advertised(&root, advertise.as_ref(), "grpc", grpc, host_port).or_else(|| grpc.map(|a| a.to_string()));
     let advertise_http = advertised(&root, advertise.as_ref(), "http", http, url).or_else(|| http.map(|a| format!("http://{a}")));
@@ -123,6 +150,14 @@ fn read(source: &Source<'_>) -> Option<NodeConfig> {
         reach: reach?,
         listen_grpc: grpc?,
         listen_http: http?,
+        closed,
+        http_cert,
+        http_key,
+        names,
+        proxies,
+        listen_view,
+        view_for_anyone: view_for_anyone.unwrap_or_default(),
+        listen_metrics,
         advertise_grpc: advertise_grpc?,
         advertise_http: advertise_http?,
         seeds,
@@ -144,19 +179,6 @@ fn section<'s>(root: &Table<'s>, key: &'static str) -> Option<Table<'s>> {
         root.error(key, Wrong::new("is missing", format!("add a table [{key}]")));
     }
     table
-}
-
-fn listen_address(table: &Table<'_>, key: &'static str, example: &str) -> Option<SocketAddr> {
-    table.need(key, example, |value| {
-        let text = kinds::text(value)?;
-        let address: SocketAddr =
-            text.parse().map_err(|_| Wrong::new(format!("{text:?} is not an address"), format!("write it like {example}")))?;
-        // Others must know the port before the node runs.
-        if address.port() == 0 {
-            return Err(Wrong::new(format!("{text:?} leaves the port to chance"), format!("choose one, like {example}")));
-        }
-        Ok(address)
-    })
 }
 
 /// What others are told: as declared, else `None` and the listen address serves, unless that is no address to go to.

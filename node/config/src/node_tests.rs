@@ -175,3 +175,23 @@ fn history_is_kept_for_whole_days() {
     assert!(refused.contains("history.keep: is less than a day; write it like \"30d\""), "{refused}");
     assert!(refused.contains("history.disk: takes an amount of the disk, not an integer; write it like \"120GB\""), "{refused}");
 }
+
+#[test]
+fn names_proxies_and_further_ports_are_read_or_refused_with_a_remedy() {
+    let more = "names = [\"Cryo.Lab.\"]\nproxies = [\"10.1.0.2\"]\nview = \"0.0.0.0:7690\"\nmetrics = \"[::1]:7691\"\n";
+    let config = NodeConfig::parse(&format!("{SMALL}{more}"), "node.toml").expect("a valid file");
+    assert_eq!((config.names, config.proxies), (vec!["cryo.lab".to_owned()], vec![[10, 1, 0, 2].into()]));
+    assert_eq!([config.listen_view, config.listen_metrics].map(|address| address.expect("a port").port()), [7690, 7691]);
+    assert!(!config.view_for_anyone, "guests show a token unless the file says otherwise");
+    for (line, said) in [
+        ("view = \"127.0.0.1:7680\"", "listen.view: 127.0.0.1:7680 is also listen.http"),
+        ("view_for = \"anyone\"", "does nothing without listen.view"),
+        ("http_cert = \"lab.crt\"", "does nothing without listen.http_key"),
+        ("metrics = \"0.0.0.0:7691\"", "is not on loopback"),
+        ("names = [\"https://cryo.lab\"]", "without scheme"),
+        ("proxies = [\"10.1.0.0/24\"]", "is not one machine's address"),
+    ] {
+        let refusal = refusal(&format!("{SMALL}{line}\n"));
+        assert!(refusal.contains(said) && refusal.contains("node.toml:9"), "{refusal}");
+    }
+}

@@ -7,12 +7,12 @@
 //! ```
 
 use super::Services;
-use crate::elsewhere::connect;
 use crate::error::ApiError;
 use crate::tree;
 use labkeeper_field::ownership::board::BusKey;
+use labkeeper_model::access::{Place, Right};
 use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, SiteSpec};
-use labkeeper_model::{ErrorCode, Name};
+use labkeeper_model::{ErrorCode, Name, Scope};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::device_service_client::DeviceServiceClient;
 use labkeeper_proto::v1::device_service_server::DeviceService;
@@ -37,6 +37,7 @@ impl DeviceService for Services {
     async fn probe_device(&self, request: Request<v1::ProbeDeviceRequest>) -> Result<Response<v1::ProbeDeviceResponse>, Status> {
         let (request, site) = (request.into_inner(), self.cluster.read(|machine| machine.site().clone()));
         let Some((name, device)) = declared_at(&site, &request.address).await else { return Ok(Response::new(Default::default())) };
+        self.cluster.door().require(Right::Configure, &Place::Scope(Scope::Device(name.clone())))?;
         let owner = self.cluster.read(|machine| {
             let (_, ownership) = machine.ownerships().find(|(segment, _)| *segment == device.segment.as_str())?;
             machine.nodes().get(&ownership.owner?).map(|node| (node.name.to_string(), node.grpc.clone()))
@@ -45,7 +46,7 @@ impl DeviceService for Services {
             _ if request.question.is_empty() => vec![],
             Some((node, address)) if node != self.status.me.name.as_str() && !request.passed_on => {
                 let unreachable = |error| ApiError::new(ErrorCode::NodeUnreachable, format!("{node} at {address}: {error}"));
-                let mut owner = DeviceServiceClient::new(connect(address).await.map_err(unreachable)?);
+                let mut owner = DeviceServiceClient::new(self.cluster.channel(address).await.map_err(unreachable)?);
                 return tree::answer(node, owner.probe_device(v1::ProbeDeviceRequest { passed_on: true, ..request })).await;
             }
             _ => self.ask_device(name, device, &request).await?,

@@ -1,6 +1,8 @@
 //! The service of what was recorded.
 
 use super::Services;
+use crate::door::caller;
+use crate::ingest::Import;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use labkeeper_proto::v1;
@@ -41,11 +43,12 @@ impl HistoryService for Services {
         &self,
         request: Request<Streaming<v1::IngestHistoryRequest>>,
     ) -> Result<Response<Self::IngestHistoryStream>, Status> {
-        let (history, place) = (self.history.clone(), self.history.place()?);
-        let kept = request.into_inner().and_then(move |message| {
-            let _place = &place;
-            let history = history.clone();
-            async move { Ok(history.ingest(message).await?) }
+        let (caller, begun) = (caller(), (request.into_inner(), Import::new(self), self.history.place()?));
+        let kept = futures::stream::try_unfold(begun, move |(mut messages, mut import, place)| {
+            caller.during(async move {
+                let Some(message) = messages.message().await? else { return Ok(None) };
+                Ok(Some((import.take(message).await?, (messages, import, place))))
+            })
         });
         Ok(Response::new(kept.boxed()))
     }

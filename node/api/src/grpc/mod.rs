@@ -7,6 +7,7 @@ mod client;
 pub(crate) use client::list_limit;
 mod control;
 mod device;
+mod guard;
 mod history;
 mod notices;
 mod peer;
@@ -22,7 +23,10 @@ use crate::status::StatusSource;
 use crate::tags::Tags;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
+use guard::Guarded;
+use labkeeper_keys::Port;
 use labkeeper_proto::DESCRIPTORS;
+use labkeeper_proto::v1::access_service_server::AccessServiceServer;
 use labkeeper_proto::v1::alarm_service_server::AlarmServiceServer;
 use labkeeper_proto::v1::audit_service_server::AuditServiceServer;
 use labkeeper_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -31,6 +35,7 @@ use labkeeper_proto::v1::control_service_server::ControlServiceServer;
 use labkeeper_proto::v1::device_service_server::DeviceServiceServer;
 use labkeeper_proto::v1::history_service_server::HistoryServiceServer;
 use labkeeper_proto::v1::interlock_service_server::InterlockServiceServer;
+use labkeeper_proto::v1::key_service_server::KeyServiceServer;
 use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
 use labkeeper_proto::v1::site_service_server::SiteServiceServer;
@@ -39,13 +44,11 @@ use labkeeper_proto::v1::tree_service_server::TreeServiceServer;
 use labkeeper_raft::network::MESSAGE_BYTES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::LayerExt as _;
 use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::util::MapResponseLayer;
@@ -89,11 +92,11 @@ pub struct Services {
 /// The listener failed.
 ///
 /// Boxed, so that it is compiled once: what a public `async fn` does is also compiled for the tests of its crate and for whoever awaits it.
-pub fn serve(services: Services, listener: TcpListener, stop: CancellationToken) -> BoxFuture<'static, Result<(), String>> {
-    Box::pin(serve_all(services, listener, stop))
+pub fn serve(services: Services, port: Port, stop: CancellationToken) -> BoxFuture<'static, Result<(), String>> {
+    Box::pin(serve_all(services, port, stop))
 }
 
-async fn serve_all(services: Services, listener: TcpListener, stop: CancellationToken) -> Result<(), String> {
+async fn serve_all(services: Services, port: Port, stop: CancellationToken) -> Result<(), String> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let health_task = tokio::spawn(report_health(health, services.status.clone(), stop.clone()));
     let reflection = || {
@@ -103,9 +106,9 @@ async fn serve_all(services: Services, listener: TcpListener, stop: Cancellation
     };
     let reflection_v1 = reflection().build_v1().map_err(|error| error.to_string())?;
     let reflection_v1alpha = reflection().build_v1alpha().map_err(|error| error.to_string())?;
-    // Set here, as the server's own setting is for listeners that it makes itself. Without it a small answer waits for the
-    // acknowledgement of the one before, 40 ms.
-    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true)).map_ok(InTurns::new);
+    let door = services.cluster.door().clone();
+    let incoming =
+        port.try_filter_map(|connection| std::future::ready(Ok(services.cluster.door().receive(connection, false).map(InTurns::new))));
     // Large declarations may come packed: they are a tenth then.
     let site = SiteServiceServer::new(services.clone()).max_decoding_message_size(REQUEST_BYTES_MAX).accept_compressed(Gzip);
     let peer = PeerServiceServer::new(services.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX).accept_compressed(Gzip);
@@ -113,6 +116,7 @@ async fn serve_all(services: Services, listener: TcpListener, stop: Cancellation
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .concurrency_limit_per_connection(REQUESTS_PER_CONNECTION_MAX)
+        .layer(tower::layer::layer_fn(move |services| Guarded { door: door.clone(), services }))
         .add_service(health_service)
         .add_service(reflection_v1)
         .add_service(reflection_v1alpha)
@@ -125,6 +129,8 @@ async fn serve_all(services: Services, listener: TcpListener, stop: Cancellation
         .add_service(TreeServiceServer::new(services.clone()))
         .add_service(DeviceServiceServer::new(services.clone()))
         .add_service(AlarmServiceServer::new(services.clone()))
+        .add_service(AccessServiceServer::new(services.clone()))
+        .add_service(KeyServiceServer::new(services.clone()))
         .add_service(AuditServiceServer::new(services.clone()))
         .add_service(NoticeServiceServer::new(services.clone()))
         .add_service(HistoryServiceServer::new(services.clone()).max_decoding_message_size(crate::ingest::MESSAGE_BYTES_MAX))

@@ -1,7 +1,10 @@
 //! The service of supervision trees: this node's own is answered here, another's is asked for at that node, once.
 
 use super::Services;
+use crate::commit::permit;
+use crate::door::caller;
 use crate::tree::{self, Whose};
+use labkeeper_model::access::Right;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::tree_service_server::TreeService;
 use tokio::sync::mpsc;
@@ -52,7 +55,9 @@ impl TreeService for Services {
     }
 
     async fn control_child(&self, request: Request<v1::ControlChildRequest>) -> Result<Response<v1::ControlChildResponse>, Status> {
-        let request = request.into_inner();
+        let request = v1::ControlChildRequest { actor: caller().name(&request.get_ref().actor), ..request.into_inner() };
+        let node = if request.node.is_empty() { self.status.me.name.as_str() } else { &request.node };
+        permit(&self.cluster, Right::Configure, "ControlChild", &format!("{node}: {}", request.path), &request.reason).await?;
         match tree::whose(&self.status, &request.node, request.passed_on).await? {
             Whose::Own => Ok(Response::new(tree::control(&self.status, &request).await?)),
             Whose::Other(mut peer) => {

@@ -2,36 +2,37 @@
 
 use super::HttpState;
 use super::routes::{Answer, Body, Parameters, parameters, parse};
+use super::sight::Sight;
+use super::table::Routes;
 use crate::alarms::{self, Plain};
+use axum::Json;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use labkeeper_proto::v1;
+use labkeeper_proto::{Call, v1};
 use serde::Deserialize;
 
-pub(super) fn router() -> Router<HttpState> {
-    Router::new()
-        .route("/alarms", get(list))
-        .route("/alarms/journal", get(journal))
-        .route("/alarms/acknowledge", post(acknowledge))
-        .route("/alarms/shelve", post(shelve))
-        .route("/alarms/unshelve", post(async |state, body| plain(Plain::Unshelve, state, body).await))
-        .route("/alarms/out-of-service", post(async |state, body| plain(Plain::OutOfService, state, body).await))
-        .route("/alarms/return-to-service", post(async |state, body| plain(Plain::ReturnToService, state, body).await))
-        .route("/alarms/reset", post(async |state, body| plain(Plain::Reset, state, body).await))
-        .route("/alarms/comment", post(async |state, body| plain(Plain::Comment, state, body).await))
+pub(super) fn router() -> Routes<HttpState> {
+    Routes::new()
+        .get("/alarms", Call::ListAlarms, list)
+        .get("/alarms/journal", Call::ListAlarmJournal, journal)
+        .post("/alarms/acknowledge", Call::AcknowledgeAlarm, acknowledge)
+        .post("/alarms/shelve", Call::ShelveAlarm, shelve)
+        .post("/alarms/unshelve", Call::UnshelveAlarm, async |state, body| plain(Plain::Unshelve, state, body).await)
+        .post("/alarms/out-of-service", Call::TakeAlarmOutOfService, async |state, body| plain(Plain::OutOfService, state, body).await)
+        .post("/alarms/return-to-service", Call::ReturnAlarmToService, async |state, body| plain(Plain::ReturnToService, state, body).await)
+        .post("/alarms/reset", Call::ResetAlarm, async |state, body| plain(Plain::Reset, state, body).await)
+        .post("/alarms/comment", Call::CommentAlarm, async |state, body| plain(Plain::Comment, state, body).await)
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ListQuery {
+pub(super) struct ListQuery {
     #[serde(default)]
     all: bool,
 }
 
-async fn list(State(state): State<HttpState>, query: Parameters<ListQuery>) -> Answer<v1::ListAlarmsResponse> {
+pub(super) async fn list(State(sight): State<Sight>, query: Parameters<ListQuery>) -> Answer<v1::ListAlarmsResponse> {
     let request = v1::ListAlarmsRequest { all: parameters(query)?.all, ..Default::default() };
-    Ok(Json(alarms::list(&state.services.cluster, &request)?))
+    Ok(Json(sight.alarms(&request)?))
 }
 
 #[derive(Deserialize)]

@@ -3,10 +3,25 @@
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, Response, StatusCode, Uri, header};
 
-/// Only our own code and data, connections to any node, and no frames around us. The page connects to every node of the site,
-/// whose addresses change; which pages may call a node is decided by the node.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self' http: https: ws: wss:; \
-                      frame-ancestors 'none'; base-uri 'none'; form-action 'self'; require-trusted-types-for 'script'";
+/// Where the page of an open site may connect: to any node, also one that joins while the page is open. Which pages may call is the node's to say.
+const ANY_NODE: &str = " http: https: ws: wss:";
+
+/// Only our own code and data, connections to these sources beside the page's own, and no frames around us.
+pub(super) fn policy(sources: &str) -> HeaderValue {
+    let policy = format!(
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'{sources}; \
+         frame-ancestors 'none'; base-uri 'none'; form-action 'self'; require-trusted-types-for 'script'"
+    );
+    policy.try_into().unwrap_or(HeaderValue::from_static("default-src 'none'"))
+}
+
+/// As [`serve`], on a port that lacks some routes: they are not addresses of the page.
+pub(super) async fn serve_file(method: Method, uri: Uri) -> Response<Body> {
+    if ["/api/", "/metrics", "/readyz"].iter().any(|route| uri.path().starts_with(route)) {
+        return plain(StatusCode::NOT_FOUND, "the remote view has no such route\n");
+    }
+    serve(method, uri).await
+}
 
 /// Serves a file, or the page itself for any other path without a dot, so that its own addresses can be opened.
 pub(super) async fn serve(method: Method, uri: Uri) -> Response<Body> {
@@ -29,7 +44,7 @@ pub(super) fn answer(body: Body, content_type: &'static str, caching: &'static s
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
-    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    headers.insert(header::CONTENT_SECURITY_POLICY, policy(ANY_NODE));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }

@@ -2,32 +2,32 @@
 
 use super::HttpState;
 use super::routes::{Answer, Body, Parameters, parameters, parse};
+use super::table::Routes;
 use crate::drain::{self, Drain};
 use crate::error::ApiError;
+use axum::Json;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use futures::TryStreamExt as _;
 use labkeeper_model::ErrorCode;
-use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_server::ClusterService as _;
 use labkeeper_proto::v1::tree_service_server::TreeService as _;
+use labkeeper_proto::{Call, v1};
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tonic::Request;
 
-pub(super) fn router() -> Router<HttpState> {
-    Router::new()
-        .route("/tree", get(tree))
-        .route("/tree/task", get(task))
-        .route("/tree/control", post(control_child))
-        .route("/cluster/join", post(join))
-        .route("/cluster/leave", post(leave))
-        .route("/cluster/raise-level", post(raise_level))
-        .route("/cluster/drain", post(drain))
-        .route("/cluster/undrain", post(undrain))
-        .route("/cluster/transfer-leader", post(transfer))
-        .route("/holds/confirm", post(confirm))
+pub(super) fn router() -> Routes<HttpState> {
+    Routes::new()
+        .get("/tree", Call::GetTree, tree)
+        .get("/tree/task", Call::GetTask, task)
+        .post("/tree/control", Call::ControlChild, control_child)
+        .post("/cluster/join", Call::JoinCluster, join)
+        .post("/cluster/leave", Call::LeaveCluster, leave)
+        .post("/cluster/raise-level", Call::RaiseLevel, raise_level)
+        .post("/cluster/drain", Call::DrainNode, drain)
+        .post("/cluster/undrain", Call::UndrainNode, undrain)
+        .post("/cluster/transfer-leader", Call::TransferLeader, transfer)
+        .post("/holds/confirm", Call::ConfirmHold, confirm)
 }
 
 #[derive(Deserialize)]
@@ -91,8 +91,7 @@ async fn undrain(State(state): State<HttpState>, body: Body) -> Answer<v1::Undra
 }
 
 async fn transfer(State(state): State<HttpState>, body: Body) -> Answer<v1::TransferLeaderResponse> {
-    let v1::TransferLeaderRequest { node } = parse(body)?;
-    Ok(Json(state.services.membership.transfer(&node).await?))
+    Ok(Json(state.services.transfer_leader(Request::new(parse(body)?)).await?.into_inner()))
 }
 
 async fn confirm(State(state): State<HttpState>, body: Body) -> Answer<v1::ConfirmHoldResponse> {

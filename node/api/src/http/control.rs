@@ -2,27 +2,27 @@
 
 use super::HttpState;
 use super::routes::{Answer, Body, Parameters, parameters, parse};
+use super::table::Routes;
 use crate::control::{self, Plain};
 use crate::interlocks;
+use axum::Json;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use labkeeper_proto::v1;
+use labkeeper_proto::{Call, v1};
 use serde::Deserialize;
 
-pub(super) fn router() -> Router<HttpState> {
-    Router::new()
-        .route("/control", get(list_control))
-        .route("/control/take", post(take))
-        .route("/control/renew", post(renew))
-        .route("/control/give", post(async |state, body| plain(Plain::Give, state, body).await))
-        .route("/control/ask", post(async |state, body| plain(Plain::Ask, state, body).await))
-        .route("/control/break", post(async |state, body| plain(Plain::Break, state, body).await))
-        .route("/interlocks", get(list_interlocks))
-        .route("/interlocks/reset", post(reset))
-        .route("/interlocks/defeat", post(defeat))
-        .route("/interlocks/restore", post(restore))
-        .route("/explain", get(explain))
+pub(super) fn router() -> Routes<HttpState> {
+    Routes::new()
+        .get("/control", Call::ListControl, list_control)
+        .post("/control/take", Call::TakeControl, take)
+        .post("/control/renew", Call::RenewControl, renew)
+        .post("/control/give", Call::GiveControl, async |state, body| plain(Plain::Give, state, body).await)
+        .post("/control/ask", Call::AskForControl, async |state, body| plain(Plain::Ask, state, body).await)
+        .post("/control/break", Call::BreakControl, async |state, body| plain(Plain::Break, state, body).await)
+        .get("/interlocks", Call::ListInterlocks, list_interlocks)
+        .post("/interlocks/reset", Call::ResetInterlock, reset)
+        .post("/interlocks/defeat", Call::DefeatInterlock, defeat)
+        .post("/interlocks/restore", Call::RestoreInterlock, restore)
+        .get("/explain", Call::ExplainTag, explain)
 }
 
 async fn list_control(State(state): State<HttpState>) -> Json<v1::ListControlResponse> {

@@ -4,40 +4,51 @@
 //! site must not, since a browser on the lab's network would lend it its reach. A request without an `Origin` comes from a
 //! program, not from a page.
 
-use super::HttpState;
+use super::front::Entry;
+use super::names;
+use crate::door::{Caller, Door};
 use crate::error::ApiError;
+use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use labkeeper_model::ErrorCode;
+use labkeeper_raft::Cluster;
+use std::sync::Arc;
 
 /// Lets requests of the site's own pages through and answers their preflights.
-pub(super) async fn guard(State(state): State<HttpState>, request: Request, next: Next) -> Response {
+pub(super) async fn guard(State(door): State<Arc<Door>>, Extension(entry): Extension<Entry>, request: Request, next: Next) -> Response {
     let Some(origin) = request.headers().get(header::ORIGIN).cloned() else { return next.run(request).await };
-    if !is_own(&state, request.headers(), &origin) {
-        let error = ApiError::new(ErrorCode::BadRequest, format!("a page from {origin:?} is not one of this site's"));
-        return (StatusCode::FORBIDDEN, axum::Json(error.to_wire())).into_response();
+    let page = origin.to_str().unwrap_or_default();
+    let is_same = page.split_once("://").is_some_and(|(_, host)| names::called(&request) == Some(host));
+    if !is_same && let Err(error) = check_origin(door.cluster(), page) {
+        door.refused(Caller::unproven(&entry.knock).refusal("HTTP", error.code));
+        return error.into_response();
     }
     let mut response = if request.method() == Method::OPTIONS { StatusCode::NO_CONTENT.into_response() } else { next.run(request).await };
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::VARY, HeaderValue::from_static("origin"));
     headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST"));
-    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static("content-type, idempotency-key"));
+    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static("authorization, content-type, idempotency-key"));
+    // With a token each request needs a preflight, unless the browser may remember one.
+    headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("600"));
     response
 }
 
-/// Whether a page comes from the very address that it calls, or from the advertised address of a node of the site.
-fn is_own(state: &HttpState, headers: &HeaderMap, origin: &HeaderValue) -> bool {
-    let Ok(origin) = origin.to_str() else { return false };
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    let is_same = host.is_some_and(|host| origin.split_once("://").is_some_and(|(_, rest)| rest == host));
-    is_same || state.services.cluster.read(|machine| machine.nodes().values().any(|node| origin_of(&node.http) == origin))
+/// # Errors
+/// The page does not come from the advertised address of a node of the site, with TLS or without.
+pub(crate) fn check_origin(cluster: &Cluster, origin: &str) -> Result<(), ApiError> {
+    let serves = |url: &str| origin_of(url) == origin || origin_of(&names::secure(url)) == origin;
+    if cluster.read(|machine| machine.nodes().values().any(|node| serves(&node.http))) {
+        return Ok(());
+    }
+    Err(ApiError::new(ErrorCode::ForeignOrigin, format!("a page from {origin:?} is not one of this site's")))
 }
 
 /// An address without what stands behind the host: a node may be below a path of a proxy.
-fn origin_of(url: &str) -> &str {
+pub(crate) fn origin_of(url: &str) -> &str {
     let host = url.find("://").map_or(0, |at| at + 3);
     url[host..].find('/').map_or(url, |path| &url[..host + path])
 }

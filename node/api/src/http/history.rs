@@ -128,8 +128,9 @@ pub(super) async fn ingest(
     let tags: Vec<(String, Stretch)> = read.tags.into_iter().map(|(tag, stretch)| (tag.to_string(), stretch)).collect();
     let request = v1::IngestHistoryRequest { tags: vec![], hold_ms: u64::try_from(read.hold_ms).unwrap_or(0), undeclared, actor, source };
     let mut kept = v1::IngestHistoryResponse::default();
+    let mut import = crate::ingest::Import::new(&state.services);
     for tags in batches(&tags) {
-        let more = state.services.history.ingest(v1::IngestHistoryRequest { tags, ..request.clone() }).await?;
+        let more = import.take(v1::IngestHistoryRequest { tags, ..request.clone() }).await?;
         kept = v1::IngestHistoryResponse { samples: kept.samples + more.samples, ..more };
     }
     Ok(Json(kept))

@@ -6,26 +6,28 @@
 //! One task serves a socket. Events and each choice of tags take turns while the line has room; while it has none, samples are conflated, and
 //! nobody else notices. What pages see of the same tags is put together once for all of them (`watch`).
 
+mod admission;
 mod choice;
 mod line;
 mod window;
 
-use super::HttpState;
-use crate::watch::{Follower, parts};
-use crate::{alarms, audit, wire};
+use super::front::Entry;
+use super::sight::Sight;
+use crate::door::Caller;
+use crate::watch::Follower;
+use admission::Admission;
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
+use axum::extract::ws::{Message, WebSocketUpgrade};
 use axum::response::Response;
 use choice::Choice;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use labkeeper_host::{VERSION, clock};
 use labkeeper_machine::reply::Effect;
 use labkeeper_model::{CommandId, LogIndex};
-use labkeeper_proto::v1;
 use labkeeper_proto::v1::live_response::Kind;
-use labkeeper_raft::Cluster;
+use labkeeper_proto::{Call, v1};
 use line::{Gone, Line, encoded};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,6 +38,8 @@ use tokio::sync::{broadcast, mpsc};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+/// What a socket counts as at the door.
+pub(super) const CALL: Call = Call::WatchTags;
 /// How long a page has to say what it wants, and whether in parts, before it gets everything at once: some round trips of a far link.
 const CHOICE_MAX: Duration = Duration::from_secs(1);
 /// Most commands that wait to be told to a page that takes nothing: a second of a busy site, and 16 kB.
@@ -58,19 +62,23 @@ const ALARMS_QUEUE: usize = 100;
 /// Choices that a page may have at a time: all tags, those that it follows closely, and more for whoever builds pages of his own.
 const CHOICES_MAX: usize = 8;
 
-pub(super) async fn upgrade(State(state): State<HttpState>, socket: WebSocketUpgrade) -> Response {
+pub(super) async fn upgrade(State(sight): State<Sight>, Extension(entry): Extension<Entry>, socket: WebSocketUpgrade) -> Response {
     socket.max_message_size(REQUEST_BYTES_MAX).read_buffer_size(READ_BYTES).on_upgrade(move |socket| async move {
-        let stop = state.services.stop.clone();
-        let mut live = Live::new(state, socket);
+        let (stopped, mut line) = (sight.stopped(), Line::new(socket));
+        let live = async {
+            let admission = Admission::new(entry, &sight, &mut line).await?;
+            Live::new(sight, admission, line).run().await
+        };
         tokio::select! {
-            () = stop.cancelled() => {}
-            _ = live.run() => {}
+            () = stopped => {}
+            _ = live => {}
         }
     })
 }
 
 struct Live {
-    state: HttpState,
+    sight: Sight,
+    admission: Admission,
     line: Line,
     /// What the page wants to see. What it follows most closely comes first: that is on its screen, and is there before the rest is even encoded.
     choices: Vec<Choice>,
@@ -101,11 +109,12 @@ struct Alarms {
 }
 
 impl Live {
-    fn new(state: HttpState, socket: WebSocket) -> Self {
-        let effects = state.services.cluster.effects();
+    fn new(sight: Sight, admission: Admission, line: Line) -> Self {
+        let effects = sight.effects();
         Self {
-            state,
-            line: Line::new(socket),
+            sight,
+            admission,
+            line,
             choices: vec![],
             events: VecDeque::new(),
             wants_relay: false,
@@ -124,7 +133,7 @@ impl Live {
     }
 
     async fn run(&mut self) -> Result<Infallible, Gone> {
-        let mut leaders = self.state.services.cluster.status_changes();
+        let mut leaders = self.sight.leaders();
         let mut ticked = Instant::now();
         let mut due = ticked;
         loop {
@@ -132,7 +141,7 @@ impl Live {
                 biased;
                 message = self.line.socket.recv() => match message {
                     Some(Ok(Message::Binary(bytes))) => {
-                        self.take_request(&bytes)?;
+                        self.take_request(&bytes).await?;
                         due = Instant::now();
                     }
                     Some(Ok(Message::Close(_)) | Err(_)) | None => return Err(Gone),
@@ -164,12 +173,13 @@ impl Live {
     }
 
     /// What sends malformed messages is not our page.
-    fn take_request(&mut self, bytes: &[u8]) -> Result<(), Gone> {
+    async fn take_request(&mut self, bytes: &[u8]) -> Result<(), Gone> {
         match v1::LiveRequest::decode(bytes).ok().and_then(|request| request.kind).ok_or(Gone)? {
             v1::live_request::Kind::Subscribe(subscribe) => self.subscribe(subscribe)?,
             v1::live_request::Kind::TakenBytes(taken) => self.line.window.take(taken, Instant::now()),
+            v1::live_request::Kind::Token(token) => self.admission.settle(Some(&token), &mut self.line).await?,
         }
-        Ok(())
+        self.admission.settle(None, &mut self.line).await
     }
 
     fn subscribe(&mut self, subscribe: v1::LiveSubscribe) -> Result<(), Gone> {
@@ -179,6 +189,7 @@ impl Live {
         }
         let goes_on = !also.is_empty() || audit_from.is_some();
         let chosen = once(v1::LiveChoice { name: String::new(), selectors, rate_hz_max }).chain(also);
+        let chosen = chosen.map(|choice| v1::LiveChoice { rate_hz_max: self.sight.rate(choice.rate_hz_max), ..choice });
         let by_name: BTreeMap<_, _> = chosen.map(|choice| (choice.name.clone(), choice)).collect();
         let mut before = std::mem::take(&mut self.choices);
         for choice in by_name.into_values() {
@@ -193,14 +204,16 @@ impl Live {
 
     /// Sends what is due, as far as there is room.
     async fn tick(&mut self) -> Result<(), Gone> {
-        let welcome = self.welcome();
+        let reader = self.admission.again(&mut self.line).await?;
+        let welcome = self.sight.welcome(self.wants_relay, self.admission.entry.peers());
         let (tells, term) = (welcome.is_leader || welcome.relays, welcome.term);
         if self.welcomed.as_ref().is_none_or(|last| last != &v1::LiveWelcome { time_unix_ms: last.time_unix_ms, ..welcome.clone() }) {
             self.begin(welcome).await?;
         }
         if self.choice_until.take_if(|until| *until <= Instant::now()).is_some() {
             // It says nothing, as pages did that were always told everything.
-            self.choices.extend(Choice::new(v1::LiveChoice::default()));
+            self.choices.extend(Choice::new(v1::LiveChoice { rate_hz_max: self.sight.rate(0), ..Default::default() }));
+            self.admission.settle(None, &mut self.line).await?;
         }
         if !tells {
             self.commands.clear();
@@ -209,12 +222,12 @@ impl Live {
         let mut is_first = true;
         while self.line.has_room() && (is_first || self.has_unsent()) {
             if is_first && self.events.is_empty() {
-                self.events = self.new_events(tells).into();
+                self.events = self.new_events(tells, reader.as_ref()).into();
             }
             self.line.turn(&mut self.events, term).await?;
             for choice in &mut self.choices {
                 if is_first && tells {
-                    choice.refill(term, &mut self.generation, &self.state.services.tags, self.parts);
+                    choice.refill(term, &mut self.generation, &self.sight, self.parts);
                 }
                 self.line.turn(&mut choice.unsent, term).await?;
             }
@@ -238,36 +251,18 @@ impl Live {
         Ok(())
     }
 
-    fn welcome(&self) -> v1::LiveWelcome {
-        let services = &self.state.services;
-        let raft = services.cluster.status();
-        let is_leader = raft.leader.is_some() && raft.leader == raft.node_id;
-        let relays = self.wants_relay && raft.leader.is_some() && !is_leader && services.status.keeps_up();
-        services.cluster.read(|machine| v1::LiveWelcome {
-            node: services.membership.me.name.to_string(),
-            is_leader,
-            term: raft.term,
-            leader: raft.leader.map(|id| machine.node_name(id)).unwrap_or_default(),
-            peers: machine.nodes().values().map(|node| node.http.clone()).collect(),
-            time_unix_ms: clock::now().as_millis(),
-            version: VERSION.to_owned(),
-            relays,
-            paces: true,
-        })
-    }
-
     /// Of the cluster every node tells, of the rest only one that `tells`.
-    fn new_events(&mut self, tells: bool) -> Vec<Bytes> {
+    fn new_events(&mut self, tells: bool, reader: Option<&Caller>) -> Vec<Bytes> {
         let mut due = vec![];
         if tells {
             self.add_alarms(&mut due);
             self.add_commands(&mut due);
-            self.add_audit(&mut due);
+            self.add_audit(&mut due, reader);
         }
         let pause = if self.cluster_changed { CLUSTER_PAUSE } else { CLUSTER_EVERY };
         if self.cluster_sent.is_none_or(|at| at.elapsed() >= pause) {
             (self.cluster_sent, self.cluster_changed) = (Some(Instant::now()), false);
-            due.push(encoded(Kind::Cluster(self.state.services.status.cluster_status(false))));
+            due.push(encoded(Kind::Cluster(self.sight.cluster())));
         }
         due
     }
@@ -276,36 +271,29 @@ impl Live {
         if !self.wants_alarms {
             return;
         }
-        let cluster = &self.state.services.cluster;
         let alarms = self.alarms.get_or_insert_with(|| {
             let (out, told) = mpsc::channel(ALARMS_QUEUE);
-            let teller = tokio::spawn(alarms::watch(Cluster::clone(cluster), false, parts::PART_BYTES_MAX, out));
-            Alarms { told, _teller: AbortOnDropHandle::new(teller) }
+            Alarms { told, _teller: self.sight.watch_alarms(out) }
         });
         while let Ok(Ok(message)) = alarms.told.try_recv() {
-            due.push(encoded(Kind::Alarms(message)));
+            due.push(encoded(self.sight.told(Kind::Alarms(message))));
         }
     }
 
-    fn add_audit(&mut self, due: &mut Vec<Bytes>) {
-        let Some(from) = self.audit_from else { return };
-        let told = self.state.services.cluster.read(|machine| audit::since(machine, from));
-        if let Some(told) = told {
+    fn add_audit(&mut self, due: &mut Vec<Bytes>, reader: Option<&Caller>) {
+        if let Some(told) = self.audit_from.zip(reader).and_then(|(from, reader)| self.sight.audit_since(from, reader)) {
             self.audit_from = Some(told.entries.last().map_or(told.last_number, |entry| entry.number) + 1);
             due.push(encoded(Kind::Audit(told)));
         }
     }
 
     fn latest_commands(&self) -> Vec<CommandId> {
-        self.state.services.cluster.read(|machine| machine.recent_commands().take(LATEST_COMMANDS).map(|record| record.id).collect())
+        self.sight.latest_commands(LATEST_COMMANDS)
     }
 
     fn add_commands(&mut self, due: &mut Vec<Bytes>) {
-        let changed = std::mem::take(&mut self.commands);
-        self.state.services.cluster.read(|machine| {
-            let records = changed.iter().filter_map(|id| machine.command(id));
-            due.extend(records.map(|record| encoded(Kind::Command(wire::command(machine, record)))));
-        });
+        let changed = self.sight.commands(std::mem::take(&mut self.commands));
+        due.extend(changed.into_iter().map(|command| encoded(Kind::Command(command))));
     }
 }
 

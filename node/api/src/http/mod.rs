@@ -17,43 +17,53 @@
 //! | `GET /api/v1/notices`, `POST /api/v1/notices/test` | who is told about alarms, and trying it |
 //! | `GET /api/v1/history?selector=GLOB&from=MS&to=MS&points=N&format=csv` | what was recorded |
 //! | `POST /api/v1/history?zone=ZONE&undeclared=true&actor=NAME&source=TEXT` | samples that were measured elsewhere, as a sheet |
+//! | `/api/v1/access`, `people`, `tokens`, `secrets`; `GET /ca.crt` | who it is, and what he may; `proto/rights.json` has what each route needs |
 //! | `GET /api/v1/live` | the live socket |
 //! | `GET /lite?selector=GLOB` | the lab on one page without JavaScript |
 //! | `GET /healthz`, `GET /readyz`, `GET /metrics`, `GET /metrics/tags` | for machines, as text, JSON or OpenMetrics |
 //! | everything else | the web UI |
 
 mod accept;
+mod access;
 mod alarms;
 mod assets;
 mod cluster;
 mod control;
-mod cors;
+pub(crate) mod cors;
 mod exposition;
+mod front;
 mod health;
 mod history;
+mod listener;
 mod lite;
 mod live;
 pub mod metrics;
+pub(crate) mod names;
 mod notices;
 mod operate;
 mod routes;
+mod sight;
+mod table;
 mod tag_metrics;
+mod view;
 
+use crate::door::Visit;
 use crate::grpc::Services;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
-use axum::serve::ListenerExt as _;
+use axum::middleware::from_fn_with_state;
+use axum::routing::get;
 use futures::future::BoxFuture;
+use labkeeper_keys::Port;
+use labkeeper_proto::Call;
+use listener::Visits;
 use metrics::Metrics;
+use sight::Sight;
 use std::sync::Arc;
-use tokio::net::TcpListener;
+use table::Routes;
 use tokio_util::sync::CancellationToken;
 use tower_http::compression::CompressionLayer;
 
-/// Most bytes that wait in the kernel for a reader, which doubles it: half a second of a 4 Mbit/s link. Left alone, it would take megabytes, and a
-/// page on a thin link would see what was half a minute ago.
-const UNSENT_BYTES_MAX: usize = 128 * 1024;
 /// Largest request: as over gRPC.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
 
@@ -66,51 +76,88 @@ pub struct HttpState {
     pub metrics: Arc<Metrics>,
 }
 
+/// Which of a node's HTTP ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// `listen.http`: everything.
+    All,
+    /// `listen.view`: the remote view.
+    View {
+        /// Whether it asks for no token.
+        anyone: bool,
+    },
+    /// `listen.metrics`: metrics alone, without a token.
+    Metrics,
+}
+
 /// Serves until `stop`.
 ///
 /// # Errors
 /// The listener failed.
 ///
 /// Boxed for the same reason as [`crate::grpc::serve`].
-pub fn serve(state: HttpState, listener: TcpListener, stop: CancellationToken) -> BoxFuture<'static, Result<(), String>> {
-    let listener = listener.tap_io(|connection| {
-        // Both only make what is live later.
-        let _ = connection.set_nodelay(true);
-        let _ = rustix::net::sockopt::set_socket_send_buffer_size(&*connection, UNSENT_BYTES_MAX);
-    });
-    let serving = axum::serve(listener, router(state)).with_graceful_shutdown(stop.cancelled_owned());
-    Box::pin(async { serving.await.map_err(|error| error.to_string()) })
+pub fn serve(state: HttpState, side: Side, port: Port, stop: CancellationToken) -> BoxFuture<'static, Result<(), String>> {
+    let visits = Visits { port, door: state.services.cluster.door().clone(), side };
+    let serving = axum::serve(visits, router(state, side).into_make_service_with_connect_info::<Visit>());
+    Box::pin(async { serving.with_graceful_shutdown(stop.cancelled_owned()).await.map_err(|error| error.to_string()) })
 }
 
-fn router(state: HttpState) -> Router {
-    let api = Router::new()
-        .route("/tags", get(routes::tags))
-        .route("/commands", post(routes::set).get(routes::commands))
-        .route("/commands/{id}", get(routes::command))
-        .route("/audit", get(routes::audit))
-        .route("/cluster", get(routes::cluster))
-        .route("/site", get(routes::site))
-        .route("/site/plan", post(routes::plan))
-        .route("/site/apply", post(routes::apply))
+fn router(state: HttpState, side: Side) -> Router {
+    let door = state.services.cluster.door().clone();
+    let own_pages = from_fn_with_state(door.clone(), cors::guard);
+    let router = match side {
+        Side::All => beside_api()
+            .router
+            .nest("/api/v1", api().router.fallback(routes::unknown).layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)).layer(own_pages))
+            // These need no proof.
+            .route("/healthz", get(health::healthz))
+            .route("/readyz", get(health::readyz))
+            .route("/ca.crt", get(access::certificate))
+            .route("/lite.css", get(lite::style))
+            .fallback(assets::serve)
+            .with_state(state),
+        Side::View { .. } => view::router().layer(own_pages).with_state(Sight::for_guests(state.services)),
+        Side::Metrics => figures().router.with_state(state),
+    };
+    // The page is a third as large then, and what is declared of 10,000 tags a tenth: seconds on a slow line.
+    router.layer(CompressionLayer::new()).layer(from_fn_with_state((door, side), front::meet))
+}
+
+fn api() -> Routes<HttpState> {
+    Routes::new()
+        .get("/tags", Call::GetTags, routes::tags)
+        .post("/commands", Call::SetSetpoint, routes::set)
+        .get("/commands", Call::ListCommands, routes::commands)
+        .get("/commands/{id}", Call::GetCommand, routes::command)
+        .get("/audit", Call::ListAudit, routes::audit)
+        .get("/cluster", Call::GetClusterStatus, routes::cluster)
+        .get("/site", Call::GetSite, routes::site)
+        .post("/site/plan", Call::PlanSite, routes::plan)
+        .post("/site/apply", Call::ApplySite, routes::apply)
+        .merge(access::router())
         .merge(alarms::router())
         .merge(cluster::router())
         .merge(control::router())
         .merge(notices::router())
         .merge(operate::router())
-        .route("/history", get(history::query).post(history::ingest))
-        .route("/live", get(live::upgrade))
-        .fallback(routes::unknown)
-        .layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX))
-        .layer(axum::middleware::from_fn_with_state(state.clone(), cors::guard));
-    Router::new()
-        .nest("/api/v1", api)
-        .merge(lite::router())
-        .route("/healthz", get(health::healthz))
-        .route("/readyz", get(health::readyz))
-        .route("/metrics", get(health::metrics))
-        .route("/metrics/tags", get(health::tags))
-        .fallback(assets::serve)
-        // The page is a third as large then, and what is declared of 10,000 tags a tenth: seconds on a slow line.
-        .layer(CompressionLayer::new())
-        .with_state(state)
+        .get("/history", Call::QueryHistory, history::query)
+        .post("/history", Call::IngestHistory, history::ingest)
+        .socket("/live", live::CALL, live::upgrade)
+}
+
+fn beside_api() -> Routes<HttpState> {
+    Routes::new().get("/lite", Call::GetTags, lite::show).merge(figures())
+}
+
+fn figures() -> Routes<HttpState> {
+    Routes::new().get("/metrics", Call::GetClusterStatus, health::metrics).get("/metrics/tags", Call::GetTags, health::tags)
+}
+
+/// Every route behind the door, as `proto/rights.json` writes it.
+#[cfg(test)]
+pub(crate) fn listed() -> Vec<(Call, String)> {
+    let under = |prefix: &'static str, routes: Routes<HttpState>| {
+        routes.listed.into_iter().map(move |(call, method, path)| (call, format!("{method} {prefix}{path}")))
+    };
+    under("/api/v1", api()).chain(under("", beside_api())).collect()
 }

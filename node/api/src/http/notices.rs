@@ -2,14 +2,14 @@
 
 use super::HttpState;
 use super::routes::{Answer, Body, parse};
+use super::table::Routes;
 use crate::notices;
+use axum::Json;
 use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use labkeeper_proto::v1;
+use labkeeper_proto::{Call, v1};
 
-pub(super) fn router() -> Router<HttpState> {
-    Router::new().route("/notices", get(list)).route("/notices/test", post(test))
+pub(super) fn router() -> Routes<HttpState> {
+    Routes::new().get("/notices", Call::ListNotices, list).post("/notices/test", Call::TestNoticeRoute, test)
 }
 
 async fn list(State(state): State<HttpState>) -> Json<v1::ListNoticesResponse> {

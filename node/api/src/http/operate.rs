@@ -2,10 +2,10 @@
 
 use super::HttpState;
 use super::routes::{Answer, Body, parse};
-use crate::operate;
-use axum::extract::State;
 use super::table::Routes;
+use crate::operate;
 use axum::Json;
+use axum::extract::State;
 use labkeeper_proto::{Call, v1};
 
 pub(super) fn router() -> Routes<HttpState> {

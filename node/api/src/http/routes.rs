@@ -1,6 +1,7 @@
 //! The API's routes, each a line to the service behind it.
 
 use super::HttpState;
+use super::sight::Sight;
 use crate::error::ApiError;
 use crate::site;
 use axum::Json;
@@ -58,7 +59,7 @@ pub(super) fn parameters<T>(query: Parameters<T>) -> Result<T, ApiError> {
     query.map(|Query(parameters)| parameters).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("query: {}", error.body_text())))
 }
 
-pub(super) async fn tags(State(state): State<HttpState>, query: Parameters<Vec<(String, String)>>) -> Answer<v1::GetTagsResponse> {
+pub(super) async fn tags(State(sight): State<Sight>, query: Parameters<Vec<(String, String)>>) -> Answer<v1::GetTagsResponse> {
     let mut request = v1::GetTagsRequest::default();
     for (key, value) in parameters(query)? {
         match key.as_str() {
@@ -72,7 +73,7 @@ pub(super) async fn tags(State(state): State<HttpState>, query: Parameters<Vec<(
             }
         }
     }
-    Ok(Json(state.services.tags.get(&request).await?))
+    Ok(Json(sight.tags(&request).await?))
 }
 
 pub(super) async fn set(State(state): State<HttpState>, body: Body) -> Answer<v1::SetSetpointResponse> {
@@ -112,7 +113,7 @@ pub(super) async fn audit(State(state): State<HttpState>, query: Parameters<Audi
     let AuditQuery { from, limit, actions, targets, since: since_unix_ms, until: until_unix_ms } = parameters(query)?;
     let each = |list: &str| list.split_terminator(',').map(str::to_owned).collect();
     let request = v1::ListAuditRequest { from, limit, actions: each(&actions), targets: each(&targets), since_unix_ms, until_unix_ms };
-    Ok(Json(state.services.cluster.read(|machine| crate::audit::list(machine, &request))))
+    Ok(Json(state.services.cluster.read(|machine| crate::audit::list(machine, &request, &crate::door::caller()))))
 }
 
 #[derive(Deserialize)]

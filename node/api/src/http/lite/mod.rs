@@ -15,15 +15,13 @@ mod text;
 mod value;
 mod values;
 
-use super::HttpState;
 use super::assets;
 use super::routes::{Parameters, parameters};
-use axum::Router;
+use super::sight::Sight;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse;
-use axum::routing::get;
 use labkeeper_host::clock;
 use labkeeper_model::Selector;
 use labkeeper_proto::v1;
@@ -33,16 +31,12 @@ use values::VALUES_MAX;
 /// Kept for an hour: a page that refreshes itself on a thin link must not fetch it each time.
 const STYLE_CACHING: &str = "max-age=3600";
 
-pub(super) fn router() -> Router<HttpState> {
-    Router::new().route("/lite", get(show)).route("/lite.css", get(style))
-}
-
-async fn show(State(state): State<HttpState>, query: Parameters<Asked>) -> Response<Body> {
+pub(super) async fn show(State(sight): State<Sight>, query: Parameters<Asked>) -> Response<Body> {
     let asked = match parameters(query) {
         Ok(asked) => asked,
         Err(error) => return error.into_response(),
     };
-    let lab = look(&state, &asked).await;
+    let lab = look(&sight, &asked).await;
     // What was shown earlier must not come back as if it were now.
     let mut response = assets::answer(lab.html(&asked).into(), "text/html; charset=utf-8", "no-store");
     if lab.values.is_err() {
@@ -51,14 +45,13 @@ async fn show(State(state): State<HttpState>, query: Parameters<Asked>) -> Respo
     response
 }
 
-async fn style() -> Response<Body> {
+pub(super) async fn style() -> Response<Body> {
     assets::answer(include_str!("style.css").into(), "text/css; charset=utf-8", STYLE_CACHING)
 }
 
-async fn look(state: &HttpState, asked: &Asked) -> Lab {
-    let services = &state.services;
-    let trouble = services.status.readiness().err().map(|error| error.message);
-    let listed = crate::alarms::list(&services.cluster, &v1::ListAlarmsRequest::default());
+async fn look(sight: &Sight, asked: &Asked) -> Lab {
+    let trouble = sight.trouble();
+    let listed = sight.alarms(&v1::ListAlarmsRequest::default());
     let alarms = alarms::calling(listed.map(|answer| answer.alarms).unwrap_or_default());
     let about: Vec<Selector> =
         alarms::shown(&alarms, asked).iter().filter_map(|alarm| Selector::parse(alarms::tag_of(alarm)?).ok()).collect();
@@ -70,10 +63,10 @@ async fn look(state: &HttpState, asked: &Asked) -> Lab {
     };
     Lab {
         trouble,
-        cluster: services.status.cluster_status(false),
+        cluster: sight.cluster(),
         alarms,
-        about: if about.is_empty() { vec![] } else { services.tags.readings(&about) },
-        values: services.tags.get(&request).await,
+        about: if about.is_empty() { vec![] } else { sight.readings(&about) },
+        values: sight.tags(&request).await,
         now: clock::now(),
     }
 }

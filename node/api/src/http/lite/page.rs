@@ -13,7 +13,7 @@ const REFRESH_S: u32 = 15;
 /// What the address asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub(super) struct Asked {
+pub(crate) struct Asked {
     pub(super) selector: String,
     pub(super) after: String,
     pub(super) alarms: String,

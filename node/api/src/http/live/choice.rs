@@ -1,7 +1,8 @@
 //! One choice of a page: some tags, at a rate of their own. They are told whole once, and then by what is new.
 
 use super::line::encoded;
-use crate::tags::{self, Tags};
+use crate::http::sight::Sight;
+use crate::tags;
 use crate::watch::{Follower, Places, Told, parts};
 use axum::body::Bytes;
 use labkeeper_proto::v1;
@@ -61,16 +62,16 @@ impl Choice {
     }
 
     /// Takes what is new, unless something still waits: meanwhile newer samples replace older ones.
-    pub(super) fn refill(&mut self, term: u64, generation: &mut u32, tags: &Tags, in_parts: bool) {
+    pub(super) fn refill(&mut self, term: u64, generation: &mut u32, sight: &Sight, in_parts: bool) {
         if self.unsent.is_empty() {
-            let snapshot = self.snapshot(term, generation, tags, in_parts);
-            self.unsent = snapshot.into_iter().map(encoded).chain(self.frames(term)).collect();
+            let snapshot = self.snapshot(term, generation, sight, in_parts);
+            self.unsent = snapshot.into_iter().map(|message| encoded(sight.told(message))).chain(self.frames(term)).collect();
         }
     }
 
     /// All tags, if they have not been told or others were added, or what changed of them beside their samples. `generation` counts the snapshots
     /// of all choices.
-    fn snapshot(&mut self, term: u64, generation: &mut u32, tags: &Tags, in_parts: bool) -> Vec<Kind> {
+    fn snapshot(&mut self, term: u64, generation: &mut u32, sight: &Sight, in_parts: bool) -> Vec<Kind> {
         self.feed.take_if(|feed| feed.follower.is_over());
         if let Some(feed) = &mut self.feed {
             if feed.told.elapsed() < SNAPSHOT_EVERY {
@@ -87,7 +88,7 @@ impl Choice {
         }
         let follower = match self.feed.take() {
             Some(feed) => Ok(feed.follower),
-            None => tags.follow(self.chosen.selectors.clone(), self.chosen.rate_hz_max),
+            None => sight.follow(&self.chosen),
         };
         // The page's choice was looked at when it came.
         let Ok(mut follower) = follower else { return vec![] };

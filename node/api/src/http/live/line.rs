@@ -61,6 +61,15 @@ impl Line {
         self.send(encoded(Kind::Heartbeat(v1::LiveHeartbeat { term, time_unix_ms: clock::now().as_millis() }))).await
     }
 
+    /// Reads on until the page has closed too: a connection that is dropped with bytes unread is reset, and its last message may be lost.
+    pub(super) async fn close(&mut self) {
+        let close = async {
+            let _ = self.socket.send(Message::Close(None)).await;
+            while let Some(Ok(_)) = self.socket.recv().await {}
+        };
+        let _ = timeout(SEND_MAX, close).await;
+    }
+
     pub(super) async fn send(&mut self, message: Bytes) -> Result<(), Gone> {
         self.window.send(message.len());
         let longest = SEND_MAX + transfer_max(message.len());

@@ -1,0 +1,35 @@
+//! The texts of tokens: a prefix that says what it is, to people and to scanners, and 256 random bits.
+
+use ring::rand::{SystemRandom, generate};
+
+const SESSION: &str = "lk_s_";
+const TOKEN: &str = "lk_pat_";
+const TICKET: &str = "lk_t_";
+const RANDOM_BYTES: usize = 32;
+
+/// A new token for a program.
+pub(crate) fn token() -> String {
+    new(TOKEN)
+}
+
+pub(super) fn session() -> String {
+    new(SESSION)
+}
+
+pub(super) fn ticket() -> String {
+    new(TICKET)
+}
+
+pub(super) fn random() -> [u8; RANDOM_BYTES] {
+    generate(&SystemRandom::new()).expect("the kernel waits for random numbers, and does not fail").expose()
+}
+
+fn new(prefix: &str) -> String {
+    std::iter::once(prefix.to_owned()).chain(random().map(|byte| format!("{byte:02x}"))).collect()
+}
+
+/// The token or session with which a text begins.
+pub(crate) fn at_start_of(text: &str) -> Option<&str> {
+    let prefix = [SESSION, TOKEN].into_iter().find(|prefix| text.starts_with(prefix))?;
+    text.get(..prefix.len() + 2 * RANDOM_BYTES).filter(|token| token[prefix.len()..].bytes().all(|byte| byte.is_ascii_hexdigit()))
+}

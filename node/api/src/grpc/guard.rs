@@ -1,0 +1,92 @@
+//! The door before every gRPC service.
+
+use crate::door::{Asked, Door, Held, Need, Visit};
+use crate::error::ApiError;
+use axum::http::{HeaderMap, Request, Response};
+use futures::future::BoxFuture;
+use http_body::Frame;
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use labkeeper_keys::Way;
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::Call;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tonic::Status;
+use tonic::body::Body;
+use tower::Service;
+
+#[derive(Clone)]
+pub(super) struct Guarded<S> {
+    pub(super) door: Arc<Door>,
+    pub(super) services: S,
+}
+
+impl<S> Service<Request<Body>> for Guarded<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Future: Send> + Clone + Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, Result<Response<Body>, S::Error>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.services.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let refuse = |status: Status| -> Self::Future { Box::pin(async { Ok(status.into_http()) }) };
+        let Some(visit) = request.extensions_mut().remove::<Visit>() else {
+            return refuse(Status::internal("a request without a connection"));
+        };
+        request.extensions_mut().insert(visit.arrival.clone());
+        let path = request.uri().path();
+        let call = Call::at(path);
+        let other = || if path.starts_with("/grpc.health.v1.Health/") { Asked::HEALTH } else { Asked::REFLECTION };
+        let mut asked = call.map_or_else(other, Asked::from);
+        if asked.need == Need::Node {
+            if let Err(status) = self.door.cluster().lets_in(&visit.arrival, path) {
+                return refuse(status);
+            }
+            // Heartbeats wait for no look at the state. What strangers may call too is bounded as all that they send.
+            if matches!(visit.arrival.way, Way::Member(_)) || !matches!(call, Some(Call::Admit | Call::FetchKeys | Call::GetNodeState)) {
+                visit.stay();
+                return Box::pin(self.services.call(request));
+            }
+            asked = Asked { need: Need::Nothing, is_always_bound: false, ..asked };
+        }
+        let streams = call.is_none_or(Call::streams);
+        if asked.need == Need::Nothing && (streams || call == Some(Call::InitClosed)) {
+            visit.stay();
+        }
+        let knock = self.door.knock(visit, request.headers());
+        // The one that was found ready goes with the call.
+        let fresh = self.clone();
+        let Self { door, mut services } = std::mem::replace(self, fresh);
+        Box::pin(async move {
+            let pass = match door.let_in(knock, asked).await {
+                Ok(pass) => pass,
+                Err(error) => return Ok(Status::from(error).into_http()),
+            };
+            if let Some(bytes_max) = pass.bytes_max() {
+                request = request.map(|body| limited(body, bytes_max));
+            }
+            let response = pass.caller.during(services.call(request)).await?;
+            Ok(if streams { response.map(|body| Body::new(Held::new(body, pass, trailers))) } else { response })
+        })
+    }
+}
+
+fn limited(body: Body, bytes_max: usize) -> Body {
+    Body::new(Limited::new(body, bytes_max).map_err(move |error| {
+        if error.is::<LengthLimitError>() {
+            return ApiError::new(ErrorCode::TooLarge, format!("the request has more than {bytes_max} bytes")).into();
+        }
+        Status::from_error(error)
+    }))
+}
+
+fn trailers<T>(error: ApiError) -> Result<Frame<T>, Status> {
+    let mut trailers = HeaderMap::new();
+    Status::from(error).add_header(&mut trailers)?;
+    Ok(Frame::trailers(trailers))
+}
