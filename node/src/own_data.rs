@@ -4,9 +4,11 @@ use crate::start;
 use labkeeper_cli::{Later, NodeData, OwnLog};
 use labkeeper_config::NodeConfig;
 use labkeeper_host::{StartError, clock};
+use labkeeper_keys::JoinCode;
 use labkeeper_machine::{Machine, NodeInfo, Succession};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::convert::uuid_text;
+use labkeeper_proto::v1;
 use labkeeper_raft::OpenError;
 use labkeeper_raft::store::data_dir::DataDir;
 use labkeeper_raft::succession::{self, Replayed};
@@ -55,16 +57,16 @@ impl NodeData for Data {
         })
     }
 
-    fn succeed(self: Box<Self>, machine: &mut Machine, succession: Succession) -> Later<'_, Option<PathBuf>> {
+    fn succeed(self: Box<Self>, machine: &mut Machine, succession: Succession, keys: Option<v1::SiteKeys>) -> Later<'_, Option<PathBuf>> {
         let dir = self.0;
-        Box::pin(async { succession::found(dir, machine, succession, clock::now()).await.map_err(refused) })
+        Box::pin(async { succession::found(dir, machine, succession, keys, clock::now()).await.map_err(refused) })
     }
 
     fn identity(&self) -> Option<(u64, String)> {
         self.0.identity().map(|identity| (identity.node_id, uuid_text(identity.site_id)))
     }
 
-    fn begin_anew(&self, to: &str) -> Result<PathBuf, StartError> {
-        self.0.begin_anew(to).map_err(refused)
+    fn begin_anew(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, StartError> {
+        self.0.begin_anew(to, code).map_err(refused)
     }
 }

@@ -36,6 +36,7 @@ mod figures;
 mod forward;
 mod insist;
 pub mod kept;
+mod keys;
 mod level;
 mod lone_voter;
 mod membership;

@@ -19,6 +19,8 @@ pub struct Options {
     pub seeds: Vec<String>,
     /// Where a backup is left before the level is raised; `None`: none is made.
     pub backup_dir: Option<PathBuf>,
+    /// The addresses and names under which people call it, for its certificate.
+    pub names: Vec<String>,
     /// Heartbeats and elections.
     pub timing: Timing,
     /// A snapshot is taken each time that this many entries have been applied since the last one. At 64 commands of 200 bytes
@@ -41,6 +43,7 @@ impl Options {
             name,
             seeds: Vec::new(),
             backup_dir: None,
+            names: vec![],
             timing: Timing::default(),
             snapshot_every: 20_000,
             snapshot_keep: 5_000,

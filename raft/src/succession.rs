@@ -12,6 +12,8 @@ use crate::start::{Opened, open_store};
 use crate::store::data_dir::{DataDir, Identity};
 use crate::types::{LeaderId, LogId, Member, Membership, Payload, SnapshotMeta, StoredMembership, Vote};
 use futures::TryStreamExt as _;
+use labkeeper_keys::{Keyring, Policy};
+use labkeeper_machine::keys::Stage;
 use labkeeper_machine::{Machine, Stamp, Succession};
 use labkeeper_model::{NodeId, Timestamp};
 use labkeeper_proto::v1;
@@ -58,18 +60,36 @@ pub async fn replay(dir: &DataDir) -> Result<Replayed, OpenError> {
 }
 
 /// Makes `machine` the state of a new site, and the directory that of its only node, which gets a new instance. Says where the directory's
-/// former log is kept, if it had one.
+/// former log is kept, if it had one. A site that had keys goes on with `keys`, or else with a new authority.
 ///
 /// # Errors
 /// The disk's. The directory is the former one or the new one then, never a part of each.
-pub async fn found(dir: DataDir, machine: &mut Machine, mut succession: Succession, now: Timestamp) -> Result<Option<PathBuf>, OpenError> {
+pub async fn found(
+    dir: DataDir,
+    machine: &mut Machine,
+    mut succession: Succession,
+    keys: Option<v1::SiteKeys>,
+    now: Timestamp,
+) -> Result<Option<PathBuf>, OpenError> {
     let draft = dir.draft(&succession.node.name)?;
     succession.node.instance = draft.instance();
     let (node_id, term) = (machine.applied() + 1, machine.dump().term + 1);
     let identity = Identity { node_id, site_id: succession.site_id };
     let members = BTreeMap::from([(node_id, Member { grpc: succession.node.grpc.clone() })]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], members).map_err(|e| OpenError::NotStarted(e.to_string()))?;
-    machine.succeed(Stamp { index: node_id, time: now, term }, succession);
+    let keyring = Keyring::open(draft.path(), Vec::new())?;
+    if let Some(keys) = keys {
+        keyring.adopt(keys, identity.site_id, node_id, now)?;
+        keyring.set_entering(false)?;
+    }
+    let is_secure = machine.keys().stage != Stage::Clear && !machine.keys().undoing;
+    let authority = is_secure.then(|| keyring.ca().map_or_else(|| keyring.make_authority(), |ca| Ok(ca.fingerprint()))).transpose()?;
+    machine.succeed(Stamp { index: node_id, time: now, term }, succession, authority.map(|authority| authority.0));
+    if is_secure || keyring.ca().is_some() {
+        let policy =
+            Policy { step: machine.keys().step, authorities: Vec::from_iter(authority), speaks_tls: is_secure, members_only: is_secure };
+        keyring.follow(&policy, identity.site_id, node_id, now)?;
+    }
 
     draft.raise(machine.level())?;
     let Opened { mut log, snapshots, writer, .. } = open_store(&draft, &Faults::default(), &Figures::default())?;

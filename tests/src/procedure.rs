@@ -40,12 +40,14 @@ pub async fn follow(cluster: &mut Cluster, name: &str) -> anyhow::Result<String>
 /// When it does not end, or the node does not do what `systemctl` is told.
 pub async fn typed(cluster: &mut Cluster, at: usize, line: &str) -> anyhow::Result<Ran> {
     let line = placed(cluster, at, line);
+    let credentials = cluster.credentials(crate::closed::ADMIN);
     let node = &mut cluster.nodes[at];
     let desk = node.config().with_extension("desk");
     furnish(&desk, node)?;
     let mut shell = tokio::process::Command::new("sh");
     shell.args(["-c", &line]).current_dir(&desk).stdin(Stdio::null()).kill_on_drop(true);
     shell.env("PATH", format!("{}:{}", desk.display(), std::env::var("PATH")?)).env("LABKEEPER_ENDPOINTS", node.grpc.address().to_string());
+    shell.env("LABKEEPER_CREDENTIALS", credentials);
     let (mut ended, give_up) = (std::pin::pin!(shell.output()), Instant::now() + LINE_MAX);
     let output = loop {
         tokio::select! {

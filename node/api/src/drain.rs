@@ -10,9 +10,11 @@
 use super::commit::{Entrance, commit, once};
 use super::request::tag;
 use super::status::takeovers;
+use super::tags::Tags;
 use crate::error::ApiError;
-use labkeeper_machine::{Command, Machine, Why};
-use labkeeper_model::{ErrorCode, LogIndex, NodeId};
+use labkeeper_machine::{Deed, Machine, Origin, Why};
+use labkeeper_model::{ErrorCode, LogIndex, NodeId, TagPath, Value};
+use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 use std::time::Duration;
@@ -52,7 +54,7 @@ impl Drain {
             let node = id_of(machine, &request.node)?;
             if request.partly { Ok(node) } else { must_be_replaceable(machine, node, &request.node).map(|()| node) }
         })?;
-        let command = Command::SetDraining { node, draining: true, actor: request.actor, reason: request.reason };
+        let command = Deed::SetDraining { node, draining: true }.of(Origin::new(request.actor, request.reason));
         let since = commit(cluster, once(&request.id, command)?).await?;
         Ok(Self { cluster: Cluster::clone(cluster), node, since, until })
     }
@@ -95,18 +97,28 @@ impl Drain {
 /// No such node, or no majority confirmed it in time.
 pub async fn undrain(cluster: &Entrance, request: v1::UndrainNodeRequest) -> Result<(), ApiError> {
     let node = cluster.read(|machine| id_of(machine, &request.node))?;
-    let command = Command::SetDraining { node, draining: false, actor: request.actor, reason: request.reason };
+    let command = Deed::SetDraining { node, draining: false }.of(Origin::new(request.actor, request.reason));
     commit(cluster, once(&request.id, command)?).await.map(drop)
 }
 
 /// Confirms that a held tag may be written again.
 ///
 /// # Errors
-/// No such tag, or no majority confirmed it in time.
-pub async fn confirm(cluster: &Entrance, request: v1::ConfirmHoldRequest) -> Result<(), ApiError> {
+/// No such tag, no good reading to adopt, or no majority confirmed it in time.
+pub async fn confirm(cluster: &Entrance, tags: &Tags, request: v1::ConfirmHoldRequest) -> Result<(), ApiError> {
     let tag = tag(&request.tag)?;
-    let command = Command::ReleaseHold { tag, actor: request.actor, reason: request.reason };
+    let adopt = request.adopt.then(|| good_reading(tags, &tag)).transpose()?;
+    let command = Deed::ReleaseHold { tag, adopt }.of(Origin::new(request.actor, request.reason));
     commit(cluster, once(&request.id, command)?).await.map(drop)
+}
+
+fn good_reading(tags: &Tags, tag: &TagPath) -> Result<Value, ApiError> {
+    let sample = tags.with_readings(|machine, readings| {
+        let (device, spec) = machine.site().tag(tag)?;
+        super::wire::reading(readings, tag, device, spec).sample
+    });
+    let value = sample.filter(|sample| sample.quality() == v1::Quality::Good).and_then(|sample| value_opt(sample.value).ok()?);
+    value.ok_or_else(|| ApiError::new(ErrorCode::Held, format!("{tag} has no good reading to adopt")))
 }
 
 fn id_of(machine: &Machine, name: &str) -> Result<NodeId, ApiError> {

@@ -9,7 +9,7 @@ use crate::tags::Tags;
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::explain::{Reason, Weight};
 use labkeeper_machine::interlocks::Standing;
-use labkeeper_machine::{Command, InterlockCommand};
+use labkeeper_machine::{Command, Deed, InterlockDeed, Origin};
 use labkeeper_model::{ErrorCode, Name, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -27,7 +27,7 @@ pub fn list(cluster: &Cluster) -> v1::ListInterlocksResponse {
 /// There is no such interlock, its requirement does not hold, or no majority confirmed it in time.
 pub async fn reset(cluster: &Entrance, request: v1::ResetInterlockRequest) -> Result<v1::InterlockResponse, ApiError> {
     let interlock = name(&request.interlock)?;
-    let command = InterlockCommand::Reset { interlock: interlock.clone(), actor: request.actor, reason: request.reason };
+    let command = Deed::Interlock(interlock.clone(), InterlockDeed::Reset).of(Origin::new(request.actor, request.reason));
     done(cluster, &request.id, &interlock, command).await
 }
 
@@ -38,7 +38,7 @@ pub async fn reset(cluster: &Entrance, request: v1::ResetInterlockRequest) -> Re
 pub async fn defeat(cluster: &Entrance, request: v1::DefeatInterlockRequest) -> Result<v1::InterlockResponse, ApiError> {
     let interlock = name(&request.interlock)?;
     let until = Timestamp::from_millis(request.until_unix_ms);
-    let command = InterlockCommand::Defeat { interlock: interlock.clone(), until, actor: request.actor, reason: request.reason };
+    let command = Deed::Interlock(interlock.clone(), InterlockDeed::Defeat { until }).of(Origin::new(request.actor, request.reason));
     done(cluster, &request.id, &interlock, command).await
 }
 
@@ -48,7 +48,7 @@ pub async fn defeat(cluster: &Entrance, request: v1::DefeatInterlockRequest) -> 
 /// There is no such interlock, or no majority confirmed it in time.
 pub async fn restore(cluster: &Entrance, request: v1::RestoreInterlockRequest) -> Result<v1::InterlockResponse, ApiError> {
     let interlock = name(&request.interlock)?;
-    let command = InterlockCommand::EndDefeat { interlock: interlock.clone(), actor: request.actor, reason: request.reason };
+    let command = Deed::Interlock(interlock.clone(), InterlockDeed::EndDefeat).of(Origin::new(request.actor, request.reason));
     done(cluster, &request.id, &interlock, command).await
 }
 
@@ -58,10 +58,12 @@ pub async fn restore(cluster: &Entrance, request: v1::RestoreInterlockRequest) -
 /// It is not the name of a tag.
 pub fn explain(tags: &Tags, request: &v1::ExplainTagRequest) -> Result<v1::ExplainTagResponse, ApiError> {
     let tag = tag(&request.tag)?;
-    let mut reasons = tags.cluster.read(|machine| machine.explain(&tag, &request.actor));
+    let mut reasons = tags.cluster.read(|machine| machine.explain(&tag, &crate::door::caller().name(&request.actor)));
     reasons.extend(tags.with_readings(|_, readings| not_read(readings, &tag)));
     let refused = reasons.iter().any(|reason| reason.weight == Weight::Refuses);
-    Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(reason).collect() })
+    let selection = tags.cluster.read(|machine| machine.selection(&tag).map(crate::operate::selection_to_wire));
+    let two_person = tags.cluster.read(|machine| machine.site().tag(&tag).is_some_and(|(_, spec)| spec.two_person));
+    Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(reason).collect(), selection, two_person })
 }
 
 /// Why a tag is not read well, if its device or its driver has said so.
@@ -72,8 +74,8 @@ fn not_read(readings: &Readings<'_>, tag: &TagPath) -> Option<Reason> {
     Some(Reason { weight: Weight::Tells, about: "device", code: None, message: format!("{tag} reads {quality}: {why}") })
 }
 
-async fn done(cluster: &Entrance, id: &str, interlock: &Name, command: InterlockCommand) -> Result<v1::InterlockResponse, ApiError> {
-    commit_and_see(cluster, once(id, Command::Interlock(command))?).await?;
+async fn done(cluster: &Entrance, id: &str, interlock: &Name, command: Command) -> Result<v1::InterlockResponse, ApiError> {
+    commit_and_see(cluster, once(id, command)?).await?;
     let after = cluster.read(|machine| machine.interlock(interlock.as_str()).map(|standing| status(interlock, &standing)));
     Ok(v1::InterlockResponse { interlock: after })
 }

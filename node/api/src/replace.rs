@@ -9,49 +9,50 @@
 use crate::cluster::Membership;
 use crate::error::ApiError;
 use crate::wire::cluster_error;
+use labkeeper_keys::JoinCode;
 use labkeeper_machine::NodeInfo;
 use labkeeper_model::{ErrorCode, Name};
 use labkeeper_proto::v1;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
 
 /// How long the new node's session is waited for, so that it can take the other's segments: it asks dead members for a second, then commits.
 const SESSION_MAX: Duration = Duration::from_secs(10);
 /// How much of a name is in the provisional one, which has to be a name too.
 const STEM_LEN: usize = 32;
+/// The three of a join, and the last.
+const STAGES: usize = 4;
 
-type Progress = mpsc::Sender<Result<v1::JoinClusterResponse, tonic::Status>>;
+type Stage = Result<v1::JoinClusterResponse, tonic::Status>;
 
 impl Membership {
     /// Joins, in another node's place if that is asked for, and tells of each stage.
-    pub(crate) async fn enter(&self, request: v1::JoinClusterRequest, out: &Progress) {
+    pub(crate) fn enter(&self, request: v1::JoinClusterRequest, code: Option<JoinCode>) -> ReceiverStream<Stage> {
         if request.replaces.is_empty() {
-            return self.join(&request.to, out).await;
+            return self.join(request.to, code);
         }
-        if let Err(error) = self.replace(request, out).await {
-            let _ = out.send(Err(error)).await;
-        }
+        let ((out, stages), membership) = (mpsc::channel(STAGES), self.clone());
+        tokio::spawn(async move {
+            let last = membership.replace(request, code, &out).await;
+            let _ = out.send(last).await;
+        });
+        ReceiverStream::new(stages)
     }
 
-    async fn replace(&self, mut request: v1::JoinClusterRequest, out: &Progress) -> Result<(), tonic::Status> {
+    async fn replace(&self, mut request: v1::JoinClusterRequest, code: Option<JoinCode>, out: &mpsc::Sender<Stage>) -> Stage {
         let name = self.me.name.as_str();
         let stand_in = self.stand_in(&request.replaces)?;
         if request.to.is_empty() {
             let nobody = || ApiError::new(ErrorCode::SeedUnreachable, "no node of a site answers at this node's seeds; name one with --to");
             request.to = self.cluster.seed_with_a_site().await.ok_or_else(nobody)?;
         }
-        let (stages, mut told) = mpsc::channel(out.max_capacity());
-        let joining = async move { stand_in.join(&request.to, &stages).await };
-        let telling = async {
-            while let Some(stage) = told.recv().await {
-                // What a join says about votes does not hold for a replacement. A client that is gone needs no stages.
-                let _ = out.try_send(Ok(v1::JoinClusterResponse { message: String::new(), ..stage? }));
-            }
-            Ok::<_, tonic::Status>(())
-        };
-        tokio::join!(joining, telling).1?;
-
+        let mut joining = stand_in.join(request.to, code).into_inner();
+        while let Some(stage) = joining.recv().await {
+            // What a join says about votes does not hold for a replacement. A client that is gone needs no stages.
+            let _ = out.try_send(Ok(v1::JoinClusterResponse { message: String::new(), ..stage? }));
+        }
         let node_id = self.cluster.identity().map_or(0, |identity| identity.node_id);
         let _ = timeout(SESSION_MAX, self.has_session(node_id)).await;
         if self.bearer().is_some_and(|instance| instance != self.me.instance) {
@@ -59,8 +60,7 @@ impl Membership {
         }
         self.cluster.announce(self.me.clone()).await.map_err(cluster_error)?;
         let message = format!("it is {name} now, as node {node_id}; the former one is removed");
-        let _ = out.send(Ok(v1::JoinClusterResponse { stage: "replaced".to_owned(), node_id, message })).await;
-        Ok(())
+        Ok(v1::JoinClusterResponse { stage: "replaced".to_owned(), node_id, message })
     }
 
     /// This node under its provisional name.

@@ -2,8 +2,9 @@
 
 use super::client::{Client, ClientArgs, Repeat};
 use super::error::CliError;
-use super::node::{Backup, NodeProgram};
+use super::node::{Backup, NodeProgram, OwnNode};
 use super::output::{Form, Output, note, row};
+use super::succession::keys;
 use super::value;
 use labkeeper_config::to_toml;
 use labkeeper_host::clock;
@@ -33,6 +34,11 @@ pub(super) struct BackupArgs {
     /// Where to save it; a file of that name is replaced once the new one is verified
     #[arg(required = true)]
     file: Option<PathBuf>,
+    /// Add the site's keys from this machine's node, under a passphrase that is asked for
+    #[arg(long)]
+    keys: bool,
+    #[command(flatten)]
+    node: OwnNode,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -65,7 +71,11 @@ pub(super) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
         None => {
             let file = args.file.unwrap_or_default();
             let backup = (program.verify_backup)(&fetch(&args.client).await?);
-            let backup = backup.map_err(|flaw| CliError::failed(ErrorCode::BackupInvalid, format!("what the node has sent: {flaw}")))?;
+            let mut backup =
+                backup.map_err(|flaw| CliError::failed(ErrorCode::BackupInvalid, format!("what the node has sent: {flaw}")))?;
+            if args.keys {
+                backup.0.sealed_keys = keys::locked(&args.node.load()?, &backup.1)?;
+            }
             (program.save_backup)(&file, &backup.0).map_err(|error| unusable(&file, &error))?;
             tell(Output { json: args.client.json }, &file, &backup)
         }

@@ -5,7 +5,7 @@ use super::error::CliError;
 use super::failure::Failure;
 use super::output::{Form, Output};
 use super::succession::recover;
-use super::{confirm, drain, level, status};
+use super::{confirm, drain, keys, level, status};
 use labkeeper_config::is_host_port;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -18,7 +18,9 @@ use tonic::Response;
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ClusterCommand {
     /// Found a site, once: the node of --endpoint becomes its first voter
-    Init(ClientArgs),
+    Init(InitArgs),
+    /// Print the line that lets one more node join a site that has keys
+    Invite(keys::InviteArgs),
     /// Let the (started, empty) node of --endpoint join a site: first as learner, then as voter
     Join(JoinArgs),
     /// Remove a node for good
@@ -33,11 +35,42 @@ pub(super) enum ClusterCommand {
     Undrain(drain::UndrainArgs),
     /// Show the level of the site's log and state, or raise it after an upgrade
     Level(level::LevelArgs),
+    /// Give the nodes keys, and let them speak only TLS to each other; at a node's admin.sock
+    Secure(keys::SecureArgs),
+    /// Replace the site's certificate authority, as after a stolen node has been removed
+    Rekey(ClientArgs),
     /// Say that a held tag was looked at and may be written again
     Confirm(confirm::ConfirmArgs),
     /// Let the empty node of --endpoint take the place of the node of its name, dead or alive
     Replace(ReplaceArgs),
     Recover(recover::RecoverArgs),
+}
+
+/// Arguments of `init`.
+#[derive(Debug, clap::Args)]
+pub(super) struct InitArgs {
+    /// With keys and a first admin, whose token is left in your credentials; nobody else gets in
+    #[arg(long)]
+    closed: bool,
+    /// The first admin's name [default: yours]
+    #[arg(long, value_name = "NAME", requires = "closed")]
+    admin: Option<String>,
+    /// From another machine: what is in the file setup-code in the node's data directory
+    #[arg(long, value_name = "CODE", requires = "closed")]
+    setup_code: Option<String>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// What lets a node into a site that has keys.
+#[derive(Debug, clap::Args)]
+struct Codes {
+    /// What `cluster invite` printed, for a site that has keys
+    #[arg(long, value_name = "CODE")]
+    code: Option<String>,
+    /// From another machine: what is in the file setup-code in the joining node's data directory
+    #[arg(long, value_name = "CODE", requires = "code")]
+    setup_code: Option<String>,
 }
 
 /// Arguments of `join`.
@@ -46,6 +79,8 @@ pub(super) struct JoinArgs {
     /// Any node of the site
     #[arg(long, value_name = "HOST:PORT")]
     to: String,
+    #[command(flatten)]
+    codes: Codes,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -69,6 +104,8 @@ pub(super) struct ReplaceArgs {
     #[arg(long, value_name = "HOST:PORT")]
     to: Option<String>,
     #[command(flatten)]
+    codes: Codes,
+    #[command(flatten)]
     client: ClientArgs,
 }
 
@@ -78,8 +115,12 @@ pub(super) struct ReplaceArgs {
 /// The cluster refuses, or no node answers.
 pub(super) async fn run(command: ClusterCommand, program: crate::NodeProgram) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Init(args) => init(&args).await,
-        ClusterCommand::Join(args) => enter(&args.client, Some(&args.to), "").await,
+        ClusterCommand::Init(args) if args.closed => keys::init(args.admin.as_deref(), args.setup_code.as_deref(), &args.client).await,
+        ClusterCommand::Init(args) => init(&args.client).await,
+        ClusterCommand::Invite(args) => keys::invite(&args).await,
+        ClusterCommand::Secure(args) => keys::secure(&args).await,
+        ClusterCommand::Rekey(args) => keys::rekey(&args).await,
+        ClusterCommand::Join(args) => enter(&args.client, Some(&args.to), "", &args.codes).await,
         ClusterCommand::Leave(args) => leave(&args).await,
         ClusterCommand::Status(args) => status::run(&args).await,
         ClusterCommand::Transfer(args) => transfer(&args).await,
@@ -87,7 +128,7 @@ pub(super) async fn run(command: ClusterCommand, program: crate::NodeProgram) ->
         ClusterCommand::Undrain(args) => drain::undrain(&args).await,
         ClusterCommand::Level(args) => level::run(&args).await,
         ClusterCommand::Confirm(args) => confirm::run(&args).await,
-        ClusterCommand::Replace(args) => enter(&args.client, args.to.as_deref(), &args.node).await,
+        ClusterCommand::Replace(args) => enter(&args.client, args.to.as_deref(), &args.node, &args.codes).await,
         ClusterCommand::Recover(args) => recover::run(args, program).await,
     }
 }
@@ -108,7 +149,7 @@ async fn init(args: &ClientArgs) -> Result<(), CliError> {
 }
 
 /// Streams the stages. Joining again after a failure goes on where it stopped, so a broken stream loses nothing.
-async fn enter(args: &ClientArgs, to: Option<&str>, replaces: &str) -> Result<(), CliError> {
+async fn enter(args: &ClientArgs, to: Option<&str>, replaces: &str, codes: &Codes) -> Result<(), CliError> {
     let client = Client::new(args)?;
     let endpoint = client.only()?;
     if let Some(to) = to.filter(|to| !is_host_port(to)) {
@@ -116,10 +157,15 @@ async fn enter(args: &ClientArgs, to: Option<&str>, replaces: &str) -> Result<()
     }
     let output = Output { json: args.json };
     // No overall time limit: copying a site's state takes as long as it takes, and each stage is shown.
-    let channel = connect(endpoint, client.patience()).await?;
     let failed = |status| CliError::from(Failure::answered(endpoint, &status));
     let request = v1::JoinClusterRequest { to: to.unwrap_or_default().to_owned(), replaces: replaces.to_owned() };
-    let mut stages = ClusterServiceClient::new(channel).join_cluster(request).await.map_err(failed)?.into_inner();
+    let mut stages = match &codes.code {
+        Some(code) => keys::join(&client, request, code, codes.setup_code.as_deref()).await?,
+        None => {
+            let mut node = ClusterServiceClient::new(connect(endpoint, client.patience()).await?);
+            node.join_cluster(request).await.map_err(failed)?.into_inner()
+        }
+    };
     while let Some(stage) = stages.message().await.map_err(failed)? {
         let v1::JoinClusterResponse { stage, node_id, message } = stage;
         if output.json {

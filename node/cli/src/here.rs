@@ -4,29 +4,20 @@ use super::client::Client;
 use super::error::CliError;
 use labkeeper_config::NodeConfig;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 /// How long a node on the same machine may take to answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Which node is this machine's.
-#[derive(Clone, Debug, clap::Args)]
-pub(super) struct HereArgs {
-    /// The node's own file
-    #[arg(long, value_name = "FILE", default_value = "/etc/labkeeper/node.toml")]
-    pub(super) config: PathBuf,
-}
-
 /// Its `admin.sock`, which takes no token; its port for whoever does not see that.
-fn endpoint(config: &NodeConfig) -> String {
+pub(super) fn endpoint(config: &NodeConfig) -> String {
     let socket = config.data_dir.join("admin.sock").canonicalize();
     socket.map_or_else(|_| reached_at(config.listen_grpc).to_string(), |socket| socket.display().to_string())
 }
 
 /// Where this machine itself reaches what listens at an address.
-pub(super) fn reached_at(listens: SocketAddr) -> SocketAddr {
+fn reached_at(listens: SocketAddr) -> SocketAddr {
     match listens {
         _ if !listens.ip().is_unspecified() => listens,
         SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, listens.port()).into(),

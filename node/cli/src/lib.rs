@@ -9,6 +9,7 @@
 //! `--json` has stable keys; a golden test beside each shape holds it.
 
 mod about;
+mod access;
 mod alarms;
 mod audit;
 mod backup;
@@ -17,9 +18,13 @@ mod client;
 mod cluster;
 mod commands;
 mod confirm;
+mod connection;
 mod consent;
 mod control;
+mod countersign;
+mod credentials;
 mod demo;
+mod doctor;
 mod drain;
 mod driver;
 mod error;
@@ -30,9 +35,11 @@ mod field;
 mod gate;
 mod get;
 mod health;
+mod here;
 mod history;
 mod identity;
 mod interlocks;
+mod keys;
 mod level;
 mod node;
 mod notify;
@@ -43,6 +50,7 @@ mod probe;
 mod profile;
 #[cfg(test)]
 mod promises_tests;
+mod prompt;
 mod ramp;
 mod reading;
 mod rejoin;
@@ -51,6 +59,7 @@ mod run;
 mod screen;
 mod select;
 mod set;
+mod setup;
 mod sim;
 mod sim_control;
 mod site;
@@ -60,7 +69,9 @@ mod site_sheet;
 mod status;
 mod stream;
 mod succession;
+mod support;
 mod tree;
+mod trust;
 mod value;
 mod watch;
 mod why;
@@ -89,6 +100,9 @@ enum Command {
     Demo(demo::DemoArgs),
     /// Run the simulated devices of a site file
     Sim(sim::SimArgs),
+    Setup(setup::SetupArgs),
+    Doctor(doctor::DoctorArgs),
+    Support(support::SupportArgs),
     /// Run a node
     Node(node::NodeArgs),
     /// Found, join, leave and look at a cluster
@@ -120,6 +134,7 @@ enum Command {
     #[command(subcommand)]
     Ramp(ramp::RampCommand),
     Select(select::SelectArgs),
+    Countersign(countersign::CountersignArgs),
     Commands(commands::CommandsArgs),
     #[command(subcommand)]
     Control(control::ControlCommand),
@@ -130,6 +145,14 @@ enum Command {
     #[command(subcommand)]
     Audit(audit::AuditCommand),
     Tree(tree::TreeArgs),
+    Login(access::login::LoginArgs),
+    Logout(access::login::LogoutArgs),
+    /// Show who the site takes you for, and what you may
+    Whoami(client::ClientArgs),
+    User(access::user::UserArgs),
+    Token(access::token::TokenArgs),
+    Secret(access::secret::SecretArgs),
+    Access(access::door::AccessArgs),
     Completions(about::CompletionsArgs),
     Man(about::ManArgs),
 }
@@ -180,6 +203,9 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
         match arguments.command {
             Command::Demo(args) => demo::run(args).await,
             Command::Sim(args) => sim::run(args).await,
+            Command::Setup(args) => setup::run(args).await,
+            Command::Doctor(args) => doctor::run(args).await,
+            Command::Support(args) => support::run(&args).await,
             Command::Node(args) => node::run(args, node.run).await,
             Command::Cluster(command) => cluster::run(command, node).await,
             Command::Health(args) => health::run(args).await,
@@ -202,6 +228,7 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Cancel(args) => cancel::run(args).await,
             Command::Ramp(command) => ramp::run(command).await,
             Command::Select(args) => select::run(args).await,
+            Command::Countersign(args) => countersign::run(args).await,
             Command::Commands(args) => commands::run(args).await,
             Command::Control(command) => control::run(command).await,
             Command::Interlocks(args) => interlocks::run(args).await,
@@ -209,6 +236,13 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Notify(args) => notify::run(args).await,
             Command::Audit(command) => audit::run(command).await,
             Command::Tree(args) => tree::run(args).await,
+            Command::Login(args) => access::login::login(args).await,
+            Command::Logout(args) => access::login::logout(args).await,
+            Command::Whoami(args) => access::login::whoami(&args).await,
+            Command::User(args) => access::user::run(args).await,
+            Command::Token(args) => access::token::run(args).await,
+            Command::Secret(args) => access::secret::run(args).await,
+            Command::Access(args) => access::door::run(args).await,
             Command::Completions(args) => about::completions(&args, definition()),
             Command::Man(args) => about::man(&args, definition()),
         }
@@ -277,6 +311,7 @@ mod tests {
         "labkeeper ramp stop cryo/a/t --as ann --json",
         "labkeeper select cryo/a/t -2 --as ann --json",
         "labkeeper select cryo/a/start",
+        "labkeeper countersign cryo/a/t -2 --json",
         "labkeeper select cryo/a/t --drop 018f3e1c-7a2b-7c3d-8e4f-0123456789ab",
         "labkeeper set cryo/a/t 25 --select --yes",
         "labkeeper run cryo/a/start --select",
@@ -312,6 +347,13 @@ mod tests {
         "labkeeper notify ls --json",
         "labkeeper notify test oncall --reason commissioning --as ann",
         "labkeeper audit ls --limit 5 --json",
+        "labkeeper login ann --fingerprint 00:11",
+        "labkeeper logout --forget",
+        "labkeeper user add bob operator@segment/cryo acknowledge --reason new",
+        "labkeeper token create scan operator@device/magnet --site --for 30d",
+        "labkeeper token revoke --user bob",
+        "labkeeper secret set pager",
+        "labkeeper access open --reason repair",
         "labkeeper audit verify",
         "labkeeper audit verify audit.jsonl --json",
         "labkeeper audit export --format csv --endpoint a:1",
@@ -333,15 +375,15 @@ mod tests {
             assert!(matches!(parsed(&line), Ok(Some(_))), "{line}: {:?}", parsed(&line).err());
         }
         let client = |line: &str| match parsed(line).map(|arguments| arguments.map(|arguments| arguments.command)) {
-            Ok(Some(Command::Cluster(cluster::ClusterCommand::Init(client)))) => client,
+            Ok(Some(Command::Cluster(cluster::ClusterCommand::Rekey(client)))) => client,
             other => panic!("{line}: {other:?}"),
         };
-        let before = client(&format!("labkeeper {common} cluster init"));
+        let before = client(&format!("labkeeper {common} cluster rekey"));
         assert_eq!(before.endpoint, ["a:1", "b:1"]);
         assert_eq!((before.timeout.as_secs(), before.actor().as_str(), before.json), (7, "ann", true));
-        assert_eq!(client("labkeeper cluster --endpoint a:1 init").endpoint, ["a:1"]);
-        assert_eq!(client("labkeeper --endpoint a:1 cluster init --endpoint b:1").endpoint, ["b:1"]);
-        assert_eq!(client("labkeeper cluster init").timeout.as_secs(), 5);
+        assert_eq!(client("labkeeper cluster --endpoint a:1 rekey").endpoint, ["a:1"]);
+        assert_eq!(client("labkeeper --endpoint a:1 cluster rekey --endpoint b:1").endpoint, ["b:1"]);
+        assert_eq!(client("labkeeper cluster rekey").timeout.as_secs(), 5);
     }
 
     #[test]

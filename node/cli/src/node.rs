@@ -4,6 +4,7 @@ use super::error::CliError;
 use super::parent;
 use labkeeper_config::NodeConfig;
 use labkeeper_host::StartError;
+use labkeeper_keys::JoinCode;
 use labkeeper_machine::{Machine, NodeInfo, Succession};
 use labkeeper_model::NodeId;
 use labkeeper_proto::v1;
@@ -51,10 +52,16 @@ pub(super) struct OwnNode {
     config: Option<PathBuf>,
 }
 
+/// Where packages look for it.
+pub(super) const INSTALLED: &str = "/etc/labkeeper/node.toml";
+
 impl OwnNode {
+    pub(super) fn path(&self) -> &Path {
+        self.config.as_deref().unwrap_or(Path::new(if Path::new("node.toml").exists() { "node.toml" } else { INSTALLED }))
+    }
+
     pub(super) fn load(&self) -> Result<NodeConfig, CliError> {
-        let (here, installed) = (Path::new("node.toml"), Path::new("/etc/labkeeper/node.toml"));
-        Ok(NodeConfig::load(self.config.as_deref().unwrap_or(if here.exists() { here } else { installed }))?)
+        Ok(NodeConfig::load(self.path())?)
     }
 }
 
@@ -66,7 +73,7 @@ pub trait NodeData: Send + Sync {
     ///
     /// # Errors
     /// The disk's.
-    fn begin_anew(&self, to: &str) -> Result<PathBuf, StartError>;
+    fn begin_anew(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, StartError>;
     /// The node as it declares itself.
     fn node(&self) -> NodeInfo;
     /// The address of a node of the site that has taken the place of its own, if it has heard of one.
@@ -74,7 +81,7 @@ pub trait NodeData: Send + Sync {
     /// Applies its log to the end.
     fn replay(&self) -> Later<'_, OwnLog>;
     /// Makes it the only node of a site that goes on from a state. Says where its former log is kept, if it had one.
-    fn succeed(self: Box<Self>, machine: &mut Machine, succession: Succession) -> Later<'_, Option<PathBuf>>;
+    fn succeed(self: Box<Self>, machine: &mut Machine, succession: Succession, keys: Option<v1::SiteKeys>) -> Later<'_, Option<PathBuf>>;
 }
 
 /// Arguments of `node`.

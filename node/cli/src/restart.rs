@@ -57,7 +57,7 @@ struct Restart<'a> {
 pub(super) async fn run(args: RestartArgs) -> Result<(), CliError> {
     let config = args.node.load()?;
     let name = config.name.as_str();
-    let restart = Restart { args: &args, client: Client::of(vec![config.advertise_grpc.clone()], CALL_MAX)?, name };
+    let restart = Restart { args: &args, client: Client::of(vec![super::here::endpoint(&config)], CALL_MAX)?, name };
     let before = restart.turn().await?;
     let was_drained = own(&before, name).is_some_and(|node| node.draining);
     restart.drain().await?;

@@ -7,15 +7,16 @@
 //! It overwrites nothing. Run again, it goes on with the first step that is not done.
 
 use super::error::CliError;
-use super::here::{self, HereArgs};
-use super::output::{Output, agreed, ask, note};
+use super::here;
+use super::output::{Output, note};
+use super::prompt::{self, agrees, is_attended};
 use super::{doctor, status};
 use labkeeper_config::NodeConfig;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -61,8 +62,9 @@ pub(super) struct SetupArgs {
     /// Leave starting the node to somebody else, as on a machine without systemd
     #[arg(long)]
     no_start: bool,
-    #[command(flatten)]
-    here: HereArgs,
+    /// The node's own file
+    #[arg(long, value_name = "FILE", default_value = super::node::INSTALLED)]
+    config: PathBuf,
 }
 
 /// What a node.toml is made from.
@@ -110,13 +112,16 @@ pub(super) async fn run(args: SetupArgs) -> Result<(), CliError> {
     if args.to.is_some() && args.join.is_none() && !args.open {
         return Err(usage("--to needs --join CODE, or --open", "`labkeeper cluster invite` at the site prints a code"));
     }
-    let path = &args.here.config;
+    let path = &args.config;
     if !path.exists() {
         configure(&args)?;
     }
     let config = NodeConfig::load(path)?;
     if let Some(flag) = contradicted(&args, &config)? {
-        return Err(usage(&format!("{} is there, and does not agree with {flag}", path.display()), "edit that file, or leave the flag out"));
+        return Err(usage(
+            &format!("{} is there, and does not agree with {flag}", path.display()),
+            "edit that file, or leave the flag out",
+        ));
     }
     if !started(&args, &config).await?.initialised {
         step(here::command(&config, &entry(&args)?).stdout(Stdio::inherit()))?;
@@ -145,7 +150,7 @@ fn configure(args: &SetupArgs) -> Result<(), CliError> {
     let name = answer(args.name.as_ref(), "--name", "What is this node called?", host)?;
     let address = answer(args.address.as_ref(), "--address", "By which address do the other machines reach it?", own_address())?;
     let reach = answer(args.reach.as_ref(), "--reach", "Which segments' devices does it reach (names, * or none)?", Some("*".into()))?;
-    let (path, text) = (&args.here.config, args.answers(&name, &address, &reach).text());
+    let (path, text) = (&args.config, args.answers(&name, &address, &reach).text());
     OUTPUT.line(format!("# {}\n{text}", path.display()))?;
     doctor::tell(OUTPUT, &doctor::before_setup(&NodeConfig::parse(&text, &path.display().to_string())?))?;
     let write = || {
@@ -173,10 +178,10 @@ fn contradicted(args: &SetupArgs, has: &NodeConfig) -> Result<Option<&'static st
 
 fn answer(given: Option<&String>, flag: &str, question: &str, usual: Option<String>) -> Result<String, CliError> {
     let missing = || usage(&format!("{flag} is missing"), "give it, or answer the questions at a terminal");
-    if given.is_some() || !std::io::stdin().is_terminal() {
+    if given.is_some() || !is_attended() {
         return given.cloned().ok_or_else(missing);
     }
-    let typed = ask(&format!("{question} [{}]", usual.as_deref().unwrap_or_default()))?;
+    let typed = prompt::answer(&format!("{question} [{}]", usual.as_deref().unwrap_or_default()))?;
     if typed.is_empty() { usual.ok_or_else(missing) } else { Ok(typed) }
 }
 
@@ -187,7 +192,7 @@ fn own_address() -> Option<String> {
 
 async fn started(args: &SetupArgs, config: &NodeConfig) -> Result<v1::GetClusterStatusResponse, CliError> {
     if args.no_start || !Path::new("/run/systemd/system").exists() {
-        note(format!("waiting for the node; this starts it: labkeeper node --config {}", args.here.config.display()));
+        note(format!("waiting for the node; this starts it: labkeeper node --config {}", args.config.display()));
     } else {
         step(Command::new("systemctl").args(["enable", "--now", "labkeeper.service"]))?;
     }
@@ -205,8 +210,11 @@ fn entry(args: &SetupArgs) -> Result<Vec<&str>, CliError> {
     if let Some(to) = &args.to {
         return Ok(["cluster", "join", "--to", to].into_iter().chain(args.join.iter().flat_map(|code| ["--code", code])).collect());
     }
-    if !(args.found || std::io::stdin().is_terminal() && agreed("Found a new site, with this as its first machine?")?) {
-        return Err(usage("the node runs, and belongs to no site", "run this again with --found, or by the line that the last machine printed"));
+    if !(args.found || is_attended() && agrees("Found a new site, with this as its first machine?")?) {
+        return Err(usage(
+            "the node runs, and belongs to no site",
+            "run this again with --found, or by the line that the last machine printed",
+        ));
     }
     let admin = args.admin.iter().flat_map(|name| ["--admin", name]);
     Ok(["cluster", "init"].into_iter().chain((!args.open).then_some("--closed")).chain(admin).collect())

@@ -139,7 +139,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
         return if output.json { output.json(&ApplyJson::new(plan, answer), Form::Document) } else { Ok(()) };
     }
     let asks = !args.yes && !output.json && std::io::stdin().is_terminal();
-    if asks && !super::output::agreed("apply?")? {
+    if asks && !super::prompt::agrees("apply?")? {
         return output.line("nothing was applied");
     }
     let request = v1::ApplySiteRequest {

@@ -8,13 +8,14 @@
 //! A refused file says every line that is wrong, and nothing of it takes effect. Nothing here connects, writes, or knows
 //! a running node.
 
-mod drivers;
 mod backup;
+mod drivers;
 mod encoding;
 mod finding;
 mod history;
 mod kinds;
 mod lint;
+mod listen;
 mod node;
 mod profiles;
 mod samples;
@@ -36,8 +37,8 @@ mod toml_alarm;
 mod toml_driver;
 mod toml_guard;
 
-pub use drivers::DriversConfig;
 pub use backup::BackupConfig;
+pub use drivers::DriversConfig;
 pub use encoding::read_text;
 pub use finding::as_clause;
 pub use finding::{ConfigError, Finding};

@@ -63,7 +63,7 @@ impl Default for Timing {
             renew,
             lease,
             guard,
-            write_timeout: ms(200),
+            write_timeout: LeaseTerms::WRITE_TIMEOUT,
             stall: ms(200),
             drift_ppm,
         }

@@ -37,6 +37,8 @@ const MILLION: u32 = 1_000_000;
 impl LeaseTerms {
     /// Longest of all its times: a minute without an owner is an outage, not a setting.
     pub const TIME_MAX: Duration = Duration::from_secs(60);
+    /// What a node allows a write until it has had its effect, if its own file says nothing.
+    pub const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
     /// Largest drift, in millionths: 10 %. A clock that is worse is broken, and waiting longer does not mend it.
     pub const DRIFT_PPM_MAX: u32 = 100_000;
 

@@ -46,7 +46,7 @@ impl Machine {
 }
 
 /// Code and message for a value that a tag does not take.
-fn unfit_in_words(tag: &TagPath, spec: &TagSpec, value: &Value, unfit: &UnfitValue) -> Objection {
+pub(crate) fn unfit_in_words(tag: &TagPath, spec: &TagSpec, value: &Value, unfit: &UnfitValue) -> Objection {
     let code = match unfit {
         UnfitValue::ReadOnly => ErrorCode::ReadOnlyTag,
         UnfitValue::WrongType { .. } | UnfitValue::NotWhole | UnfitValue::NoLabel { .. } | UnfitValue::EndsLine => ErrorCode::WrongType,

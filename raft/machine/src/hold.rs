@@ -5,6 +5,7 @@
 //!   free ---------------------------------------------> held ------------------------------> free
 //!            takeover = "hold" and it may have been written
 //!            dangerous, protected by the lease alone, and the former owner was lost
+//!            or a restore: see `succession`
 //! ```
 //!
 //! A tag is held by the very entry that grants its segment, so that no setpoint slips in between. While it is held it takes no setpoints,
@@ -15,12 +16,15 @@
 //! move the former owner has closed its connections, and there is nothing to fear.
 
 use crate::Machine;
-use crate::audit::{Deed, SELF};
+use crate::admission::unfit_in_words;
+use crate::audit::{Note, SELF};
+use crate::reconcile::is_kept;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{Cause, Hold, HoldReason};
+use crate::state::{Cause, Hold, HoldReason, Setpoint};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use labkeeper_model::site::{DeviceSpec, Rung, TagSpec, Takeover};
-use labkeeper_model::{Epoch, ErrorCode, TagPath};
+use labkeeper_model::{CommandState, Epoch, ErrorCode, TagPath, Value};
+use std::sync::Arc;
 
 impl Machine {
     /// Holds the tags of a segment that must be held after a grant for this cause; `former` is the epoch before it.
@@ -34,7 +38,7 @@ impl Machine {
         let epoch = self.recorded(segment).epoch;
         let names: Vec<&str> = held.iter().map(|(tag, _)| tag.as_str()).collect();
         let detail = format!("held under epoch {epoch} until an operator confirms: {}", names.join(" "));
-        self.note(Deed { actor: SELF, action: "hold", target: segment, detail, reason: cause.in_words() });
+        self.note(Note { actor: SELF, action: "hold", target: segment, detail, reason: cause.in_words() });
         for (tag, reason) in held {
             let since = self.holds.get(&tag).map_or(self.time, |earlier| earlier.since);
             self.holds.insert(tag.clone(), Hold { reason, epoch, since, actual: None });
@@ -56,18 +60,40 @@ impl Machine {
         earlier.or((tag.takeover == Takeover::Hold && written).then_some(HoldReason::Policy))
     }
 
-    pub(crate) fn release_hold(&mut self, tag: &TagPath, actor: &str, reason: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn release_hold(
+        &mut self,
+        tag: &TagPath,
+        adopt: Option<Value>,
+        (actor, reason): (&str, &str),
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
-        if self.site.tag(tag).is_none() {
-            return Err(Rejection::new(ErrorCode::UnknownTag, format!("the site has no tag {tag}")));
-        }
+        let (_, spec) = self.site.tag(tag).ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, format!("the site has no tag {tag}")))?;
+        // A later takeover may write it, so it must be a value that could have been set.
+        let adopt = adopt.filter(is_kept).map(|read| spec.accept(&read).map_err(|unfit| unfit_in_words(tag, spec, &read, &unfit)));
+        let adopt = adopt.transpose().map_err(|(code, message)| Rejection::new(code, message))?;
         // A tag that is not held needs no release: the same wish twice is one.
         let Some(hold) = self.holds.remove(tag) else { return Ok(Reply::Done) };
         let actual = hold.actual.as_ref().map_or_else(|| "not read".to_owned(), |actual| format!("reading {}", crate::text::value(actual)));
-        let detail = format!("released ({actual}); it was {}", hold.reason.in_words());
-        self.note(Deed { actor, action: "hold", target: tag.as_str(), detail, reason });
+        let mut detail = format!("released ({actual}); it was {}", hold.reason.in_words());
+        detail.extend(adopt.and_then(|value| self.adopt(tag, value, (actor, reason), effects)));
+        self.note(Note { actor, action: "hold", target: tag.as_str(), detail, reason });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
+    }
+
+    /// Makes a reading the setpoint of a tag that has one. No command comes of it, so nothing is written. Gives words for the audit.
+    fn adopt(&mut self, tag: &TagPath, value: Value, (actor, reason): (&str, &str), effects: &mut Vec<Effect>) -> Option<String> {
+        if let Some(id) = self.outstanding_of(tag) {
+            self.end(&id, CommandState::Superseded, (ErrorCode::Superseded, "what the device reads was adopted".to_owned()), effects);
+        }
+        self.end_drift(tag, effects);
+        self.operate.ramps.remove(tag);
+        let setpoint = Arc::make_mut(self.setpoints.get_mut(tag)?);
+        let words = format!("; adopted: {} -> {}", crate::text::value(&setpoint.value), crate::text::value(&value));
+        let (revision, state, command_id) = (setpoint.revision.saturating_add(1), CommandState::Verified, setpoint.command_id);
+        *setpoint = Setpoint { value, revision, state, command_id, actor: actor.to_owned(), reason: reason.to_owned() };
+        Some(words)
     }
 }

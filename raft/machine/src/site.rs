@@ -4,7 +4,7 @@
 //! value. A tag that is gone takes its setpoint with it, and what its owner had not finished is cancelled: if a tag of the same
 //! name comes back, it starts from nothing, at revision 1.
 
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::ownership::Leaving;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::Cause;
@@ -50,10 +50,14 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::SiteConflict, message));
         }
         check_site(&site, self.level())?;
+        self.check_secrets(&site)?;
         if site == *self.site {
             return Ok(Reply::SiteVersion(self.site_version));
         }
-        let changes = diff(&self.site, &site);
+        let mut changes = diff(&self.site, &site);
+        if self.level() >= Level::Two {
+            changes.iter_mut().for_each(crate::site_diff::veil);
+        }
         let moved = moves(&self.site, &site);
         // Saturates after 2^64 changes of the site: half a million years at one per microsecond.
         self.site_version = self.site_version.saturating_add(1);
@@ -62,7 +66,7 @@ impl Machine {
         effects.push(Effect::SiteChanged);
         let detail = self.site_in_words(&changes);
         let versions = [self.site_version.saturating_sub(1), self.site_version].map(|version| format!("version {version}"));
-        self.note_change(Deed { actor, action: "site", target: "site", detail, reason }, &versions[0], &versions[1]);
+        self.note_change(Note { actor, action: "site", target: "site", detail, reason }, &versions[0], &versions[1]);
         self.drop_removed_tags(effects);
         self.forget_what_is_gone();
         self.review_controls(effects);

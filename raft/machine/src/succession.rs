@@ -7,8 +7,9 @@
 //!
 //! This is no command: no majority is there to agree on one. It is done to one copy of the state, which all later nodes get as a snapshot.
 
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::authority::Authorities;
+use crate::keys::{Hash, Keys, Stage};
 use crate::operate::Operation;
 use crate::reply::Effect;
 use crate::state::{Cause, CommandKind, Hold, HoldReason};
@@ -77,7 +78,8 @@ impl Machine {
     }
 
     /// Makes this the state of a new site of one node, as of an entry behind the last one. The node's number is that entry's index.
-    pub fn succeed(&mut self, at: Stamp, succession: Succession) {
+    /// `authority` signs for the new site; without one it speaks in clear.
+    pub fn succeed(&mut self, at: Stamp, succession: Succession, authority: Option<Hash>) {
         let Succession { source, site_id, node, level, actor } = succession;
         let is_stale = source == Source::Backup || at.time.saturating_since(self.time) > STALE_AFTER;
         let former = self.site_id.replace(site_id).unwrap_or_default();
@@ -89,16 +91,18 @@ impl Machine {
             self.predecessors.push(Predecessor { site_id: former, addresses });
         }
         let action = if source == Source::Backup { "restore" } else { "recover" };
-        self.note(Deed { actor: &cut(actor, ACTOR_LEN_MAX), action, target: "site", detail, reason: "" });
+        self.note(Note { actor: &cut(actor, ACTOR_LEN_MAX), action, target: "site", detail, reason: "" });
         let effects = &mut vec![Effect::NodesChanged];
         self.dismiss_nodes(effects);
         self.nodes.insert(self.applied, node);
+        self.settle_keys(authority);
         self.review(effects);
         if is_stale {
             self.end_commands(effects);
             self.hold_what_is_driven();
             self.skip_occurrences(SKIPPED);
             self.notices.drop_pending();
+            self.access.credentials.retain(|_, credential| !credential.is_session());
             (self.authority, self.operate) = (Authorities::default(), Operation::default());
         }
         self.watch_itself(effects);
@@ -118,6 +122,19 @@ impl Machine {
             ownership.epoch = ownership.epoch.max(least);
         }
         self.clear_words_of_nodes(effects);
+    }
+
+    /// A node that is alone has nobody to keep in step with: a change of keys that was under way is over. Join codes are void.
+    fn settle_keys(&mut self, authority: Option<Hash>) {
+        let step = self.keys.step.saturating_add(1);
+        self.keys = authority.map_or_else(Keys::default, |authority| Keys {
+            stage: Stage::Secure,
+            step,
+            secured: true,
+            authorities: vec![authority],
+            awaited: [self.applied].into(),
+            ..Keys::default()
+        });
     }
 
     fn end_commands(&mut self, effects: &mut Vec<Effect>) {

@@ -2,14 +2,15 @@
 //! commands by their ids.
 
 use super::CodecError;
-use super::command::{node_from_wire, node_to_wire, once_from_wire, once_to_wire, value_required};
+use super::command::{node_from_wire, node_to_wire, value_required};
 use super::field::{drift_from_wire, drift_to_wire, hold_from_wire, hold_to_wire, quarantine_from_wire, quarantine_to_wire};
 use super::reply::{command_from_wire, command_to_wire, error_code};
 use super::tenure::{
     cooldown_from_wire, cooldown_to_wire, ownership_from_wire, ownership_to_wire, session_from_wire, sessions_to_wire, takeover_from_wire,
     takeover_to_wire, words_from_wire, words_to_wire,
 };
-use super::{alarms, authority, interlocks, notices, operate};
+use super::wish::{once_from_wire, once_to_wire};
+use super::{access, alarms, authority, interlocks, keys, notices, operate};
 use bytes::Bytes;
 use labkeeper_machine::chain::{Hash, ORIGIN};
 use labkeeper_machine::{AuditEntry, Departures, Dump, Level, Predecessor, Setpoint};
@@ -77,6 +78,8 @@ pub fn encode(dump: &Dump) -> Bytes {
         interlocks: Some(interlocks::state_to_wire(&dump.interlocks)),
         operate: Some(operate::state_to_wire(&dump.operate)),
         notices: Some(notices::state_to_wire(&dump.notices)),
+        keys: keys::state_to_wire(&dump.keys),
+        access: access::state_to_wire(&dump.access),
         term: dump.term,
         running_hash: if dump.running == ORIGIN { vec![] } else { dump.running.to_vec() },
         departures: departures_to_wire(&dump.departures),
@@ -127,7 +130,9 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         interlocks: interlocks::state_from_wire(snapshot.interlocks)?,
         operate: operate::state_from_wire(snapshot.operate)?,
         notices: notices::state_from_wire(snapshot.notices)?,
-        deeds: all(snapshot.deeds, |once| once_from_wire(once).map(|(id, deed)| (id, Arc::new(deed))))?,
+        keys: keys::state_from_wire(snapshot.keys)?,
+        deeds: all(snapshot.deeds, |once| once_from_wire(once).map(|(id, deed)| (id, Arc::from(deed))))?,
+        access: access::state_from_wire(snapshot.access)?,
         term: snapshot.term,
         running: hash("running_hash", &snapshot.running_hash)?.unwrap_or(ORIGIN),
         departures: departures_from_wire(snapshot.departures),
@@ -142,7 +147,7 @@ fn predecessor_from_wire(record: v1::PredecessorRecord) -> Result<Predecessor, C
     Ok(Predecessor { site_id: uuid("predecessors.site_id", &record.site_id)?, addresses: record.addresses })
 }
 
-fn all<W, M, C: FromIterator<M>>(wire: Vec<W>, convert: impl Fn(W) -> Result<M, ConvertError>) -> Result<C, ConvertError> {
+pub(super) fn all<W, M, C: FromIterator<M>>(wire: Vec<W>, convert: impl Fn(W) -> Result<M, ConvertError>) -> Result<C, ConvertError> {
     wire.into_iter().map(convert).collect()
 }
 
@@ -184,12 +189,14 @@ fn audit_to_wire(entry: &AuditEntry) -> v1::AuditRecord {
         error_code: entry.refused.map_or(0, |code| code.number().into()),
         before: entry.before.clone(),
         after: entry.after.clone(),
+        proof: entry.proof.clone(),
+        from: entry.from.clone(),
         hash: entry.hash.map_or_else(Vec::new, |hash| hash.to_vec()),
     }
 }
 
 /// Empty in what a version wrote that knew no hashes.
-fn hash(field: &'static str, bytes: &[u8]) -> Result<Option<Hash>, ConvertError> {
+pub(super) fn hash(field: &'static str, bytes: &[u8]) -> Result<Option<Hash>, ConvertError> {
     let wrong = |_| ConvertError::new(field, format!("{} bytes are no hash of SHA-256", bytes.len()));
     (!bytes.is_empty()).then(|| bytes.try_into().map_err(wrong)).transpose()
 }
@@ -208,6 +215,8 @@ fn audit_from_wire(record: v1::AuditRecord) -> Result<AuditEntry, ConvertError> 
         refused: (record.error_code != 0).then(|| error_code("audit.error_code", record.error_code)).transpose()?,
         before: record.before,
         after: record.after,
+        proof: record.proof,
+        from: record.from,
         hash: hash("audit.hash", &record.hash)?,
     })
 }

@@ -91,11 +91,11 @@ fn a_node_that_begins_anew_keeps_what_it_had_and_knows_where_to_join() {
     opened.settle(Identity { node_id: 17, site_id: [5; 16] }).expect("room");
     let before = opened.instance();
     std::fs::create_dir(dir.path().join("log")).expect("room");
-    let kept = opened.begin_anew("10.1.0.5:7600").expect("room");
+    let kept = opened.begin_anew("10.1.0.5:7600", None).expect("room");
     assert!(kept.join("log").exists() && kept.join("identity").exists());
     drop(opened);
     let opened = DataDir::open(dir.path(), &name("a")).expect("an empty directory");
-    assert_eq!((opened.identity(), opened.joins().as_deref()), (None, Some("10.1.0.5:7600")));
+    assert_eq!((opened.identity(), opened.joins()), (None, Some(("10.1.0.5:7600".into(), None))));
     assert_ne!(opened.instance(), before, "the site would give it its old number");
     opened.joined().expect("a file");
     assert_eq!(opened.joins(), None);
@@ -145,12 +145,12 @@ fn a_crash_at_any_step_of_a_restore_leaves_the_former_directory_or_the_new_one()
         let draft = dir.draft(&name("a")).expect("a draft");
         for (dir, identity) in [(dir, former), (draft, new)] {
             dir.settle(identity).expect("room");
-            PARTS[..3].iter().for_each(|part| std::fs::write(dir.path().join(part), identity.site_id).expect("room"));
+            PARTS[..4].iter().for_each(|part| std::fs::write(dir.path().join(part), identity.site_id).expect("room"));
         }
         std::fs::create_dir(path.join("before-0")).expect("room");
         renames[..done].iter().for_each(|(from, to)| std::fs::rename(path.join(from), path.join(to)).expect("a step"));
         let expected = if done == 0 { former } else { new };
         assert_eq!(DataDir::open(path, &name("a")).expect("it opens").identity(), Some(expected), "after {done} steps");
-        assert!(PARTS[..3].iter().all(|part| std::fs::read(path.join(part)).expect("a part") == expected.site_id), "after {done} steps");
+        assert!(PARTS[..4].iter().all(|part| std::fs::read(path.join(part)).expect("a part") == expected.site_id), "after {done} steps");
     }
 }

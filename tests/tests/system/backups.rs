@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 pub(crate) const CRYO: &str = "cryo/bank-cryo/s00";
+const GAIN: &str = "vacuum/bank-vacuum/gain";
 const FURNACE: &str = "furnace/bank-furnace/s00";
 pub(crate) const LOAD: Load = Load { clients: 2, pause: Duration::from_millis(50), tags: 8, first: 1, most: u64::MAX };
 
@@ -125,10 +126,13 @@ async fn after_a_restore_no_device_is_written_before_somebody_confirms() -> anyh
     let clients = cluster.clients();
     drive(&clients, CRYO, 5..6).await?;
     drive(&clients, FURNACE, 7..8).await?;
+    typed(&mut cluster, 0, &format!("labkeeper set {GAIN} 50 --wait verified")).await?.with_code(0)?;
     follow(&mut cluster, "backup").await?;
     drive(&clients, FURNACE, 8..9).await?;
     drive(&clients, CRYO, 500..501).await?;
-    // The interlock of the backup is history when its tag is set.
+    // The limits and the interlock of the backup are history when their tags are set.
+    redeclare(&clients[0], |site| tag(site, "bank-vacuum", "gain").map(|gain| gain.limits = None)).await?;
+    typed(&mut cluster, 0, &format!("labkeeper set {GAIN} 200 --wait verified")).await?.with_code(0)?;
     redeclare(&clients[0], |site| site.interlocks.remove("limit").map(drop).context("the interlock")).await?;
     drive(&clients, "cryo/bank-cryo/s01", 9..10).await?;
     let former = clients[0].status().await?.site_id;
@@ -153,6 +157,8 @@ async fn after_a_restore_no_device_is_written_before_somebody_confirms() -> anyh
     let past = typed(&mut cluster, 0, &format!("labkeeper history {FURNACE}@setpoint --from -10m --csv")).await?.with_code(0)?;
     assert!(past.out.contains(",8"), "the history goes on: {past:?}");
 
+    let beyond = typed(&mut cluster, 0, "labkeeper cluster confirm 'vacuum/**' --adopt --yes").await?.with_code(1)?;
+    assert!(beyond.out.contains("LAB3005") && clients[0].reading(GAIN).await?.hold.is_some(), "{beyond:?}");
     follow(&mut cluster, "confirm").await?;
     reads(&clients[0], FURNACE, 7).await?;
     reads(&clients[0], "cryo/bank-cryo/s01", 0).await?;

@@ -89,6 +89,7 @@ async fn two_machines_have_one_vote_and_with_a_witness_that_does_not_lead_three(
     cluster.nodes[1].kill9()?;
     cluster.nodes[0].start().await?;
     wait::until("lab-a to lead", wait::SOON, || async { cluster.leads(0).await.then_some(()).context("it does not") }).await?;
+    cluster.nodes[2].logged("handing leadership").await?;
     drive(&cluster.clients_but(1), CRYO, 3..4).await?;
     follow(&mut cluster, "leave").await?;
     votes(&cluster.nodes[0].client, &["lab-a"]).await?;

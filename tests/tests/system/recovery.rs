@@ -19,7 +19,7 @@ async fn a_survivor_goes_on_and_the_lost_two_drive_nothing_when_they_return() ->
     let mut cluster = Cluster::start(3).await?;
     let survivor = [cluster.nodes[0].client.clone()];
     drive(&survivor, CRYO, 1..4).await?;
-    cluster.nodes[0].kill9()?;
+    cluster.nodes[0].stop().await?;
     for (lost, refusal) in [("lab-b,lab-c", (1, "LAB1017")), ("lab-b", (1, "are a majority")), ("lab-a", (2, "it has lab-b, lab-c"))] {
         refused(&mut cluster, 0, &format!("labkeeper cluster recover --lost {lost} --yes"), refusal).await?;
     }

@@ -17,13 +17,23 @@ export const outlines: Plugin = {
   name: 'outlines',
   apply: 'build',
   transform: {
-    // Ours, and the two of its own that the library needs for JSON.
-    filter: { id: /(gen\/labkeeper\/v1\/\w+|google\/protobuf\/(any|struct))_pb\.js$/ },
+    filter: { id: /gen\/labkeeper\/v1\/\w+_pb\.js$/ },
     handler(code) {
       const call = (_: string, base64: string) =>
         `fromOutline(${JSON.stringify(outlineOf(fromBinary(FileDescriptorProtoSchema, base64Decode(base64))))}`;
       return { code: `${code.replace(/fileDesc\("([^"]+)"/, call)}\nimport { fromOutline } from '/src/contract/outline.ts';`, map: null };
     },
+  },
+};
+
+/** Of the table of rights, the page needs no routes, and no calls between nodes. */
+export const rights: Plugin = {
+  name: 'rights',
+  apply: 'build',
+  enforce: 'pre',
+  transform: {
+    filter: { id: /proto\/rights\.json$/ },
+    handler: (code) => JSON.stringify(JSON.parse(code), (key, value) => (key === 'routes' || value.needs === 'node' ? undefined : value)),
   },
 };
 

@@ -1,10 +1,13 @@
 //! What a site is brought back from: backups, and where a node's log ends.
 
 use super::Services;
+use crate::commit::permit;
+use crate::door::caller;
 use crate::error::ApiError;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use labkeeper_model::ErrorCode;
+use labkeeper_model::access::{Place, Right};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::recovery_service_server::RecoveryService;
 use labkeeper_raft::backup;
@@ -22,6 +25,7 @@ impl RecoveryService for Services {
 
     async fn get_backup(&self, _: Request<v1::GetBackupRequest>) -> Result<Response<Self::GetBackupStream>, Status> {
         self.cluster.read(|machine| machine.site_id()).ok_or_else(no_site)?;
+        self.permit_backup().await?;
         let turn = UNDER_WAY.try_acquire().map_err(|_| ApiError::new(ErrorCode::Overloaded, "other backups are under way at this node"))?;
         let made = async {
             let record = self.cluster.backup().await?;
@@ -37,6 +41,17 @@ impl RecoveryService for Services {
 
     async fn get_log_end(&self, _: Request<v1::GetLogEndRequest>) -> Result<Response<v1::GetLogEndResponse>, Status> {
         Ok(Response::new(self.cluster.log_end().await.ok_or_else(no_site)?))
+    }
+}
+
+impl Services {
+    /// A backup has the hashes of passwords, which an open site tells to no passer-by either. Without a majority nothing gets into the audit.
+    async fn permit_backup(&self) -> Result<(), ApiError> {
+        if self.cluster.read(|machine| !machine.access().people.is_empty()) && !caller().is_granted(Right::Admin, &Place::Site) {
+            let code = if caller().is_proven() { ErrorCode::Forbidden } else { ErrorCode::ProofNeeded };
+            return Err(ApiError::new(code, "the backup of a site that knows people is for its admins"));
+        }
+        if self.status.leader().is_some() { permit(&self.cluster, Right::Admin, "GetBackup", "site", "").await } else { Ok(()) }
     }
 }
 

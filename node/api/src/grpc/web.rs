@@ -3,9 +3,7 @@
 //! A browser speaks it too, and would lend a foreign page its reach into the lab. This port serves no page, so an `Origin` that equals the `Host` proves
 //! nothing here: only the advertised pages of the site's nodes pass, and programs, which send no `Origin`.
 
-use crate::error::ApiError;
-use crate::http::cors::origin_of;
-use labkeeper_model::ErrorCode;
+use crate::http::cors::check_origin;
 use labkeeper_raft::Cluster;
 use tonic::service::{Interceptor, InterceptorLayer};
 use tonic::{Request, Status};
@@ -23,9 +21,7 @@ pub(super) struct OwnPages(Cluster);
 impl Interceptor for OwnPages {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let Some(origin) = request.metadata().get("origin") else { return Ok(request) };
-        if self.0.read(|machine| machine.nodes().values().any(|node| origin_of(&node.http).as_bytes() == origin.as_bytes())) {
-            return Ok(request);
-        }
-        Err(ApiError::new(ErrorCode::BadRequest, format!("a page from {origin:?} is not one of this site's")).into())
+        check_origin(&self.0, origin.to_str().unwrap_or_default())?;
+        Ok(request)
     }
 }

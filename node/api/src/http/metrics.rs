@@ -2,6 +2,7 @@
 
 mod site;
 
+use crate::grpc::Services;
 use crate::status::StatusSource;
 use labkeeper_field::ownership::board;
 use labkeeper_host::{VERSION, clock};
@@ -22,11 +23,11 @@ use labkeeper_field::telemetry::latest::Latest;
 /// Where the figures come from.
 pub struct Metrics {
     /// Samples put into the table, own and others'.
-    pub latest: Arc<Latest>,
+    latest: Arc<Latest>,
     /// Readings taken from own devices.
-    pub taken: Arc<AtomicU64>,
+    taken: Arc<AtomicU64>,
     /// What earlier scrapes have counted.
-    pub takeovers: Mutex<site::Takeovers>,
+    takeovers: Mutex<site::Takeovers>,
 }
 
 type Counters = Family<Vec<(&'static str, String)>, Counter>;
@@ -44,6 +45,12 @@ struct SegmentLabels {
 }
 
 impl Metrics {
+    /// Those of a node.
+    #[must_use]
+    pub fn of(services: &Services) -> Self {
+        Self { latest: services.tags.latest.clone(), taken: services.status.taken.clone(), takeovers: Mutex::default() }
+    }
+
     /// The figures in the OpenMetrics text format.
     #[must_use]
     pub fn encode(&self, status: &StatusSource) -> String {

@@ -19,7 +19,7 @@ mod plan;
 mod status;
 
 use super::error::CliError;
-use super::output::{Output, note};
+use super::output::note;
 use children::Process;
 use dir::{Content, Dir};
 use labkeeper_config::SiteFile;
@@ -107,7 +107,7 @@ fn nothing_to_resume(args: &DemoArgs) -> CliError {
 /// Asks the person at the terminal what to do with an earlier demonstration.
 fn asks_for_fresh(args: &DemoArgs, there: Plan) -> Result<bool, CliError> {
     let question = format!("{} has a demonstration with {} nodes. [R]esume it or start [f]resh?", args.dir.display(), there.nodes);
-    Ok(super::output::ask(&question)?.to_lowercase().starts_with('f'))
+    Ok(super::prompt::answer(&question)?.to_lowercase().starts_with('f'))
 }
 
 /// The addresses of a site's devices.

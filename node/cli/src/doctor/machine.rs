@@ -24,9 +24,12 @@ pub(super) fn findings(config: &NodeConfig) -> Vec<Finding> {
 pub(super) fn ports(config: &NodeConfig) -> Vec<Finding> {
     let look = |address| match TcpListener::bind(address) {
         Ok(_) => Finding::ok("ports", format!("{address} is free")),
-        Err(error) => {
-            Finding::fault("ports", ErrorCode::PortUnavailable, format!("{address}: {error}"), "`ss -ltnp` shows who has it; or take another")
-        }
+        Err(error) => Finding::fault(
+            "ports",
+            ErrorCode::PortUnavailable,
+            format!("{address}: {error}"),
+            "`ss -ltnp` shows who has it; or take another",
+        ),
     };
     [config.listen_grpc, config.listen_http].map(look).into()
 }
@@ -62,7 +65,9 @@ fn time_service() -> Finding {
     let mut names = processes.filter_map(|process| std::fs::read_to_string(process.path().join("comm")).ok());
     match names.find(|name| TIME_SERVICES.contains(&name.trim())) {
         Some(name) => Finding::ok("clock", format!("{} runs", name.trim().replace("timesyn", "timesyncd"))),
-        None => Finding::warning("clock", "no time service is seen: the times of samples will drift", "install systemd-timesyncd or chrony"),
+        None => {
+            Finding::warning("clock", "no time service is seen: the times of samples will drift", "install systemd-timesyncd or chrony")
+        }
     }
 }
 
@@ -73,7 +78,9 @@ fn disk_speed(config: &NodeConfig, dir: &Path) -> Finding {
             let (text, remedy) = words.rsplit_once("; ").unwrap_or((&words, ""));
             Finding::warning("disk", text, remedy)
         }
-        Err(error) => Finding::fault("disk", ErrorCode::DataDirUnusable, format!("{}: {error}", dir.display()), "ask as root, or make room"),
+        Err(error) => {
+            Finding::fault("disk", ErrorCode::DataDirUnusable, format!("{}: {error}", dir.display()), "ask as root, or make room")
+        }
     }
 }
 

@@ -5,7 +5,8 @@ mod machine;
 mod site;
 
 use super::error::CliError;
-use super::here::{self, HereArgs};
+use super::here;
+use super::node::OwnNode;
 use super::output::{Form, Output, row};
 use super::status;
 use labkeeper_config::NodeConfig;
@@ -16,7 +17,7 @@ use serde::Serialize;
 #[derive(Debug, clap::Args)]
 pub(super) struct DoctorArgs {
     #[command(flatten)]
-    here: HereArgs,
+    node: OwnNode,
     /// Print JSON with stable keys
     #[arg(long)]
     json: bool,
@@ -54,7 +55,7 @@ impl Finding {
 /// # Errors
 /// node.toml is refused, or something is at fault.
 pub(super) async fn run(args: DoctorArgs) -> Result<(), CliError> {
-    let (path, output) = (&args.here.config, Output { json: args.json });
+    let (path, output) = (args.node.path(), Output { json: args.json });
     if path.try_exists().is_ok_and(|exists| !exists) {
         let none = Finding::warning("configuration", format!("there is no {}", path.display()), "`labkeeper setup` writes it");
         return tell(output, &[vec![none], before_setup(&super::setup::usual()?)].concat());

@@ -20,7 +20,8 @@ pub(super) fn findings(status: &Status, now_ms: i64) -> Vec<Finding> {
     if status.removed {
         return vec![Finding::fault("node", ErrorCode::NodeRemoved, "the site has removed it", "stop it, and `labkeeper rejoin`")];
     }
-    let of_nodes = |look: &dyn Fn(&NodeStatus) -> Option<Finding>| status.nodes.iter().filter(|node| answers(node)).filter_map(look).collect();
+    let of_nodes =
+        |look: &dyn Fn(&NodeStatus) -> Option<Finding>| status.nodes.iter().filter(|node| answers(node)).filter_map(look).collect();
     let checks = [
         ("members", members(status), "each node reaches each other".to_owned()),
         ("votes", votes(status).into_iter().collect(), format!("{} of {} voters may be lost", status.may_lose, status.voters.len())),
@@ -59,7 +60,8 @@ fn votes(status: &Status) -> Option<Finding> {
         let remedy = "bring the others back; if they are lost for good, `labkeeper cluster recover --look`";
         return Some(Finding::fault("votes", ErrorCode::NoLeader, format!("there is no majority of {voters}: nothing is driven"), remedy));
     }
-    let remedy = if status.voters.len() < 3 { "three machines survive the loss of any one" } else { "bring back or replace those that are away" };
+    let remedy =
+        if status.voters.len() < 3 { "three machines survive the loss of any one" } else { "bring back or replace those that are away" };
     (status.may_lose == 0).then(|| Finding::warning("votes", format!("the site stands still if it loses a voter ({voters})"), remedy))
 }
 
@@ -77,7 +79,8 @@ fn room(node: &NodeStatus) -> Option<Finding> {
 
 fn version(node: &NodeStatus) -> Option<Finding> {
     let text = format!("{} runs {}, and {VERSION} is installed here", node.name, node.version);
-    (node.version != VERSION).then(|| Finding::warning("versions", text, "install the newer one everywhere, and `labkeeper restart` each in turn"))
+    (node.version != VERSION)
+        .then(|| Finding::warning("versions", text, "install the newer one everywhere, and `labkeeper restart` each in turn"))
 }
 
 fn level(status: &Status) -> Option<Finding> {
@@ -98,7 +101,11 @@ fn backup(node: &NodeStatus, now_ms: i64) -> Option<Finding> {
 fn devices(segment: &v1::SegmentStatus) -> Option<Finding> {
     let v1::SegmentStatus { name, owner, devices, devices_online, .. } = segment;
     if owner.is_empty() {
-        return Some(Finding::warning("devices", format!("nobody drives {name}"), "`labkeeper cluster status --why` says what each node lacks"));
+        return Some(Finding::warning(
+            "devices",
+            format!("nobody drives {name}"),
+            "`labkeeper cluster status --why` says what each node lacks",
+        ));
     }
     let text = format!("{devices_online} of {devices} in {name} answer {owner}");
     (devices_online < devices).then(|| Finding::warning("devices", text, format!("`labkeeper get '{name}/**'` says why")))
@@ -111,7 +118,13 @@ mod tests {
     /// What is not well with three nodes after a change.
     fn after(change: impl FnOnce(&mut Status)) -> String {
         let voters: Vec<String> = ["a", "b", "c"].map(Into::into).into();
-        let node = |name: &String| NodeStatus { name: name.clone(), grpc: format!("{name}:1"), version: VERSION.into(), level: 2, ..Default::default() };
+        let node = |name: &String| NodeStatus {
+            name: name.clone(),
+            grpc: format!("{name}:1"),
+            version: VERSION.into(),
+            level: 2,
+            ..Default::default()
+        };
         let nodes = voters.iter().map(node).collect();
         let mut status = Status { initialised: true, leader: "a".into(), nodes, voters, may_lose: 1, level: 2, ..Default::default() };
         change(&mut status);

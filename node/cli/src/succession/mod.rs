@@ -5,13 +5,16 @@
 //!   a state, from a backup or the node's log ──► none of the nodes that are given up answers ──► say what follows, ask ──► write
 //! ```
 
+pub(super) mod keys;
 pub(super) mod recover;
 pub(super) mod restore;
 
-use super::client::{ClientArgs, connect};
+use super::client::ClientArgs;
+use super::connection;
 use super::error::CliError;
 use super::node::NodeData;
 use super::output::{Form, Output};
+use super::trust::Trust;
 use futures::future::join_all;
 use labkeeper_machine::{Level, Machine, Source, Succession};
 use labkeeper_model::ErrorCode;
@@ -26,18 +29,25 @@ use tokio::time::timeout;
 /// its place already.
 async fn check_are_gone(addresses: BTreeSet<&str>, args: &ClientArgs) -> Result<(), CliError> {
     let ask = async |address: &str| {
-        let mut peer = PeerServiceClient::new(connect(address, args.timeout).await.ok()?);
+        // As a stranger, whom every node tells its site: one that is not trusted here is alive all the same.
+        let mut peer = PeerServiceClient::new(connection::open(address, args.timeout, &Trust::default()).await.ok()?);
         let state = timeout(args.timeout, peer.get_node_state(v1::GetNodeStateRequest {})).await.ok()?.ok()?.into_inner();
         (!state.site_id.is_empty()).then(|| format!("a node of site {} answers at {address}", state.site_id))
     };
-    let alive: Vec<String> = join_all(addresses.into_iter().map(|address| ask(address))).await.into_iter().flatten().collect();
+    let alive: Vec<String> = join_all(addresses.into_iter().map(&ask)).await.into_iter().flatten().collect();
     if alive.is_empty() { Ok(()) } else { Err(CliError::failed(ErrorCode::SiteAlive, alive.join(", "))) }
 }
 
 /// Writes the new site, and says what is to be done next.
-async fn go_on(data: Box<dyn NodeData>, mut state: Machine, source: Source, level: Level, args: &ClientArgs) -> Result<(), CliError> {
+async fn go_on(
+    data: Box<dyn NodeData>,
+    mut state: Machine,
+    (source, level): (Source, Level),
+    keys: Option<v1::SiteKeys>,
+    args: &ClientArgs,
+) -> Result<(), CliError> {
     let (node, site_id) = (data.node(), uuid::Uuid::new_v4().into_bytes());
-    let kept = data.succeed(&mut state, Succession { source, site_id, node: node.clone(), level, actor: args.actor() }).await?;
+    let kept = data.succeed(&mut state, Succession { source, site_id, node: node.clone(), level, actor: args.actor() }, keys).await?;
     let (site_id, held, kept) = (uuid_text(site_id), state.holds_waiting().count(), kept.map(|kept| kept.display().to_string()));
     let output = Output { json: args.json };
     if output.json {
@@ -50,5 +60,6 @@ async fn go_on(data: Box<dyn NodeData>, mut state: Machine, source: Source, leve
     if held > 0 {
         output.line(format!("then look at the held tags ({held}): labkeeper cluster confirm '**' --adopt, or --reassert"))?;
     }
-    output.line(format!("on each other machine that has its data: labkeeper rejoin --to {}", node.grpc))
+    let code = if state.keys().is_secured() { " --code CODE, with a code of `labkeeper cluster invite`" } else { "" };
+    output.line(format!("on each other machine that has its data: labkeeper rejoin --to {}{code}", node.grpc))
 }

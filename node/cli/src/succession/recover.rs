@@ -2,7 +2,7 @@
 //!
 //! Every other node is accounted for: it is named as lost and does not answer, or it answers and its log is no newer than this one.
 
-use super::{check_are_gone, go_on};
+use super::{check_are_gone, go_on, keys};
 use crate::client::{Client, ClientArgs, Repeat};
 use crate::consent::Consent;
 use crate::error::CliError;
@@ -43,7 +43,7 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
     let config = args.node.load()?;
     let data = match (program.open)(&config) {
         Err(error) if args.look && error.code == ErrorCode::DataDirInUse => {
-            return look(&config, ask_end(&config.advertise_grpc, &args.client).await?, &args.client);
+            return look(&config, ask_end(&crate::here::endpoint(&config), &args.client).await?, &args.client);
         }
         opened => opened?,
     };
@@ -66,7 +66,7 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
     let is_stale = clock::now().saturating_since(log.machine.time()) > STALE_AFTER;
     note(if is_stale { "that is over an hour ago, so setpoints are held" } else { "setpoints follow their `takeover`" });
     args.consent.ask()?;
-    go_on(data, log.machine, Source::Log, Level::NEWEST, &args.client).await
+    go_on(data, log.machine, (Source::Log, Level::NEWEST), keys::own(&config)?, &args.client).await
 }
 
 /// The nodes of these names, if the site cannot go on without them.
@@ -94,7 +94,11 @@ async fn check_has_no_more(survivor: &NodeInfo, own: v1::GetLogEndResponse, args
     let name = &survivor.name;
     let end = ask_end(&survivor.grpc, args).await.map_err(|error| {
         let what = format!("{name} is not named as lost, and does not say where its log ends ({error})");
-        CliError::failed_with(ErrorCode::RecoveryRefused, what, "start it, or add it to --lost")
+        CliError::failed_with(
+            ErrorCode::RecoveryRefused,
+            what,
+            "start it; or, if `--look` there shows no more than here, stop it and add it to --lost",
+        )
     })?;
     if (end.term, end.index) <= (own.term, own.index) {
         return Ok(());

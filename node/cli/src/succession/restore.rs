@@ -1,6 +1,6 @@
 //! `labkeeper restore`: a site of one from a backup.
 
-use super::{check_are_gone, go_on};
+use super::{check_are_gone, go_on, keys};
 use crate::backup;
 use crate::client::ClientArgs;
 use crate::consent::Consent;
@@ -22,6 +22,9 @@ pub(crate) struct RestoreArgs {
     /// Stay at the backup's level, so that the older version can run again
     #[arg(long)]
     keep_level: bool,
+    /// Keep the site's authority and secrets: by the keys in the backup, or else by those in the data directory
+    #[arg(long)]
+    keys: bool,
     #[command(flatten)]
     node: OwnNode,
     #[command(flatten)]
@@ -50,6 +53,16 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
     if level < Level::Two {
         note("warning: at level 1 the other nodes do not end, and safe values and heartbeats are written before anybody confirms");
     }
+    if !state.access().people.is_empty() {
+        note("warning: passwords, grants and tokens are as they were then: revoke again what was revoked since");
+    }
+    if state.keys().is_secured() && !args.keys {
+        note(
+            "warning: without --keys there is a new authority, which clients must be given, and which the other nodes do not hear: wipe them",
+        );
+        state.access().secrets.keys().for_each(|secret| note(format!("warning: set it again: labkeeper secret set {secret}")));
+    }
+    let keys = args.keys.then(|| keys::unlocked(&config, &backup)).transpose()?;
     args.consent.ask()?;
-    go_on(data, backup.1, Source::Backup, level, &args.client).await
+    go_on(data, backup.1, (Source::Backup, level), keys, &args.client).await
 }

@@ -13,7 +13,7 @@
 //! | `system/backup/NODE`, `system/slow-disk/NODE` | the node says that its backup is old, or its disk slow; from level 2 on |
 //! | `system/not-published/NODE` | the node says that a broker does not take its tags; from level 2 on |
 //!
-//! Others (interlocks, notices) are raised by the part of the state that knows of them.
+//! Others (interlocks, notices, access) are raised by the part of the state that knows of them.
 
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, check_len, cut};
@@ -149,6 +149,7 @@ impl Machine {
         }
         if nodes {
             self.clear_strays("system/node-lost/", effects);
+            self.warn_if_exposed(effects);
         }
         if keepers && !self.is_sessionless() {
             self.watch_keepers(effects);

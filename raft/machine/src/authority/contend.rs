@@ -3,14 +3,14 @@
 use super::hold::check_actor;
 use super::{Asked, Lost};
 use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, REASON_LEN_MAX, check_len};
 use labkeeper_model::{ErrorCode, Scope};
 
 impl Machine {
     /// Control of others that lasts, and that shares a device with a scope.
-    pub(super) fn rivals(&self, scope: &Scope, actor: &str) -> Vec<Scope> {
+    pub(crate) fn rivals(&self, scope: &Scope, actor: &str) -> Vec<Scope> {
         let held = self.authority.held.iter();
         let others = held.filter(|(_, control)| control.lasts(self.time) && control.holder != actor);
         others.filter(|(rival, _)| rival.overlaps(scope, &self.site)).map(|(rival, _)| rival.clone()).collect()
@@ -33,7 +33,7 @@ impl Machine {
             control.asked = Some(Asked { actor: actor.to_owned(), reason: reason.to_owned(), at: now });
             let yields = control.yields_at().map_or_else(String::new, text::time_of_day);
             let detail = format!("asked {} for it; it may be taken from {yields}", control.holder);
-            self.note(Deed { actor, action: "control", target: &rival.to_string(), detail, reason });
+            self.note(Note { actor, action: "control", target: &rival.to_string(), detail, reason });
             effects.push(Effect::ControlChanged { scope: rival });
         }
         Ok(Reply::Done)

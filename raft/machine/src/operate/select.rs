@@ -10,13 +10,13 @@
 //! harmless. It is void once another leads, as whoever confirmed it saw the lab before that; nothing waits for its end, as it is only
 //! looked at when it is used. Nobody else's selection or command of the tag is taken while it lasts, except the tag's safe value.
 
-use crate::Machine;
-use crate::audit::Deed;
+use crate::audit::Note;
 use crate::authority::CLIENT_LEN_MAX;
 use crate::level::Level;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::setpoint::is_same_value;
 use crate::text::{self, ACTOR_LEN_MAX, VALUE_LEN_MAX};
+use crate::{Machine, Origin};
 use labkeeper_model::site::TagSpec;
 use labkeeper_model::{CommandId, ErrorCode, TagPath, Timestamp, Value};
 use std::time::Duration;
@@ -30,10 +30,6 @@ pub struct SelectionRequest {
     pub tag: TagPath,
     /// What is to be written; `None`, of an action: true, or one.
     pub value: Option<Value>,
-    /// Who asks.
-    pub actor: String,
-    /// Through which program.
-    pub client: String,
 }
 
 /// What somebody is about to do.
@@ -51,6 +47,8 @@ pub struct Selection {
     pub until: Timestamp,
     /// The leader's term under which it was made.
     pub term: u64,
+    /// The second person, where it takes two.
+    pub countersigned_by: Option<String>,
 }
 
 impl Machine {
@@ -64,13 +62,13 @@ impl Machine {
         self.time < selection.until && selection.term == self.term
     }
 
-    pub(super) fn select(&mut self, request: SelectionRequest, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        check_request(&request)?;
-        let SelectionRequest { id, tag, actor, client, .. } = &request;
+    pub(crate) fn select(&mut self, request: SelectionRequest, origin: Origin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        check_request(&request, &origin)?;
+        let (SelectionRequest { id, tag, .. }, Origin { actor, client, .. }) = (&request, &origin);
         if self.commands.get(id).is_some() {
             return Err(Rejection::new(ErrorCode::CommandIdReused, format!("command {id} has been given already")));
         }
-        let (value, lasts) = self.judge_selection(&request)?;
+        let (value, lasts) = self.judge_selection(&request, &origin)?;
         if let Some(present) = self.selection(tag) {
             let is_own = (&present.actor, &present.client) == (actor, client);
             if !is_own {
@@ -82,15 +80,15 @@ impl Machine {
         }
         let until = self.time.saturating_add(lasts);
         let detail = format!("selected for {}, for {}", text::value(&value), text::duration(lasts));
-        self.note(Deed { actor, action: "select", target: tag.as_str(), detail, reason: "" });
+        self.note(Note { actor, action: "select", target: tag.as_str(), detail, reason: "" });
         effects.push(Effect::TagChanged { tag: tag.clone() });
-        let SelectionRequest { id, tag, actor, client, .. } = request;
-        self.operate.selections.insert(tag, Selection { id, value, actor, client, until, term: self.term });
+        let (SelectionRequest { id, tag, .. }, Origin { actor, client, .. }) = (request, origin);
+        self.operate.selections.insert(tag, Selection { id, value, actor, client, until, term: self.term, countersigned_by: None });
         Ok(Reply::Done)
     }
 
     /// The value as the tag takes it, and for how long it is selected; or why it would be refused as a command.
-    fn judge_selection(&self, request: &SelectionRequest) -> Result<(Value, Duration), Rejection> {
+    fn judge_selection(&self, request: &SelectionRequest, origin: &Origin) -> Result<(Value, Duration), Rejection> {
         let refused = |(code, message)| Rejection::new(code, message);
         let tag = &request.tag;
         let (_, spec) = self.site.tag(tag).ok_or_else(|| refused((ErrorCode::UnknownTag, format!("the site has no tag {tag}"))))?;
@@ -99,7 +97,7 @@ impl Machine {
         let default = || spec.action.is_some().then(|| self.default_value(tag));
         let missing = || refused((ErrorCode::BadRequest, format!("what {tag} is to be set to is missing")));
         let asked = request.value.clone().or_else(default).ok_or_else(missing)?;
-        let value = self.admit((tag, spec), &asked, &request.actor).map_err(|(code, message)| match self.holds.get(tag) {
+        let value = self.admit((tag, spec), &asked, &origin.actor).map_err(|(code, message)| match self.holds.get(tag) {
             // The words of 0.1, which its replicas put into the same audit.
             Some(hold) if code == ErrorCode::Held && self.level() < Level::Two => {
                 refused((code, format!("{tag} is held since the takeover of epoch {}", hold.epoch)))
@@ -109,15 +107,43 @@ impl Machine {
         Ok((value, lasts))
     }
 
+    /// A second person agrees to a selection: to its id and its value, so not to one that has taken its place meanwhile.
+    pub(crate) fn countersign(&mut self, request: &SelectionRequest, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+        let SelectionRequest { id, tag, value } = request;
+        let gone = || Rejection::new(ErrorCode::StaleSelection, format!("{tag} is not selected under the id {id}"));
+        let (present, (_, spec)) = self.selection(tag).filter(|present| present.id == *id).zip(self.site.tag(tag)).ok_or_else(gone)?;
+        if !spec.two_person {
+            return Err(Rejection::new(ErrorCode::BadRequest, format!("{tag} is written without a second person")));
+        }
+        if present.actor == actor {
+            return Err(Rejection::new(
+                ErrorCode::CannotCountersign,
+                format!("{actor} has selected {tag}, and cannot be the second person"),
+            ));
+        }
+        let missing = || Rejection::new(ErrorCode::BadRequest, format!("the value of {tag} that is agreed to is missing"));
+        let asked = value.clone().or_else(|| spec.action.is_some().then(|| self.default_value(tag))).ok_or_else(missing)?;
+        let agreed = spec.accept(&asked).unwrap_or(asked);
+        check_value(tag, present, &agreed).map_err(|(code, message)| Rejection::new(code, message))?;
+        if present.countersigned_by.is_none() {
+            let detail = format!("countersigned {} for {}", text::value(&agreed), present.actor);
+            let signed = Selection { countersigned_by: Some(actor.to_owned()), ..present.clone() };
+            self.operate.selections.insert(tag.clone(), signed);
+            self.note(Note { actor, action: "select", target: tag.as_str(), detail, reason: "" });
+            effects.push(Effect::TagChanged { tag: tag.clone() });
+        }
+        Ok(Reply::Done)
+    }
+
     /// Gives a selection up; what is not there is not there to be given up.
-    pub(super) fn deselect(&mut self, id: &CommandId, tag: &TagPath, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn deselect(&mut self, id: &CommandId, tag: &TagPath, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
         let Some(present) = self.operate.selections.get(tag).filter(|present| present.id == *id) else { return Ok(Reply::Done) };
         if present.actor != actor {
             return Err(Rejection::new(ErrorCode::SelectionOfOther, in_words(tag, present)));
         }
         self.operate.selections.remove(tag);
-        self.note(Deed { actor, action: "select", target: tag.as_str(), detail: "given up".to_owned(), reason: "" });
+        self.note(Note { actor, action: "select", target: tag.as_str(), detail: "given up".to_owned(), reason: "" });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
     }
@@ -151,11 +177,11 @@ impl Machine {
             let why = if present.term == self.term { format!("it lasted until {until}") } else { "another node leads since".to_owned() };
             return Err((ErrorCode::StaleSelection, format!("the selection of {tag} is void: {why}")));
         }
-        if is_same_value(&present.value, value) {
-            return Ok(());
+        check_value(tag, present, value)?;
+        if spec.two_person && present.countersigned_by.is_none() {
+            return Err((ErrorCode::CountersignatureNeeded, format!("{tag} takes two people, and nobody has countersigned its selection")));
         }
-        let [selected, asked] = [&present.value, value].map(|value| text::cut(text::value(value), 100));
-        Err((ErrorCode::SelectionMismatch, format!("{tag} is selected for {selected}, not for {asked}")))
+        Ok(())
     }
 
     /// A command has used the selection that was made for it, whatever became of it.
@@ -169,17 +195,26 @@ impl Machine {
     pub(crate) fn selection_in_words(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<(Option<ErrorCode>, String)> {
         spec.select?;
         let other = self.selection(tag).filter(|present| present.actor != actor);
-        let needed = || (None, format!("{tag} is selected before it is written to: give the command with `--select`"));
+        let second = if spec.two_person { ", and countersigned by a second person," } else { "" };
+        let needed = || (None, format!("{tag} is selected{second} before it is written to: give the command with `--select`"));
         Some(other.map_or_else(needed, |present| (Some(ErrorCode::SelectionOfOther), in_words(tag, present))))
     }
 }
 
-fn check_request(request: &SelectionRequest) -> Result<(), Rejection> {
+fn check_value(tag: &TagPath, selection: &Selection, value: &Value) -> Result<(), (ErrorCode, String)> {
+    if is_same_value(&selection.value, value) {
+        return Ok(());
+    }
+    let [selected, asked] = [&selection.value, value].map(|value| text::cut(text::value(value), 100));
+    Err((ErrorCode::SelectionMismatch, format!("{tag} is selected for {selected}, not for {asked}")))
+}
+
+fn check_request(request: &SelectionRequest, origin: &Origin) -> Result<(), Rejection> {
     if request.id == CommandId([0; 16]) {
         return Err(Rejection::new(ErrorCode::BadCommandId, "a command's id cannot be all zeros"));
     }
-    text::check_len("the actor", &request.actor, ACTOR_LEN_MAX)?;
-    text::check_len("the client", &request.client, CLIENT_LEN_MAX)?;
+    text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
+    text::check_len("the client", &origin.client, CLIENT_LEN_MAX)?;
     match &request.value {
         Some(Value::Text(value)) => text::check_len("the value", value, VALUE_LEN_MAX),
         _ => Ok(()),

@@ -95,7 +95,7 @@ impl HoldReason {
     #[must_use]
     pub const fn in_words(self) -> &'static str {
         match self {
-            Self::Restored => "as an older state of the site had it, which was restored",
+            Self::Restored => "restored from an older state of the site",
             Self::Policy => "declared to be held after a takeover",
             Self::Dangerous => "dangerous, and nothing but the lease keeps a lost owner's late write away",
         }

@@ -11,11 +11,11 @@
 //! expire (commands)          fire (timers)          wait 5s          restart (through a dump)          show WHAT
 //! ... once=7 (whatever a person does, under an id)
 //! ```
-//! and those of `tenure`, `control`, `operate`, `alarms` and `notices`. Time stands still but for `wait`; it begins at 1000 s.
+//! and those of `tenure`, `control`, `operate`, `alarms`, `access` and `notices`. Time stands still but for `wait`; it begins at 1000 s.
 
 use super::words::Words;
-use super::{alarms, control, declare, notices, operate, print, show, tenure};
-use labkeeper_machine::{Command, CommandReport, Level, Machine, NodeInfo, SetpointRequest, Stamp};
+use super::{access, alarms, control, declare, notices, operate, print, show, tenure};
+use labkeeper_machine::{Command, CommandReport, Deed, Level, Machine, NodeInfo, Origin, SetpointRequest, Stamp};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, TagPath, Timestamp, Value};
 
 pub(crate) struct Player {
@@ -34,6 +34,10 @@ impl Default for Player {
 impl Player {
     /// Plays one command and gives what it prints.
     pub(crate) fn play(&mut self, command: &str) -> Result<String, String> {
+        if let Some(tried) = command.strip_prefix("who-may ") {
+            let at = Stamp { index: self.index + 1, time: self.time, term: self.term };
+            return Ok(access::who_may(&self.machine, at, &self.command(&Words::parse(tried)?)?));
+        }
         let same_entry = command.strip_prefix("+ ");
         let words = Words::parse(same_entry.unwrap_or(command))?;
         match words.word(0)? {
@@ -55,7 +59,10 @@ impl Player {
         }
         let mut command = self.command(&words)?;
         if let Some(id) = words.key("once") {
-            command = Command::Once { id: self::id(id)?, deed: Box::new(command) };
+            command = command.once(self::id(id)?);
+        }
+        if let Some(token) = words.key("with") {
+            command = command.by(access::who(token));
         }
         self.index += u64::from(same_entry.is_none());
         let applied = self.machine.apply(Stamp { index: self.index, time: self.time, term: self.term }, command);
@@ -71,17 +78,12 @@ impl Player {
             "found" => Command::FoundSite { level: Level::One, site_id: [1; 16], node: node(words, words.word(1)?)? },
             "admit" => Command::AdmitNode { level: Level::One, node: node(words, words.word(1)?)? },
             "update" => Command::UpdateNode { id: number(1)?, node: node(words, words.word(2)?)? },
-            "raise" => {
-                Command::RaiseLevel { level: Level::Two, members: self.machine.nodes().keys().copied().collect(), actor: text("by") }
-            }
-            "remove" => Command::RemoveNode { id: number(1)?, actor: text("by") },
-            "site" => Command::ApplySite {
-                site: declare::site(&words.below)?,
-                expected_version: words.number("version")?,
-                actor: text("by"),
-                reason: text("because"),
-            },
-            "set" => Command::SubmitSetpoint(self.request(words)?),
+            "raise" => Deed::RaiseLevel { level: Level::Two, members: self.machine.nodes().keys().copied().collect() }
+                .of(Origin::new(text("by"), "")),
+            "remove" => Deed::RemoveNode { id: number(1)? }.of(Origin::new(text("by"), "")),
+            "site" => Deed::ApplySite { site: declare::site(&words.below)?, expected_version: words.number("version")? }
+                .of(Origin::new(text("by"), text("because"))),
+            "set" => self.request(words)?,
             "report" => Command::ReportCommands { node: number(1)?, reports: self.reports(words)? },
             "expire" => Command::ExpireCommands,
             "fire" => Command::FireTimers,
@@ -93,22 +95,22 @@ impl Player {
                 let command = about_control.or(about_commands).map_or_else(about_owners, |command| Ok(Some(command)))?;
                 let command = command.map_or_else(about_alarms, |command| Ok(Some(command)))?;
                 let command = command.map_or_else(|| notices::command(words), |command| Ok(Some(command)))?;
+                let command = command.or(access::command(words, &self.machine)?);
                 return command.ok_or(format!("{other:?} is not a command"));
             }
         })
     }
 
-    fn request(&self, words: &Words) -> Result<SetpointRequest, String> {
-        Ok(SetpointRequest {
+    fn request(&self, words: &Words) -> Result<Command, String> {
+        Ok(Deed::Setpoint(SetpointRequest {
             id: id(words.key("id").ok_or("id=")?)?,
             tag: TagPath::parse(words.word(1)?).map_err(|error| error.to_string())?,
             value: value(words.word(2)?),
             expected_revision: words.number("rev")?,
             deadline: self.offset(words.key("in").unwrap_or("10s"))?,
-            actor: words.key("by").unwrap_or("").to_owned(),
-            reason: words.key("because").unwrap_or("").to_owned(),
             ramp_per_s: words.key("ramp").map(|rate| rate.parse().map_err(|_| "no rate")).transpose()?,
         })
+        .of(Origin::new(words.key("by").unwrap_or("").to_owned(), words.key("because").unwrap_or("").to_owned())))
     }
 
     fn reports(&self, words: &Words) -> Result<Vec<CommandReport>, String> {

@@ -13,8 +13,10 @@
   const POINTS = 100;
   const EVERY_MS = 10_000;
 
+  // As a value of its own: a list that is made anew around the same tag is no reason to blank the line.
+  const of = $derived(tag);
   const asked = $derived.by(() => {
-    const of = tag;
+    void of;
     const ask = async () => {
       const to = page.site.now();
       const span = { from: to - SPAN_MS, to };
@@ -36,7 +38,7 @@
   <span class="line">
     {#if drawn && placed}
       <svg viewBox="0 0 1000 100" preserveAspectRatio="none" role="img" aria-label="{name}, the last 10 min: {range}">
-        {#if placed.normal}<rect class="normal" width="1000" {...placed.normal} />{/if}
+        {#if placed.normal}<rect class="normal" width="1000" y={placed.normal.y} height={placed.normal.height} />{/if}
         {#each drawn.gaps as gap (gap.from)}
           <rect class="gap" x={gap.left * 1000} width={Math.max(4, gap.width * 1000)} height="100"><title>{gap.why}</title></rect>
         {/each}

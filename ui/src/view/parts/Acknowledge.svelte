@@ -3,6 +3,7 @@
   import { formatClock } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Page } from '../../state/page.svelte';
+  import May from './May.svelte';
   import { isOperated } from './phone';
 
   interface Props {
@@ -29,12 +30,16 @@
   <span class="quiet">{alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${seen}` : ''}</span>
   {#if remark && !isBrief}<span class="remark" title={remark}>“{remark}”</span>{/if}
 {:else if !isOperated(page)}
-  <span class="quiet">not yet</span>
+  <span class="quiet unseen">not yet</span>
 {:else}
   <span class="deed">
     {#if deed?.trouble && !isBrief}<span class="trouble" role="alert">{deed.trouble}</span>{/if}
-    <button disabled={isUnderWay || isOffline} onclick={() => void page.alarms.acknowledge(alarm, page.operator.actor, comment)}
-      >Acknowledge</button
+    <May
+      {page}
+      call="AcknowledgeAlarm"
+      on={alarm.alarm}
+      disabled={isUnderWay || isOffline}
+      onclick={() => void page.alarms.acknowledge(alarm, page.operator.actor, comment)}>Acknowledge</May
     >
   </span>
 {/if}
@@ -57,6 +62,10 @@
   @media (max-width: 699px) {
     .remark {
       display: none;
+    }
+    /* Cards have no heading that says what. */
+    .unseen::after {
+      content: ' seen';
     }
   }
   .trouble {

@@ -9,7 +9,7 @@ use prometheus_client::registry::Registry;
 
 /// Grants of segments to this node. The state has the last 200 of the site, so each scrape counts those that are new.
 #[derive(Default)]
-pub struct Takeovers {
+pub(super) struct Takeovers {
     counted: LogIndex,
     by_cause: Counters,
 }

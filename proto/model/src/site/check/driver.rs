@@ -10,8 +10,6 @@ use std::time::Duration;
 
 /// Longest silence of a device that tells only of changes: a week, as a door may stay shut over a holiday.
 const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-/// What a node allows a write if its own file says nothing.
-const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// What is wrong with one device, apart from its single tags.
 pub(super) fn check_device(found: &mut Findings, site: &SiteSpec, name: &Name, device: &DeviceSpec) {
@@ -63,7 +61,7 @@ pub(super) fn check_source(found: &mut Findings, device: &DeviceSpec, tag: &TagS
 fn check_effect(found: &mut Findings, site: &SiteSpec, device: &DeviceSpec) {
     let terms = LeaseTerms::default();
     let longest = terms.lease - 2 * terms.renew;
-    let before_safe = (longest - terms.renew).saturating_sub(WRITE_TIMEOUT);
+    let before_safe = (longest - terms.renew).saturating_sub(LeaseTerms::WRITE_TIMEOUT);
     let goes_safe = || site.devices.values().any(|other| other.address == device.address && other.on_lease_loss == OnLeaseLoss::Safe);
     match device.effect {
         Some(effect) if effect > longest && !matches!(device.fencing, Fencing::Gate { .. }) => {
@@ -142,6 +140,7 @@ fn check_connection(found: &mut Findings, device: &DeviceSpec, (name, other): (&
     for (key, differs) in [
         ("driver", other.driver != device.driver),
         ("user", other.mqtt.login.user != device.mqtt.login.user),
+        ("password", other.mqtt.login.password != device.mqtt.login.password),
         ("tls", other.mqtt.login.tls != device.mqtt.login.tls),
     ] {
         if differs {

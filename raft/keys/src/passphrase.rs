@@ -1,0 +1,46 @@
+//! A site's keys under a passphrase, as a backup has them.
+//!
+//! Layout: 16 bytes of salt, then a `SiteKeys` that is sealed as a secret is, by the Argon2id of the passphrase. The costs are part of the format.
+
+use crate::{KeyError, random, seal};
+use argon2::{Algorithm, Argon2, Params, Version};
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1::SiteKeys;
+use prost::Message as _;
+
+/// Whoever has the file guesses at his own pace: three random words at least.
+const CHARS_MIN: usize = 12;
+/// Three passes over 64 MiB: a fraction of a second, once for each backup.
+const MEMORY_KIB: u32 = 64 << 10;
+const PASSES: u32 = 3;
+const SALT_BYTES: usize = 16;
+const PURPOSE: &str = "the keys in a backup";
+
+/// Seals the keys.
+///
+/// # Errors
+/// The passphrase is too short.
+pub fn lock(keys: &SiteKeys, passphrase: &str) -> Result<Vec<u8>, KeyError> {
+    if passphrase.chars().count() < CHARS_MIN {
+        return Err(KeyError::new(ErrorCode::PassphraseWrong, format!("the passphrase has fewer than {CHARS_MIN} characters")));
+    }
+    let salt = random::<SALT_BYTES>()?;
+    Ok([&salt[..], &seal::seal(&derive(passphrase, &salt)?, PURPOSE, &keys.encode_to_vec())?].concat())
+}
+
+/// Opens what [`lock`] has made.
+///
+/// # Errors
+/// The passphrase is another.
+pub fn unlock(locked: &[u8], passphrase: &str) -> Result<SiteKeys, KeyError> {
+    let wrong = || KeyError::new(ErrorCode::PassphraseWrong, "this passphrase does not open the keys");
+    let (salt, sealed) = locked.split_first_chunk().ok_or_else(wrong)?;
+    let opened = seal::open(&derive(passphrase, salt)?, PURPOSE, sealed).ok_or_else(wrong)?;
+    SiteKeys::decode(&opened[..]).map_err(KeyError::unusable)
+}
+
+fn derive(passphrase: &str, salt: &[u8; SALT_BYTES]) -> Result<[u8; 32], KeyError> {
+    let (mut key, params) = ([0; 32], Params::new(MEMORY_KIB, PASSES, 1, None).map_err(KeyError::unusable)?);
+    let derived = Argon2::new(Algorithm::Argon2id, Version::V0x13, params).hash_password_into(passphrase.as_bytes(), salt, &mut key);
+    derived.map(|()| key).map_err(KeyError::unusable)
+}

@@ -1,0 +1,2 @@
+# on lab-a
+labkeeper backup /srv/site.lkb --keys < /srv/passphrase
