@@ -116,10 +116,11 @@ python-faults: ## the Python client while nodes are killed, frozen and cut off: 
 	@$(STEP) "build, optimised" cargo build --release -p labkeeper
 	@$(STEP) "faults" $(IN_PYTHON) tests/bench_client.py --faults $(MINUTES) $(if $(WRITE),--write $(abspath $(WRITE)))
 
-python-bench: ## the Python client beside grpcio: make python-bench WRITE=docs/benchmarks.md
+python-bench: ## the Python client beside grpcio, and faults of drivers: make python-bench WRITE=docs/benchmarks.md
 	@$(STEP) "Python: the package" scripts/setup-package.sh
 	@$(STEP) "build, optimised" cargo build --release -p labkeeper
 	@$(STEP) "client" $(IN_PYTHON) tests/bench_client.py $(if $(WRITE),--write $(abspath $(WRITE)))
+	@$(STEP) "drivers" $(IN_PYTHON) tests/bench_drivers.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
 wheel: ## the Python package, into python/dist
 	@$(STEP) "wheel" python3 -m pip wheel --no-deps --wheel-dir python/dist ./python

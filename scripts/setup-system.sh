@@ -6,6 +6,7 @@
 #   postgres   (postgresql)  a database that gets the history
 #   nats-server              a stream that gets it
 #   mosquitto                an MQTT broker, and its clients
+#   libegl1 and others       what Qt needs, even without a screen
 #   chromium                 the browser test; tests/browser/setup.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -18,6 +19,11 @@ compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgres
 PATH=$PATH:/usr/sbin command -v nats-server >/dev/null || missing+=(nats-server)
 PATH=$PATH:/usr/sbin command -v mosquitto >/dev/null || missing+=(mosquitto)
 command -v mosquitto_sub >/dev/null || missing+=(mosquitto-clients)
+libraries=$(PATH=$PATH:/usr/sbin:/sbin ldconfig -p)
+for pair in libEGL.so.1:libegl1 libGL.so.1:libgl1 libxkbcommon.so.0:libxkbcommon0 libdbus-1.so.3:libdbus-1-3 libfontconfig.so.1:libfontconfig1 \
+    libglib-2.0.so.0:libglib2.0-0; do
+    [[ $libraries == *"${pair%:*}"* ]] || missing+=("${pair#*:}")
+done
 if [ ${#missing[@]} -gt 0 ]; then
     if [ "$(id -u)" -ne 0 ]; then
         echo "missing: ${missing[*]}; install them (apt-get install ${missing[*]}) or run as root" >&2

@@ -1,0 +1,47 @@
+"""An Airflow 3 DAG: every night it exports the day, finds the warmest water, and sets the chiller's flow by it.
+
+Put it into the folder of DAGs, or run it once: python airflow_dag.py
+"""
+
+import os
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import duckdb
+from airflow.sdk import dag, get_current_context, task
+
+import labkeeper
+
+# All workers must see it.
+ARCHIVE = Path(os.environ.get("LAB_ARCHIVE", "archive")).resolve()
+
+
+@dag(schedule="@daily", start_date=datetime(2026, 1, 1, tzinfo=UTC), catchup=False, default_args={"retries": 3})
+def cooling() -> None:
+    @task
+    def export() -> list[str]:
+        end = get_current_context()["dag_run"].run_after
+        with labkeeper.connect() as lab:
+            files = lab.export("cryo/**", end - timedelta(days=1), ARCHIVE / f"{end:%Y-%m-%dT%H%M%S}", end=end, overwrite=True)
+        return [str(file) for file in files]
+
+    @task
+    def warmest(files: list[str]) -> float:
+        query = "select max(value) from read_parquet(?) where tag = 'cryo/chiller-1/return_temperature' and quality = 'good'"
+        return float(duckdb.execute(query, [files]).fetchall()[0][0])
+
+    @task
+    def adjust(degrees: float) -> None:
+        attempt = get_current_context()["ti"]
+        key = f"{attempt.dag_id}/{attempt.run_id}/{attempt.task_id}"  # The same in every retry.
+        with labkeeper.connect(actor="airflow") as lab:
+            flow, reason = 24 if degrees > 25 else 18, f"the water came back at {degrees:.1f} degC at most"
+            lab.set("cryo/chiller-1/flow_setpoint", flow, unit="L/min", wait="verified", reason=reason, key=key)
+
+    adjust(warmest(export()))
+
+
+nightly = cooling()
+
+if __name__ == "__main__":
+    nightly.test()

@@ -1,0 +1,114 @@
+"""What the blocking shell and the one for asyncio have in common: a session, and connections that wait for the next call."""
+
+from __future__ import annotations
+
+import inspect
+import os
+import time
+import weakref
+from collections.abc import Callable
+from datetime import datetime
+from typing import Any, Generic, Protocol, TypeVar
+
+from ._core import Clock, Nodes
+from ._session import Session
+from ._settings import IDLE_CONNECTIONS_MAX, IDLE_MAX_S, Endpoints, File, Settings
+from ._time import Duration, from_ns
+from ._web import Broken, Conversation
+from .types import Ramp
+
+# Long enough for an election and a takeover, twice.
+TIMEOUT_DEFAULT_S = 10.0
+
+
+class Connection(Protocol):
+    endpoint: str
+    talk: Conversation
+
+    def is_usable(self) -> bool: ...
+    def close(self) -> None: ...
+
+
+C = TypeVar("C", bound=Connection)
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class Shell(Generic[C]):
+    def __init__(
+        self,
+        endpoints: Endpoints = None,
+        *,
+        actor: str | None = None,
+        token: str | None = None,
+        ca: File | None = None,
+        timeout: Duration = TIMEOUT_DEFAULT_S,
+    ) -> None:
+        self._settings = Settings(endpoints, actor, token, ca)
+        self._session = Session(Nodes(self._settings.endpoints, Clock(), self._settings.find_token), self._settings.actor, timeout, self)
+        # By process, so that a child of a fork leaves its parent's alone. No lock: a list's `pop` and `append` are atomic.
+        self._idle: dict[tuple[int, str], list[tuple[C, float]]] = {}
+        weakref.finalize(self, _close_all, self._idle)
+
+    @property
+    def endpoints(self) -> tuple[str, ...]:
+        """The nodes that are known, in the order in which they are asked."""
+        return self._session.nodes.order
+
+    def now(self) -> datetime:
+        """The site's time, to within two seconds, however wrong this computer's clock is."""
+        return from_ns(round(self._session.nodes.clock.now() * 1e9))
+
+    def ramp(self, tag: str) -> Ramp:
+        """The means to hold, resume or stop a tag's ramp."""
+        return Ramp(tag, self._session.via)
+
+    def close(self) -> None:
+        """Closes the connections that are not in use. A later call makes a new one."""
+        _close_all(self._idle)
+
+    def __repr__(self) -> str:
+        return f"<Lab at {','.join(self.endpoints)}>"
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        raise TypeError("a Lab is not pickled, as its token would travel with it: call labkeeper.connect() in the task")
+
+    def _borrow(self, endpoint: str) -> C | None:
+        """A connection that waits; `None` if a new one is to be made."""
+        idle = self._idle.get((os.getpid(), endpoint), [])
+        while waiting := _pop(idle):
+            connection, since = waiting
+            if time.monotonic() - since < IDLE_MAX_S and connection.talk.token == self._settings.token and connection.is_usable():
+                return connection
+            connection.close()
+        if why := self._settings.forbids(endpoint):
+            raise Broken(why, sent=False)
+        return None
+
+    def _release(self, connection: C | None) -> None:
+        if connection is None:
+            return
+        idle = self._idle.setdefault((os.getpid(), connection.endpoint), [])
+        if connection.talk.is_reusable and len(idle) < IDLE_CONNECTIONS_MAX:
+            idle.append((connection, time.monotonic()))
+        else:
+            connection.close()
+
+
+def named_after(plan: Callable[..., Any], method: F) -> F:
+    """Gives a method its plan's name, words and arguments, for `help()` and completion."""
+    method.__name__, method.__qualname__, method.__doc__ = plan.__name__, f"Lab.{plan.__name__}", plan.__doc__
+    method.__dict__["__signature__"] = inspect.Signature(list(inspect.signature(plan).parameters.values()))
+    return method
+
+
+def _pop(idle: list[tuple[C, float]]) -> tuple[C, float] | None:
+    try:
+        return idle.pop()
+    except IndexError:
+        return None
+
+
+def _close_all(all_idle: dict[tuple[int, str], list[tuple[C, float]]]) -> None:
+    for (process, _), idle in list(all_idle.items()):
+        while process == os.getpid() and (waiting := _pop(idle)):
+            waiting[0].close()

@@ -1,0 +1,51 @@
+"""Durations and times as people write them."""
+
+import math
+import re
+from datetime import UTC, datetime, timedelta
+
+Duration = float | str | timedelta
+When = str | datetime | timedelta
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_UNITS = {"ms": 1e-3, "s": 1, "sec": 1, "m": 60, "min": 60, "h": 3_600, "d": 86_400, "w": 604_800}
+_UNITS |= {word + end: _UNITS[word[0]] for word in ("second", "minute", "hour", "day", "week") for end in ("", "s")}
+_PART = r"\s*(\d+(?:\.\d+)?)\s*([a-z]+)\s*"
+
+
+def seconds(duration: Duration) -> float:
+    """Of 1.5, "500ms", "1h 30min" or a timedelta."""
+    if isinstance(duration, str):
+        parts = re.findall(_PART, duration)
+        is_whole = parts and not re.sub(_PART, "", duration)
+        result = sum(float(number) * _UNITS.get(unit, math.nan) for number, unit in parts) if is_whole else math.nan
+    else:
+        result = duration.total_seconds() if isinstance(duration, timedelta) else float(duration)
+    if not 0 <= result < math.inf:
+        raise ValueError(f"{duration!r} is no duration: write seconds as a number, or like '500ms', '10min', '1h 30min'")
+    return result
+
+
+def unix_ms(when: When, now: float) -> int:
+    """Of "now", "-1h", a timedelta (so long ago), an aware datetime, or ISO 8601 (UTC unless it says otherwise, as on the command line)."""
+    if isinstance(when, timedelta):
+        return round((now - abs(when.total_seconds())) * 1e3)
+    if isinstance(when, datetime):
+        if when.utcoffset() is None:
+            raise ValueError(f"{when} has no time zone: give it one, such as by .astimezone()")
+        return round(when.timestamp() * 1e3)
+    try:
+        if when == "now" or when.startswith("-"):
+            return round((now - (0 if when == "now" else seconds(when[1:]))) * 1e3)
+        time = datetime.fromisoformat(when)
+    except (ValueError, AttributeError):
+        raise ValueError(f"{when!r} is no time: write it like '-1h', '-7d', '2026-12-01' or '2026-12-01T08:00' (UTC)") from None
+    return unix_ms(time if time.tzinfo else time.replace(tzinfo=UTC), now)
+
+
+def from_ns(unix_ns: int) -> datetime:
+    return EPOCH + timedelta(0, 0, unix_ns // 1_000)
+
+
+def from_ms(unix_ms: int) -> datetime:
+    return from_ns(unix_ms * 1_000_000)

@@ -1,0 +1,99 @@
+"""The only module that knows protobuf.
+
+Classes are made from the descriptors that the package carries, in a pool of its own: generated code would work with few versions of the
+library, and a lab's environment has the one that it has.
+"""
+
+import numbers
+import os
+from functools import cache
+from typing import Any
+
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf.message import DecodeError as DecodeError
+
+Message = Any
+Value = bool | int | float | str
+
+_pool: Any = descriptor_pool.DescriptorPool()
+with open(os.path.join(os.path.dirname(__file__), "descriptors.bin"), "rb") as _descriptors:
+    for _file in descriptor_pb2.FileDescriptorSet.FromString(_descriptors.read()).file:
+        _pool.Add(_file)
+
+
+class _Messages:
+    """`pb.GetTagsRequest` is the class of that message."""
+
+    def __getattr__(self, name: str) -> Any:
+        try:
+            made = message_factory.GetMessageClass(_pool.FindMessageTypeByName(f"labkeeper.v1.{name}"))
+        except KeyError:
+            raise AttributeError(name) from None
+        setattr(self, name, made)
+        return made
+
+
+pb = _Messages()
+
+
+@cache
+def _types(method: str) -> tuple[Any, Any]:
+    service, name = method.split("/")
+    found = _pool.FindServiceByName(f"labkeeper.v1.{service}").methods_by_name[name]
+    return getattr(pb, found.input_type.name), getattr(pb, found.output_type.name)
+
+
+def encode(method: str, fields: dict[str, Any]) -> bytes:
+    """The request of a method such as "TagService/GetTags"."""
+    return bytes(_types(method)[0](**fields).SerializeToString())
+
+
+def decode(method: str, data: bytes) -> Message:
+    """One message of a method's answer."""
+    return _types(method)[1].FromString(data)
+
+
+@cache
+def word(enum: str, number: int) -> str:
+    """An enum's value as the command line writes it: "verify_failed". What only a later version knows is "unspecified"."""
+    values = _pool.FindEnumTypeByName(f"labkeeper.v1.{enum}").values_by_number
+    prefix = values[0].name.removesuffix("UNSPECIFIED")
+    return str(values[number if number in values else 0].name.removeprefix(prefix).lower())
+
+
+@cache
+def quality(number: int) -> str:
+    """As "good", "uncertain:stale" or "bad:timeout". What is not known is bad."""
+    return word("Quality", number).replace("_", ":", 1).replace("unspecified", "bad:unspecified")
+
+
+def code_and_remedy(details: bytes) -> tuple[str, str]:
+    """Of a status's details; empty if the status is not one of Labkeeper's own."""
+    for detail in pb.StatusDetails.FromString(details).details:
+        if detail.type_url.endswith("/google.rpc.ErrorInfo"):
+            info = pb.StatusErrorInfo.FromString(detail.value)
+            return info.reason, info.metadata.get("remedy", "")
+    return "", ""
+
+
+def to_value(value: Any) -> Message:
+    """A `Value` of a bool, a number or a text, numpy's included."""
+    if getattr(value, "shape", None) == ():
+        value = value.item()
+    if isinstance(value, bool):
+        return pb.Value(boolean=value)
+    if isinstance(value, str):
+        return pb.Value(text=value)
+    if isinstance(value, numbers.Integral):
+        whole = int(value)
+        if not -(2**63) <= whole < 2**64:
+            raise ValueError(f"{whole} does not fit into 64 bits")
+        return pb.Value(integer=whole) if whole < 2**63 else pb.Value(unsigned=whole)
+    if isinstance(value, numbers.Real):
+        return pb.Value(number=float(value))
+    raise TypeError(f"a value is a bool, an int, a float or a str, not {type(value).__name__}")
+
+
+def from_value(value: Message) -> Value | None:
+    kind = value.WhichOneof("kind")
+    return getattr(value, kind) if kind else None

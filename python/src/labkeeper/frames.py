@@ -1,0 +1,138 @@
+"""Readings and history as numpy's columns, and these as pandas, Arrow and Polars have them. Imported when somebody asks for a frame."""
+
+from __future__ import annotations
+
+from itertools import groupby
+from operator import attrgetter, itemgetter
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ._wire import Message
+from .tables import GAP, History, Readings, quality_name
+
+Array = NDArray[Any]
+
+
+class Words(NamedTuple):
+    """A column of few different texts."""
+
+    codes: Array
+    words: list[str]
+
+
+# Every frame has the same categories of quality, so that frames can be joined.
+_NAMES = [quality_name(number) for number in range(256)]
+_QUALITIES = list(dict.fromkeys(_NAMES))
+_CODES = bytes(_QUALITIES.index(name) for name in _NAMES)
+_IS_BAD = bytes(name.startswith("bad") for name in _NAMES)
+_CELL = np.dtype([("time", "i8"), ("value", "f8"), ("kind", "u1"), ("quality", "u1"), ("text", "O")])
+
+
+def to_pandas(table: Readings | History) -> Any:
+    import pandas as pd
+
+    def convert(column: Array | Words) -> Any:
+        if isinstance(column, Words):
+            return pd.Categorical.from_codes(column.codes, column.words, validate=False)
+        return pd.DatetimeIndex(column, tz="UTC", copy=False) if column.dtype.kind == "M" else column
+
+    return pd.DataFrame({name: convert(column) for name, column in columns(table).items()}, copy=False)
+
+
+def to_arrow(table: Readings | History) -> Any:
+    import pyarrow as pa
+
+    def convert(column: Array | Words) -> Any:
+        if isinstance(column, Words):
+            return pa.DictionaryArray.from_arrays(column.codes, pa.array(column.words, pa.string()))
+        if column.dtype.kind == "M":
+            return pa.array(column, pa.timestamp(np.datetime_data(column.dtype)[0], "UTC"))
+        return pa.array(column, pa.string() if column.dtype.kind == "O" else None)
+
+    return pa.table({name: convert(column) for name, column in columns(table).items()})
+
+
+def to_polars(table: Readings | History) -> Any:
+    import polars
+
+    return polars.from_arrow(to_arrow(table))
+
+
+def columns(table: Readings | History) -> dict[str, Any]:
+    """Arrays and `Words` by their names."""
+    return _of_readings(table) if isinstance(table, Readings) else _of_history(table)
+
+
+def _of_readings(readings: Readings) -> dict[str, Array | Words]:
+    count = len(readings)
+    cells = np.fromiter(readings._cells.values(), _CELL, count)
+    qualities = cells["quality"].tobytes()
+    is_bad = _looked_up(qualities, _IS_BAD, bool)
+    result: dict[str, Array | Words] = {
+        "tag": np.fromiter(readings, object, count),
+        "time": np.where(cells["time"] == 0, np.datetime64("NaT", "ns"), cells["time"].view("M8[ns]")),
+        "value": np.where(is_bad, np.nan, cells["value"]),
+        "unit": np.fromiter(map(itemgetter("unit"), map(readings._about.__getitem__, readings)), object, count),
+        "quality": Words(_looked_up(qualities, _CODES, "i1"), _QUALITIES),
+    }
+    texts = cells["text"].copy()
+    if texts.tolist().count(None) < count:
+        texts[is_bad] = None
+        result["text"] = texts
+    return result
+
+
+def _of_history(history: History) -> dict[str, Array | Words]:
+    names = ["time", "value", "quality"]
+    names += ["min", "max"] if any(stretch.interval_ms for stretch in history._stretches) else []
+    names += ["text"] if any(stretch.text for stretch in history._stretches) else []
+    pieces = [piece for _, of_tag in groupby(history._stretches, attrgetter("tag")) for piece in _pieces(list(of_tag), names)]
+    joined = {name: np.concatenate([_gap(0)[name][:0], *(rows[name] for _, rows in pieces)]) for name in names}
+
+    def repeated(field: str) -> Words:
+        codes: dict[str, int] = {}
+        each = [codes.setdefault(getattr(stretch, field), len(codes)) for stretch, _ in pieces]
+        return Words(np.repeat(np.array(each, "i4"), [len(rows["time"]) for _, rows in pieces]), list(codes))
+
+    time, value, quality = (joined.pop(name) for name in names[:3])
+    qualities = Words(_looked_up(quality.tobytes(), _CODES, "i1"), _QUALITIES)
+    return {"tag": repeated("tag"), "time": time.view("M8[ms]"), "value": value, "unit": repeated("unit"), "quality": qualities, **joined}
+
+
+def _pieces(stretches: list[Message], names: list[str]) -> list[tuple[Message, dict[str, Array]]]:
+    """The rows of one tag, with a row where each gap begins."""
+    gaps = sorted((gap.from_unix_ms for stretch in stretches for gap in stretch.gaps), reverse=True)
+    pieces = []
+    for stretch in stretches:
+        rows = _rows(stretch, "text" in names)
+        while gaps and (cut := np.searchsorted(rows["time"], gaps[-1], "right")) < len(rows["time"]):
+            pieces += [(stretch, {name: column[:cut] for name, column in rows.items()}), (stretch, _gap(gaps.pop()))]
+            rows = {name: column[cut:] for name, column in rows.items()}
+        pieces.append((stretch, rows))
+    return pieces + [(stretches[-1], _gap(start)) for start in reversed(gaps)]
+
+
+def _rows(stretch: Message, with_text: bool) -> dict[str, Array]:
+    value: Array = np.frombuffer(stretch.value, "<f8")
+    is_bad = _looked_up(stretch.quality, _IS_BAD, bool)
+    # An interval has the worst quality of its time, and the mean of the values that there were.
+    if not stretch.interval_ms and is_bad.any():
+        value = np.where(is_bad, np.nan, value)
+    rows = {"time": np.frombuffer(stretch.time_ms, "<i8"), "value": value, "quality": np.frombuffer(stretch.quality, "u1")}
+    rows |= {name: np.frombuffer(data, "<f8") if data else value for name, data in (("min", stretch.min), ("max", stretch.max))}
+    if with_text:
+        rows["text"] = np.full(len(value), None, object)
+        for row, text in stretch.text.items():
+            rows["text"][row] = None if is_bad[row] else text
+    return rows
+
+
+def _gap(start_ms: int) -> dict[str, Array]:
+    numbers = dict.fromkeys(("value", "min", "max"), np.array([np.nan]))
+    return {"time": np.array([start_ms], "i8"), "quality": np.array([GAP], "u1"), "text": np.array([None]), **numbers}
+
+
+def _looked_up(qualities: bytes, table: bytes, dtype: Any) -> Array:
+    return np.frombuffer(bytearray(qualities).translate(table), dtype)

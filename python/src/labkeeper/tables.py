@@ -1,0 +1,139 @@
+"""Answers with many samples. They stay numbers until somebody looks at one, and become data frames without an object for each."""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from . import _wire
+from ._time import from_ms, from_ns
+from .types import Reading, Value
+
+if TYPE_CHECKING:
+    import pandas
+    import polars
+    import pyarrow
+
+# A sample as in `TagColumns`: time in ns, number, kind, quality, and what no number holds.
+Cell = tuple[int, float, int, int, str | None]
+KINDS = {None: 0, "boolean": 1, "integer": 2, "unsigned": 3, "number": 4, "text": 5}
+# Qualities that no node says, numbered from the far end of their byte.
+GAP, DISCONNECTED, WRITE_ONLY = 255, 254, 253
+_OWN_QUALITIES = {GAP: "bad:gap", DISCONNECTED: "bad:disconnected", WRITE_ONLY: "bad:write_only"}
+
+
+def quality_name(number: int) -> str:
+    return _OWN_QUALITIES.get(number) or _wire.quality(number)
+
+
+class _Table:
+    """A row for each sample: tag, time (UTC), value (NaN where it is bad), unit, quality; and text, if a value is no number."""
+
+    def to_pandas(self) -> pandas.DataFrame:
+        return self._frames("pandas", "pandas").to_pandas(self)
+
+    def to_arrow(self) -> pyarrow.Table:
+        return self._frames("arrow", "pyarrow").to_arrow(self)
+
+    def to_polars(self) -> polars.DataFrame:
+        frame: polars.DataFrame = self._frames("polars", "polars", "pyarrow").to_polars(self)
+        return frame
+
+    @staticmethod
+    def _frames(extra: str, *packages: str) -> Any:
+        try:
+            for package in (*packages, "numpy"):
+                importlib.import_module(package)
+        except ModuleNotFoundError as error:
+            raise ModuleNotFoundError(f"to_{extra}() needs {error.name}: pip install 'labkeeper[{extra}]'", name=error.name) from None
+        return importlib.import_module(".frames", __package__)
+
+
+class Readings(_Table, Mapping[str, Reading]):
+    """Readings by their tags."""
+
+    def __init__(self, cells: dict[str, Cell], about: Mapping[str, dict[str, Any]]) -> None:
+        self._cells, self._about = cells, about
+
+    def __getitem__(self, tag: str) -> Reading:
+        time_ns, number, kind, quality, text = self._cells[tag]
+        time = from_ns(time_ns) if time_ns else None
+        return Reading(tag, _value(number, kind, text), quality=quality_name(quality), time=time, **self._about[tag])
+
+    def __contains__(self, tag: object) -> bool:
+        return tag in self._cells
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._cells)
+
+    def __len__(self) -> int:
+        return len(self._cells)
+
+    def __repr__(self) -> str:
+        lines = [f"\n  {self[tag]}" for tag in list(self)[:50]]
+        return f"<{type(self).__name__} of {len(self)} tags{''.join(lines)}{' ...' if len(lines) < len(self) else ''}>"
+
+
+class Update(Readings):
+    """The newest reading of each tag that has changed since the update before; of all tags in the first, and after a change of node.
+
+    `skipped` counts the samples that newer ones have replaced since the watch began, `removed` are tags that the site has lost, and
+    `connected` is false if no node answers: then every tag is "bad:disconnected".
+    """
+
+    def __init__(
+        self, cells: dict[str, Cell], about: Mapping[str, dict[str, Any]], skipped: int, removed: tuple[str, ...], *, connected: bool
+    ) -> None:
+        super().__init__(cells, about)
+        self.skipped, self.removed, self.connected = skipped, removed, connected
+
+
+@dataclass(frozen=True)
+class Gap:
+    """A time of which nothing is known about a tag, and why."""
+
+    tag: str
+    start: datetime
+    end: datetime
+    reason: str
+    why: str
+
+
+class History(_Table):
+    """What was recorded, by tag and time. In a data frame each of its `gaps` begins with a row of NaN, so that no line crosses it.
+
+    Where rows stand for intervals, the value is their mean, and there are `min` and `max`.
+    """
+
+    def __init__(self, stretches: Sequence[_wire.Message]) -> None:
+        self._stretches = stretches
+        self.tags: tuple[str, ...] = tuple(dict.fromkeys(stretch.tag for stretch in stretches))
+        self.gaps = tuple(
+            Gap(stretch.tag, from_ms(gap.from_unix_ms), from_ms(gap.to_unix_ms), _wire.word("HistoryGapReason", gap.reason), gap.why)
+            for stretch in stretches
+            for gap in stretch.gaps
+        )
+
+    def __len__(self) -> int:
+        return sum(len(stretch.quality) for stretch in self._stretches)
+
+    def __repr__(self) -> str:
+        return f"<History of {len(self.tags)} tags: {len(self)} rows, {len(self.gaps)} gaps>"
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _unpickled, ([stretch.SerializeToString() for stretch in self._stretches],)
+
+
+def _unpickled(stretches: list[bytes]) -> History:
+    return History([_wire.pb.TagHistory.FromString(stretch) for stretch in stretches])
+
+
+def _value(number: float, kind: int, text: str | None) -> Value | None:
+    if kind == KINDS["number"]:
+        return number
+    if kind == KINDS["boolean"]:
+        return bool(number)
+    return int(text or number) if kind in (KINDS["integer"], KINDS["unsigned"]) else text

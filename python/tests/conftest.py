@@ -1,0 +1,68 @@
+"""The demonstration's lab, with a rack for what it lacks: on one node that tests share, and on three that they may harm."""
+
+import os
+
+import pytest
+from harness import ROOT, Site, on_free_ports, until
+from network import Network
+
+import labkeeper
+
+os.environ["QT_QPA_PLATFORM"] = "offscreen"
+
+RACK = """
+[devices.rack]
+segment = "furnace"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "50ms"
+timeout = "1s"
+simulate = "bank"
+[devices.rack.tags]
+level = { register = "holding:0", type = "f64", access = "rw", unit = "V", limits = { min = -1000, max = 1000 } }
+count = { register = "holding:4", type = "u64", access = "rw" }
+mode = { register = "holding:8", type = "u16", access = "rw", labels = { 0 = "idle", 1 = "busy" } }
+picky = { register = "holding:9", type = "u16", access = "rw", verify = { readback = "picky", tolerance = 0, timeout = "200ms" } }
+blind = { register = "holding:10", type = "u16", access = "w" }
+note = { register = "holding:12", type = "string(16)", access = "rw" }
+leak = { register = "coil:0", type = "bool", access = "rw", alarms = [{ name = "wet", type = "equals", value = true, priority = "high" }] }
+"""
+LAB = (ROOT / "deploy/demo/site.toml").read_text().replace('timeout = "300ms"', 'timeout = "1s"') + RACK
+# A node alone has no successor to make room for, and on a busy machine it must not lose its lease.
+PATIENT = '[timing]\nlease = "10s"'
+
+
+def settled(site):
+    """A client, once every tag is read."""
+    lab = labkeeper.connect(site.endpoints, actor="ann", timeout=60)
+    until(lambda: all(reading.is_good or reading.access == "write" for reading in lab.get("**").values()), "every tag is good")
+    return lab
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _nothing_of_the_developers_own_site(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("ENDPOINTS", "TOKEN", "TOKEN_FILE", "CA_FILE"):
+            patch.delenv(f"LABKEEPER_{name}", raising=False)
+        patch.setenv("LABKEEPER_CREDENTIALS", str(tmp_path_factory.mktemp("config") / "credentials.toml"))
+        yield
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    with Site(tmp_path_factory.mktemp("site"), on_free_ports(LAB), nodes=1, node_toml=PATIENT) as site:
+        yield site
+
+
+@pytest.fixture
+def lab(site):
+    with settled(site) as lab:
+        yield lab
+    site.fault("rack", None)
+
+
+@pytest.fixture
+def three(tmp_path):
+    with Network() as network, Site(tmp_path, on_free_ports(LAB), network=network) as site:
+        site.network, site.lab = network, settled(site)
+        yield site

@@ -1,0 +1,136 @@
+"""Clients set, run and watch while the leader, the owner and the client's own node are killed, frozen and cut off in turn."""
+
+import asyncio
+import itertools
+import threading
+import time
+from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+from harness import Site, on_free_ports, until
+from network import Network
+
+import labkeeper
+import labkeeper.aio
+
+SITE = """
+[site]
+name = "Faults"
+[segments.hall]
+[devices.plc]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "100ms"
+timeout = "300ms"
+simulate = "plc"
+[devices.plc.tags]
+a = { register = "holding:0", type = "f32", access = "rw" }
+b = { register = "holding:2", type = "f32", access = "rw" }
+step = { register = "coil:0", type = "bool", access = "rw", action = { probe = "steps" } }
+steps = { register = "input:0", type = "u32" }
+"""
+SET, SET_AIO, RUN, WRITTEN, WATCH = "`set`", "`set`, asyncio", "`run`, until committed", "`run`, until written", "`watch`: a good value"
+PAUSE_S = 0.02
+
+
+class Day:
+    def __init__(self, site, network, timeout):
+        self.site, self.network, self.timeout = site, network, timeout
+        self.lab = labkeeper.connect(site.endpoints, timeout=timeout)
+        self.took, self.harms, self.unknown, self.over = defaultdict(list), Counter(), 0, threading.Event()
+
+    @contextmanager
+    def timed(self, what):
+        began = time.monotonic()
+        yield
+        self.took[what].append(time.monotonic() - began)
+
+    def numbers(self):
+        return itertools.takewhile(lambda _: not self.over.wait(PAUSE_S), itertools.count(1))
+
+    def set(self):
+        for number in self.numbers():
+            with self.timed(SET):
+                assert self.lab.set("hall/plc/a", number).revision == number, "a setpoint was lost or doubled"
+
+    async def set_in_a_loop(self):
+        async with labkeeper.aio.connect(self.site.endpoints, timeout=self.timeout) as lab:
+            for number in self.numbers():
+                with self.timed(SET_AIO):
+                    assert (await lab.set("hall/plc/b", number)).revision == number, "a setpoint was lost or doubled"
+
+    def run(self):
+        for _ in self.numbers():
+            with self.timed(WRITTEN):
+                try:
+                    with self.timed(RUN):
+                        command = self.lab.run("hall/plc/step", wait="committed")
+                    command.wait(until="written")
+                except labkeeper.OutcomeUnknown:
+                    self.unknown += 1
+
+    def watch(self):
+        updates = self.lab.watch("hall/plc/steps", idle=True)
+        for _ in self.numbers():
+            with self.timed(WATCH):
+                next(update for update in updates if self.over.is_set() or any(reading.is_good for reading in update.values()))
+
+    def all_go_on(self, clients):
+        before = {what: len(self.took[what]) for what in (SET, SET_AIO, WRITTEN, WATCH)}
+
+        def have():
+            for client in clients:
+                assert not client.done(), client.result()
+            return all(len(self.took[what]) >= count + 5 for what, count in before.items())
+
+        until(have, "every client has gone on")
+
+    def harm(self, number, clients):
+        """Each harm lasts until all clients have gone on in spite of it."""
+        site, how = self.site, ("killed", "frozen", "cut off")[number % 3]
+        node = (lambda: site.at(self.lab.endpoints[0]), site.leader, lambda: site.owner("hall"))[number // 3 % 3]()
+        if how == "cut off":
+            self.network.cut_off = node
+        else:
+            node.kill() if how == "killed" else node.freeze()
+        self.all_go_on(clients)
+        self.network.cut_off = None
+        node.start() if how == "killed" else node.thaw()
+        wanted = self.lab.get("hall/plc/a").setpoint.revision
+
+        def has_caught_up():
+            alone = labkeeper.connect(node.endpoint, timeout=self.timeout)
+            reading = alone.get("hall/**").get("hall/plc/a")
+            return alone.endpoints[0] == node.endpoint and reading is not None and reading.is_good and reading.setpoint.revision > wanted
+
+        until(has_caught_up, f"{node.name} is back")
+        self.all_go_on(clients)
+        self.harms[how] += 1
+        print(f"{node.name} {how}; longest so far:", ", ".join(f"{what} {max(took):.2f} s" for what, took in self.took.items()), flush=True)
+
+    def judge(self):
+        for tag, what in (("hall/plc/a", SET), ("hall/plc/b", SET_AIO)):
+            until(lambda tag=tag, what=what: self.lab.get(tag).value == len(self.took[what]), f"{tag} has its last setpoint")
+        self.steps, runs = self.site.steps("plc"), len(self.took[WRITTEN])
+        assert runs - self.unknown <= self.steps <= runs, f"{runs} actions, {self.unknown} of them unknown, made {self.steps} steps"
+
+
+def endure(directory, minutes, timeout):
+    """Each kind of harm once, and on for so long. Raises if anything is lost, doubled, or fails but by `OutcomeUnknown`."""
+    with Network() as network, Site(directory, on_free_ports(SITE), network=network) as site, ThreadPoolExecutor(4) as pool:
+        day = Day(site, network, timeout)
+        until(lambda: any(reading.is_good for reading in day.lab.get("**").values()), "the PLC is read")
+        end = time.monotonic() + 60 * minutes
+        clients = [*map(pool.submit, (day.set, day.run, day.watch)), pool.submit(asyncio.run, day.set_in_a_loop())]
+        try:
+            day.all_go_on(clients)
+            for number in itertools.takewhile(lambda number: number < 3 or time.monotonic() < end, itertools.count()):
+                day.harm(number, clients)
+        finally:
+            day.over.set()
+        for client in clients:
+            client.result()
+        day.judge()
+        return day

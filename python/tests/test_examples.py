@@ -1,0 +1,59 @@
+"""Every example of the client's docs as it is written, against the demonstration's lab. Qt's are in test_qt.py."""
+
+import re
+import runpy
+
+import pytest
+from harness import ROOT, until
+
+import labkeeper
+
+WATER = "cryo/chiller-1/outlet_temperature"
+
+
+def run_page(page, site, monkeypatch, directory):
+    monkeypatch.setenv("LABKEEPER_ENDPOINTS", site.endpoints)
+    monkeypatch.chdir(directory)
+    text, names = (ROOT / page).read_text(), {}
+    for block in re.finditer(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL):
+        exec(compile("\n" * text.count("\n", 0, block.start(1)) + block[1], str(ROOT / page), "exec"), names)
+    return names
+
+
+@pytest.mark.parametrize(
+    ("page", "printed"),
+    [
+        ("python/README.md", rf"{WATER} = [\d.]+ degC"),
+        ("docs/python.md", r"degC good.*\nverified\n.*cooldown 42.*bad:gap.*Update of 1 tags"),
+        ("docs/python-bluesky.md", r"3\.000 \| +3\.000"),
+        ("docs/python-processing.md", WATER),
+    ],
+)
+def test_a_page_runs_from_top_to_bottom(page, printed, site, lab, monkeypatch, tmp_path, capsys):
+    until(lambda: lab.history(WATER).to_pandas().value.count(), "something is recorded")
+    run_page(page, site, monkeypatch, tmp_path)
+    assert re.search(printed, capsys.readouterr().out, re.DOTALL)
+
+
+def test_a_celery_task_that_is_retried_turns_the_wheel_once(site, lab, monkeypatch):
+    from celery.contrib.testing.worker import start_worker
+
+    monkeypatch.setenv("LABKEEPER_ENDPOINTS", site.endpoints)
+    monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
+    monkeypatch.setenv("CELERY_RESULT_BACKEND", "cache+memory://")
+    tasks = runpy.run_path(str(ROOT / "python/examples/celery_tasks.py"), run_name="celery_tasks")
+    tasks["app"].conf.update(broker_transport_options={"polling_interval": 0.05}, worker_hijack_root_logger=False)
+    until(lambda: lab.history(WATER).to_pandas().value.count(), "something is recorded")
+    before, run, outcomes = site.steps("wheel-1"), tasks["lab"].run, []
+
+    def run_and_lose_the_first_answer(*arguments, **more):
+        outcomes.append(run(*arguments, **more))
+        if len(outcomes) == 1:
+            raise labkeeper.InDoubt("the answer was lost")
+        return outcomes[-1]
+
+    tasks["lab"].run = run_and_lose_the_first_answer
+    with start_worker(tasks["app"], perform_ping_check=False, shutdown_timeout=60):
+        assert tasks["next_sample"].delay(7).get(60, interval=0.05) == outcomes[0].id
+        assert 5 < tasks["highest"].delay(WATER).get(60, interval=0.05) < 40
+    assert (len(outcomes), site.steps("wheel-1")) == (2, before + 1)
