@@ -18,5 +18,5 @@ if ! python3 -m venv "$venv"; then
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends python3-venv
     python3 -m venv "$venv"
 fi
-"$venv/bin/pip" install --quiet --no-compile --disable-pip-version-check -r "$wanted"
+"$venv/bin/pip" install --quiet --disable-pip-version-check -r "$wanted"
 cp "$wanted" "$installed"

@@ -1,6 +1,7 @@
 """The client's figures for docs/benchmarks.md: `make python-bench` and `make python-faults`."""
 
 import argparse
+import compileall
 import os
 import platform
 import re
@@ -43,6 +44,8 @@ def row(what, ours, bound, peer, theirs):
 
 
 def importing():
+    # As after pip, whatever PYTHONDONTWRITEBYTECODE says.
+    compileall.compile_dir(Path(labkeeper.__file__).parent, quiet=1)
     codes = ("pass", "import labkeeper", "import grpc, google.protobuf.descriptor_pb2")
     bare, ours, theirs = in_turns(15, *(lambda code=code: subprocess.run([sys.executable, "-c", code], check=True) for code in codes))
     return row("`import labkeeper`, over the bare interpreter", ours - bare, 0.15, "grpcio and protobuf", theirs - bare)
@@ -110,7 +113,8 @@ def harm(directory, minutes):
     lines = [
         f"In {minutes:g} minutes a node was {harms}. Every setpoint made exactly one revision.",
         f"{len(day.took[faults.WRITTEN]):,} actions made {day.steps:,} steps;",
-        f"{day.unknown} ended as `OutcomeUnknown`, and nothing else failed.",
+        f"{day.unknown} ended as `OutcomeUnknown`, and {day.undone} as `DeviceFailed`:",
+        "their owner was lost over them, and the device's counter showed that they were not done. Nothing else failed.",
         "",
         "| seconds | calls | median | 99 of 100 | longest | calls over 3 s |",
         "|---|--:|--:|--:|--:|--:|",

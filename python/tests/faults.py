@@ -24,6 +24,7 @@ driver = "modbus-tcp"
 address = "127.0.0.1:1"
 poll = "100ms"
 timeout = "300ms"
+fence = { register = "holding:200" }
 simulate = "plc"
 [devices.plc.tags]
 a = { register = "holding:0", type = "f32", access = "rw" }
@@ -39,6 +40,7 @@ class Day:
     def __init__(self, site, network, timeout):
         self.site, self.network, self.timeout = site, network, timeout
         self.lab = labkeeper.connect(site.endpoints, timeout=timeout)
+        self.undone = 0
         self.took, self.harms, self.unknown, self.over = defaultdict(list), Counter(), 0, threading.Event()
 
     @contextmanager
@@ -70,6 +72,10 @@ class Day:
                     command.wait(until="written")
                 except labkeeper.OutcomeUnknown:
                     self.unknown += 1
+                except labkeeper.DeviceFailed as error:
+                    # What would be unknown, were it not for the counter. `judge` holds the site to this word.
+                    assert "not executed" in error.message and "an earlier owner" in error.message
+                    self.undone += 1
 
     def watch(self):
         updates = self.lab.watch("hall/plc/steps", idle=True)
@@ -113,12 +119,12 @@ class Day:
     def judge(self):
         for tag, what in (("hall/plc/a", SET), ("hall/plc/b", SET_AIO)):
             until(lambda tag=tag, what=what: self.lab.get(tag).value == len(self.took[what]), f"{tag} has its last setpoint")
-        self.steps, runs = self.site.steps("plc"), len(self.took[WRITTEN])
+        self.steps, runs = self.site.steps("plc"), len(self.took[WRITTEN]) - self.undone
         assert runs - self.unknown <= self.steps <= runs, f"{runs} actions, {self.unknown} of them unknown, made {self.steps} steps"
 
 
 def endure(directory, minutes, timeout):
-    """Each kind of harm once, and on for so long. Raises if anything is lost, doubled, or fails but by `OutcomeUnknown`."""
+    """Each harm once, and on for so long. Raises if anything is lost or doubled, or fails but for an action that loses its owner."""
     with Network() as network, Site(directory, on_free_ports(SITE), network=network) as site, ThreadPoolExecutor(4) as pool:
         day = Day(site, network, timeout)
         until(lambda: any(reading.is_good for reading in day.lab.get("**").values()), "the PLC is read")

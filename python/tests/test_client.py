@@ -49,6 +49,13 @@ def test_values_keep_their_types_in_get_and_in_a_watchs_columns(lab):
         assert str(frame.time.dt.tz) == "UTC" and pd.isna(rows.time[BLIND])
 
 
+def test_the_short_way_to_a_data_frame_gives_the_same(lab):
+    updates = lab.watch("cryo/chiller-2/*")
+    update = until(lambda: (update := next(updates))._packed and update, "an update is one piece")
+    pd.testing.assert_frame_equal(update.to_pandas(), pickle.loads(pickle.dumps(update)).to_pandas())
+    assert list(update.to_pandas().time.dt.floor("us")) == [reading.time for reading in update.values()]
+
+
 def test_a_bad_value_is_kept_but_is_no_number(site, lab):
     put(lab, LEVEL, 3)
     site.fault("rack", "exception:4")
@@ -271,7 +278,9 @@ def test_a_command_to_a_frozen_node_is_in_doubt_and_to_a_dead_one_is_not(site, l
     node.thaw()
     assert isinstance(outcome.error, labkeeper.InDoubt) and outcome.id in outcome.error.remedy
     assert lab.set(COUNT, 77, key="doubt").id == outcome.id and outcome.wait().state == "verified"
+    ramp = lab.set(LEVEL, 900, ramp_per_s=1)
     node.kill()
+    assert isinstance(ramp.wait(0.1, check=False).error, labkeeper.StillGoing)
     outcome = lab.set(COUNT, 78, timeout=0.1, check=False)
     node.start()
     assert isinstance(outcome.error, labkeeper.Unreachable)

@@ -11,9 +11,7 @@ from .types import Alarm
 
 def alarms(session: Session, *, all: bool = False) -> Plan[list[Alarm]]:
     """The alarms that have something to say, the most urgent first; with `all`, normal ones too."""
-    # Nothing in the list of a node that is cut off shows that it is old.
-    yield from session.nodes.reconsider(session.nodes.order[0])
-    return [_alarm(session, told) for told in (yield from session.ask("AlarmService/ListAlarms", all=all)).alarms]
+    return [_alarm(session, told) for told in (yield from session.look("AlarmService/ListAlarms", all=all)).alarms]
 
 
 def handle(session: Session, /, method: str, alarm: str, duration: Duration | None = None, **fields: Any) -> Plan[Alarm]:

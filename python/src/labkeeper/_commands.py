@@ -7,6 +7,7 @@ one that has forgotten it refuses it as expired. Once a node has answered, it is
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import Any
 
 from . import _control, _tags, errors
@@ -107,6 +108,18 @@ def command(
     return outcome.check() if check else outcome
 
 
+def wait_on(session: Session, known: Outcome, wait: Wait, timeout: Duration | None, check: bool) -> Plan[Outcome]:
+    """As `command`; but silence changes nothing about what is known, least of all to "nothing was driven"."""
+    try:
+        outcome = yield from command(session, known.id, wait=wait, timeout=timeout)
+    except Unreachable as silence:
+        outcome = known
+        if known.state not in (wait, "verified") and (known.error is None or isinstance(known.error, StillGoing)):
+            error = _still_going(known.tag, known.state, wait, f": {silence.message}")
+            error.command = outcome = replace(known, error=error)
+    return outcome.check() if check else outcome
+
+
 def cancel(session: Session, id: str, *, reason: str = "") -> Plan[Outcome]:
     """Withdraws a command that nobody has begun."""
     return _outcome(session, (yield from session.deed("CommandService/CancelCommand", id=id, reason=reason)).command)
@@ -179,8 +192,11 @@ def _follow(session: Session, told: Message, wait: Wait, until: float) -> Plan[O
     except (Unreachable, Rejected) as error:
         # Both would promise that nothing was driven.
         why = f": {error.message}"
-    message = f"{told.tag} is {word('CommandState', told.state)}, and not yet {wait}{why}"
-    return _outcome(session, told, StillGoing(message, "LAB3018", "It goes on: error.command.wait(60) waits longer."))
+    return _outcome(session, told, _still_going(told.tag, word("CommandState", told.state), wait, why))
+
+
+def _still_going(tag: str, state: str, wait: Wait, why: str) -> StillGoing:
+    return StillGoing(f"{tag} is {state}, and not yet {wait}{why}", "LAB3018", "It goes on: error.command.wait(60) waits longer.")
 
 
 def _is_verifiable(session: Session, told: Message) -> Plan[bool]:

@@ -93,7 +93,7 @@ def confirm(session: Session, tag: str) -> Plan[None]:
 
 def holders(session: Session) -> Plan[list[Holder]]:
     """Who has control of what."""
-    answer = yield from session.ask("ControlService/ListControl")
+    answer = yield from session.look("ControlService/ListControl")
     return [Holder(held.scope, held.holder, held.reason, from_ms(held.since_unix_ms), held.asked.actor) for held in answer.held]
 
 

@@ -25,8 +25,10 @@ PAUSE_S = 0.05
 GROWTH_MAX = 8
 # How long a node's word about its site is good: nodes come and go in minutes.
 GREETING_LASTS_S = 60.0
-# How often a node is asked whether it has a majority, while something suggests that it has none: about as long as a takeover.
-RECONSIDER_EVERY_S = 2.0
+# How often a node that is read from is asked whether it has a majority: twice within a takeover.
+RECONSIDER_EVERY_S = 1.0
+# A search in vain is followed by so many times its length without one: a site without a majority is read nine tenths of the time.
+RECONSIDER_REST = 9
 # HTTP's date is in whole seconds, so less than this says nothing.
 SKEW_MIN_S = 2.0
 
@@ -116,7 +118,7 @@ class Nodes:
         self.clock, self._find_token = clock, find_token
         self._site = ""
         self._greeted: dict[str, float] = {}
-        self._reconsidered = -math.inf
+        self._reconsider_at: dict[str, float] = {}
 
     def meet(self, until: float) -> Plan[float]:
         """The site's time, for which a node is asked if need be."""
@@ -175,9 +177,10 @@ class Nodes:
 
     def reconsider(self, endpoint: str) -> Plan[bool]:
         """A node that is cut off answers on, with what it knew last. Whether this one is, and another with a majority goes first now."""
-        if self.clock.steady() - self._reconsidered < RECONSIDER_EVERY_S:
-            return endpoint != self.order[0] and endpoint not in self._greeted
-        self._reconsidered = self.clock.steady()
+        began = self.clock.steady()
+        if began < self._reconsider_at.get(endpoint, -math.inf) or not self._site:
+            return False
+        self._reconsider_at[endpoint] = began + RECONSIDER_EVERY_S
         for other in sorted(self.order, key=lambda other: other != endpoint):
             try:
                 has_leader = yield from self._greet(other, PATIENCE_S / 2)
@@ -185,10 +188,12 @@ class Nodes:
                 continue
             if has_leader:
                 if other != endpoint:
+                    # Whoever else still reads from it finds out at once.
+                    self._reconsider_at[endpoint] = began
                     self.failed(endpoint)
                     self.order = tuple(dict.fromkeys((other, *self.order)))
                 return other != endpoint
-        self._reconsidered = self.clock.steady()
+        self._reconsider_at[endpoint] += RECONSIDER_REST * (self.clock.steady() - began)
         return False
 
     def _greet(self, endpoint: str, patience: float) -> Plan[bool]:

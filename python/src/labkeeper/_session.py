@@ -32,6 +32,11 @@ class Session:
         """A call that changes nothing, or is the same twice."""
         return self.nodes.call(method, fields, self.until())
 
+    def look(self, method: str, **fields: Any) -> Plan[Message]:
+        """Asks a node for its own copy of the state; one with a majority, if there is any."""
+        yield from self.nodes.reconsider(self.nodes.order[0])
+        return (yield from self.ask(method, **fields))
+
     def deed(self, method: str, **fields: Any) -> Plan[Message]:
         """A call that is done once under its id, wherever it is repeated."""
         return self.nodes.call(method, {"id": make_id(None), "actor": self.actor, **fields}, self.until(), is_deed=True)

@@ -15,7 +15,7 @@ from ._session import Session
 from ._web import Broken, Refusal
 from ._wire import Message, from_value, word
 from .errors import Rejected, Unreachable
-from .tables import DISCONNECTED, KINDS, WRITE_ONLY, Cell, Readings, Update
+from .tables import DISCONNECTED, KINDS, WRITE_ONLY, Cell, Places, Readings, Update
 from .types import RampStatus, Reading, Setpoint
 
 Tags = str | Iterable[str]
@@ -26,8 +26,6 @@ SELECTORS_MAX = 64
 SILENCE_MAX_S = 2.0
 # How long other nodes are tried before a watcher is told that its values are old: enough to pass one that is frozen.
 RECONNECT_S = 2.0
-# What a node that is cut off says of the others' tags.
-_OWNER_UNREACHABLE = 11
 _WATCH = "TagService/WatchTags"
 
 
@@ -49,11 +47,7 @@ def read_all(session: Session, tags: Tags) -> Plan[Readings]:
     globs = selectors(tags)
     found: dict[str, Message] = {}
     for first in range(0, len(globs), SELECTORS_MAX):
-        some = globs[first : first + SELECTORS_MAX]
-        answer = yield from session.ask("TagService/GetTags", selectors=some)
-        is_doubtful = any(reading.sample.quality == _OWNER_UNREACHABLE for reading in answer.tags)
-        if is_doubtful and (yield from session.nodes.reconsider(session.nodes.order[0])):
-            answer = yield from session.ask("TagService/GetTags", selectors=some)
+        answer = yield from session.look("TagService/GetTags", selectors=globs[first : first + SELECTORS_MAX])
         found.update((reading.tag, reading) for reading in answer.tags)
     readings = Readings({tag: _cell(found[tag]) for tag in sorted(found)}, {tag: _about(reading) for tag, reading in found.items()})
     _check_named(globs, readings)
@@ -81,7 +75,7 @@ def watch(session: Session, tags: Tags, *, hz: int = 10, idle: bool = False, mus
     while True:
         yield Give(update)
         try:
-            while not (picture.is_doubtful and (yield from nodes.reconsider(endpoint))):
+            while not (yield from nodes.reconsider(endpoint)):
                 update = picture.take((yield from more(_WATCH, SILENCE_MAX_S)))
                 if update or update.removed or idle:
                     yield Give(update)
@@ -105,11 +99,9 @@ class Picture:
 
     def __init__(self) -> None:
         self._about: dict[str, dict[str, Any]] = {}
-        self._names: list[str] = []
+        self._places = Places({})
         self._cells: dict[str, Cell] = {}
         self._skipped = self._skipped_at_node = 0
-        # Whether the node says of some tag that it cannot reach its owner.
-        self.is_doubtful = False
 
     def take(self, messages: list[Message], *, afresh: bool = False) -> Update:
         """What the messages come to together. `afresh`: they are the first of a node."""
@@ -117,7 +109,7 @@ class Picture:
             raise Broken("it ended the watch")
         before = self._about
         if afresh:
-            self._about, self._names = {}, []
+            self._about, self._places = {}, Places({})
             self._skipped += self._skipped_at_node
         cells: dict[str, Cell] = {}
         for message in messages:
@@ -126,17 +118,21 @@ class Picture:
             if cells:
                 self._skipped += len(cells.keys() & samples.keys())
             cells.update((reading.tag, _cell(reading)) for reading in message.readings)
-            cells.update(samples)
+            if cells:
+                cells.update(samples)
+            else:
+                cells = samples
             for tag in message.removed:
                 cells.pop(tag, None)
             self._skipped_at_node = message.skipped
-            self.is_doubtful |= _OWNER_UNREACHABLE in message.columns.quality
         removed = () if before is self._about else tuple(sorted(before.keys() - self._about.keys()))
         self._cells.update(cells)
         for tag in removed:
             del self._cells[tag]
-        self.is_doubtful = self.is_doubtful and any(cell[3] == _OWNER_UNREACHABLE for cell in self._cells.values())
-        return Update(cells, self._about, self._skipped + self._skipped_at_node, removed, connected=True)
+        update = Update(cells, self._about, self._skipped + self._skipped_at_node, removed, connected=True)
+        if cells is samples and len(cells) == len(message.columns.kind):
+            update._packed = message.columns, self._places
+        return update
 
     def disconnect(self) -> Update:
         cells = {tag: (*cell[:3], DISCONNECTED, cell[4]) for tag, cell in self._cells.items() if cell[3] != DISCONNECTED}
@@ -146,18 +142,19 @@ class Picture:
     def _declare(self, message: Message) -> None:
         if not message.readings and not message.removed:
             return
+        is_same = all(reading.unit == self._about.get(reading.tag, {}).get("unit") for reading in message.readings)
         # A new dict: earlier updates keep theirs.
         self._about = self._about | {reading.tag: _about(reading) for reading in message.readings}
         for tag in message.removed:
             self._about.pop(tag, None)
-        if message.removed or len(self._names) != len(self._about):
-            self._names = sorted(self._about)
+        if message.removed or not is_same:
+            self._places = Places(self._about)
 
     def _samples(self, columns: Message) -> dict[str, Cell]:
         places = _numbers("I", columns.place)
         texts = map(dict(columns.text).get, places) if columns.text else repeat(None, len(places))
         cells = zip(_numbers("q", columns.time_ns), _numbers("d", columns.value), columns.kind, columns.quality, texts, strict=True)
-        return dict(zip(map(self._names.__getitem__, places), cells, strict=True))
+        return dict(zip(map(self._places.tags.__getitem__, places), cells, strict=True))
 
 
 def is_glob(text: str) -> bool:

@@ -121,6 +121,7 @@ class Lab(Shell[_Connection]):
     ask_for_control = _call(_control.ask_for_control)
     history = _call(_history.history)
     export = _call(_history.export)
+    _wait_on = _call(_commands.wait_on)
     _steer = _call(_commands.steer)
     _handle = _call(_alarms.handle)
 

@@ -47,7 +47,7 @@ class Superseded(LabError):
 
 
 class DeviceFailed(LabError):
-    """The device refused it."""
+    """The device refused it; or, by its own counter, has not done an action whose owner was lost."""
 
 
 class VerifyFailed(LabError):

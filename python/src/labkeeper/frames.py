@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from itertools import groupby
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ._wire import Message
-from .tables import GAP, History, Readings, quality_name
+from .tables import GAP, History, Places, Readings, quality_name
 
 Array = NDArray[Any]
 
@@ -36,7 +37,10 @@ def to_pandas(table: Readings | History) -> Any:
     def convert(column: Array | Words) -> Any:
         if isinstance(column, Words):
             return pd.Categorical.from_codes(column.codes, column.words, validate=False)
-        return pd.DatetimeIndex(column, tz="UTC", copy=False) if column.dtype.kind == "M" else column
+        if column.dtype.kind == "M":
+            # As whole numbers: of times pandas would make a copy.
+            return pd.DatetimeIndex(column.view("i8"), dtype=pd.DatetimeTZDtype(np.datetime_data(column.dtype)[0], "UTC"), copy=False)
+        return column
 
     return pd.DataFrame({name: convert(column) for name, column in columns(table).items()}, copy=False)
 
@@ -66,22 +70,34 @@ def columns(table: Readings | History) -> dict[str, Any]:
 
 
 def _of_readings(readings: Readings) -> dict[str, Array | Words]:
-    count = len(readings)
-    cells = np.fromiter(readings._cells.values(), _CELL, count)
-    qualities = cells["quality"].tobytes()
-    is_bad = _looked_up(qualities, _IS_BAD, bool)
-    result: dict[str, Array | Words] = {
-        "tag": np.fromiter(readings, object, count),
-        "time": np.where(cells["time"] == 0, np.datetime64("NaT", "ns"), cells["time"].view("M8[ns]")),
-        "value": np.where(is_bad, np.nan, cells["value"]),
-        "unit": np.fromiter(map(itemgetter("unit"), map(readings._about.__getitem__, readings)), object, count),
-        "quality": Words(_looked_up(qualities, _CODES, "i1"), _QUALITIES),
-    }
-    texts = cells["text"].copy()
-    if texts.tolist().count(None) < count:
-        texts[is_bad] = None
+    if readings._packed and not readings._packed[0].text:
+        packed, places = readings._packed
+        tags, units = (column[np.frombuffer(packed.place, "<u4")] for column in _by_place(places))
+        return _of_samples(tags, np.frombuffer(packed.time_ns, "<i8"), np.frombuffer(packed.value, "<f8"), units, packed.quality)
+    cells = np.fromiter(readings._cells.values(), _CELL, len(readings))
+    tags, units = np.array(list(readings), object), np.array([readings._about[tag]["unit"] for tag in readings], object)
+    qualities, texts = cells["quality"].tobytes(), cells["text"].copy()
+    result = _of_samples(tags, cells["time"], cells["value"], units, qualities)
+    if texts.tolist().count(None) < len(texts):
+        texts[_looked_up(qualities, _IS_BAD, bool)] = None
         result["text"] = texts
     return result
+
+
+def _of_samples(tags: Array, time_ns: Array, values: Array, units: Array, qualities: bytes) -> dict[str, Array | Words]:
+    return {
+        "tag": tags,
+        "time": np.where(time_ns == 0, np.datetime64("NaT", "ns"), time_ns.astype("M8[ns]")),
+        "value": np.where(_looked_up(qualities, _IS_BAD, bool), np.nan, values),
+        "unit": units,
+        "quality": Words(_looked_up(qualities, _CODES, "i1"), _QUALITIES),
+    }
+
+
+# One for each of the few watches that a program has.
+@lru_cache(maxsize=8)
+def _by_place(places: Places) -> tuple[Array, Array]:
+    return np.array(places.tags, object), np.array(places.units, object)
 
 
 def _of_history(history: History) -> dict[str, Array | Words]:
@@ -94,7 +110,7 @@ def _of_history(history: History) -> dict[str, Array | Words]:
     def repeated(field: str) -> Words:
         codes: dict[str, int] = {}
         each = [codes.setdefault(getattr(stretch, field), len(codes)) for stretch, _ in pieces]
-        return Words(np.repeat(np.array(each, "i4"), [len(rows["time"]) for _, rows in pieces]), list(codes))
+        return Words(np.repeat(np.array(each, "i1" if len(codes) < 127 else "i4"), [len(rows["time"]) for _, rows in pieces]), list(codes))
 
     time, value, quality = (joined.pop(name) for name in names[:3])
     qualities = Words(_looked_up(quality.tobytes(), _CODES, "i1"), _QUALITIES)

@@ -29,6 +29,14 @@ def quality_name(number: int) -> str:
     return _OWN_QUALITIES.get(number) or _wire.quality(number)
 
 
+class Places:
+    """The tags of a watch by their places in its columns, and their units."""
+
+    def __init__(self, about: Mapping[str, dict[str, Any]]) -> None:
+        self.tags = sorted(about)
+        self.units: list[str] = [about[tag]["unit"] for tag in self.tags]
+
+
 class _Table:
     """A row for each sample: tag, time (UTC), value (NaN where it is bad), unit, quality; and text, if a value is no number."""
 
@@ -57,6 +65,11 @@ class Readings(_Table, Mapping[str, Reading]):
 
     def __init__(self, cells: dict[str, Cell], about: Mapping[str, dict[str, Any]]) -> None:
         self._cells, self._about = cells, about
+        # The same samples as they came, if they came in one piece: the short way to a data frame.
+        self._packed: tuple[_wire.Message, Places] | None = None
+
+    def __getstate__(self) -> dict[str, Any]:
+        return self.__dict__ | {"_packed": None}
 
     def __getitem__(self, tag: str) -> Reading:
         time_ns, number, kind, quality, text = self._cells[tag]

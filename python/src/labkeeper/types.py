@@ -134,7 +134,7 @@ class Outcome:
 
     def wait(self, timeout: Duration | None = None, *, until: Wait = "verified", check: bool = True) -> Any:
         """Waits on; the `Outcome` after that."""
-        return self._via.lab.command(self.id, wait=until, timeout=timeout, check=check)
+        return self._via.lab._wait_on(self, until, timeout, check)
 
     def cancel(self, reason: str = "") -> Any:
         """Withdraws it, if nobody has begun it; the `Outcome` after that."""

@@ -44,7 +44,7 @@ class Trend(QWidget):
         self.plot.showGrid(x=True, y=True, alpha=0.15)
         self.plot.setMouseEnabled(x=False)
         ink = self.palette().text().color()
-        self._legend = self.plot.addLegend(labelTextColor=ink)
+        self._legend = self.plot.addLegend(offset=(4, 4), labelTextColor=ink, verSpacing=-6)
         for axis in ("left", "bottom"):
             self.plot.getAxis(axis).setTextPen(ink)
         names = dict.fromkeys([tags] if isinstance(tags, str) else tags)

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 
 from qtpy.QtCore import Qt, Signal
 from qtpy.QtGui import QKeyEvent
 from qtpy.QtWidgets import QHBoxLayout, QLineEdit, QWidget
 
-from ..errors import StillGoing, Unreachable
+from ..errors import StillGoing
 from ..types import Outcome, Reading, Value
 from ._note import GREY, Note
 from .feed import Feed
@@ -137,8 +136,9 @@ class SetpointField(QWidget):
 
     def _follow(self, turn: int, command: Outcome) -> None:
         if not self.edit.isModified():
-            self.status.say(command.ramp.state if command.ramp and command.ramp.state != "done" else _state(command.state))
-        self._feed.ask(self, lambda: _later(command), lambda told: self._answered(turn, told))
+            state = command.ramp.state if command.ramp and command.ramp.state != "done" else _state(command.state)
+            self.status.say(f"{state} (disconnected)" if self._feed.trouble else state)
+        self._feed.ask(self, lambda: command.wait(FOLLOW_EVERY_MS / 1e3), lambda told: self._answered(turn, told))
 
     def _answered(self, turn: int, told: Outcome | Exception) -> None:
         if turn != self._turn:
@@ -177,16 +177,6 @@ def parse(reading: Reading, typed: str) -> Value:
     if not re.fullmatch(r"[+-]?(\d+([.,]\d*)?|[.,]\d+)([eE][+-]?\d+)?", text):
         raise ValueError(f"{typed!r} is no number")
     return int(text) if text.lstrip("+-").isdigit() else float(text.replace(",", "."))
-
-
-def _later(command: Outcome) -> object:
-    """How a command stands a moment later. A node that does not answer says nothing about it."""
-    try:
-        return command.wait(FOLLOW_EVERY_MS / 1e3)
-    except Unreachable as error:
-        going = StillGoing(error.message)
-        going.command = replace(command, state="requested, no node answers", ramp=None)
-        return going
 
 
 def _text(reading: Reading, value: Value, spec: str) -> str:
