@@ -1,0 +1,101 @@
+"""`driver tags`: a class's device and tags, written into the text of a site file. Pure.
+
+What the class alone can know is replaced; every other key is added where it is missing, and stays as people have set it. Comments stay.
+The new text is read again and held against what was meant, so a layout that these line edits do not understand is refused, never damaged.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import tomllib
+from typing import Any
+
+from ._class import TYPES, Action, Driver, Pushed, members, setters
+from ._port import Misdeclared
+
+OF_THE_CLASS = {"type", "unit", "pushed", "action"}
+Keys = dict[str, Any]
+
+
+def tags(cls: type[Driver]) -> dict[str, Keys]:
+    """Each tag's table."""
+    tables = {}
+    for name, member in members(cls).items():
+        keys = {"type": TYPES[member.kind], **member.keys}
+        for key in ("limits", "valid"):
+            if isinstance(keys.get(key), tuple | list):
+                keys[key] = dict(zip(("min", "max"), keys[key], strict=True))
+        if "tolerance" in keys:
+            keys["verify"] = {"readback": name, "tolerance": keys.pop("tolerance")}
+        if isinstance(member, Action):
+            keys |= {"access": "w", "action": {"probe": keys.pop("probe")} if "probe" in keys else True}
+        elif isinstance(member, Pushed):
+            keys["pushed"] = True
+        elif name in setters(cls):
+            keys["access"] = "rw"
+        tables[name] = json.loads(json.dumps(keys))
+    return tables
+
+
+def _key(name: str) -> str:
+    return name if re.fullmatch(r"[A-Za-z0-9_-]+", name) else _value(name)
+
+
+def _value(value: Any) -> str:
+    if isinstance(value, dict):
+        return "{ " + ", ".join(f"{_key(key)} = {_value(inner)}" for key, inner in value.items()) + " }"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_value, value)) + "]"
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+
+
+def _edited(text: str, path: list[str], changes: Keys) -> str:
+    """The text with these keys set in a table; None removes a key."""
+    dotted = r"\s*\.\s*".join(f"[\"']?{re.escape(part)}[\"']?" for part in path)
+    head = re.search(rf"(?m)^[ \t]*\[\s*{dotted}\s*\].*\n", text)
+    if not head:
+        return _edited(f"{text}\n[{'.'.join(map(_key, path))}]\n".lstrip("\n"), path, changes)
+    body, *rest = re.split(r"(?m)^(?=[ \t]*\[)", text[head.end() :], maxsplit=1)
+    added = ""
+    for key, value in changes.items():
+        line = "" if value is None else f"{_key(key)} = {_value(value)}"
+        if old := re.search(rf"""(?m)^[ \t]*({re.escape(key)}[ \t]*=(?:[ \t]*(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|[^\s#"']))+)""", body):
+            body = body[: old.start(1)] + line + body[old.end(1) :]
+        else:
+            added += line + "\n"
+    return text[: head.end()] + added + body + "".join(rest)
+
+
+def declare(text: str, name: str, device: Keys, of_class: dict[str, Keys]) -> tuple[str, list[str]]:
+    """The new text, and what people should know of what was left as it is."""
+    meant, notes = tomllib.loads(text), []
+    line_end = "\r\n" if "\r\n" in text else "\n"
+    text = text.replace("\r\n", "\n").removesuffix("\n") + "\n"
+
+    def change(path: list[str], keys: Keys) -> None:
+        nonlocal text
+        table = meant
+        for part in path:
+            table = table.setdefault(part, {})
+        if changes := {key: value for key, value in keys.items() if table.get(key) != value}:
+            text = _edited(text, path, changes)
+        for key, value in changes.items():
+            table[key] = value
+            if value is None:
+                del table[key]
+
+    change(["devices", name], device)
+    declared = dict(meant["devices"][name].get("tags", {}))
+    for tag, keys in of_class.items():
+        old = declared.pop(tag, {})
+        stay = {key: old[key] for key in keys if key in old and key not in OF_THE_CLASS and old[key] != keys[key]}
+        notes += [f"{tag}.{key} stays {_value(value)}; the class says {_value(keys[key])}" for key, value in stay.items()]
+        change(["devices", name, "tags", tag], keys | stay | {key: None for key in ("pushed", "action") if key not in keys})
+    notes += [f"{tag} stays, though the class has no such tag; remove it" for tag in declared]
+    try:
+        if tomllib.loads(text) == meant:
+            return text.replace("\n", line_end), notes
+    except tomllib.TOMLDecodeError:
+        pass
+    raise Misdeclared(f"nothing was changed: give {name} and each of its tags a [table] of its own, with a line for each key")

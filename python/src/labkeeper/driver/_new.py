@@ -1,0 +1,117 @@
+"""`driver new`: a directory with a class, its twin, and tests that pass."""
+
+import keyword
+import re
+import sys
+from pathlib import Path
+
+from ._code import LOCK
+from ._port import Misdeclared
+
+_MODULE = '''\
+from labkeeper.driver import DeviceError, Driver, Twin, action, tag
+
+
+class FurnaceTwin(Twin):
+    """Answers as the manual says that the instrument does."""
+
+    def __init__(self) -> None:
+        self.temperature = 21.0
+        self.target = 21.0
+        self.is_running = False
+
+    def answer(self, sent: bytes) -> bytes:
+        match sent.split():
+            case [b"PV?"]:
+                if self.is_running:
+                    self.temperature += (self.target - self.temperature) / 10
+                return b"%.1f\\n" % self.temperature
+            case [b"SL?"]:
+                return b"%.1f\\n" % self.target
+            case [b"SL", value]:
+                self.target = float(value)
+            case [b"RUN"]:
+                self.is_running = True
+        return b""
+
+
+class Furnace(Driver):
+    """A furnace behind a serial server: put your instrument's commands in."""
+
+    twin = FurnaceTwin
+
+    @tag(unit="degC", poll="500ms")
+    def temperature(self) -> float:
+        return self.number("PV?")
+
+    @tag(unit="degC", limits=(0, 1100), tolerance=0.1)
+    def target(self) -> float:
+        return self.number("SL?")
+
+    @target.write
+    def write_target(self, value: float) -> None:
+        self.link.tell(f"SL {value:.1f}")
+
+    @action
+    def start(self) -> None:
+        self.link.tell("RUN")
+
+    def number(self, question: str) -> float:
+        answer = self.link.ask(question)
+        try:
+            return float(answer)
+        except ValueError:
+            raise DeviceError(f"{question} was answered with {answer!r}") from None
+'''
+
+_TESTS = """\
+import pytest
+
+
+def test_it_heats_once_it_is_started(bench):
+    bench.write("target", 600)
+    assert bench.read("temperature") == 21
+    bench.run("start")
+    assert bench.read("temperature") > 21
+
+
+def test_a_new_process_changes_nothing(bench):
+    bench.twin.target = 300
+    assert bench.read("target") == 300
+    bench.kill()
+    assert bench.read("target") == 300
+
+
+def test_silence_is_a_timeout_and_no_crash(bench):
+    bench.silence()
+    with pytest.raises(TimeoutError):
+        bench.read("temperature")
+"""
+
+_LOCK = f"""\
+# What the driver imports besides labkeeper, with hashes. Name it under dependencies in pyproject.toml, then:
+#   uv pip compile --generate-hashes pyproject.toml -o {LOCK}
+"""
+
+
+def new(folder: Path, class_name: str | None) -> list[Path]:
+    name = folder.resolve().name
+    module = name.replace("-", "_")
+    is_taken = keyword.iskeyword(module) or module in {*sys.stdlib_module_names, "labkeeper", "conftest"} or module.startswith("test_")
+    if is_taken or not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]*", module):
+        raise Misdeclared(f"{name!r} cannot be the name of a driver's module; choose one like carbolite")
+    class_name = class_name or module.title().replace("_", "")
+    if not re.fullmatch(r"[A-Z][A-Za-z0-9_]*", class_name) or class_name in ("Driver", "Twin", "DeviceError", *keyword.kwlist):
+        raise Misdeclared(f"{class_name!r} cannot be the name of its class; choose one like --class Furnace")
+    files = {
+        folder / "pyproject.toml": f'[project]\nname = "{name}"\nversion = "0.1.0"\ndependencies = []\n',
+        folder / LOCK: _LOCK,
+        folder / f"{module}.py": _MODULE.replace("Furnace", class_name),
+        folder / f"test_{module}.py": _TESTS,
+    }
+    if there := [file for file in files if file.exists()]:
+        raise Misdeclared(f"{there[0]} is there already; choose another directory")
+    folder.mkdir(parents=True, exist_ok=True)
+    for file, text in files.items():
+        file.write_text(text, "utf-8")
+    return list(files)

@@ -1,0 +1,56 @@
+"""A driver's process as a host or a bench keeps it: the runtime that nodes start, on pipes, which Windows has too."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+from .._wire import pb
+from ._code import Code
+from ._port import Port
+
+
+class Process:
+    def __init__(self, code: Code) -> None:
+        command = [sys.executable, "-P", "-u", "-m", "labkeeper.driver._runtime", str(code.folder)]
+        self._child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+        assert self._child.stdout and self._child.stdin
+        self._pipes = self._child.stdout, self._child.stdin
+        self._port, self._ending = Port(*self._pipes), threading.Lock()
+        self.pid = self._child.pid
+
+    def send(self, message: Any) -> None:
+        """If the process has ended, `said` tells."""
+        with contextlib.suppress(OSError, ValueError):
+            self._port.send(message)
+
+    def said(self) -> Iterator[Any]:
+        """All its messages; the last says how it ended."""
+        with contextlib.suppress(OSError):
+            while True:
+                yield self._port.receive(pb.FromDriver)
+        self.kill()
+        for pipe in self._pipes:
+            with contextlib.suppress(OSError):
+                pipe.close()
+        status = self._child.returncode
+        yield pb.FromDriver(ended=f"its process ended with {f'signal {-status}' if status < 0 else f'exit status {status}'}")
+
+    def kill(self) -> None:
+        """Returns when it has ended."""
+        with self._ending:
+            if self._child.returncode is not None:
+                return
+            if sys.platform == "win32":
+                subprocess.run(["taskkill", "/F", "/T", "/PID", str(self.pid)], capture_output=True, check=False)
+            else:
+                with contextlib.suppress(OSError):
+                    os.killpg(self.pid, signal.SIGKILL)
+            self._child.kill()
+            self._child.wait()

@@ -1,0 +1,230 @@
+"""The process of one driver: `python -m labkeeper.driver._runtime CODE`, with the port as its standard input.
+
+The main thread calls the class's methods. One thread listens to the node and moves the lease's timer, so it waits for nothing else; one
+sends pushes and signs of life.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import faulthandler
+import inspect
+import os
+import queue
+import signal
+import stat
+import sys
+import threading
+import time
+import traceback
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from .._wire import from_value, pb, to_value
+from ._class import Action, Driver, Kept, Pushed, Tag, Value, members, setters
+from ._code import Code, is_program
+from ._link import DeviceError, Link
+from ._port import PROTOCOL, WORDS_MAX, Misdeclared, Port, failure, printable, raised
+from ._pushes import Pushes
+
+if TYPE_CHECKING:
+    from ._timer import KillTimer
+
+# Twice as often as the protocol wants a sign of life. `driver check` sees by their gaps how long the interpreter's lock is held.
+ALIVE_EVERY_S = 0.5
+
+
+def wired(value: Value | None) -> Any:
+    return pb.Value() if value is None else to_value(value)
+
+
+def end() -> NoReturn:
+    """Ends the process with its children, whatever its threads are doing."""
+    if sys.platform != "win32" and os.getpgrp() == os.getpid():
+        os.killpg(0, signal.SIGKILL)
+    os._exit(1)
+
+
+class NodeLink(Link):
+    """The link that the node holds: it sends the bytes, if it may."""
+
+    def __init__(self, runtime: Runtime, timeout_ms: int) -> None:
+        super().__init__()
+        self._runtime, self._timeout_ms = runtime, timeout_ms
+
+    def _send(self, data: bytes, *, afresh: bool) -> None:
+        self._exchange(send={"data": data, "afresh": afresh})
+
+    def _receive(self) -> bytes:
+        return self._exchange(receive=self._timeout_ms)
+
+    def _exchange(self, **said: Any) -> bytes:
+        if threading.current_thread() is not threading.main_thread():
+            raise RuntimeError("the node's link serves the driver's methods, not threads of its own")
+        self._runtime.say(**said)
+        answer = self._runtime.asked.get()
+        if answer.HasField("failure"):
+            raise raised(answer.failure)
+        return bytes(answer.received)
+
+
+class Runtime:
+    def __init__(self, port: Port, folder: Path) -> None:
+        self.asked: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        self._port, self._folder = port, folder
+        self._driver = Driver()
+        self._is_open = False
+        self._pushes, self._pushing = Pushes(), threading.Condition()
+        self._timer: KillTimer | None = None
+        self._until, self._timing = 0, threading.Lock()
+
+    def run(self) -> NoReturn:
+        threading.excepthook = lambda hook: self._crash(hook.exc_value or hook.exc_type())
+        for target in (self._listen, self._tell):
+            threading.Thread(target=target, daemon=True).start()
+        try:
+            while True:
+                self.say(**self._answer(self.asked.get()))
+        except BaseException as error:
+            self._crash(error)
+
+    def say(self, **said: Any) -> None:
+        try:
+            self._port.send(pb.FromDriver(**said))
+        except OSError:
+            end()
+
+    def _crash(self, error: BaseException) -> NoReturn:
+        try:
+            report = traceback.TracebackException.from_exception(error)
+            report.stack[:] = [frame for frame in report.stack if frame.filename != __file__]
+            self.say(ended=printable(f"{type(error).__name__}: {str(error)[:500]}\n{''.join(report.format())[-WORDS_MAX:]}".rstrip()))
+        finally:
+            end()
+
+    def _listen(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                message = self._port.receive(pb.ToDriver)
+                if message.HasField("lease"):
+                    self._renew(message.lease.until, message.lease.credit)
+                else:
+                    self.asked.put(message)
+        end()
+
+    def _renew(self, until: int, credit: int) -> None:
+        with self._timing:
+            self._until = until
+            if self._timer:
+                self._timer.move(until)
+        if credit:
+            with self._pushing:
+                self._pushes.grant(credit)
+                self._pushing.notify()
+
+    def _arm(self) -> None:
+        if self._until and not self._timer:
+            from ._timer import KillTimer
+
+            with self._timing:
+                self._timer = KillTimer()
+                self._timer.move(self._until)
+
+    def _push(self, name: str, value: Value | None) -> None:
+        with self._pushing:
+            self._pushes.add(name, value)
+            self._pushing.notify()
+
+    def _tell(self) -> None:
+        while True:
+            with self._pushing:
+                self._pushing.wait_for(self._pushes.is_ready, ALIVE_EVERY_S)
+                samples, dropped = self._pushes.take()
+            self.say(push={"samples": [{"tag": name, "value": wired(value)} for name, value in samples], "dropped": dropped})
+
+    def _answer(self, asked: Any) -> dict[str, Any]:
+        expected: tuple[type[Exception], ...] = (OSError, DeviceError, Misdeclared, *self._driver.expected)
+        try:
+            match asked.WhichOneof("kind"):
+                case "hello":
+                    return {"hello": self._hello(asked.hello)}
+                case "describe":
+                    return {"description": self._description()}
+                case "read":
+                    member, got = self._members[asked.read], getattr(self._driver, asked.read)
+                    return {"done": wired(member.plain(got if isinstance(member, Kept) else got()))}
+                case "write" | "run" as kind:
+                    self._write(getattr(asked, kind), asked.begin_by)
+                case "open":
+                    self._arm()
+                    self._driver.open()
+                    self._is_open = True
+                case "close":
+                    was_open, self._is_open = self._is_open, False
+                    with contextlib.suppress(*expected):
+                        (self._driver if was_open else self._driver.link).close()
+                    if isinstance(self._driver.link, NodeLink):
+                        self._driver.link.close()
+                case _:
+                    raise Misdeclared("the node asks what this runtime does not know; install the driver again with the node's version")
+        except expected as error:
+            return {"failure": failure(error)}
+        return {"done": pb.Value()}
+
+    def _hello(self, hello: Any) -> int:
+        if hello.protocol - PROTOCOL not in (0, 1):
+            raise Misdeclared(f"the node speaks protocol {hello.protocol}, its runtime {PROTOCOL}; install it with the node's version")
+        cls = Code(self._folder).load(hello.class_name)
+        if is_program(cls) != (hello.link == "none"):
+            raise Misdeclared(f'{cls.__name__} is {"a" if is_program(cls) else "no"} Program, and link = "none" is for programs')
+        settings = {key: from_value(value) for key, value in hello.settings.items()}
+        try:
+            inspect.signature(cls).bind(**settings)
+        except TypeError as error:
+            raise Misdeclared(f"{cls.__name__}: {error}; correct the device's settings") from None
+        self._members, self._setters = members(cls), setters(cls)
+        self._driver = cls(**settings)
+        vars(self._driver).update(_push=self._push, _hello=hello)
+        if hello.link == "tcp":
+            self._driver.link = NodeLink(self, hello.timeout_ms)
+        return PROTOCOL
+
+    def _description(self) -> dict[str, list[str]]:
+        def named(*kinds: type) -> list[str]:
+            return [name for name, member in self._members.items() if isinstance(member, kinds)]
+
+        return {"read": named(Tag, Kept), "pushed": named(Pushed), "written": list(self._setters), "run": named(Action)}
+
+    def _write(self, write: Any, begin_by: int) -> None:
+        member = self._members[write.tag]
+        try:
+            value = member.plain(from_value(write.value))
+        except TypeError:
+            raise DeviceError(f"{write.tag} takes {member.kind.__name__}; have `labkeeper driver tags` declare it") from None
+        if begin_by and time.clock_gettime_ns(time.CLOCK_BOOTTIME) >= begin_by:
+            raise DeviceError("it reached the driver's process too late, and was not begun")
+        if isinstance(member, Kept):
+            vars(self._driver)[write.tag] = value
+        elif not isinstance(member, Action):
+            getattr(self._driver, self._setters[write.tag])(value)
+        elif member.takes_value:
+            getattr(self._driver, write.tag)(value)
+        elif value:
+            getattr(self._driver, write.tag)()
+        else:
+            raise DeviceError(f"{write.tag} takes no value; run it without one")
+
+
+def take_port() -> Port:
+    """Moves the port out of the way of `print` and `input`: a socket to descriptor 3, a host's two pipes to 3 and 4."""
+    inward = os.dup(0)
+    outward = inward if stat.S_ISSOCK(os.fstat(0).st_mode) else os.dup(1)
+    with open(os.devnull) as nothing:
+        os.dup2(nothing.fileno(), 0)
+    os.dup2(2, 1)
+    return Port(open(inward, "rb"), open(outward, "wb", closefd=False))
+
+
+if __name__ == "__main__":
+    faulthandler.enable(all_threads=False)
+    Runtime(take_port(), Path(sys.argv[1])).run()

@@ -1,0 +1,98 @@
+"""A twin at a TCP address, where the driver's real code finds it. `labkeeper sim` runs this module, until its standard input ends."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import socketserver
+import sys
+import threading
+from pathlib import Path
+
+from ._class import Driver
+from ._code import Code
+from ._link import LINE_BYTES_MAX
+from ._port import Misdeclared
+
+
+def host_port(address: str) -> tuple[str, int]:
+    host, _, port = address.rpartition(":")
+    if not host or not port.isdecimal() or int(port) > 65535:
+        raise Misdeclared(f"{address!r} is not HOST:PORT; write it like 127.0.0.1:7520")
+    return host.strip("[]"), int(port)
+
+
+def hang_up(connection: socket.socket) -> None:
+    """Wakes whoever waits on it."""
+    with contextlib.suppress(OSError):
+        connection.shutdown(socket.SHUT_RDWR)
+
+
+class Server(socketserver.ThreadingTCPServer):
+    """Serves each connection in a thread."""
+
+    daemon_threads = True
+    allow_reuse_address = sys.platform != "win32"  # there it would let two servers share a port
+
+    def __init__(self, address: str) -> None:
+        host, port = host_port(address)
+        self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        try:
+            super().__init__((host, port), socketserver.BaseRequestHandler)
+        except OSError as error:
+            raise Misdeclared(f"{address}: {error.strerror}; choose a free port at an address of this machine") from None
+        self.address = f"{address.rpartition(':')[0]}:{self.server_address[1]}"
+
+    def finish_request(self, request: object, client_address: object) -> None:
+        assert isinstance(request, socket.socket)
+        with contextlib.suppress(OSError):
+            request.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.serve(request)
+
+    def serve(self, connection: socket.socket) -> None:
+        raise NotImplementedError
+
+
+class TwinServer(Server):
+    """One twin for all connections, as there is one instrument. It serves from the moment that it is made."""
+
+    def __init__(self, cls: type[Driver], address: str = "127.0.0.1:0") -> None:
+        if cls.twin is None:
+            raise Misdeclared(f"{cls.__name__} has no twin; add `twin = ...` to the class")
+        super().__init__(address)
+        self.twin = cls.twin()
+        self.is_silent = False
+        self._turn = threading.Lock()
+        self._connections: set[socket.socket] = set()
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def serve(self, connection: socket.socket) -> None:
+        ends, rest = self.twin.ends, b""
+        self._connections.add(connection)
+        try:
+            while len(rest) <= LINE_BYTES_MAX and (data := connection.recv(65536)):
+                *messages, rest = (rest + data).split(ends) if ends else (data, b"")
+                for message in messages:
+                    with self._turn:
+                        answer = b"" if self.is_silent else self.twin.answer(message + ends)
+                    connection.sendall(answer or b"")
+        finally:
+            self._connections.discard(connection)
+
+    def cut(self) -> None:
+        for connection in list(self._connections):
+            hang_up(connection)
+
+    def close(self) -> None:
+        self.shutdown()
+        self.server_close()
+        self.cut()
+
+
+if __name__ == "__main__":
+    try:
+        print(f"the twin of {sys.argv[2]} is at {TwinServer(Code(Path(sys.argv[1])).load(sys.argv[2]), sys.argv[3]).address}")
+    except Misdeclared as error:
+        sys.exit(f"not simulated: {error}")
+    with contextlib.suppress(KeyboardInterrupt):
+        sys.stdin.read()

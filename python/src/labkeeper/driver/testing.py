@@ -1,0 +1,20 @@
+"""The fixture `bench`, which pytest finds by itself."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from .bench import Bench
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "bench(class_name, link=, settings=, timeout=): the arguments of the fixture's Bench")
+
+
+@pytest.fixture
+def bench(request: pytest.FixtureRequest) -> Iterator[Bench]:
+    """The real process of the driver in whose directory the test lies, against a fresh twin."""
+    folder = next((folder for folder in request.path.parents if (folder / "pyproject.toml").exists()), request.path.parent)
+    marker = request.node.get_closest_marker("bench") or pytest.mark.bench
+    with Bench(folder, *marker.args, **marker.kwargs) as made:
+        yield made

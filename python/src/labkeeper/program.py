@@ -1,0 +1,233 @@
+"""Drivers without an instrument. They run at their segment's owner, under its lease, and are restarted and taken over like any device."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import math
+import tempfile
+import threading
+import time
+import uuid
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import Any, TypeVar
+
+from ._sync import Lab
+from ._time import Duration, seconds
+from .driver._class import Driver, Kept, Value, members, tag
+from .errors import InDoubt, LabError, Rejected, StillGoing, Superseded, Unreachable
+from .types import Outcome
+
+__all__ = ["Computed", "Failed", "Kept", "Program"]
+
+T = TypeVar("T")
+
+# How often a level is looked at: five times in a device's usual interval.
+LOOK_EVERY_S = 0.1
+# Each change of a kept tag is three entries in the log of every node.
+KEEP_EVERY_S = 1.0
+# For how long the site remembers a command, if 100,000 newer ones leave it room.
+REMEMBERED = timedelta(days=1)
+_REVISION_CONFLICT, _UNKNOWN_COMMAND = "LAB3007", "LAB3014"
+
+
+class Failed(Exception):
+    """Ends a run with the program's alarm, as a command that fails and a time-out do."""
+
+
+class _Stopped(BaseException):
+    """Somebody has set `running` to false. No `except Exception` holds it up."""
+
+
+def _short(text: str) -> str:
+    """What a tag holds of it."""
+    return text.encode(errors="replace")[:250].decode(errors="ignore")
+
+
+def _insist(call: Callable[[], T], between: Callable[[float], None] = time.sleep) -> T:
+    """Repeats what counts once until the site answers. If it stays away, the lease ends the process."""
+    while True:
+        with contextlib.suppress(Unreachable, InDoubt, StillGoing):
+            return call()
+        between(LOOK_EVERY_S)
+
+
+class Computed(Driver):
+    """Tags that are computed from others: a getter that takes `float(self.lab.get(...))` of a bad input is bad."""
+
+    lab: Lab
+    """The site, for getters: it gives up within the device's time-out."""
+    expected = (LabError,)
+    _hello: Any
+
+    def open(self) -> None:
+        """Connects, and takes over the kept tags from their setpoints. A subclass's `open` calls this."""
+        self.lab = self._connect(timeout=self._hello.timeout_ms / 1000)
+        for name, member in members(type(self)).items():
+            if isinstance(member, Kept) and (setpoint := self.lab.read(self._own(name)).setpoint) and setpoint.value is not None:
+                vars(self)[name] = member.plain(setpoint.value)
+
+    def _own(self, name: str) -> str:
+        return f"{self._hello.device}/{name}"
+
+    def _connect(self, **more: Any) -> Lab:
+        hello = self._hello
+        with tempfile.NamedTemporaryFile("w") as ca:
+            print(hello.authority, file=ca, flush=True)
+            return Lab(hello.endpoint, actor=f"program {hello.device}"[:100], token=hello.token, ca=hello.authority and ca.name, **more)
+
+    def _keep(self, name: str, value: Value) -> None:
+        raise RuntimeError(f"{name} is kept by the site, and is assigned only within a program's run()")
+
+
+class Program(Computed):
+    """A procedure. Setting its tag `running` to true begins a run; after a crash or a takeover `run` is called again, from the top."""
+
+    running = Kept(False, description="True begins a run, false stops it")
+    progress = Kept("", description="The program's own note of its last run")
+    _step = ""
+    _trouble = ""
+    _is_catching_up = False
+    _worker: threading.Thread | None = None
+
+    def run(self, lab: Lab) -> None:
+        """The procedure: deeds through `once`, in the same order each time, and waiting through `until`."""
+        raise NotImplementedError(f"{type(self).__name__} has no run(self, lab); for tags alone derive from Computed")
+
+    @tag
+    def state(self) -> str:
+        """Of the last run: idle, running, done, stopped or failed"""
+        return self._noted()[0] or "idle"
+
+    @tag
+    def step(self) -> str:
+        """What it does, or why it has failed"""
+        return _short(self._trouble or self._noted()[2] or self._step)
+
+    @tag(alarms=[{"name": "run", "type": "equals", "value": True, "priority": "high", "guidance": "Read the program's tag step."}])
+    def failed(self) -> bool:
+        """Whether the last run has failed, or none can be noted"""
+        return bool(self._trouble) or self.state() == "failed"
+
+    def once(self, name: str, deed: Callable[..., Outcome], /, *arguments: Any, **keywords: Any) -> Outcome:
+        """Calls `lab.set` or `lab.run` once in a run, by whichever process; asked again, it tells what came of the first time."""
+        if name in self._names:
+            raise Failed(f"two steps are named {name!r}; in a loop, put the round into the name")
+        self._names.add(name)
+        self._step, key = name, f"{self._hello.device}/{self._noted()[1]}/{name}"
+        self.sleep(0)
+        call: Callable[..., Outcome] = partial(deed, *arguments, **keywords)
+        if self._is_catching_up and self._command(key=key) is not None:
+            usual = inspect.signature(deed).parameters.get("wait")
+            call = partial(self._lab.command, wait=keywords.get("wait", usual.default if usual else "written"))
+        elif self._is_catching_up:
+            self._check_remembered()
+            self._is_catching_up = False
+        try:
+            return _insist(partial(call, key=key, check=True), self.sleep)
+        except LabError as error:
+            if keywords.get("check", True) or error.command is None:
+                raise
+            return error.command
+
+    def until(self, tag: str, holds: Callable[[Any], object] = bool, *, timeout: Duration | None = None) -> Any:
+        """Waits for a good reading of which `holds` is true, and returns its value. The time-out begins anew with each process."""
+        self._step, end = f"waiting for {tag}", time.monotonic() + (math.inf if timeout is None else seconds(timeout))
+        while not ((reading := _insist(partial(self._lab.read, tag), self.sleep)).is_good and holds(reading.value)):
+            if time.monotonic() >= end:
+                raise TimeoutError(f"after {timeout}, {reading}")
+            self.sleep(LOOK_EVERY_S)
+        return reading.value
+
+    def sleep(self, duration: Duration) -> None:
+        """Waits, unless the run is stopped. The time begins anew with each process."""
+        end = time.monotonic() + seconds(duration)
+        while self.running:
+            if (left := end - time.monotonic()) <= 0:
+                return
+            time.sleep(min(left, LOOK_EVERY_S))
+        raise _Stopped
+
+    def open(self) -> None:
+        if not self._worker:
+            super().open()
+            self._lab = self._connect()
+            self._kept_at: dict[str, float] = {}
+            self._worker = threading.Thread(target=self._work, name="run", daemon=True)
+            self._worker.start()
+
+    def _noted(self) -> list[str]:
+        """State, the id of the command that set `running`, and words."""
+        return [*self.progress.split(" ", 2), "", ""][:3]
+
+    def _keep(self, name: str, value: Value) -> None:
+        """It comes back as any setpoint does, so the attribute has it once it is written."""
+        if threading.current_thread() is not self._worker:
+            super()._keep(name, value)
+        time.sleep(max(0, self._kept_at.get(name, -math.inf) + KEEP_EVERY_S - time.monotonic()))
+        self._kept_at[name] = time.monotonic()
+        self._set(name, value)
+
+    def _set(self, name: str, value: Value, **more: Any) -> None:
+        with contextlib.suppress(Superseded):
+            _insist(partial(self._lab.set, self._own(name), value, wait="written", key=str(uuid.uuid4()), **more))
+
+    def _wish(self, name: str = "running") -> Any:
+        return _insist(partial(self._lab.read, self._own(name))).setpoint
+
+    def _command(self, **which: Any) -> Outcome | None:
+        try:
+            return _insist(partial(self._lab.command, **which))
+        except Rejected as error:
+            if error.code != _UNKNOWN_COMMAND:
+                raise
+            return None
+
+    def _check_remembered(self) -> None:
+        """The site forgets the oldest first: while it knows the note of the run's beginning, it knows every step."""
+        began = self._command(id=self._wish("progress").command_id)
+        if began is None or datetime.now(UTC) - min(began.steps.values()) > REMEMBERED:
+            raise Failed("the run is too old to be resumed: the site may have forgotten which steps were done")
+
+    def _work(self) -> None:
+        """Holds the wish against the note, which is in the log before a run's first step, and again before the wish is taken back."""
+        ending: tuple[str, str] | None = None
+        while True:
+            try:
+                ending = ending or self._attend()
+                if ending:
+                    # A wish that was repeated meanwhile is fulfilled too; one that has followed a stop is not.
+                    wish = self._wish() if ending[0] != "stopped" else None
+                    self.progress = _short(f"{ending[0]} {wish.command_id if wish else self._noted()[1]} {ending[1]}".strip())
+                    ending, self._step = None, ""
+                    continue
+                self._trouble = ""
+            except LabError as error:
+                self._trouble = "" if error.code == _REVISION_CONFLICT else f"its own tags cannot be set: {error}"
+                time.sleep(KEEP_EVERY_S)
+            time.sleep(LOOK_EVERY_S)
+
+    def _attend(self) -> tuple[str, str] | None:
+        """Goes on with a run, or begins one that is wished; how it has ended."""
+        state, run, _ = self._noted()
+        if state != "running":
+            if not (self.running and (wish := self._wish()) and wish.value):
+                return None
+            if wish.command_id == run or wish.state in ("expired", "cancelled", "failed"):
+                self._set("running", False, if_revision=wish.revision)
+                return None
+            self.progress = f"running {wish.command_id}"
+        self._names: set[str] = set()
+        self._trouble, self._is_catching_up = "", state == "running"
+        try:
+            self.sleep(0)
+            if self._is_catching_up:
+                self._check_remembered()
+            self.run(self._lab)
+        except _Stopped:
+            return "stopped", ""
+        except (LabError, TimeoutError, Failed) as error:
+            return "failed", f"{self._step}: {error}" if self._step else str(error)
+        return "done", ""

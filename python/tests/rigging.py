@@ -1,0 +1,129 @@
+"""What the tests and the benchmark of drivers share: the tools, the rig's declaration, and its process with a lease of the test's."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from harness import PROGRAM, until
+
+from labkeeper._wire import pb
+from labkeeper.driver._code import Code
+from labkeeper.driver._declare import declare, tags
+from labkeeper.driver._process import Process
+from labkeeper.driver._twin import TwinServer
+
+RIG = Code(Path(__file__).parent / "rig")
+HEAD = '[site]\nname = "Rig"\nfailback = "off"\n[segments.hall]\n'
+
+
+def tool(*arguments, status=0, **env):
+    """What `labkeeper driver` prints."""
+    env = os.environ | {"LABKEEPER_PYTHON": sys.executable} | env
+    ran = subprocess.run([PROGRAM, "driver", *map(str, arguments)], env=env, capture_output=True, text=True)
+    assert ran.returncode == status, ran.stdout + ran.stderr
+    return ran.stdout + ran.stderr
+
+
+def declared(head=HEAD, **devices):
+    """A site whose devices are given as (class, link) or (class, link, more keys)."""
+    for name, (cls, link, *more) in devices.items():
+        keys = {"segment": "hall", "driver": "python", "code": RIG.title, "digest": RIG.digest(), "class": cls, "link": link}
+        head, _ = declare(head, name, keys | {"poll": "100ms", "timeout": "20s"} | dict(*more), tags(RIG.load(cls)))
+    return head
+
+
+def witness():
+    return contextlib.closing(TwinServer(RIG.load("Valve")))
+
+
+@contextlib.contextmanager
+def running(*command, **more):
+    with subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], **more) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@contextlib.contextmanager
+def hosted(instrument, state):
+    """The link to a host of the valve."""
+    arguments = [RIG.folder, "--class", "Valve", "--listen", "127.0.0.1:0", "--state", state, "--set", f"cable={instrument.address}"]
+    with running(sys.executable, "-m", "labkeeper.driver", "host", *arguments, stdout=subprocess.PIPE, text=True) as host:
+        yield host.stdout.readline().split()[-1]
+
+
+def good(lab, tag, holds=lambda _: True):
+    """The tag's first good value of which something holds."""
+    return seen(lab, tag, lambda reading: reading.is_good and holds(reading.value)).value
+
+
+def seen(lab, tag, holds):
+    readings = {}
+
+    def look():
+        readings.update(lab.read_all("**"))
+        return tag in readings and holds(readings[tag])
+
+    try:
+        until(look, f"{tag} is as wanted")
+    except AssertionError as error:
+        error.add_note("\n".join(f"{reading} {reading.why}" for reading in readings.values()))
+        raise
+    return readings[tag]
+
+
+def state_of(pid):
+    """The kernel's letter: T is stopped, Z has ended."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0]
+    except OSError:
+        return "Z"
+
+
+def boot_ns(ahead=0.0):
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) + int(ahead * 1e9)
+
+
+class Leased(Process):
+    """The valve with its own link, open. Nobody ends it but its timer: the test is a node that has frozen."""
+
+    def __init__(self, instrument, has_timer=True):
+        super().__init__(RIG)
+        self.has_timer, self.answers = has_timer, (said for said in self.said() if not said.HasField("push"))
+        self.lease(120)
+        self.ask(hello={"protocol": 1, "class_name": "Valve", "link": "own", "settings": {"cable": {"text": instrument.address}}})
+        assert self.ask(open=True).HasField("done")
+
+    def lease(self, seconds):
+        self.send(pb.ToDriver(lease={"until": boot_ns(seconds) if self.has_timer else 0}))
+
+    def ask(self, **asked):
+        self.send(pb.ToDriver(**asked))
+        return next(self.answers)
+
+    def do(self, what, **more):
+        self.send(pb.ToDriver(run={"tag": "do", "value": {"text": what}}, **more))
+
+    def close(self):
+        self.kill()
+        list(self.answers)
+
+
+def writes_late(has_timer, lease):
+    """Whether a write arrives of a process that stops between its check and its sending, and is let go on after its lease."""
+    with witness() as instrument, contextlib.closing(Leased(instrument, has_timer)) as process:
+        process.lease(lease)
+        end = boot_ns(lease)
+        process.do("late", begin_by=end)
+        until(lambda: state_of(process.pid) == "T", "it has stopped after its check")
+        until(lambda: boot_ns(-0.05) > end, "its lease is over")
+        os.kill(process.pid, signal.SIGCONT)
+        next(process.answers)
+        process.kill()
+        until(lambda: not instrument._connections, "the instrument has heard all")
+        return "late" in instrument.twin.heard

@@ -1,0 +1,219 @@
+"""Drivers and programs under real nodes."""
+
+import contextlib
+import os
+import signal
+import socket
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import pytest
+from harness import PROGRAM, Site, until
+from rigging import HEAD, RIG, declared, good, hosted, running, seen, state_of, tool, witness
+
+import labkeeper
+from labkeeper.program import Program
+
+
+@pytest.fixture(scope="module")
+def env(tmp_path_factory):
+    env = {"LABKEEPER_DRIVERS": str(tmp_path_factory.mktemp("drivers"))}
+    tool("install", RIG.folder, **env)
+    return env
+
+
+@pytest.fixture
+def instrument():
+    with witness() as server:
+        yield server
+
+
+@pytest.fixture
+def start(tmp_path, env):
+    with contextlib.ExitStack() as stack:
+
+        def start(text, nodes=1, **more):
+            site = stack.enter_context(Site(tmp_path, text, nodes=nodes, env=env, **more))
+            return site, stack.enter_context(labkeeper.Lab(site.endpoints, timeout=30))
+
+        yield start
+
+
+def over_tcp(instrument, **more):
+    return "Valve", f"tcp://{instrument.address}", more
+
+
+def on_its_own(instrument, **more):
+    return "Valve", "own", {"settings": {"cable": instrument.address}, **more}
+
+
+def deeds(instrument):
+    return [line.split()[0] for line in instrument.twin.heard if line != "OPEN"]
+
+
+def test_a_class_is_a_device_like_any_other(start, instrument):
+    text = declared(valve=over_tcp(instrument), gauge=("Gauge", "own"), sums=("Sums", "none"), typo=("Gauge", "own", {"class": "Gage"}))
+    text = text.replace("tags.level]\n", 'tags.level]\nalarms = [{ name = "full", type = "hi", limit = 40, priority = "low" }]\n')
+    site, lab = start(text + '[devices.valve.tags.stray]\ntype = "f64"\n[devices.valve.tags.mute]\ntype = "f64"\npushed = true\n')
+    pid = good(lab, "hall/valve/pid")
+    lab.set("hall/valve/level", 42, wait="verified")
+    until(lambda: [alarm for alarm in lab.alarms() if "full" in alarm.name], "it is alarmed")
+    with pytest.raises(labkeeper.DeviceFailed, match="not thirteen"):
+        lab.set("hall/valve/level", 13, wait="verified")
+    assert instrument.twin.heard == ["OPEN", "LEVEL 42"]
+    lab.run("hall/valve/do", "flood")
+    good(lab, "hall/valve/count", lambda count: count == 20_000)
+    good(lab, "hall/sums/doubled", lambda doubled: doubled == 84)
+    for tag, quality, words in [
+        ("gauge/missing", "bad:no_value", ""),
+        ("sums/of_missing", "bad:device_error", "hall/gauge/missing is bad:no_value"),
+        ("valve/stray", "bad:configuration", "Valve has no getter stray"),
+        ("valve/mute", "bad:configuration", "Valve has no pushed tag mute"),
+        ("typo/pid", "bad:configuration", "has no class Gage"),
+    ]:
+        seen(lab, f"hall/{tag}", lambda reading, quality=quality, words=words: reading.quality == quality and words in reading.why)
+    instrument.cut()
+    instrument.twin.level = b"7"
+    good(lab, "hall/valve/level", lambda level: level == 7)
+    assert good(lab, "hall/valve/pid") == pid
+    assert "a print harms nothing" in (site.nodes["lab-a"].dir / "log").read_text()
+    site.apply(declared(gauge=("Gauge", "own")))
+    until(lambda: state_of(pid) == "Z", "the process has ended with its device")
+
+
+def test_three_errors_open_it_anew_and_a_fault_starts_it_afresh_alone(start, instrument):
+    site, lab = start(declared(valve=on_its_own(instrument, timeout="2s"), gauge=("Gauge", "own")))
+    pid, neighbour = good(lab, "hall/valve/pid"), good(lab, "hall/gauge/pid")
+    for errors, opened in [(2, 1), (3, 2)]:
+        lab.run("hall/valve/do", f"stumble {errors}")
+        instrument.twin.level = b"%d" % errors
+        good(lab, "hall/valve/level", lambda level, errors=errors: level == errors)
+        assert (instrument.twin.heard.count("OPEN"), good(lab, "hall/valve/pid")) == (opened, pid)
+    for fault, words in [("bug", 'raise KeyError("a slip of the pen")'), ("segfault", "in string_at"), ("hang", "do hung for 3s")]:
+        with pytest.raises(labkeeper.OutcomeUnknown):
+            lab.run("hall/valve/do", fault)
+        former, pid = pid, good(lab, "hall/valve/pid", lambda new, old=pid: new != old)
+        assert words in site.cli("tree") + site.cli("tree", "--json") * (fault == "hang")
+        assert state_of(former) == "Z"
+    assert good(lab, "hall/gauge/pid") == neighbour
+
+
+def test_neither_restarts_nor_pushed_tags_hide_that_a_device_does_not_answer(start):
+    _, lab = start(declared(crashing=("Valve", "own"), mute=("Mute", "own")))
+    for device in ("crashing", "mute"):
+        until(lambda name=f"hall/{device}/comm-fault": [alarm for alarm in lab.alarms() if name in alarm.name], f"{device} is alarmed", 30)
+
+
+def test_a_frozen_owner_is_taken_over_and_no_link_lets_its_write_through(start, tmp_path):
+    with witness() as a, witness() as b, witness() as c, hosted(c, tmp_path / "state") as host:
+        site, lab = start(declared(tcp=over_tcp(a), own=on_its_own(b), host=("Valve", host), gauge=("Gauge", "own")), nodes=3)
+        pids = {name: good(lab, f"hall/{name}/pid") for name in ("tcp", "own", "host")}
+        reader, owner = good(lab, "hall/gauge/pid"), site.owner("hall")
+        for name in pids:
+            lab.run(f"hall/{name}/do", "late", wait="committed")
+        until(lambda: {state_of(pid) for pid in pids.values()} == {"T"}, "each has stopped between its check and its sending")
+        owner.freeze()
+        for name, pid in pids.items():
+            good(lab, f"hall/{name}/pid", lambda new, old=pid: new != old)
+        assert [state_of(pid) for pid in pids.values()] == ["T", "Z", "Z"]
+        assert state_of(reader) != "Z", "what only reads has no timer"
+        os.kill(pids["tcp"], signal.SIGCONT)
+        until(lambda: state_of(pids["tcp"]) == "S", "its bytes wait at the frozen node")
+        owner.thaw()
+        until(lambda: state_of(pids["tcp"]) == state_of(reader) == "Z", "the former owner has let go")
+        for name in pids:
+            lab.set(f"hall/{name}/level", 5, wait="verified")
+        assert [deeds(instrument) for instrument in (a, b, c)] == [["LEVEL"]] * 3
+
+
+def test_the_nodes_link_asks_the_guard_when_the_bytes_leave(start, instrument):
+    _, lab = start(declared(valve=over_tcp(instrument)))
+    pid = good(lab, "hall/valve/pid")
+    command = lab.run("hall/valve/do", "late", wait="committed", expires=2)
+    over = datetime.now(UTC) + timedelta(seconds=2.1)
+    until(lambda: state_of(pid) == "T" and datetime.now(UTC) > over, "it stands within the method, past the command's deadline")
+    os.kill(pid, signal.SIGCONT)
+    assert not command.wait(30, until="written", check=False)
+    lab.set("hall/valve/level", 5, wait="verified")
+    assert deeds(instrument) == ["LEVEL"]
+
+
+def test_a_node_without_the_code_is_no_candidate_and_says_so(start, env):
+    site, lab = start(declared(HEAD + 'home = "lab-a"\n', gauge=("Gauge", "own")), nodes=2, node_toml='[drivers]\ndir = "drivers"')
+    lacks = f"lacks rig 1.0.0 ({RIG.digest()})"
+    until(lambda: site.cli("cluster", "status", "--why").count(lacks) == 2, "both are said to lack it")
+    (site.nodes["lab-b"].dir / "drivers").symlink_to(env["LABKEEPER_DRIVERS"])
+    pid = good(lab, "hall/gauge/pid")
+    assert (site.owner("hall").name, site.cli("cluster", "status", "--why").count(lacks)) == ("lab-b", 1)
+    site.nodes["lab-b"].kill()
+    until(lambda: state_of(pid) == "Z", "the process has ended with its node")
+
+
+def test_a_launcher_keeps_the_process_for_the_node(start, instrument, env, tmp_path):
+    """The test does what labkeeper-drivers.socket does."""
+    site, lab = start(declared(valve=on_its_own(instrument)), node_toml='[drivers]\nlauncher = "../sock"')
+    seen(lab, "hall/valve/pid", lambda reading: "is labkeeper-drivers.socket running?" in reading.why)
+    with socket.create_server(str(tmp_path / "sock"), family=socket.AF_UNIX) as listener:
+        listener.settimeout(60)
+        with listener.accept()[0] as connection, running(PROGRAM, "driver", "keep", stdin=connection, env=os.environ | env) as keeper:
+            pid = good(lab, "hall/valve/pid")
+            lab.set("hall/valve/level", 5, wait="verified")
+            site.apply(HEAD)
+            assert (keeper.wait(60), state_of(pid)) == (0, "Z")
+
+
+def ended(lab):
+    """The state of the run that was just wished for."""
+    seen(lab, "hall/steps/running", lambda reading: reading.setpoint.value is False and reading.setpoint.state == "verified")
+    state = lab.read("hall/steps/progress").setpoint.value.split()[0]
+    good(lab, "hall/steps/state", lambda shown: shown == state)
+    return state
+
+
+def test_a_program_that_is_killed_at_each_step_does_each_once(start, instrument, tmp_path):
+    (deaths := tmp_path / "deaths").mkdir()
+    _, lab = start(declared(valve=over_tcp(instrument), steps=("Steps", "none", {"settings": {"deaths": str(deaths)}})))
+    good(lab, "hall/valve/pid")
+    assert good(lab, "hall/steps/state") == "idle"
+    lab.set("hall/steps/running", True)
+    assert (ended(lab), len(os.listdir(deaths)), deeds(instrument)) == ("done", 5, ["first", "LEVEL", "second"])
+    for goal, words in [(101, "level: LAB3005"), (0, "after 200ms, hall/valve/level = 0")]:
+        lab.set("hall/steps/goal", goal, wait="verified")
+        lab.set("hall/steps/running", True)
+        assert ended(lab) == "failed"
+        good(lab, "hall/steps/step", lambda step, words=words: words in step)
+    until(lambda: [alarm for alarm in lab.alarms() if "steps/failed" in alarm.name], "it is alarmed")
+    lab.set("hall/steps/goal", 1, wait="verified")
+    lab.set("hall/steps/running", True)
+    good(lab, "hall/valve/level", lambda level: level == 1)
+    lab.set("hall/steps/running", False)
+    good(lab, "hall/steps/state", lambda state: state == "stopped")
+    assert (deeds(instrument).count("first"), deeds(instrument).count("second"), good(lab, "hall/steps/rounds")) == (4, 1, 1)
+
+
+def test_a_program_goes_on_at_another_node_with_its_state(start, instrument):
+    site, lab = start(declared(valve=over_tcp(instrument), steps=("Steps", "none")), nodes=3)
+    good(lab, "hall/valve/pid")
+    pid = good(lab, "hall/steps/pid")
+    lab.set("hall/steps/goal", 20, wait="verified")
+    lab.set("hall/steps/running", True)
+    good(lab, "hall/steps/step", lambda step: step.startswith("waiting"))
+    lab.set("hall/steps/running", True, wait="verified")
+    site.owner("hall").freeze()
+    good(lab, "hall/steps/pid", lambda new: new != pid)
+    assert state_of(pid) == "Z"
+    instrument.twin.level = b"60"
+    assert (ended(lab), deeds(instrument), good(lab, "hall/steps/goal")) == ("done", ["first", "LEVEL", "second"], 20)
+
+
+@pytest.mark.parametrize(("hours", "ending"), [(23, "done"), (25, "failed"), (None, "failed")])
+def test_a_run_whose_steps_may_be_forgotten_is_not_resumed(hours, ending):
+    def command(id):
+        if hours is None:
+            raise labkeeper.Rejected("unknown", "LAB3014")
+        return SimpleNamespace(steps={"committed": datetime.now(UTC) - timedelta(hours=hours)})
+
+    program, runs = Program(), []
+    lab = SimpleNamespace(command=command, read=lambda _: SimpleNamespace(setpoint=SimpleNamespace(command_id="1")))
+    vars(program).update(running=True, progress="running 1", run=runs.append, _lab=lab, _hello=SimpleNamespace(device="hall/steps"))
+    assert (program._attend()[0], bool(runs)) == (ending, ending == "done")
