@@ -85,6 +85,14 @@ pub(crate) fn site() -> anyhow::Result<Lab> {
     Ok(lab)
 }
 
+/// The same site, with a tag that needs two people, and one whose codes have labels.
+pub(crate) fn guarded() -> anyhow::Result<Lab> {
+    let tags = r#"voltage = { register = "holding:0", type = "f32", access = "rw", unit = "V", limits = { min = 0.0, max = 500.0 }, select = "60s", two_person = true }
+mode = { register = "holding:2", type = "u16", labels = { 0 = "standby", 1 = "running" } }
+"#;
+    site()?.device("cryo", "source-1", "bank", tags)
+}
+
 /// Three devices with 10,000 tags that all change with each reading, ten times a second. One of each has a past.
 pub(crate) fn ten_thousand() -> anyhow::Result<Lab> {
     let mut lab = Lab::empty().homes_return_after("1s");

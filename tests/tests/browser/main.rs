@@ -5,6 +5,7 @@ mod lab;
 mod stage;
 
 use anyhow::ensure;
+use labkeeper_tests::ports::Port;
 use labkeeper_tests::repo::root;
 use labkeeper_tests::{Cluster, Lab, Setup, page, released};
 use stage::Stage;
@@ -15,6 +16,7 @@ use tokio::task::JoinSet;
 
 /// Files of tests that need another site than the lab.
 const MEMBERS: &str = "members";
+const CLOSED: &str = "closed";
 const BUDGETS: &str = "budgets";
 
 /// Each file has a new lab: alarms remember for minutes how often they came, and would chatter and flood by what others did.
@@ -35,7 +37,7 @@ fn specs() -> anyhow::Result<BTreeSet<String>> {
     for entry in std::fs::read_dir(root().join("tests/browser"))? {
         specs.extend(entry?.file_name().to_string_lossy().strip_suffix(".spec.ts").map(str::to_owned));
     }
-    ensure!(specs.remove(MEMBERS) && specs.remove(BUDGETS), "these are not the browser's tests: {specs:?}");
+    ensure!([MEMBERS, CLOSED, BUDGETS].iter().all(|other| specs.remove(*other)), "these are not the browser's tests: {specs:?}");
     Ok(specs)
 }
 
@@ -51,6 +53,24 @@ async fn in_a_new_lab(spec: &str) -> anyhow::Result<()> {
     lab::remember(&cluster, began).await?;
     lab::set(&cluster).await?;
     browse(&mut cluster, spec, &[]).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn people_log_in_at_a_closed_site_and_guests_look_on() -> anyhow::Result<()> {
+    let mut cluster = Setup::new(3, lab::guarded()?).with_clocks().uninitialised().await?;
+    let (view, node) = (Port::reserve()?, &mut cluster.nodes[2]);
+    node.stop().await?;
+    let listen = format!("[listen]\nview = \"{}\"\nview_for = \"token\"\n", view.address());
+    std::fs::write(node.config(), std::fs::read_to_string(node.config())?.replace("[listen]\n", &listen))?;
+    node.start().await?;
+    lab::calm(&cluster).await?;
+    cluster.found_closed().await?;
+    cluster.apply().await?;
+    cluster.settled().await?;
+    let ca = cluster.nodes[0].data_dir().join("keys/ca.crt").display().to_string();
+    let (token, view) = (cluster.admin_token()?, format!("https://{}", view.address()));
+    browse(&mut cluster, CLOSED, &[("LABKEEPER_TOKEN", &token), ("LABKEEPER_VIEW", &view), ("NODE_EXTRA_CA_CERTS", &ca)]).await?;
     cluster.finish()
 }
 

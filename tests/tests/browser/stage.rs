@@ -7,6 +7,7 @@
 //! | `upgrade` NODE | it is stopped, and started with the program under test |
 //! | `add` NODE | a new one is started that belongs to no site: the answer is its URL |
 //! | `advance`, `retard` NODE | its clock steps by 0.15 s |
+//! | `pass` MINUTES | the clocks of all nodes step ahead |
 //! | `log` NODE | nothing: the answer is its log |
 //! | `raise`, `clear` ALARM | what its tag reads is wrong, or right |
 //! | `trip`, `mend` INTERLOCK | the same for what an interlock requires |
@@ -20,7 +21,7 @@ use anyhow::{Context as _, bail};
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::routing::post;
+use axum::routing::{get, post};
 use labkeeper_tests::{Cluster, Node, usage};
 use std::net::Ipv4Addr;
 use tokio::net::TcpListener;
@@ -49,7 +50,10 @@ impl Stage {
         let url = format!("http://{}", listener.local_addr()?);
         // Tests ask for one thing after the other.
         let (sender, orders) = mpsc::channel(1);
-        let router = Router::new().route("/{verb}/{*what}", post(take)).with_state(sender);
+        let router = Router::new()
+            .route("/", get(async || "A page that is none of the site's."))
+            .route("/{verb}/{*what}", post(take))
+            .with_state(sender);
         tokio::spawn(async move { axum::serve(listener, router).await });
         Ok(Self { orders, url })
     }
@@ -107,6 +111,10 @@ async fn carry_out(verb: &str, what: &str, cluster: &mut Cluster) -> anyhow::Res
         }
         "advance" => node(cluster, what)?.clock()?.step(CLOCK_STEP_MS)?,
         "retard" => node(cluster, what)?.clock()?.step(-CLOCK_STEP_MS)?,
+        "pass" => {
+            let ms = what.parse::<i64>()? * 60_000;
+            cluster.nodes.iter_mut().try_for_each(|node| node.clock()?.step(ms))?;
+        }
         "log" => return Ok(node(cluster, what)?.log()),
         "raise" | "trip" => lab::turn(cluster, what, lab::Is::Wrong).await?,
         "clear" | "mend" => lab::turn(cluster, what, lab::Is::Right).await?,

@@ -1,0 +1,366 @@
+// A closed site: who gets in, what he is offered, and what becomes of the page when his proof ends. The browser trusts the site's CA, and
+// nothing beside it.
+
+import { createHash, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { connect } from 'node:tls';
+import { chromium, type Locator } from '@playwright/test';
+import { violations } from './axe';
+import { expect, LabPage, test } from './lab-page';
+import { ask, cluster, leaderAndFollower, nodeUrls, restore, tell, WRITABLE_TAG } from './nodes';
+import config from './playwright.config';
+
+const NODE = nodeUrls()[0] as string;
+const { LABKEEPER_TOKEN: ADMIN = '', LABKEEPER_VIEW: VIEW = '', NODE_EXTRA_CA_CERTS: CA = '' } = process.env;
+const PASSWORD = 'ein Pferd läuft 🐎';
+const TWOFOLD = 'cryo/source-1/voltage';
+const LABELLED = 'cryo/source-1/mode';
+const [IN_CRYO, IN_GAS] = ['cryo/cryostat-1/shield/range', 'gas/gas-1/argon_bottle/low'];
+
+/** A browser that takes chains with the key of this certificate. */
+function trusting({ publicKey }: X509Certificate) {
+  const key = createHash('sha256').update(publicKey.export({ type: 'spki', format: 'der' }));
+  const usual = config.use?.launchOptions;
+  return { ...usual, args: [...(usual?.args ?? []), `--ignore-certificate-errors-spki-list=${key.digest('base64')}`] };
+}
+
+test.use({ isRefused: true, launchOptions: trusting(new X509Certificate(readFileSync(CA))) });
+
+const send = (token: string, path: string, body: object) =>
+  fetch(`${NODE}/api/v1/${path}`, { method: 'POST', headers: { authorization: `Bearer ${token}` }, body: JSON.stringify(body) });
+
+async function asAdmin(path: string, body: object): Promise<{ token: string }> {
+  const answer = await send(ADMIN, path, body);
+  expect(answer.status, await answer.clone().text()).toBe(200);
+  return (await answer.json()) as { token: string };
+}
+
+const add = (name: string, ...grants: string[]) => asAdmin('people', { name, grants, password: PASSWORD });
+const door = ({ page }: LabPage) => page.getByRole('dialog', { name: 'Log in' });
+const button = (within: Pick<Locator, 'getByRole'>, name: string | RegExp) => within.getByRole('button', { name, exact: true });
+const tokenOf = ({ page }: LabPage) => page.evaluate(() => Object.values(sessionStorage).join());
+
+async function fill(form: Locator, fields: Record<string, string>): Promise<void> {
+  for (const [label, text] of Object.entries(fields)) await form.getByLabel(label, { exact: true }).fill(text);
+  await form.page().keyboard.press('Enter');
+}
+
+/** Somebody new logs in. */
+async function enter(lab: LabPage, name: string, grant: string, at = '', node = NODE): Promise<void> {
+  await add(name, grant);
+  await lab.page.goto(`${node}/${at}`);
+  await fill(door(lab), { Name: name, Password: PASSWORD });
+  await lab.isLive();
+}
+
+async function review(lab: LabPage, value: string): Promise<void> {
+  await button(lab.panel, /^Set/).click();
+  await fill(lab.panel, { 'New value': value });
+}
+
+/** In both themes nothing bars anybody, and a phone has room for it. `LABKEEPER_PICTURES` names a folder for pictures of it. */
+async function isPresentable(lab: LabPage, what: string): Promise<void> {
+  const folder = process.env['LABKEEPER_PICTURES'];
+  for (const [colorScheme, width] of [
+    ['dark', 360],
+    ['light', 1280],
+  ] as const) {
+    await lab.page.emulateMedia({ colorScheme });
+    await lab.page.setViewportSize({ width, height: 720 });
+    expect(await violations(lab), what).toEqual([]);
+    expect(await lab.page.evaluate(() => document.documentElement.scrollWidth), what).toBe(width);
+    if (folder) await lab.page.screenshot({ path: `${folder}/closed-${what}-${width}.png` });
+  }
+}
+
+test('a stranger sees the login alone; a session goes to new tabs and through reloads, into no URL or log, and ends in all tabs', async ({
+  lab,
+}) => {
+  const { page } = lab;
+  const urls: string[] = [];
+  page.on('request', (request) => urls.push(request.url()));
+  page.on('websocket', (socket) => urls.push(socket.url()));
+  await add('bob', 'operator');
+  await page.goto(`${NODE}/trends?of=${WRITABLE_TAG}`);
+  await expect(door(lab).getByRole('heading')).toContainText('lab-a');
+  await expect(door(lab).getByLabel('Name')).toBeFocused();
+  await page.keyboard.press('Escape');
+  await fill(door(lab), { Name: 'bob', Password: 'not his password' });
+  await expect(door(lab).getByRole('alert')).toContainText('LAB8005');
+  await isPresentable(lab, 'login');
+  expect(urls.filter((url) => /\/api\/v1\/(?!access\/)/.test(url))).toEqual([]);
+  await fill(door(lab), { Password: PASSWORD });
+  await lab.isLive();
+  expect(await lab.saved('Save CSV')).toContain(WRITABLE_TAG);
+  await page.reload();
+  await lab.isLive();
+  const second = new LabPage(await page.context().newPage());
+  await second.open(NODE);
+
+  const token = await tokenOf(lab);
+  expect(token).toMatch(/^lk_s_/);
+  const logs = await Promise.all((await cluster()).nodes.map(({ name }) => tell('log', name)));
+  expect(JSON.stringify([urls, logs, await page.context().storageState()]).includes(token)).toBe(false);
+
+  await button(page, /^bob/).click();
+  await button(page, 'Log out').click();
+  await expect(page.getByRole('main')).toHaveCount(0);
+  await expect(door(second)).toBeVisible();
+  expect((await send(token, 'access/renew', {})).status).toBe(401);
+});
+
+test('wrong passwords make one wait, and lock nobody out', async ({ lab }) => {
+  await add('carl', 'viewer');
+  await lab.page.goto(NODE);
+  const attempt = async (Password: string) =>
+    (await Promise.all([lab.page.waitForResponse('**/access/login'), fill(door(lab), { Name: 'carl', Password })]))[0].status();
+  await expect.poll(() => attempt('not his password'), { intervals: [0], timeout: 20_000 }).toBe(429);
+  await expect(door(lab).getByRole('alert')).toContainText('LAB8006');
+  await expect.poll(() => attempt(PASSWORD)).toBe(200);
+  await lab.isLive();
+});
+
+test('a viewer sees every page, and controls that are greyed out with the reason; the site refuses him, too', async ({ lab }) => {
+  test.slow();
+  await enter(lab, 'vera', 'viewer', `tags?of=${WRITABLE_TAG}`);
+  await expect(button(lab.panel, /^Set/)).toBeDisabled();
+  await expect(lab.panel.getByTestId('lack')).toHaveText('Needs the role operator for chiller-1. You have: viewer.');
+  expect((await send(await tokenOf(lab), 'commands', { tag: WRITABLE_TAG, value: { number: 19 } })).status).toBe(403);
+  await isPresentable(lab, 'viewer');
+  for (const at of await lab.pages()) {
+    await lab.goTo(at);
+    expect(await violations(lab), at).toEqual([]);
+  }
+  await expect(button(lab.page, 'Add a person')).toHaveCount(0);
+  await lab.goTo('Audit');
+  await expect(lab.page.getByTestId('chain')).toContainText('Only your own');
+  await lab.goTo('Cluster');
+  const drain = button(lab.page, 'Drain').first();
+  await expect(drain).toBeDisabled();
+  await expect(drain).toHaveAttribute('title', /engineer for the whole site/);
+  await asAdmin('people/change', { name: 'vera', grants: ['engineer'] });
+  await expect(drain).toBeEnabled();
+  await expect(button(lab.page, 'Remove').first()).toBeDisabled();
+});
+
+test('an operator of one segment acts there, and elsewhere only makes safe', async ({ lab }) => {
+  for (const alarm of [IN_CRYO, IN_GAS]) await tell('raise', alarm);
+  await enter(lab, 'olga', 'operator@segment/cryo', `tags?of=${WRITABLE_TAG}`);
+  await review(lab, '19.5');
+  await button(lab.panel, /^Confirm/).click();
+  await lab.isVerified();
+  await lab.open(NODE, 'tags?of=magnet/magnet-1/current');
+  await expect(button(lab.panel, /^Set/)).toBeDisabled();
+  await button(lab.panel, /^To the safe value/).click();
+  await button(lab.panel, /^Confirm/).click();
+  await lab.isVerified();
+  await lab.goTo('Alarms');
+  const row = (alarm: string) => lab.page.locator(`[data-alarm="${alarm}"]`);
+  await expect(button(row(IN_GAS), 'Acknowledge')).toBeDisabled();
+  await button(row(IN_CRYO), 'Acknowledge').click();
+  await expect(row(IN_CRYO)).toContainText('by olga');
+});
+
+test('what needs two people is written once another has countersigned it', async ({ lab }) => {
+  await add('second', 'operator');
+  await enter(lab, 'first', 'operator', `tags?of=${TWOFOLD}`);
+  await review(lab, '120');
+  await button(lab.panel, /^Select/).click();
+  const form = lab.panel.getByRole('form', { name: 'Countersign' });
+  await fill(form, { Name: 'first', Password: PASSWORD });
+  await expect(form.getByRole('alert')).toContainText('LAB8022');
+  await expect(button(lab.panel, /^Confirm/)).toBeDisabled();
+  await isPresentable(lab, 'countersign');
+  await fill(form, { Name: 'second', Password: PASSWORD });
+  await expect(lab.panel.getByTestId('second')).toHaveText(/first has selected 120.0 V\.\s+second has countersigned/);
+  await button(lab.panel, /^Confirm/).click();
+  await lab.isVerified();
+  const { tokens } = await ask<{ tokens: { person: string }[] }>('/api/v1/tokens');
+  expect(tokens.map(({ person }) => person).filter((person) => ['first', 'second'].includes(person))).toEqual(['first']);
+});
+
+test('an admin makes people and tokens, takes one away from an open page, and finds all of it proven in the audit', async ({
+  lab,
+  browser,
+}) => {
+  test.slow();
+  const { page } = lab;
+  const row = (table: string, text: string) => page.getByRole('table', { name: table }).getByRole('row').filter({ hasText: text });
+  const form = page.getByRole('main').getByRole('form');
+  const wish = async (within: Pick<Locator, 'getByRole'>, verb: string, fields: Record<string, string>) => {
+    await button(within, verb).click();
+    await fill(form, fields);
+    await expect(form).toHaveCount(0);
+  };
+  await enter(lab, 'ada', 'admin', 'people');
+  await button(page, 'Add a person').click();
+  await fill(form, { Name: 'nina', Grants: 'operater', 'New password': PASSWORD, 'Once more': 'another one' });
+  await expect(form.getByRole('alert')).toContainText('differ');
+  await fill(form, { 'Once more': PASSWORD });
+  await expect(form.getByRole('alert')).toContainText('LAB8015');
+  await isPresentable(lab, 'people');
+  await fill(form, { Grants: 'operator@segment/cryo, acknowledge' });
+  await expect(row('People', 'nina')).toContainText('operator@segment/cryo');
+  await wish(row('People', 'nina'), 'Change grants', { Grants: 'engineer' });
+  await wish(row('People', 'nina'), 'Set password', { 'New password': 'quite another', 'Once more': 'quite another' });
+  await wish(row('People', 'nina'), 'Disable', { Reason: 'has left' });
+  await expect(row('People', 'nina')).toContainText(/engineer\s+disabled/);
+  await wish(row('People', 'nina'), 'Remove', { Reason: '' });
+  await expect(row('People', 'nina')).toHaveCount(0);
+  await wish(page, 'Change your password', { Password: PASSWORD, 'New password': 'quite another', 'Once more': 'quite another' });
+
+  await wish(page, 'Make one of the site’s', { For: 'wall', Grants: 'viewer' });
+  const Token = await page.getByRole('region', { name: 'The new token' }).locator('code').innerText();
+  const wall = new LabPage(await browser.newPage());
+  await wall.page.goto(`${nodeUrls()[1]}/?kiosk=1`);
+  await button(door(wall), 'With a token').click();
+  await fill(door(wall), { Token });
+  await wall.isLive();
+  // A tab keeps nothing through a power cut.
+  await wall.page.evaluate(() => sessionStorage.clear());
+  await wall.page.reload();
+  await wall.isLive();
+  expect((await send(Token, 'cluster/drain', { node: 'lab-a' })).status).toBe(403);
+  await wish(row('Tokens', 'wall'), 'Revoke', { Reason: 'sold' });
+  await expect(door(wall).getByRole('status')).toContainText('revoked');
+  await expect(wall.link).toHaveText('Not logged in');
+  await wall.page.close();
+
+  await lab.goTo('Audit');
+  await expect(page.getByTestId('chain')).toHaveText('✓ Chain checked');
+  await lab.filter('is:refused LAB8004');
+  await expect(lab.rows.first()).toContainText('✓', { timeout: 30_000 });
+  await lab.filter('by:ada');
+  await lab.rows.first().click();
+  await expect(page.getByRole('complementary')).toContainText(/Proven by\s*password\s*From\s*127\./);
+  await isPresentable(lab, 'audit');
+});
+
+test('a guest sees values, curves and alarms, and no control or name', async ({ lab }) => {
+  test.slow();
+  const { page } = lab;
+  const refused: string[] = [];
+  page.on('response', (response) => response.status() >= 400 && refused.push(response.url()));
+  await tell('raise', IN_GAS);
+  await page.goto(VIEW);
+  await fill(door(lab), { Token: (await asAdmin('tokens', { label: 'guests', ofSite: true, grants: ['viewer'] })).token });
+  await expect(page.getByTestId('notice-remote')).toContainText(/Telemetry only\s+As of \d\d:/);
+  expect(await lab.pages()).toEqual(['Overview', 'Tags', 'Trends', 'Alarms', 'Cluster']);
+  const pages = [
+    ['overview', '', /Argon bottle.*18\.00/is],
+    ['tags', WRITABLE_TAG, /°C/],
+    ['trends', LABELLED, /Highest.*standby/s],
+    ['alarms', IN_GAS, /Began/],
+    ['cluster', '', /Who drives what/],
+  ] as const;
+  for (const [at, of, shows] of pages) {
+    await lab.open(VIEW, `${at}?of=${of}`);
+    await expect(page.getByRole('main')).toContainText(shows);
+    await expect(page.getByRole('main')).not.toContainText('olga');
+    await expect(button(page, /^(Set|Acknowledge|Shelve\b|Drain|Remove|Take control)/)).toHaveCount(0);
+    await isPresentable(lab, `guest-${at}`);
+  }
+  expect(refused).toEqual([]);
+  expect([404, 405]).toContain(await page.evaluate(async () => (await fetch('api/v1/commands', { method: 'POST', body: '{}' })).status));
+});
+
+test('a page of another origin is answered neither over HTTP nor over a socket, token or not', async ({ page }) => {
+  await page.goto(`${process.env['LABKEEPER_STAGE']}/`);
+  const outcomes = await page.evaluate(
+    ([node, token]) =>
+      Promise.all([
+        fetch(`${node}/api/v1/tags`, { headers: { authorization: `Bearer ${token}` } }).then(
+          () => 'answered',
+          () => 'refused',
+        ),
+        new Promise((end) =>
+          Object.assign(new WebSocket(`${node}/api/v1/live`), { onopen: () => end('opened'), onerror: () => end('refused') }),
+        ),
+        fetch(`${node}/ca.crt`, { mode: 'no-cors' }).then(() => 'reached'),
+      ]),
+    [NODE, ADMIN],
+  );
+  expect(outcomes).toEqual(['refused', 'refused', 'reached']);
+});
+
+test('a browser that has taken one node on trust is offered the certificate of the site', async () => {
+  const { hostname: host, port } = new URL(NODE);
+  const socket = connect({ host, port: Number(port) });
+  await once(socket, 'secureConnect');
+  const options = trusting(socket.getPeerX509Certificate() as X509Certificate);
+  socket.destroy();
+  const browser = await chromium.launch(options);
+  try {
+    const lab = new LabPage(await browser.newPage());
+    await enter(lab, 'hasty', 'viewer');
+    const link = lab.page.getByTestId('notice-trust').getByRole('link');
+    const offered = new X509Certificate(await (await fetch(`${NODE}/${await link.getAttribute('href')}`)).text());
+    await expect(link).toContainText(offered.fingerprint256);
+    await isPresentable(lab, 'trust');
+  } finally {
+    await browser.close();
+  }
+});
+
+test('a site that is opened lets a waiting page in, and one that is closed asks it for a name', async ({ lab }) => {
+  await lab.page.goto(NODE);
+  await expect(door(lab)).toBeVisible();
+  await asAdmin('access', { closed: false, reason: 'an old script' });
+  await lab.isLive().finally(() => asAdmin('access', { closed: true }));
+  await expect(door(lab)).toBeVisible();
+});
+
+test.describe('while nodes die', () => {
+  test.use({ nodesDie: true });
+  test.afterEach(restore);
+
+  test('a session outlives the leader at which it began, and moves to another node by a ticket that counts once', async ({
+    lab,
+    browser,
+  }) => {
+    test.slow();
+    const { page } = lab;
+    await enter(lab, 'fred', 'operator', `tags?of=${WRITABLE_TAG}`, (await leaderAndFollower()).leader);
+    const origin = new URL(page.url()).origin;
+    await tell('fail', (await cluster()).leader);
+    await expect(page.getByTestId('notice-switched')).toContainText('Now on');
+    await review(lab, '21');
+    await button(lab.panel, /^Confirm/).click();
+    await lab.isVerified();
+    await expect(page.getByTestId('notice-trust')).toHaveCount(0);
+
+    const [login] = await Promise.all([
+      page.waitForRequest('**/access/login'),
+      page.getByTestId('notice-origin').getByRole('link').click(),
+    ]);
+    await lab.isLive();
+    expect(page.url()).not.toMatch(new RegExp(`^${origin}/|#`));
+    await page.reload();
+    await expect(button(page, /^fred/)).toBeVisible();
+    await expect(lab.panel).toContainText('21.00');
+
+    const late = new LabPage(await browser.newPage());
+    await late.page.goto(`${page.url()}#ticket=${login.postDataJSON().ticket}`);
+    await expect(door(late).getByRole('status')).toContainText('the link is used');
+    await late.page.close();
+  });
+});
+
+// The last: the site is an hour ahead after it.
+test('an idle session warns, is kept by a click, and when it ends what was typed stays', async ({ lab }) => {
+  test.slow();
+  const { page } = lab;
+  await enter(lab, 'ida', 'operator', `tags?of=${WRITABLE_TAG}`);
+  await button(lab.panel, /^Set/).click();
+  await lab.panel.getByLabel('New value').fill('22.5');
+  await tell('pass', '29');
+  await button(page.getByTestId('notice-idle'), 'Stay logged in').click();
+  await expect(page.getByTestId('notice-idle')).toHaveCount(0);
+  await tell('pass', '31');
+  await expect(door(lab).getByLabel('Name')).toHaveValue('ida');
+  await isPresentable(lab, 'ended');
+  await fill(door(lab), { Password: PASSWORD });
+  await lab.isLive();
+  await expect(lab.panel.getByLabel('New value')).toHaveValue('22.5');
+});
