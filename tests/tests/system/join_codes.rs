@@ -65,8 +65,8 @@ async fn a_node_that_is_set_up_closed_is_not_the_first_comers() -> anyhow::Resul
     let files = [0, 1].map(|node| cluster.nodes[node].data_dir().join("setup-code"));
     let (own, others) = (std::fs::read_to_string(&files[0])?, std::fs::read_to_string(&files[1])?);
     let desk = cluster.desk(ADMIN)?;
-    says(desk.run(&first, &["cluster", "init"]).await?, ErrorCode::ProofNeeded)?;
-    says(desk.run(&first, &["cluster", "join", "--to", &second]).await?, ErrorCode::ProofNeeded)?;
+    says(desk.run(&first, &["cluster", "init"]).await?, ErrorCode::SetupCodeNeeded)?;
+    says(desk.run(&first, &["cluster", "join", "--to", &second]).await?, ErrorCode::SetupCodeNeeded)?;
     says(desk.run(&first, &["cluster", "init", "--closed"]).await?, ErrorCode::SetupCodeNeeded)?;
     says(desk.run(&first, &["cluster", "init", "--closed", "--setup-code", &others]).await?, ErrorCode::JoinCodeOfOther)?;
     let request = v1::InitClosedRequest { admin: ADMIN.into(), setup_code: others.clone() };

@@ -18,6 +18,7 @@ mod deeds;
 mod demo;
 mod desk;
 mod device_habits;
+mod door;
 mod drain;
 mod failover;
 mod field_network;

@@ -169,6 +169,9 @@ impl Door {
         match &asked.need {
             Need::Nothing => {}
             _ if !caller.is_bound => {}
+            _ if !caller.is_proven() && self.cluster.identity().is_none() && self.is_closed() => {
+                return Err(ApiError::new(ErrorCode::SetupCodeNeeded, "this node has no site yet, and waits for its owner"));
+            }
             _ if !caller.is_proven() => {
                 let how = "log in (`labkeeper login`, from version 0.2 on), or send a token over TLS";
                 let why = if self.is_closed() { "this site is closed" } else { "this needs a proven name on an open site too" };

@@ -48,12 +48,11 @@ async fn open_everything(cluster: &Cluster, token: Option<&str>) -> anyhow::Resu
     Ok(open)
 }
 
-async fn all_end(open: Vec<Reading>, why: ErrorCode) -> anyhow::Result<()> {
+async fn all_end(open: Vec<Reading>, why: ErrorCode) -> anyhow::Result<Duration> {
     let began = Instant::now();
     let ends = tokio::time::timeout(ENDS_WITHIN, try_join_all(open)).await.context("a stream goes on")??;
-    println!("{} streams and sockets ended within {:?}", ends.len(), began.elapsed());
     ensure!(ends.iter().all(|end| *end == Some(why)), "{ends:?}");
-    Ok(())
+    Ok(began.elapsed())
 }
 
 #[tokio::test]
@@ -62,7 +61,7 @@ async fn streams_and_sockets_end_at_every_node_with_their_token_and_when_the_sit
     let (admin, token) = (&cluster.nodes[1].client, cluster.token("logger", &["viewer"]).await?);
     let open = open_everything(&cluster, Some(&token.secret)).await?;
     taken(post(admin, "tokens/revoke", json!({ "tokenId": token.id })).await?)?;
-    all_end(open, ErrorCode::TokenEnded).await?;
+    println!("the last ended {:?} after the revocation", all_end(open, ErrorCode::TokenEnded).await?);
 
     taken(post(admin, "access", json!({ "closed": false, "reason": "an old logger" })).await?)?;
     for client in cluster.clients() {
