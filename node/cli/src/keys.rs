@@ -6,7 +6,6 @@ use crate::connection::{innermost, is_socket, not_at_the_node};
 use crate::credentials;
 use crate::error::CliError;
 use crate::failure::Failure;
-use crate::identity::whoami;
 use crate::output::{Form, Output, note};
 use crate::status::keys::{KeysJson, lines, stage};
 use labkeeper_keys::{Ca, JoinCode, KeyError, Route, Tls, is_untrusted};
@@ -70,8 +69,8 @@ pub(super) async fn init(admin: Option<&str>, setup_code: Option<&str>, args: &C
 
 /// Who is at the keyboard, also under `sudo`; "admin" if that is no name for a site.
 fn own_name() -> String {
-    let user = std::env::var("SUDO_USER").unwrap_or_else(|_| whoami());
-    user.split('@').next().filter(|user| Name::new(user).is_ok()).unwrap_or("admin").to_owned()
+    let user = ["SUDO_USER", "USER", "LOGNAME"].iter().find_map(|name| std::env::var(name).ok());
+    user.filter(|user| Name::new(user).is_ok()).unwrap_or_else(|| "admin".to_owned())
 }
 
 /// Prints the line for the next machine.

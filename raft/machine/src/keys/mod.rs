@@ -13,7 +13,7 @@ mod invites;
 
 pub use invites::{INVITE_MAX, INVITES_MAX, Invite, Ticket};
 
-use crate::audit::Note;
+use crate::audit::{Note, SELF};
 use crate::nodes::unknown;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len};
@@ -242,7 +242,7 @@ impl Machine {
     fn stop_awaiting(&mut self, node: NodeId) {
         if self.keys.awaited.remove(&node) && self.keys.awaited.is_empty() {
             self.keys.secured = self.keys.stage >= Stage::Secure;
-            self.enter_next_stage("site");
+            self.enter_next_stage(SELF);
         }
     }
 
