@@ -95,6 +95,7 @@ impl Machine {
         self.note_node(&node, actor, format!("removed node {id}"));
         self.nodes.remove(&id);
         self.draining.remove(&id);
+        self.forget_key_of(id);
         for words in self.words.values_mut() {
             words.remove(&id);
         }

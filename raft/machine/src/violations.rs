@@ -29,6 +29,7 @@ impl Machine {
         found.audit();
         found.alarms();
         found.notices();
+        found.keys();
         found.deeds();
         found.faults
     }
@@ -175,6 +176,13 @@ impl Found<'_> {
 }
 
 impl Found<'_> {
+    fn keys(&mut self) {
+        let keys = self.machine.keys();
+        let of_members = keys.awaited.iter().chain(keys.node_keys.keys()).all(|id| self.machine.nodes.contains_key(id));
+        let bounded = of_members && keys.invites.len() <= crate::keys::INVITES_MAX && keys.authorities.len() <= 2;
+        self.expect(bounded, Invariant::MemoryBounded, || format!("{keys:?}"));
+    }
+
     fn notices(&mut self) {
         let (waiting, given_up) = (self.machine.notices().count(), self.machine.notices_given_up().count());
         let bounded = waiting <= OUTBOX_MAX && given_up <= GIVEN_UP_MAX;
