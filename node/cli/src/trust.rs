@@ -64,6 +64,11 @@ impl Trust {
         self.sites.iter().find(|site| Ca::from_pem(&site.ca).is_ok_and(|ca| is_same(&ca, shown)))
     }
 
+    /// The site that was at this address.
+    pub(super) fn site_met_at(&self, endpoint: &str) -> Option<&Site> {
+        self.sites.iter().find(|site| site.endpoints.iter().any(|met| met == endpoint))
+    }
+
     /// Whether this authority is trusted.
     pub(super) fn knows(&self, shown: &Ca) -> bool {
         self.ca.as_ref().map_or_else(|| self.site_of(shown).is_some(), |ca| is_same(ca, shown))
@@ -71,7 +76,7 @@ impl Trust {
 
     /// Whether a certain authority is expected at an address.
     pub(super) fn expects_one_at(&self, endpoint: &str) -> bool {
-        self.ca.is_some() || self.sites.iter().any(|site| site.endpoints.iter().any(|met| met == endpoint))
+        self.ca.is_some() || self.site_met_at(endpoint).is_some()
     }
 
     /// The terms for a node that has shown this authority, or speaks no TLS.

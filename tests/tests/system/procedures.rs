@@ -6,6 +6,7 @@ use labkeeper_tests::closed::PASSWORD;
 use labkeeper_tests::load::{self, Load};
 use labkeeper_tests::outage::drive;
 use labkeeper_tests::{Client, Cluster, Lab, Oracle, Setup, released, wait};
+use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -69,8 +70,9 @@ fn program(cluster: &Cluster, file: &str) -> anyhow::Result<Program> {
     Ok(Program::under_test()?.with("LABKEEPER_TOKEN_FILE", &token.to_string_lossy()).with("LABKEEPER_CA_FILE", &ca.to_string_lossy()))
 }
 
+/// At the node where the page's commands are typed: the others have a second to follow.
 async fn sets(cluster: &Cluster, who: &Program, tag: &str) -> anyhow::Result<Ran> {
-    who.run(&cluster.endpoints(), &["set", tag, "18", "--timeout", "15s"]).await
+    who.run(&cluster.nodes[0].grpc.address().to_string(), &["set", tag, "18", "--timeout", "15s"]).await
 }
 
 #[tokio::test]
@@ -131,7 +133,9 @@ async fn under_load(cluster: &Cluster, clients: &[Client], oracle: &mut Oracle, 
 
 /// An open site and a client without a token. Both are the released program's if it is at hand, the site upgraded since.
 async fn as_before() -> anyhow::Result<(Cluster, Program)> {
-    let Some(path) = released::program() else { return Ok((Cluster::start(3).await?, Program::under_test()?)) };
+    let Some(path) = std::env::var_os("LABKEEPER_RELEASED").map(PathBuf::from) else {
+        return Ok((Cluster::start(3).await?, Program::under_test()?));
+    };
     let mut cluster = Setup::new(3, Lab::standard()?).run_by(&path).start().await?;
     for node in &mut cluster.nodes {
         node.stop().await?;
@@ -166,12 +170,13 @@ async fn each_step_from_clear_to_closed_and_back_loses_no_command() -> anyhow::R
 
 #[tokio::test]
 async fn the_site_that_the_released_version_left_is_closed_with_its_audit_whole() -> anyhow::Result<()> {
-    let (_alone, cluster) = released::reopen().await?;
-    let (tag, nobody) = ("cryo/chiller-2/temperature_setpoint", Program::under_test()?);
+    let (_alone, mut cluster) = released::reopen().await?;
+    let (tag, nobody) = ("cryo/chiller-2/temperature_setpoint", released::command_line(&mut cluster)?);
     wait::until("this build at work", wait::SOON, || async { sets(&cluster, &nobody, tag).await?.with_code(0) }).await?;
     Reader::with(PASSWORD).follows(&cluster, "Close an open site").await?;
     sets(&cluster, &nobody, tag).await?.refused("proof_needed")?;
-    sets(&cluster, &program(&cluster, "scan.token")?, tag).await?.with_code(0)?;
+    let (clock, then) = cluster.nodes[0].clock()?.variable();
+    sets(&cluster, &program(&cluster, "scan.token")?.with(&clock, &then), tag).await?.with_code(0)?;
     cluster.logged_in("ann").await?.run(&cluster.endpoints(), &["audit", "verify"]).await?.with_code(0)?;
     cluster.finish()
 }

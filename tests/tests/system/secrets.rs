@@ -1,17 +1,19 @@
 //! Secrets reach the servers that they are for, from whichever node leads, and stand nowhere else: searched for byte by byte.
 
 use anyhow::ensure;
+use labkeeper_proto::v1::KeyringRecord;
 use labkeeper_tests::closed::PASSWORD;
 use labkeeper_tests::mail_server::{Certificate, Door, Mechanism};
 use labkeeper_tests::mosquitto::{self, Mosquitto};
 use labkeeper_tests::nats::{self, Nats};
 use labkeeper_tests::postgres::{self, Postgres};
 use labkeeper_tests::{Cluster, Lab, Pager, Setup, wait};
+use prost::Message as _;
 use std::path::Path;
 
 const MAIL_PASSWORD: &str = "horse battery staple";
 /// What tells of the declaration, of people, or of what was done.
-const ASKED: [&str; 6] = ["site show", "audit export", "notify ls --json", "alarms ls --all --json", "token ls --json", "whoami --json"];
+const ASKED: [&str; 6] = ["site show", "audit ls --json", "notify ls --json", "alarms ls --all --json", "token ls --json", "whoami --json"];
 
 async fn seal(cluster: &Cluster, name: &str, value: &str) -> anyhow::Result<()> {
     cluster.desk("ann")?.fed(&cluster.endpoints(), &["secret", "set", name], value).await?.with_code(0).map(drop)
@@ -23,12 +25,17 @@ async fn declare(cluster: &Cluster, more: &str) -> anyhow::Result<()> {
     cluster.apply().await
 }
 
-/// Every file below a path, by name. What is no text is replaced, which leaves all text as it is.
+/// A character for each byte, so that keys and texts are searched for alike.
+fn letters(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
+}
+
+/// Every file below a path, by name.
 fn files(path: &Path, found: &mut Vec<(String, String)>) -> anyhow::Result<()> {
     if path.is_dir() {
         std::fs::read_dir(path)?.try_for_each(|entry| files(&entry?.path(), found))?;
     } else if path.is_file() {
-        found.push((path.display().to_string(), String::from_utf8_lossy(&std::fs::read(path)?).into_owned()));
+        found.push((path.display().to_string(), letters(&std::fs::read(path)?)));
     }
     Ok(())
 }
@@ -61,7 +68,9 @@ async fn no_secret_is_in_a_log_a_file_or_an_answer() -> anyhow::Result<()> {
     let code = cluster.admin(&["cluster", "invite", "--json"]).await?.text("code")?;
     let client = cluster.nodes[0].client.clone();
     let mut places = vec![("a token in a URL".to_owned(), client.nobody().get(&format!("/api/v1/tags?token={token}")).await?.1)];
-    for line in ASKED.iter().chain(&["user ls --json", "secret ls", "access status", "cluster status --json", "tree --json"]) {
+    for line in
+        ASKED.iter().chain(&["audit export", "user ls --json", "secret ls", "access status", "cluster status --json", "tree --json"])
+    {
         places.push(((*line).to_owned(), cluster.admin(&line.split(' ').collect::<Vec<_>>()).await?.with_code(0)?.out));
     }
     for path in ["/api/v1/site", "/api/v1/people", "/api/v1/tokens", "/api/v1/audit", "/metrics", "/lite"] {
@@ -69,6 +78,10 @@ async fn no_secret_is_in_a_log_a_file_or_an_answer() -> anyhow::Result<()> {
         ensure!(status == 200 && !body.contains("$argon2"), "{path}: {status} {body}");
         places.push((path.to_owned(), body));
     }
+    // A backup is a snapshot of the state, as nodes write one after 20,000 entries.
+    let backup = cluster.dir().join("site.lkb");
+    cluster.admin(&["backup", &backup.to_string_lossy()]).await?.with_code(0)?;
+    files(&backup, &mut places)?;
     for node in &mut cluster.nodes {
         node.stop().await?;
         places.push((format!("the log of {}", node.name), node.log()));
@@ -77,11 +90,19 @@ async fn no_secret_is_in_a_log_a_file_or_an_answer() -> anyhow::Result<()> {
 
     let having = |text: &str| places.iter().filter(|(_, all)| all.contains(text)).map(|(name, _)| name.as_str()).collect::<Vec<_>>();
     assert_eq!(having("webhook = { secret = \"pager\" }"), ["site show"]);
-    ensure!(having("$argon2id$").len() >= 3, "the search does not see what each node has stored");
+    for place in ["lab-a/", "lab-b/", "lab-c/", "site.lkb"] {
+        ensure!(having("$argon2id$").iter().any(|name| name.contains(place)), "the search does not see into {place}");
+    }
     let tokens = [token, code, cluster.token_of("bob")?, cluster.admin_token()?];
     let tails = tokens.iter().map(|token| &token[8..24]);
     for secret in ["k3y-of-the-pager", MAIL_PASSWORD, PASSWORD, "a mistyped password"].into_iter().chain(tails) {
         assert_eq!(having(secret), [""; 0], "{secret}");
+    }
+    let rings: Vec<_> = cluster.nodes.iter().map(|node| node.data_dir().join("keys/ring").display().to_string()).collect();
+    // Behind its checksum.
+    let keys = KeyringRecord::decode(&std::fs::read(&rings[0])?[4..])?.site.unwrap_or_default();
+    for key in [&keys.authorities[0].key, &keys.authorities[0].seal] {
+        assert_eq!(having(&letters(key)), rings);
     }
     cluster.finish()
 }

@@ -59,7 +59,7 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
         client.trust.token = Some(token.clone());
         (token, who_am_i(&client).await?)
     } else {
-        let last = before.site_of(&ca).and_then(|site| super::name(&site.user).ok());
+        let last = before.site_of(&ca).or(before.site_met_at(endpoint)).and_then(|site| super::name(&site.user).ok());
         begin_session(&client, args.name.or(last).unwrap_or_else(identity::user)).await?
     };
     let (id, user) = (you.site_id.clone(), you.name.clone());
@@ -119,7 +119,7 @@ pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
     let (mut client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
     client.trust.token = None;
     let (trust, endpoints) = (&client.trust, &args.client.endpoint);
-    let met_there = trust.sites.iter().find(|site| site.endpoints.iter().any(|met| endpoints.contains(met)));
+    let met_there = endpoints.iter().find_map(|endpoint| trust.site_met_at(endpoint));
     let site = match meet(endpoints).await {
         Ok((_, ca)) => trust.site_of(&ca).or(met_there),
         Err(error) => Some(met_there.ok_or(error)?),

@@ -1,6 +1,6 @@
 //! `labkeeper secret`: URLs and passwords that the site's file only names. Nothing gives one back.
 
-use super::{ask, confide, done, name};
+use super::{ask, ask_once, confide, done, name};
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::identity::new_id;
@@ -53,7 +53,7 @@ pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
             confide(&mut client).await?;
             let request =
                 v1::SetSecretRequest { value: prompt::only_line(&format!("secret {name}"))?, name: name.clone(), reason, id: new_id() };
-            ask(&client, async |mut node| node.set_secret(request.clone()).await).await?;
+            ask_once(&client, async |mut node| node.set_secret(request.clone()).await).await?;
             done(output, &json!({ "name": name, "set": true }), format!("sealed; site.toml names it as {{ secret = \"{name}\" }}"))
         }
         SecretCommand::Rm(Named { name, reason }) => {

@@ -109,7 +109,7 @@ async fn add(client: &mut Client, output: Output, Granted { person, grants }: Gr
     confide(client).await?;
     let password = if no_password { String::new() } else { prompt::new_password(&person.name)? };
     let request = v1::AddPersonRequest { name: person.name, password, grants, reason: person.reason, id: new_id() };
-    ask(client, async |mut node| node.add_person(request.clone()).await).await?;
+    ask_once(client, async |mut node| node.add_person(request.clone()).await).await?;
     let v1::AddPersonRequest { name, grants, .. } = request;
     done(output, &json!({ "name": name, "grants": grants }), format!("{name} is added: {}", grants.join(" ")))
 }
