@@ -102,12 +102,14 @@ python: build ## the Python package: ruff, mypy, pytest against real nodes, the 
 	@$(STEP) "Python: format" $(IN_PYTHON) -m ruff format --check
 	@$(STEP) "Python: ruff" $(IN_PYTHON) -m ruff check
 	@$(STEP) "Python: mypy" $(IN_PYTHON) -m mypy
+	@$(STEP) "Python: scripts of packages" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy
+	@$(STEP) "Python: their types" $(IN_PYTHON) -m mypy ../scripts/package/sbom.py
 	@$(STEP) "Python: tests, with PySide6" env QT_API=pyside6 $(IN_PYTHON) -m pytest
 	@$(STEP) "Python: widgets with PyQt6" env QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py
 
 python-airflow: build ## the example for Airflow, which gets an environment of its own
 	@$(STEP) "Python: the package" scripts/setup-package.sh
-	@$(STEP) "Airflow" scripts/setup-python.sh python/.venv-airflow python/tests/requirements-airflow.txt
+	@$(STEP) "Airflow" scripts/setup-python.sh target/airflow python/tests/requirements-airflow.txt
 	@$(STEP) "the DAG" $(IN_PYTHON) -m pytest tests/airflow_example.py
 
 python-faults python-bench: export LABKEEPER_BIN := $(CURDIR)/target/release/labkeeper
@@ -188,4 +190,5 @@ bench: ## setpoints per second and failover beside etcd, a closed site beside an
 	@$(STEP) "growth" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench growth --write docs/benchmarks.md
 	@$(STEP) "supervision" target/release/labkeeper-bench supervision --write docs/benchmarks.md
 	@$(STEP) "day" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench day --write docs/benchmarks.md
+	@$(MAKE) python-bench WRITE=docs/benchmarks.md
 	@$(STEP) "fan-out" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench fanout --write docs/benchmarks.md

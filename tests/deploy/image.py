@@ -1,4 +1,4 @@
-"""Runs deploy/compose from the image without an engine: umoci unpacks it, and each service is a chroot. Needs root, and namespaces of its own.
+"""Runs deploy/compose from the image without an engine: umoci unpacks it, and each service is a chroot. Needs root.
 
 Usage: unshare --net --pid --fork --mount-proc python3 image.py IMAGE.oci.tar
 """
