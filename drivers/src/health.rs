@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// After this many failures in a row a device counts as offline. With the default time-out of 1 s and back-offs of
 /// at most 0.2 s and 0.4 s between, that is at most 3.6 s: one lost packet is not an outage, and a person sees a real one soon.
-const OFFLINE_AFTER: u32 = 3;
+pub(crate) const OFFLINE_AFTER: u32 = 3;
 /// First delay before trying again: a device that restarts its network stack is back within a fraction of a second.
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// Longest delay. Six doublings from 0.2 s lead here, 12.6 s after the first failure; from then on a device that comes back is

@@ -227,10 +227,15 @@ impl Turns {
 
     /// Ends a poll. Of a round that asks for nothing, its turn on an open connection counts as one, though nothing came over it.
     pub(crate) fn greeted(&mut self, round: usize, now: Instant) {
+        self.end(round, now);
+        let unit = &mut self.units[self.rounds[round].unit];
+        unit.health.completed(self.rounds[unit.rounds.clone()].iter().any(|round| matches!(round.completed, Some((_, true)))));
+    }
+
+    /// Ends a poll that says nothing of its unit's health: it asks for nothing, and other rounds of the unit do.
+    pub(crate) fn end(&mut self, round: usize, now: Instant) {
         let round = &mut self.rounds[round];
         (round.began, round.cursor, round.completed) = (None, 0, Some((now, round.refused)));
-        let unit = &mut self.units[round.unit];
-        unit.health.completed(self.rounds[unit.rounds.clone()].iter().any(|round| matches!(round.completed, Some((_, true)))));
     }
 
     /// Whether each round of a unit has had a complete poll.

@@ -35,6 +35,8 @@ pub(super) struct Shared {
     pub(super) stats: Mutex<BusStats>,
     pub(super) progressed: Progressed,
     pub(super) journal: Arc<Journal>,
+    /// How many runs in a row a driver's fault has ended before they had read everything.
+    pub(super) faults: Mutex<u32>,
     /// The number of the next write. It begins at the time in microseconds: one epoch may open the same bus more than once.
     orders: AtomicU64,
 }
@@ -91,6 +93,7 @@ impl BusHandle {
             stats: Mutex::new(BusStats { devices, ..BusStats::default() }),
             progressed: Progressed::new(spec.devices.keys().cloned()),
             journal: Arc::default(),
+            faults: Mutex::new(0),
             orders: AtomicU64::new(clock.now().0.unsigned_abs() / 1_000),
             spec,
             options,

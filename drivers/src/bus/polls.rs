@@ -37,7 +37,11 @@ impl<D: Driver> Task<D> {
             self.shared.board.lock().state(unit, &of.told, now());
         }
         let Some(request) = of.request(turn) else {
-            self.turns.greeted(round, now());
+            if self.rounds.iter().any(|other| other.device == unit && other.request(0).is_some()) {
+                self.turns.end(round, now());
+            } else {
+                self.turns.greeted(round, now());
+            }
             self.note(unit, |_| {});
             return self.was_read(unit);
         };
@@ -106,6 +110,7 @@ impl<D: Driver> Task<D> {
             return;
         }
         self.units[unit].is_read = true;
+        self.note(unit, |_| {});
         self.shared.progressed.pass(&self.units[unit].name, |m| &mut m.first_reading_at, self.shared.clock.now());
         // Its watchdog has been running since the last owner's heartbeat.
         self.pulses.iter_mut().filter(|pulse| pulse.device == unit).for_each(|pulse| pulse.due = now());

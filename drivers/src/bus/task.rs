@@ -12,6 +12,7 @@ use super::round::Round;
 use super::stats::DeviceStats;
 use super::timer::{FAST, Timer, now};
 use crate::driver::{Driver, DriverError};
+use crate::health::{HealthState, OFFLINE_AFTER};
 use crate::turn::{Turn, Turns};
 use labkeeper_model::Name;
 use labkeeper_model::site::DeviceSpec;
@@ -101,6 +102,8 @@ impl<D: Driver> Task<D> {
             // News and polls that ask for nothing need no waiting, and must not keep the thread.
             tokio::task::consume_budget().await;
             if let Some(fault) = self.driver.take_fault() {
+                let mut faults = self.shared.faults.lock();
+                *faults = if self.units.iter().all(|unit| unit.is_read) { 0 } else { faults.saturating_add(1) };
                 return Some(fault);
             }
         }
@@ -234,7 +237,9 @@ impl<D: Driver> Task<D> {
         let mut stats = self.shared.stats.lock();
         let Some(device) = stats.devices.get_mut(name) else { return };
         change(device);
-        let health = self.turns.health(unit);
+        // Each run begins in good health, and a driver that takes long to fail is never quarantined.
+        let is_hopeless = !self.units[unit].is_read && *self.shared.faults.lock() >= OFFLINE_AFTER;
+        let health = if is_hopeless { HealthState::Offline } else { self.turns.health(unit) };
         if device.health != health {
             let (was, why) = (device.health.as_str(), device.last_error.as_deref().unwrap_or("none"));
             tracing::info!(device = %name, was, health = health.as_str(), last_error = why, "health changed");

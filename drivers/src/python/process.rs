@@ -18,7 +18,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, Interest};
 use tokio::process::{ChildStderr, Command};
 use tokio::time::{Instant, timeout};
 
-/// Lines of its output that are told with a process's end: what the interpreter prints of three threads at a segmentation fault.
+/// Lines of its output that are told with a process's end: what the interpreter prints of a deep stack at a segmentation fault.
 const TAIL_LINES: usize = 30;
 /// A longer line is logged in pieces, so the tail has 15 kB at most.
 const LINE_BYTES_MAX: u64 = 500;

@@ -27,7 +27,8 @@ pub fn states(segment: &Segment, below: &str, tree: &[ChildStatus]) -> Vec<Devic
         let path = format!("{below}/{}/{address}", segment.name);
         let Some(bus) = tree.iter().find(|child| child.path == path) else { continue };
         let reason = match &bus.state {
-            State::Quarantined { reason } => Some(reason.to_string()),
+            // A traceback stays in the tree: this goes into an alarm, and into lines of tables.
+            State::Quarantined { reason } => Some(reason.lines().next().unwrap_or_default().to_owned()),
             _ => None,
         };
         let epoch = segment.epoch;
