@@ -280,7 +280,7 @@ impl Parts {
             recorder: self.history.recorder().clone(),
             peers: self.peers.clone(),
             taken: self.status.taken.clone(),
-            python: crate::python::access(&self.config),
+            python: crate::python::access(&self.config, self.cluster.clone()),
             reports: self.reports.sender.clone(),
             board: self.status.board.clone(),
             mqtt: self.mqtt(),

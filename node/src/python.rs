@@ -6,6 +6,7 @@ use labkeeper_config::NodeConfig;
 use labkeeper_drivers::python::{Access, Entry, Installed};
 use labkeeper_field::ownership::context::OwnerContext;
 use labkeeper_machine::{CODES_MAX, Command, Level, NodeInfo};
+use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +16,14 @@ use tokio::time::{Instant, sleep};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// What drivers get of this node; the lease is put in for each ownership.
-pub(crate) fn access(config: &NodeConfig) -> Access {
+pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> Access {
     let (endpoint, token_file) = (config.advertise_grpc.clone(), config.drivers.token_file.clone());
     Access {
         installed: Installed::at(config.drivers.dir.clone()),
         launcher: config.drivers.launcher.clone(),
         entry: Arc::new(move || {
-            let (mut entry, token_file) = (Entry { endpoint: endpoint.clone(), ..Entry::default() }, token_file.clone());
+            let authority = cluster.keyring().ca().map(|ca| ca.pem()).unwrap_or_default();
+            let (mut entry, token_file) = (Entry { endpoint: endpoint.clone(), authority, token: String::new() }, token_file.clone());
             Box::pin(async move {
                 if let Some(file) = token_file {
                     entry.token = secret::aside(&file, secret::password).await.map_err(|why| format!("drivers.token_file: {why}"))?;

@@ -206,6 +206,26 @@ def test_a_program_goes_on_at_another_node_with_its_state(start, instrument):
     assert (ended(lab), deeds(instrument), good(lab, "hall/steps/goal")) == ("done", ["first", "LEVEL", "second"], 20)
 
 
+def test_on_a_closed_site_a_program_acts_under_its_token_also_after_new_keys(instrument, env, tmp_path, monkeypatch):
+    text = declared(valve=over_tcp(instrument), steps=("Steps", "none"), sums=("Sums", "none", {"timeout": "1s"}))
+    (token := tmp_path / "token").touch(0o600)
+    token.write_text("lk_wrong")
+    with Site(tmp_path, text, nodes=1, env=env, closed=True, node_toml='[drivers]\ntoken_file = "../token"') as site:
+        monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
+        with labkeeper.connect(site.endpoints) as lab:
+            seen(lab, "hall/steps/state", lambda reading: "token_file" in reading.why)
+            token.write_text(site.cli("token", "create", "programs", "operator@segment/hall", "--site"))
+            good(lab, "hall/steps/state")
+            good(lab, "hall/valve/pid")
+            lab.set("hall/steps/running", True)
+            assert ended(lab) == "done"
+            assert "programs" in lab.read("hall/valve/level").setpoint.actor
+        site.cli("cluster", "rekey")
+        with labkeeper.connect(site.endpoints) as lab:
+            lab.set("hall/valve/level", 4, wait="verified")
+            good(lab, "hall/sums/doubled", lambda doubled: doubled == 8)
+
+
 @pytest.mark.parametrize(("hours", "ending"), [(23, "done"), (25, "failed"), (None, "failed")])
 def test_a_run_whose_steps_may_be_forgotten_is_not_resumed(hours, ending):
     def command(id):

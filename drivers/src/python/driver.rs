@@ -46,6 +46,8 @@ pub struct PythonDriver {
     options: BusOptions,
     port: Option<Port>,
     class: pb::from_driver::Description,
+    /// What is still to be said of tags that are declared as pushed, and that the class never pushes.
+    unserved: Vec<News>,
     stream: Option<TcpStream>,
     is_open: bool,
     errors: usize,
@@ -66,8 +68,8 @@ impl PythonDriver {
         let named = spec.devices.first_key_value().map(|(name, device)| (format!("{}/{name}", device.segment), device.clone()));
         let (path, mut device) = named.unwrap_or_default();
         let (python, tags) = (device.python.take().unwrap_or_default(), std::mem::take(&mut device.tags).into_iter().collect());
-        let (class, port, stream, fault) = Default::default();
-        Self { path, device, python, tags, link, options, port, class, stream, is_open: false, errors: 0, dropped_told: 0, fault }
+        let (class, unserved, port, stream, fault) = Default::default();
+        Self { path, device, python, tags, link, options, port, class, unserved, stream, is_open: false, errors: 0, dropped_told: 0, fault }
     }
 
     /// Whether the process could change something without the node, and so must end with the lease.
@@ -116,6 +118,11 @@ impl PythonDriver {
         }
         let Said::Description(class) = self.ask("its start", Asked::Describe(true), OPEN_MAX).await? else { return Err(foreign()) };
         self.class = class;
+        let unserved = self.tags.iter().enumerate().filter(|(_, (_, spec))| spec.source == PUSHED).filter_map(|(tag, (name, _))| {
+            let why = self.lacks(name, "pushed tag", &self.class.pushed)?;
+            Some(News::Reading { device: 0, tag, reading: Reading::Bad(BadReason::Configuration, why) })
+        });
+        self.unserved = unserved.collect();
         Ok(())
     }
 
@@ -202,7 +209,8 @@ impl Driver for PythonDriver {
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
         let time = OPEN_MAX + self.device.timeout;
-        if self.port.is_some() {
+        // A program that could not be opened may need another token, which a new process gets.
+        if self.port.is_some() && self.python.link != PythonLink::None {
             self.ask("close()", Asked::Close(true), time).await?;
         } else {
             self.start().await.inspect_err(|_| self.port = None)?;
@@ -288,7 +296,7 @@ impl Driver for PythonDriver {
                     reading: wire::reading(sample.value.unwrap_or_default(), self.tags[tag].1.value_type),
                 })
             });
-            let news: Vec<News> = news.collect();
+            let news: Vec<News> = news.chain(self.unserved.drain(..)).collect();
             if !news.is_empty() {
                 return Ok(news);
             }

@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 from ._sync import Lab
 from ._time import Duration, seconds
 from .driver._class import Driver, Kept, Value, members, tag
+from .driver._port import Misdeclared
 from .errors import InDoubt, LabError, Rejected, StillGoing, Superseded, Unreachable
 from .types import Outcome
 
@@ -47,11 +48,15 @@ def _short(text: str) -> str:
 
 
 def _insist(call: Callable[[], T], between: Callable[[float], None] = time.sleep) -> T:
-    """Repeats what counts once until the site answers. If it stays away, the lease ends the process."""
+    """Repeats what counts once until it has an outcome."""
     while True:
-        with contextlib.suppress(Unreachable, InDoubt, StillGoing):
+        try:
             return call()
-        between(LOOK_EVERY_S)
+        except (InDoubt, StillGoing):
+            between(LOOK_EVERY_S)
+        except Unreachable as error:
+            # Ends the process and not the run, as in a getter.
+            raise RuntimeError(f"the program does not reach its own node: {error}") from None
 
 
 class Computed(Driver):
@@ -59,14 +64,23 @@ class Computed(Driver):
 
     lab: Lab
     """The site, for getters: it gives up within the device's time-out."""
-    expected = (LabError,)
+    # Its own node is there as long as it runs. If that cannot be reached, the site may have new keys: the next process gets them.
+    expected = tuple(kind for kind in LabError.__subclasses__() if kind is not Unreachable)
     _hello: Any
 
     def open(self) -> None:
         """Connects, and takes over the kept tags from their setpoints. A subclass's `open` calls this."""
         self.lab = self._connect(timeout=self._hello.timeout_ms / 1000)
+        try:
+            own = self.lab.read_all(self._own("*"))
+        except Rejected as error:
+            raise Misdeclared(f"{error.code} {error.message}; a program acts under [drivers] token_file of node.toml") from None
         for name, member in members(type(self)).items():
-            if isinstance(member, Kept) and (setpoint := self.lab.read(self._own(name)).setpoint) and setpoint.value is not None:
+            if not isinstance(member, Kept):
+                continue
+            if self._own(name) not in own:
+                raise Misdeclared(f"its kept tag {name} is not declared; have `labkeeper driver tags` declare it")
+            if (setpoint := own[self._own(name)].setpoint) and setpoint.value is not None:
                 vars(self)[name] = member.plain(setpoint.value)
 
     def _own(self, name: str) -> str:
