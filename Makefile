@@ -43,6 +43,7 @@ package: ui ## .deb, tarball and container image, into target/package
 
 package-test: ## tries what `make package` wrote: the .deb on a clean Debian 12, the image with deploy/compose; and the alerts (needs root)
 	@$(STEP) "programs" scripts/setup-server.sh lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
+	@$(STEP) "lintian" lintian --allow-root --fail-on error,warning target/package/*.deb
 	@$(STEP) ".deb" tests/deploy/deb.sh target/package/*.deb
 	@$(STEP) "image" unshare --net --pid --fork --mount-proc /usr/bin/python3 tests/deploy/image.py target/package/*.oci.tar
 	@$(STEP) "alerts" promtool test rules tests/deploy/alerts_test.yml

@@ -4,7 +4,6 @@
 set -euo pipefail
 deb=$(realpath "$1")
 cd "$(dirname "$0")/../.."
-lintian --fail-on error --allow-root "$deb"
 
 clean=target/debian-12
 if [ ! -d $clean ]; then
@@ -29,5 +28,5 @@ StandardOutput=file:/srv/log
 RuntimeMaxSec=300
 END
 trap 'cat "$root/srv/log"; rm -rf --one-file-system "$root"' EXIT
-systemd-nspawn --quiet --register=no --keep-unit --private-network --console=passive --directory "$root" --boot -- --unit=try.service
+systemd-nspawn --quiet --register=no --keep-unit --private-network --console=passive --directory "$root" --boot -- --unit=try.service --show-status=no
 [ "$(tail -1 "$root/srv/log")" = passed ]

@@ -20,6 +20,8 @@ def start(work, name, words=None):
     service, root = SERVICES[name], work / name / "rootfs"
     if not root.exists():
         subprocess.check_call(["umoci", "unpack", "--image", f"{work}:{service['image']}", work / name])
+        (root / "dev").mkdir()
+        subprocess.check_call(["cp", "-a", "/dev/null", root / "dev"])
         (root / "proc").mkdir()
         subprocess.check_call(["mount", "-t", "proc", "proc", root / "proc"])
         for source, target, *_ in (volume.split(":") for volume in service["volumes"] if volume.startswith(".")):

@@ -99,7 +99,7 @@ impl Answers<'_> {
 
 /// The node that would be set up here if nothing else were said.
 pub(super) fn usual() -> Result<NodeConfig, CliError> {
-    let address = own_address().unwrap_or_else(|| "localhost".to_owned());
+    let address = own_address().unwrap_or_else(|| Ipv4Addr::LOCALHOST.to_string());
     let answers = Answers { name: "node", address: &address, reach: "*", ports: PORTS, data_dir: DATA_DIR, closed: true, seed: None };
     Ok(NodeConfig::parse(&answers.text(), "node.toml")?)
 }
@@ -133,8 +133,9 @@ pub(super) async fn run(args: SetupArgs) -> Result<(), CliError> {
     } else {
         "--open".to_owned()
     };
-    let within = if config.closed { ", within an hour" } else { "" };
-    OUTPUT.line(format!("\n{} runs; its page is at {}. On the next machine{within}:\n", config.name, config.advertise_http))?;
+    let (scheme, within) = if config.closed { ("https://", ", within an hour") } else { ("http://", "") };
+    let page = config.advertise_http.replacen("http://", scheme, 1);
+    OUTPUT.line(format!("\n{} runs; its page is at {page}. On the next machine{within}:\n", config.name))?;
     OUTPUT.line(format!("    labkeeper setup {how} --to {}", config.advertise_grpc))
 }
 

@@ -110,9 +110,9 @@ fn register_node(registry: &mut Registry, status: &StatusSource) {
     if let Some(ahead_ms) = me.clock_ahead_ms {
         registry.register("clock_offset_seconds", "How far this clock is ahead of the nodes' median", ConstGauge::new(ahead_ms / 1e3));
     }
-    if let Some(made_ms) = me.backup_unix_ms {
-        registry.register("backup_last_success_timestamp_seconds", "When this node last made a backup", ConstGauge::new(made_ms / 1_000));
-    }
+    // Also where there was none yet: no alert sees a series that is missing.
+    let made = ConstGauge::new(me.backup_unix_ms.unwrap_or(0) / 1_000);
+    registry.register("backup_last_success_timestamp_seconds", "When this node last made a backup; 0 if never", made);
     if let Some(disk) = me.disk {
         registry.register("disk_free_bytes", "Of the fuller of the disks under data and history", ConstGauge::new(disk.free_bytes));
     }
