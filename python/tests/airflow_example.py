@@ -8,7 +8,7 @@ from harness import ROOT
 
 @pytest.mark.timeout(900)
 def test_the_dag_exports_reckons_and_sets(site, lab, tmp_path):
-    programs, dags = ROOT / "python/.venv-airflow/bin", tmp_path / "dags"
+    programs, dags = ROOT / "target/airflow/bin", tmp_path / "dags"
     dags.mkdir()
     (dags / "cooling.py").write_text((ROOT / "python/examples/airflow_dag.py").read_text())
     env = site.env | {"AIRFLOW_HOME": str(tmp_path), "AIRFLOW__CORE__LOAD_EXAMPLES": "False", "PYTHONPATH": str(ROOT / "python/src")}

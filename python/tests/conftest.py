@@ -35,6 +35,7 @@ PATIENT = '[timing]\nlease = "10s"'
 def settled(site):
     """A client, once every tag is read."""
     lab = labkeeper.connect(site.endpoints, actor="ann", timeout=60)
+    until(lambda: lab.get("**"), "the site is declared")
     until(lambda: all(reading.is_good or reading.access == "write" for reading in lab.get("**").values()), "every tag is good")
     return lab
 

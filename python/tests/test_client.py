@@ -184,7 +184,9 @@ def test_alarms_are_acknowledged_and_shelved(lab):
     put(lab, LEAK, False)
 
 
-def test_slow_watchers_get_the_newest_value_and_no_backlog(site, lab):
+def test_slow_watchers_get_the_newest_value_and_no_backlog(site, lab, monkeypatch):
+    monkeypatch.setattr("labkeeper._sync._READ_BYTES", 100)  # So that a few values are more than one read.
+
     async def main():
         slow, quick = lab.watch(LEVEL, hz=50), lab.watch(LEVEL, hz=50)
         blocked = labkeeper.aio.connect(site.endpoints).watch(LEVEL, hz=50)
@@ -207,8 +209,7 @@ def test_a_watch_of_nothing_lives_and_places_follow_the_declaration(site, lab):
     shown(quiet, "furnace/rack/again", 41), shown(updates, LEVEL, 41)
     site.apply(site.text)
     assert until(lambda: next(updates).removed, "it is gone") == ("furnace/rack/again",)
-    lab.set(LEVEL, 42)
-    shown(updates, LEVEL, 42)
+    assert until(lambda: PICKY in next(updates), "the last place is told of")
 
 
 def test_threads_and_forks_share_a_lab(lab):
