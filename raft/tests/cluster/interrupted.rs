@@ -38,7 +38,7 @@ async fn a_join_goes_on_after_a_crash_between_any_two_steps() {
     let first = founded("a").await;
     let node = Node::start("b").await;
     // It was admitted, and crashed before it wrote that down.
-    let (admitted, _) = first.cluster.admit(node.info(), Level::NEWEST).await.expect("a number");
+    let (admitted, _) = first.cluster.admit(node.info(), Level::NEWEST, None).await.expect("a number");
     let (dir, address) = node.kill();
     let node = Node::start_with("b", dir, Some(address), |_| {}).await;
     assert_eq!(node.cluster.identity(), None);

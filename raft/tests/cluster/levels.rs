@@ -141,7 +141,7 @@ async fn a_node_that_does_not_answer_is_named_and_keeps_the_level_as_it_is() {
 async fn who_does_not_know_the_level_does_not_join() {
     let first = crate::harness::founded("a").await;
     let stranger = Node::start("b").await;
-    let refused = first.cluster.admit(stranger.info(), Level::One).await.expect_err("version 0.1");
+    let refused = first.cluster.admit(stranger.info(), Level::One, None).await.expect_err("version 0.1");
     assert!(matches!(&refused, ClusterError::Rejected(rejection) if rejection.code == ErrorCode::NodeTooOld), "{refused}");
     stranger.join(&first).await;
     assert_eq!(format(stranger.dir.path()), 2, "version 0.1 refuses it from here on");
