@@ -26,6 +26,7 @@ pub(crate) use needs::{Asked, Need};
 pub(crate) use visit::{PROOF_WITHIN, Visit, Visiting};
 
 use crate::access::login::Logins;
+use crate::commit::COMMIT_MAX;
 use crate::error::ApiError;
 use crate::http::names::host_of;
 use labkeeper_config::NodeConfig;
@@ -42,14 +43,14 @@ use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// Calls and streams under way at one node by one token: a quarter of what may wait for the log, so one script gone wild leaves room for others.
 const CALLS_MAX: usize = 1_024;
 /// How often a stream's caller is judged again, at a microsecond each: with a heartbeat for the entry to arrive, well within a second.
 const JUDGE_EVERY: Duration = Duration::from_millis(200);
-/// How long a node tries to learn what the leader knows, before it refuses somebody: an election.
-const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+/// How long a refusal that is most likely right waits for what the leader knows: an election.
+const DOUBT_MAX: Duration = Duration::from_secs(1);
 /// How often what was noted goes into the log.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 
@@ -196,6 +197,8 @@ impl Door {
             }
             // A token that has ended keeps nobody from logging in.
             (_, token) if asked.need == Need::Nothing && (token.is_none() || asked.name != Call::WhoAmI.name()) => return Ok(nobody),
+            // A majority that is lost for good is recovered by comparing these three numbers, when nobody's token can be checked.
+            _ if asked.name == Call::GetLogEnd.name() && self.is_behind() => return Ok(Caller { is_bound: false, ..nobody }),
             _ if is_closed && self.is_behind() => return Err(self.not_yet()),
             (_, None) => return Ok(nobody),
             (_, Some(_)) if is_closed && !knock.is_private => {
@@ -223,7 +226,7 @@ impl Door {
             // Without a leader nobody is told that his token is bad: he would throw it away.
             Err(error) if error.code == ErrorCode::BadToken => self.catch_up().await.and_then(|()| judge()),
             Err(error) if matches!(error.code, ErrorCode::Forbidden | ErrorCode::NoLeader) => {
-                self.catch_up().await.map_err(|_| error).and_then(|()| judge())
+                if timeout(DOUBT_MAX, self.catch_up()).await == Ok(Ok(())) { judge() } else { Err(error) }
             }
             judged => judged,
         }
@@ -235,7 +238,7 @@ impl Door {
     /// No leader answers.
     pub(crate) async fn catch_up(&self) -> Result<(), ApiError> {
         let asked = Instant::now();
-        let until = asked + CATCH_UP_MAX;
+        let until = asked + COMMIT_MAX;
         let ask = async {
             let mut caught_up = self.caught_up.lock().await;
             if caught_up.is_none_or(|sent| sent < asked) {
@@ -306,7 +309,7 @@ impl Door {
             }
             let due: Vec<AccessCommand> = self.notebook.lock().take_due(Instant::now());
             for command in due {
-                if let Err(error) = self.cluster.propose(Command::Access(command), Instant::now() + crate::commit::COMMIT_MAX).await {
+                if let Err(error) = self.cluster.propose(Command::Access(command), Instant::now() + COMMIT_MAX).await {
                     tracing::warn!(%error, "a note about who came may be missing from the audit");
                 }
             }

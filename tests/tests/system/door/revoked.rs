@@ -2,6 +2,7 @@
 
 use super::*;
 use futures::future::{BoxFuture, try_join_all};
+use labkeeper_proto::v1::recovery_service_client::RecoveryServiceClient;
 use labkeeper_proto::v1::tree_service_client::TreeServiceClient;
 use labkeeper_tests::{Cluster, Setup, alarms};
 use std::time::{Duration, Instant};
@@ -107,6 +108,7 @@ async fn a_node_that_is_cut_off_shows_values_and_does_nothing_for_a_token_that_h
     for client in [thief.apart(), thief.apart().nobody()] {
         refused(&get(&client, "tags").await?, 503, ErrorCode::NoLeader)?;
     }
+    RecoveryServiceClient::new(thief.apart().channel()).get_log_end(v1::GetLogEndRequest {}).await.context("recovery asks this")?;
     cluster.network.as_mut().context("a network")?.change(|links| links.heal())?;
     wait::until("it hears of the end", wait::SOON, || async { refused(&get(&thief, "tags").await?, 401, ErrorCode::TokenEnded) }).await?;
     assert_eq!(admin.reading(SET).await?.setpoint, None);

@@ -11,6 +11,8 @@ async fn knock(client: &Client, path: &'static str) -> anyhow::Result<Option<Err
     grpc.ready().await?;
     let (nothing, codec) = (tonic::Request::new(futures::stream::empty()), tonic_prost::ProstCodec::<(), ()>::default());
     match grpc.streaming(nothing, path.parse()?, codec).await {
+        // Nodes tell each other the code in the message.
+        Err(status) if status.message().starts_with("LAB") => Ok(status.message().split(':').next().and_then(numbered)),
         Err(status) if lab_code(&status).is_empty() && status.message() != "Missing request message." => bail!("{path}: {status}"),
         answer => Ok(code_of(answer)),
     }
@@ -36,6 +38,7 @@ async fn every_call_and_route_lets_in_whom_the_table_names_and_nobody_else() -> 
     for (n, grant) in table.roles.keys().map(String::as_str).chain(["engineer@segment/furnace"]).enumerate() {
         callers.push((Some(cluster.token(&format!("caller-{n}"), &[grant]).await?.secret), Ok(grant)));
     }
+    let web = Client::new(cluster.nodes[0].grpc.address(), cluster.nodes[0].grpc.address())?.trusting(&cluster.ca()?)?;
     for (token, who) in &callers {
         let client = token.as_ref().map_or_else(|| admin.nobody(), |token| admin.with_token(token));
         for &call in Call::ALL {
@@ -60,6 +63,10 @@ async fn every_call_and_route_lets_in_whom_the_table_names_and_nobody_else() -> 
         }
         assert_eq!(knock(&client, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo").await?, who.err());
         assert_eq!(knock(&client, "/grpc.health.v1.Health/Check").await?, None);
+        let over_http1 = token.as_ref().map_or_else(|| web.nobody(), |token| web.with_token(token));
+        let answer = over_http1.request("POST", Call::GetTags.path(), &[("content-type", "application/grpc-web")], "\0\0\0\0\0").await?;
+        let (is_shown, is_refused) = (answer.body.contains("bank-cryo"), answer.header("grpc-status") == "16");
+        assert_eq!((is_shown, is_refused), (who.is_ok(), who.is_err()), "gRPC-Web by {who:?}");
         for path in ["/healthz", "/readyz", "/", "/ca.crt"] {
             assert_eq!(client.get(path).await?.0, 200, "{path} by {who:?}");
         }
