@@ -60,6 +60,7 @@ inputs:
       - labkeeper.v1.IssueTicketRequest
       - labkeeper.v1.JoinClusterRequest
       - labkeeper.v1.JoinClusterResponse
+      - labkeeper.v1.KeyStatus
       - labkeeper.v1.LeaveClusterRequest
       - labkeeper.v1.LeaveClusterResponse
       - labkeeper.v1.LineExchange
@@ -76,11 +77,13 @@ inputs:
       - labkeeper.v1.ListTokensRequest
       - labkeeper.v1.LogoutRequest
       - labkeeper.v1.Mail
+      - labkeeper.v1.Method
       - labkeeper.v1.ModbusOptions
       - labkeeper.v1.MqttOnline
       - labkeeper.v1.MqttOptions
       - labkeeper.v1.PlanSiteRequest
       - labkeeper.v1.PlanSiteResponse
+      - labkeeper.v1.PythonOptions
       - labkeeper.v1.QueryHistoryRequest
       - labkeeper.v1.Question
       - labkeeper.v1.RaiseLevelRequest
@@ -94,6 +97,7 @@ inputs:
       - labkeeper.v1.SiteProblem
       - labkeeper.v1.SiteService
       - labkeeper.v1.Stranger
+      - labkeeper.v1.TagColumns
       - labkeeper.v1.TagSample
       - labkeeper.v1.TagService
       - labkeeper.v1.Topic

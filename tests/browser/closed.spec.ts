@@ -258,7 +258,7 @@ test('a guest sees values, curves and alarms, and no control or name', async ({ 
     await lab.open(VIEW, `${at}?of=${of}`);
     await expect(page.getByRole('main')).toContainText(shows);
     await expect(page.getByRole('main')).not.toContainText('olga');
-    await expect(button(page, /^(Set|Acknowledge|Shelve\b|Drain|Remove|Take control)/)).toHaveCount(0);
+    await expect(button(page, /^(Set|Acknowledge|Shelve|Drain|Remove|Take control)\b/)).toHaveCount(0);
     await isPresentable(lab, `guest-${at}`);
   }
   expect(refused).toEqual([]);
@@ -348,7 +348,7 @@ test.describe('while nodes die', () => {
 });
 
 // The last: the site is an hour ahead after it.
-test('an idle session warns, is kept by a click, and when it ends what was typed stays', async ({ lab }) => {
+test('an idle session warns, is kept by a click, and when it ends what was typed stays for that person alone', async ({ lab }) => {
   test.slow();
   const { page } = lab;
   await enter(lab, 'ida', 'operator', `tags?of=${WRITABLE_TAG}`);
@@ -363,4 +363,9 @@ test('an idle session warns, is kept by a click, and when it ends what was typed
   await fill(door(lab), { Password: PASSWORD });
   await lab.isLive();
   await expect(lab.panel.getByLabel('New value')).toHaveValue('22.5');
+
+  await add('next', 'operator');
+  await asAdmin('tokens/revoke', { person: 'ida' });
+  await fill(door(lab), { Name: 'next', Password: PASSWORD });
+  await expect(button(lab.panel, 'Set …')).toBeEnabled();
 });

@@ -7,7 +7,7 @@
 //! | `upgrade` NODE | it is stopped, and started with the program under test |
 //! | `add` NODE | a new one is started that belongs to no site: the answer is its URL |
 //! | `advance`, `retard` NODE | its clock steps by 0.15 s |
-//! | `pass` MINUTES | the clocks of all nodes step ahead |
+//! | `pass` MINUTES | the site's time steps ahead |
 //! | `log` NODE | nothing: the answer is its log |
 //! | `raise`, `clear` ALARM | what its tag reads is wrong, or right |
 //! | `trip`, `mend` INTERLOCK | the same for what an interlock requires |
@@ -113,7 +113,10 @@ async fn carry_out(verb: &str, what: &str, cluster: &mut Cluster) -> anyhow::Res
         "retard" => node(cluster, what)?.clock()?.step(-CLOCK_STEP_MS)?,
         "pass" => {
             let ms = what.parse::<i64>()? * 60_000;
-            cluster.nodes.iter_mut().try_for_each(|node| node.clock()?.step(ms))?;
+            for node in &mut cluster.nodes {
+                node.clock()?.live_there()?;
+                node.clock()?.step(ms)?;
+            }
         }
         "log" => return Ok(node(cluster, what)?.log()),
         "raise" | "trip" => lab::turn(cluster, what, lab::Is::Wrong).await?,

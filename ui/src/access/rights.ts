@@ -40,5 +40,5 @@ export function lackOf(
   if (path === undefined) return undefined;
   const role = Object.keys(ROLES).find((name) => ROLES[name]?.includes(needs));
   const [segment, device] = path.split('/');
-  return `Needs the role ${role}${path === ANYWHERE ? '' : ` for ${device || segment || 'the whole site'}`}. You have: ${grants.join(', ')}.`;
+  return `Needs the role ${role}${path === ANYWHERE ? '' : ` for ${device || segment || 'the whole site'}`}. You have: ${grants.join(', ') || 'none'}.`;
 }

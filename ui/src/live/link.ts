@@ -205,7 +205,8 @@ export class Link {
       peer.phase = 'parked';
       return [{ do: 'close', url: peer.url }];
     }
-    if (heard.isLeader || (heard.relays && this.isRelay(peer.url))) this.follow(peer, heard.term, now);
+    // The remote view names no other node, and tells in the leader's place without being asked.
+    if (heard.isLeader || (heard.relays && (this.isRelay(peer.url) || heard.peers.length === 0))) this.follow(peer, heard.term, now);
     else if (this.leader?.url === peer.url) this.loseLeader(now);
 
     const listed = heard.peers.flatMap((url) => baseOf(url) ?? []);

@@ -125,6 +125,12 @@ export class Page {
     this.browser.tab.go(`${url}/${this.address.to({})}${issued ? `#ticket=${issued.ticket}` : ''}`);
   }
 
+  /** What somebody has typed, and was told of the audit, is not for whoever logs in next. */
+  forgetHolder = (): void => {
+    this.commands.flows = new Map();
+    this.absence.missed = undefined;
+  };
+
   dismissSwitch(): void {
     this.sockets.dismissSwitch();
   }

@@ -58,6 +58,7 @@
   $effect(() => {
     document.documentElement.dataset['theme'] = page.operator.theme;
   });
+  $effect(() => (holder ? page.forgetHolder : undefined));
   const isKiosk = $derived(page.address.route.kiosk !== '');
   $effect(() => {
     const next = nextOf(pages, current).name;

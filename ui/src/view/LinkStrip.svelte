@@ -94,6 +94,9 @@
     border: 1.5px solid var(--p1);
     color: var(--p1);
   }
+  b {
+    max-width: calc(100% - 30px);
+  }
   a {
     overflow-wrap: anywhere;
   }

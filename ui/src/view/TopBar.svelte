@@ -25,7 +25,8 @@
     if (page.access.isLocked) return { who: 'Not logged in', term: '', more: '' };
     if (phase === 'connecting') return { who: reachable > 0 ? 'No leader' : 'Connecting …', term: '', more: '' };
     if (phase === 'lost') return { who: 'Leader lost', term: '', more: `, ${reachable} of ${known} nodes` };
-    const { slowHz } = page.site;
+    // The remote view is told twice a second on any link.
+    const slowHz = page.access.isRemote ? undefined : page.site.slowHz;
     const silence = sinceMs >= QUIET_MS ? `quiet ${formatSpan(sinceMs)}` : `${Math.round(sinceMs)} ms`;
     const heard = isSlow ? `slow link, ${silence}` : silence;
     return {

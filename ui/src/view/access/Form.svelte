@@ -80,7 +80,7 @@
   }
   label {
     display: grid;
-    grid-template-columns: 8em minmax(0, 1fr);
+    grid-template-columns: 8.5em minmax(0, 1fr);
     align-items: center;
   }
   p {

@@ -41,8 +41,11 @@
         {node.name} <span class="role">{facts.role}</span>
         {#if node.draining}<span class="draining">{left(node) > 0 ? `Draining, ${left(node)} left` : 'Drained'}</span>{/if}
       </h2>
-      <p>{facts.standing}</p>
-      <p class="quiet">{facts.more}</p>
+      <!-- Guests are not told how far the log is. -->
+      {#if !page.access.isRemote}
+        <p>{facts.standing}</p>
+        <p class="quiet">{facts.more}</p>
+      {/if}
       {#if isHeard(node)}<p class="quiet">{machineOf(node)}</p>{/if}
       {#each alarmsOf(node) as alarm (alarm.alarm)}
         {@const priority = priorityOf(alarm.priority)}

@@ -28,7 +28,8 @@
 </script>
 
 {#if page.site.cluster}
-  <div>
+  <!-- svelte-ignore a11y_no_noninteractive_tabindex (who may do nothing here has no button from which keys would scroll it) -->
+  <div tabindex="0">
     {#if page.site.cluster.demonstration}<Demonstration {page} url={page.site.cluster.demonstration} />{/if}
     {#if !page.access.isRemote}<Warnings {page} />{/if}
     <Nodes {page} ondeed={(deed, { name }) => (asked = { deed, node: name })} />

@@ -27,7 +27,7 @@
 </script>
 
 {#if alarm.acknowledged}
-  <span class="quiet">{alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${seen}` : ''}</span>
+  <span class="quiet">{alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${seen}` : seen}</span>
   {#if remark && !isBrief}<span class="remark" title={remark}>“{remark}”</span>{/if}
 {:else if !isOperated(page)}
   <span class="quiet unseen">not yet</span>
