@@ -32,7 +32,7 @@ struct Bus {
     script: Script,
     readings: Readings,
     cancel: CancellationToken,
-    task: JoinHandle<()>,
+    task: JoinHandle<Option<String>>,
 }
 
 /// A device "d" of ten registers with gaps between, so ten requests of 100 ms a poll, polled without a pause. It has been read once.

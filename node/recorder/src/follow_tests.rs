@@ -78,7 +78,7 @@ fn a_file_that_went_since_they_were_listed_is_not_passed_over() {
     process.seal(&disk, 2 * DAY + 4_000).expect("room");
     let shelf = process.recorder.shelf(Tier::Samples).expect("files");
     let listed = || shelf.files().into_keys().collect::<Vec<_>>();
-    let count = |names: Vec<_>| in_files(&shelf, names.into_iter(), |_| true).expect("readable").map(|chunks| chunks.len());
+    let count = |names: Vec<_>| next::in_files(&shelf, names.into_iter(), |_| true).expect("readable").map(|chunks| chunks.len());
     let before = listed();
     assert_eq!(count(before.clone()), Some(2));
     shelf.forget(&before[..1]).expect("there");

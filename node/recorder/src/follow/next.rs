@@ -20,7 +20,7 @@ const BYTES_MAX: usize = 1024 * 1024;
 
 /// Where a chunk is that is lacking.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
+pub(super) enum Place {
     Memory,
     File(FileName),
 }
@@ -181,7 +181,11 @@ fn imported_later<'p>(than: &StreamId, positions: &'p Positions) -> impl Iterato
 }
 
 /// The chunks of some files that somebody lacks; `None` if one of the files is there no more.
-fn in_files(shelf: &Shelf, names: impl Iterator<Item = FileName>, mut lacks: impl FnMut(&Span) -> bool) -> io::Result<Option<Lacking>> {
+pub(super) fn in_files(
+    shelf: &Shelf,
+    names: impl Iterator<Item = FileName>,
+    mut lacks: impl FnMut(&Span) -> bool,
+) -> io::Result<Option<Lacking>> {
     let mut lacking = Lacking::new();
     for name in names {
         let Some(spans) = shelf.spans(&name)? else { return Ok(None) };
