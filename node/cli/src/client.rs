@@ -235,7 +235,9 @@ impl Client {
                     if let Some(at) = round.pop_front() {
                         thinking.insert(at);
                         let left = give_up.saturating_duration_since(Instant::now());
-                        let time = if count == 1 { left } else { left.min((left / 2).max(ATTEMPT_MIN)) };
+                        // Time is kept back only where another node may be asked after a silence.
+                        let is_last = count == 1 || repeat == Repeat::OnlyIfUndone;
+                        let time = if is_last { left } else { left.min((left / 2).max(ATTEMPT_MIN)) };
                         attempts.push(async move { (at, attempt_at(&self.endpoints[at], time, &self.trust, ask).await) });
                     }
                     next_at = Instant::now() + self.next_after;

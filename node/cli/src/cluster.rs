@@ -204,7 +204,7 @@ async fn transfer(args: &NodeArgs) -> Result<(), CliError> {
 }
 
 /// A client for changes of membership: they take two log entries and maybe an election, so that less than this is too
-/// little whatever `--timeout` says for other requests.
+/// little whatever `--timeout` says for other requests. And for passwords, which a busy node hashes when it has time.
 pub(super) fn patient(args: &ClientArgs) -> Result<Client, CliError> {
     const PATIENCE_MIN: Duration = Duration::from_secs(15);
     Client::of(args.endpoint.clone(), args.timeout.max(PATIENCE_MIN))

@@ -46,7 +46,7 @@ async fn no_secret_is_in_a_log_a_file_or_an_answer() -> anyhow::Result<()> {
     std::fs::write(&trusted, &certificate.pem)?;
     let pager = Pager::behind(Door::wanting(Mechanism::Plain, "lab", MAIL_PASSWORD).with_tls(&certificate)).await?;
     let setup = Setup::new(3, Lab::standard()?).with_environment("SSL_CERT_FILE", &trusted.path().to_string_lossy());
-    let mut cluster = setup.with_environment("LABKEEPER_LOG", "debug").closed().start().await?;
+    let mut cluster = setup.with_environment("LABKEEPER_LOG", "info,labkeeper=trace").closed().start().await?;
     let declared =
         pager.site_toml().replace(&format!("{:?}", pager.webhook()), "{ secret = \"pager\" }") + "password = { secret = \"mail\" }\n";
     let unset = declare(&cluster, &declared).await;

@@ -7,6 +7,7 @@
 
 use super::{ask, ask_once, done, time, who_am_i};
 use crate::client::{Client, ClientArgs};
+use crate::cluster::patient;
 use crate::connection::{authority, is_socket};
 use crate::credentials::{self, Site};
 use crate::error::CliError;
@@ -49,7 +50,7 @@ pub(crate) struct LogoutArgs {
 /// # Errors
 /// The site is not trusted or refuses, no node answers, or the token cannot be kept.
 pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
-    let mut client = Client::new(&args.client)?;
+    let mut client = patient(&args.client)?;
     credentials::writable()?;
     let (endpoint, ca) = meet(&args.client.endpoint).await?;
     let before = std::mem::replace(&mut client.trust, Trust { ca: Some(ca.clone()), confidential: true, ..Trust::default() });

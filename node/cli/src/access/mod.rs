@@ -24,7 +24,7 @@ async fn ask<T>(client: &Client, call: impl AsyncFn(Service) -> Result<Response<
     client.call(Repeat::Harmless, async |channel, _| call(Service::new(channel)).await.map(Response::into_inner)).await
 }
 
-/// A call that is not made again unless it is known to have had no effect: each node would draw its own salt, nonce or token.
+/// A call that is not made again unless it is known to have had no effect: each node would hash, seal or draw anew.
 async fn ask_once<T>(client: &Client, call: impl AsyncFn(Service) -> Result<Response<T>, Status>) -> Result<T, Failure> {
     client.call(Repeat::OnlyIfUndone, async |channel, _| call(Service::new(channel)).await.map(Response::into_inner)).await
 }

@@ -2,6 +2,7 @@
 
 use super::{ask, ask_once, confide, done, grant, name};
 use crate::client::{Client, ClientArgs};
+use crate::cluster::patient;
 use crate::error::CliError;
 use crate::identity::new_id;
 use crate::output::{Output, columns, row};
@@ -74,7 +75,7 @@ struct Granted {
 /// # Errors
 /// The site refuses, or no node answers.
 pub(crate) async fn run(args: UserArgs) -> Result<(), CliError> {
-    let (mut client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
+    let (mut client, output) = (patient(&args.client)?, Output { json: args.client.json });
     match args.command.unwrap_or(UserCommand::Ls) {
         UserCommand::Ls => list(&client, output).await,
         UserCommand::Add { granted, no_password } => add(&mut client, output, granted, no_password).await,
