@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 const MAGIC: &[u8; 8] = b"labback1";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// How long a majority is waited for: two elections.
-const MAJORITY_MAX: Duration = Duration::from_secs(2);
+/// How long a majority is waited for: several elections, as for a command.
+const MAJORITY_MAX: Duration = Duration::from_secs(5);
 
 /// Why a file cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -481,3 +481,10 @@ impl Disk for Nowhere {
         Ok(None)
     }
 }
+
+#[test]
+fn an_adopted_reading_keeps_its_bytes() {
+    use labkeeper_raft::codec::command::{decode, encode};
+    let adopted = Deed::ReleaseHold { tag: path(), adopt: Some(Value::F64(-12.5)) }.of(Origin::new("ann", "why"));
+    check("command-adopt.v5", &adopted, |command| encode(command).to_vec(), |bytes| decode(&bytes).expect("a command"));
+}

@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 const FILE_BYTES_MAX: u64 = 1 << 30;
 /// Between two words on how far it is.
 const TELL_EVERY: Duration = Duration::from_secs(2);
-/// How long a node may think before the next is asked too: it waits 2 s for a majority, and each that is asked does all the work.
+/// How long a node may think before the next is asked too: each that is asked does all the work, and one without a majority waits 5 s.
 const NEXT_AFTER: Duration = Duration::from_secs(3);
 
 /// Save the site's state in a file, from any node; verify or show such a file

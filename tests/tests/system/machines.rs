@@ -6,7 +6,7 @@ use labkeeper_proto::v1::GrantCause;
 use labkeeper_tests::cluster::join;
 use labkeeper_tests::outage::drive;
 use labkeeper_tests::procedure::{follow, typed};
-use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Node, Oracle, Setup, Step, Who, cli, load, released, repo, wait};
+use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Node, Oracle, Setup, Step, cli, load, released, repo, wait};
 use std::collections::BTreeSet;
 use tokio::sync::watch;
 
@@ -184,7 +184,7 @@ async fn control_goes_on_when_all_disks_are_full_at_once() -> anyhow::Result<()>
 
     // The reserve grows back, and a node that runs gives it up as well.
     wait::until("a reserve", wait::SOON, || async { (reserve(&cluster.nodes[0]) > 1 << 20).then_some(()).context("none") }).await?;
-    nemesis.take(&mut cluster, &[Step::DiskFull(Who::Node(0))]).await?;
+    std::fs::write(cluster.nodes[0].data_dir().join("third"), vec![0; 100 << 20])?;
     wait::until("no reserve", wait::SOON, || async { (reserve(&cluster.nodes[0]) == 0).then_some(()).context("it is there") }).await?;
     drive(&clients[..1], CRYO, 10..12).await?;
     cluster.finish()
