@@ -13,6 +13,7 @@
 //! Setpoints, actions and selections have ids of their own, with an outcome to be asked for; see `commands` and `operate`.
 
 use crate::Machine;
+use crate::access::AccessDeed;
 use crate::authority::ControlDeed;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::wish::{Deed, Wish};
@@ -89,17 +90,29 @@ impl Machine {
         if !takes_an_id(&wish.deed) {
             return Err(Rejection::new(ErrorCode::BadRequest, "only what people do that has no id of its own is done once by an id"));
         }
+        let kept = without_secrets(wish.clone());
         match self.deeds.get(&id) {
-            Some(done) if *done == wish => Ok(Reply::Done),
+            Some(done) if *done == kept => Ok(Reply::Done),
             Some(_) => Err(Rejection::new(ErrorCode::CommandIdReused, format!("another deed was done under the id {id}"))),
             None => {
-                let kept = Arc::new(wish.clone());
                 let reply = self.carry_out(wish, effects)?;
-                self.deeds.remember(id, kept);
+                self.deeds.remember(id, Arc::new(kept));
                 Ok(reply)
             }
         }
     }
+}
+
+/// Each node that is asked salts and seals anew, so those bytes tell no two deeds apart; nor are they to outlast their use here.
+fn without_secrets(mut wish: Wish) -> Wish {
+    match &mut wish.deed {
+        Deed::Access(AccessDeed::AddPerson { password: Some(password), .. } | AccessDeed::SetPassword { password, .. }) => {
+            *password = String::new()
+        }
+        Deed::Access(AccessDeed::SetSecret { sealed, .. }) => *sealed = Vec::new(),
+        _ => {}
+    }
+    wish
 }
 
 /// Whether nothing else tells a second attempt at a deed from a second deed.

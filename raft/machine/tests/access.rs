@@ -7,7 +7,7 @@ use labkeeper_machine::keys::KeyCommand;
 use labkeeper_machine::{Command, Deed, Level, Machine, NodeInfo, Origin, Stamp};
 use labkeeper_model::access::{CredentialId, GRANTS_MAX, Grant, Place, Right, Role, allows};
 use labkeeper_model::site::{DeviceSpec, SiteSpec};
-use labkeeper_model::{ErrorCode, Name, Scope, Timestamp};
+use labkeeper_model::{CommandId, ErrorCode, Name, Scope, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -40,7 +40,7 @@ impl Lab {
     }
 
     fn as_root(&mut self, deed: AccessDeed) -> Result<(), ErrorCode> {
-        self.apply(Deed::Access(deed).of(Origin::default()).by(Who { proof: Proof::Local("root@a".into()), from: String::new() }))
+        self.apply(by_root(deed))
     }
 
     fn after(&mut self, seconds: u64, command: AccessCommand) {
@@ -58,6 +58,10 @@ impl Lab {
     }
 }
 
+fn by_root(deed: AccessDeed) -> Command {
+    Deed::Access(deed).of(Origin::default()).by(Who { proof: Proof::Local("root@a".into()), from: String::new() })
+}
+
 fn person(called: &str, grants: usize) -> AccessDeed {
     AccessDeed::AddPerson { name: name(called), grants: vec![Role::Viewer.into(); grants], password: Some("a hash".into()) }
 }
@@ -72,6 +76,25 @@ fn a_session_ends_after_twelve_hours_however_busy() {
     }
     assert_eq!(lab.refusal_of("s"), Some(ErrorCode::TokenEnded));
     assert!(lab.machine.prove(&digest("s"), Timestamp(0)).is_err(), "also at a node whose clock is behind");
+}
+
+#[test]
+fn what_another_node_has_salted_or_sealed_anew_is_the_same_deed() {
+    let mut lab = Lab::new();
+    let [first, second] = ["one salt", "another salt"].map(|salt| {
+        let deeds = [
+            AccessDeed::AddPerson { name: name("bob"), grants: vec![], password: Some(salt.into()) },
+            AccessDeed::SetPassword { name: name("ann"), password: salt.into() },
+            AccessDeed::SetSecret { name: name("pager"), sealed: salt.into() },
+        ];
+        for (id, deed) in (1..).zip(deeds) {
+            assert_eq!(lab.apply(by_root(deed).once(CommandId([id; 16]))), Ok(()), "deed {id} with {salt}");
+        }
+        lab.machine.access().clone()
+    });
+    assert_eq!(first, second);
+    assert_eq!(first.people["ann"].password.as_deref(), Some("one salt"));
+    assert!(!format!("{:?}", lab.machine.deeds()).contains("salt"));
 }
 
 #[test]
