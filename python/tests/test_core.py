@@ -7,7 +7,7 @@ import warnings
 import pytest
 
 import labkeeper
-from labkeeper import _commands, _history, _tags
+from labkeeper import _commands, _control, _history, _tags
 from labkeeper._core import Clock, Give, More, Nodes, Open, Pause
 from labkeeper._session import Session, make_id
 from labkeeper._web import Broken, Refusal
@@ -141,6 +141,36 @@ def test_a_wait_leaves_a_node_without_a_majority():
     world = World(lambda step: told("COMMITTED" if step.endpoint == "a" else "VERIFIED"))
     world.statuses = {"a": {"leader": ""}}
     assert world.set(wait="verified").state == "verified"
+
+
+FORGOTTEN = Refusal(5, "no such command", "LAB3014")
+
+
+@pytest.mark.parametrize(
+    ("first", "then", "error"),
+    [
+        (told("COMMITTED"), REVOKED, labkeeper.StillGoing),
+        (told("COMMITTED"), FORGOTTEN, labkeeper.OutcomeUnknown),
+        (told("VERIFIED"), FORGOTTEN, type(None)),
+        (told("UNKNOWN", "LAB3017"), REVOKED, labkeeper.OutcomeUnknown),
+        (FROZEN, REVOKED, labkeeper.InDoubt),
+    ],
+)
+def test_a_refused_question_is_not_a_refused_command(first, then, error):
+    world = World(first)
+    known = world.set(check=False)
+    world.script = [then]
+    assert type(world.do(_commands.wait_on(world.session, known, "verified", 1, check=False)).error) is error
+
+
+def test_each_write_without_control_has_its_own_error():
+    world = World()
+    hold = _control.Hold(world.session, "cryo/chiller", "", 30)
+    hold.lost = labkeeper.ControlLost("broken", "LAB3042")
+    hold.lost.by = "bob"
+    world.session.holds.append(hold)
+    errors = [world.set(key=key, check=False).error for key in "ab"]
+    assert [(error.command.id, error.by) for error in errors] == [(make_id(key), "bob") for key in "ab"]
 
 
 def test_an_interrupt_names_the_command_that_may_go_on():

@@ -33,7 +33,7 @@ _ERRORS: dict[str, type[LabError]] = {
     "verify_failed": VerifyFailed,
     "unknown": errors.OutcomeUnknown,
 }
-_EXPIRED = "LAB3008"
+_EXPIRED, UNKNOWN_COMMAND = "LAB3008", "LAB3014"
 _WITHOUT_CONTROL = ("LAB3040", "LAB3041")
 
 
@@ -109,13 +109,18 @@ def command(
 
 
 def wait_on(session: Session, known: Outcome, wait: Wait, timeout: Duration | None, check: bool) -> Plan[Outcome]:
-    """As `command`; but silence changes nothing about what is known, least of all to "nothing was driven"."""
+    """As `command`; but neither silence nor a refused question turns what is known into "nothing was driven"."""
     try:
         outcome = yield from command(session, known.id, wait=wait, timeout=timeout)
-    except Unreachable as silence:
+    except (Unreachable, Rejected) as why:
+        if why.code == UNKNOWN_COMMAND and isinstance(known.error, InDoubt):
+            raise
         outcome = known
         if known.state not in (wait, "verified") and (known.error is None or isinstance(known.error, StillGoing)):
-            error = _still_going(known.tag, known.state, wait, f": {silence.message}")
+            error: LabError = _still_going(known.tag, known.state, wait, f": {why.message}")
+            if why.code == UNKNOWN_COMMAND:
+                message = f"{known.tag} was {known.state}, and the site does not remember what followed"
+                error = errors.OutcomeUnknown(message, why.code, "Look at the device, or into `labkeeper audit`.")
             error.command = outcome = replace(known, error=error)
     return outcome.check() if check else outcome
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
+from copy import copy
 
 from ._core import Plan
 from ._session import Session
@@ -88,7 +89,7 @@ def confirm(session: Session, tag: str) -> Plan[None]:
         if hold.lost is None:
             yield from hold._renew()
         if hold.lost is not None:
-            raise hold.lost
+            raise copy(hold.lost)  # Each write puts its own command into it.
 
 
 def holders(session: Session) -> Plan[list[Holder]]:

@@ -35,7 +35,7 @@ class Expired(LabError):
 
 
 class Cancelled(LabError):
-    """Somebody withdrew it. Nothing was driven."""
+    """It goes no further. If it was withdrawn, nothing was driven; a ramp that was stopped stays where it had got to."""
 
 
 class Unreachable(LabError):

@@ -14,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, TypeVar
 
+from ._commands import UNKNOWN_COMMAND
 from ._sync import Lab
 from ._time import Duration, seconds
 from .driver._class import Driver, Kept, Value, members, tag
@@ -31,7 +32,7 @@ LOOK_EVERY_S = 0.1
 KEEP_EVERY_S = 1.0
 # For how long the site remembers a command, if 100,000 newer ones leave it room.
 REMEMBERED = timedelta(days=1)
-_REVISION_CONFLICT, _UNKNOWN_COMMAND = "LAB3007", "LAB3014"
+_REVISION_CONFLICT = "LAB3007"
 
 
 class Failed(Exception):
@@ -195,7 +196,7 @@ class Program(Computed):
         try:
             return _insist(partial(self._lab.command, **which))
         except Rejected as error:
-            if error.code != _UNKNOWN_COMMAND:
+            if error.code != UNKNOWN_COMMAND:
                 raise
             return None
 
