@@ -141,7 +141,8 @@ impl Machine {
         let open: Vec<_> = self.commands.iter().filter(|record| self.commands.is_outstanding(record)).cloned().collect();
         for record in open {
             let (state, code) = match record.kind {
-                CommandKind::Action if record.state() != CommandState::Committed => (CommandState::Unknown, ErrorCode::OutcomeUnknown),
+                // Also one that had not begun: the lost site may have done it since.
+                CommandKind::Action => (CommandState::Unknown, ErrorCode::OutcomeUnknown),
                 _ if self.operate.ramps.contains_key(&record.tag) => (CommandState::Cancelled, ErrorCode::Cancelled),
                 _ => (CommandState::Failed, ErrorCode::WriteFailed),
             };
