@@ -144,5 +144,5 @@ def test_what_cannot_be_used_is_said_in_a_line(oven, tmp_path):
     ]:
         [line] = tool(*arguments, status=2).splitlines()
         assert words in line
-    assert "pip install labkeeper" in tool("new", oven, status=2, LABKEEPER_PYTHON=str(tmp_path / "python"))
+    assert "install the package labkeeper" in tool("new", oven, status=2, LABKEEPER_PYTHON=str(tmp_path / "python"))
     assert (tmp_path / "site.toml").read_text() == HEAD

@@ -40,7 +40,7 @@ pub(super) async fn run(args: DriverArgs) -> Result<(), CliError> {
         Ok(_) => "it has no package labkeeper, or is older than 3.11".to_owned(),
         Err(error) => error.to_string(),
     };
-    let remedy = "run `pip install labkeeper`, or name a Python that has it in LABKEEPER_PYTHON";
+    let remedy = "install the package labkeeper (docs/python.md), or name a Python that has it in LABKEEPER_PYTHON";
     Err(CliError::usage(ErrorCode::BadRequest, format!("{}: {why}", python.display()), remedy))
 }
 
