@@ -78,6 +78,13 @@ def test_addresses_as_people_write_them():
             Settings(wrong, None, None, None)
 
 
+def test_a_token_in_place_of_its_file_is_not_repeated(monkeypatch):
+    monkeypatch.setenv("LABKEEPER_TOKEN_FILE", "lk_secret")
+    with pytest.raises(FileNotFoundError, match="LABKEEPER_TOKEN_FILE") as caught:
+        Settings("localhost", None, None, None)
+    assert "lk_secret" not in str(caught.getrepr(style="native"))
+
+
 def test_a_token_stays_on_this_machine_unless_there_is_tls(tmp_path, monkeypatch):
     file = tmp_path / "token"
     file.write_text("lk_secret\r\n", encoding="utf-8-sig")

@@ -33,11 +33,21 @@ pub(crate) fn list(machine: &Machine, request: &v1::ListAuditRequest, reader: &C
     let wanted = wanted.filter(|entry| is_action(&entry.action) && is_target(&entry.target)).map(|entry| to_wire(entry));
     let mut entries: Vec<_> = if request.from == 0 { wanted.rev().take(limit).collect() } else { wanted.take(limit).collect() };
     entries.sort_by_key(|entry| entry.number);
+    if partial {
+        entries.iter_mut().for_each(veil);
+    }
 
     let earlier = numbered(entries.first().map_or(last_number, |entry| entry.number.saturating_sub(1)));
     let hash_before = earlier.map_or(Some(machine.audit_anchor()), |entry| entry.hash).map_or_else(Vec::new, |hash| hash.to_vec());
     let kept_from_unix_ms = oldest.filter(|entry| entry.number > 1).map(|entry| entry.time.as_millis());
     v1::ListAuditResponse { hash_before, entries, last_number, kept_from_unix_ms, partial }
+}
+
+/// Cuts a change of the site short where routes begin: entries of level 1, and refusals, quote webhooks and templates with their keys.
+fn veil(entry: &mut v1::AuditEntry) {
+    if let Some(routes) = entry.detail.find("notify.").filter(|_| entry.action == "site") {
+        entry.detail.replace_range(routes.., "notify...");
+    }
 }
 
 /// Whether an entry is about something that the reader operates. Who came and who may what is no area's; which node drives is every area's.

@@ -4,6 +4,7 @@
 
 use super::commit::{Entrance, commit_and_see, once};
 use super::{request, wire};
+use crate::door::caller;
 use crate::error::ApiError;
 use labkeeper_machine::{Deed, Machine, Origin, RampState, Selection, SelectionRequest, Steer};
 use labkeeper_model::{ErrorCode, TagPath};
@@ -51,6 +52,14 @@ pub async fn select(cluster: &Entrance, request: v1::SelectTagRequest) -> Result
     let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
     let bad = |error| ApiError::new(ErrorCode::BadRequest, format!("value: {error}"));
     let value = value_opt(request.value).map_err(bad)?;
+    let takes_two = |machine: &Machine| {
+        let Some((_, spec)) = machine.site().tag(&tag) else { return false };
+        spec.two_person && !value.as_ref().is_some_and(|value| spec.accept(value).is_ok_and(|value| spec.is_safe(&value)))
+    };
+    // The machine would refuse the command, after a second person had been fetched for nothing.
+    if caller().person().is_none() && cluster.read(takes_two) {
+        return Err(ApiError::new(ErrorCode::Forbidden, format!("{tag} takes two people: log in, or use a token of your own")));
+    }
     let wish = SelectionRequest { id, tag: tag.clone(), value };
     commit_and_see(cluster, Deed::Select(wish).of(Origin::new(request.actor, "").through(request.client))).await?;
     let made = cluster.read(|machine| machine.selection(&tag).filter(|selection| selection.id == id).cloned());

@@ -83,7 +83,11 @@ def _whoami() -> str:
 
 def _token() -> str:
     file = os.environ.get("LABKEEPER_TOKEN_FILE")
-    return os.environ.get("LABKEEPER_TOKEN") or (_read(file) if file else "")
+    try:
+        return os.environ.get("LABKEEPER_TOKEN") or (_read(file) if file else "")
+    except OSError as error:
+        # The name is not repeated: it may be the token itself.
+        raise OSError(error.errno, f"LABKEEPER_TOKEN_FILE: {error.strerror}; a token itself goes into LABKEEPER_TOKEN") from None
 
 
 def _one_word(token: str) -> str:

@@ -67,6 +67,30 @@ fn person(called: &str, grants: usize) -> AccessDeed {
 }
 
 #[test]
+fn unused_join_codes_end_with_an_admins_right_but_not_with_a_logout() {
+    let id = CredentialId::of(&digest("s"));
+    let make = |role: Role| AccessDeed::SetGrants { name: name("ann"), grants: vec![role.into()] };
+    let logout =
+        Deed::Access(AccessDeed::Revoke { id }).of(Origin::default()).by(Who { proof: Proof::Credential(id), from: String::new() });
+    for (role, command, left) in [
+        (Role::Admin, logout, 1),
+        (Role::Viewer, by_root(AccessDeed::Revoke { id }), 1),
+        (Role::Admin, by_root(AccessDeed::Revoke { id }), 0),
+        (Role::Admin, by_root(make(Role::Viewer)), 0),
+        (Role::Admin, by_root(AccessDeed::SetDisabled { name: name("ann"), disabled: true }), 0),
+        (Role::Admin, by_root(AccessDeed::RemovePerson { name: name("ann") }), 0),
+    ] {
+        let mut lab = Lab::new();
+        lab.as_root(make(role)).expect("a role");
+        lab.log_in("s");
+        lab.apply(Command::Keys(KeyCommand::Invite { code: [1; 32], lasts: Duration::from_secs(60), actor: "ann".into() }))
+            .expect("a code");
+        lab.apply(command.clone()).expect("a deed");
+        assert_eq!(lab.machine.keys().invites.len(), left, "{command:?}");
+    }
+}
+
+#[test]
 fn a_session_ends_after_twelve_hours_however_busy() {
     let mut lab = Lab::new();
     lab.log_in("s");

@@ -8,10 +8,11 @@ use crate::cluster::Cluster;
 use crate::error::ClusterError;
 use crate::network::errors::to_status;
 use labkeeper_keys::{Arrival, Way};
+use labkeeper_machine::keys::{Hash, Stage};
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
 use labkeeper_proto::v1;
 use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
 /// The calls that judge for themselves what a stranger gets.
@@ -33,6 +34,8 @@ struct Roll {
     members: BTreeSet<NodeId>,
     /// The site answers members only, and this node's keys do not say so: they were lost.
     keys_behind: bool,
+    /// Each node's own key, while an authority is being replaced: a thief may sign with it, and nobody joins meanwhile.
+    pinned: Option<BTreeMap<NodeId, Hash>>,
 }
 
 impl Cluster {
@@ -44,11 +47,15 @@ impl Cluster {
         if FOR_ANYBODY.contains(&path) {
             return Ok(());
         }
-        // The nodes of a site and of its predecessor have one authority, and take each other for removed.
+        // The nodes of a site and of its predecessor have one authority, and take each other for removed: they are told, and not believed.
         if path == "/labkeeper.v1.PeerService/CompareSites" && matches!(self.judge(arrival), Err((ErrorCode::NodeRemoved, _))) {
             return Ok(());
         }
         self.judge(arrival).map_err(|(code, why)| to_status(code, why))?;
+        // This node's roll may be old, and only consensus brings it a newer one.
+        if !path.starts_with("/labkeeper.v1.RaftService/") && !self.has_own_key(arrival) {
+            return Err(to_status(ErrorCode::MembersOnly, "the site changes its authority, and does not know the caller by its key"));
+        }
         if arrival.mark() {
             self.shared.guard.let_in.lock().push(arrival.clone());
         }
@@ -58,7 +65,13 @@ impl Cluster {
     /// Whether a connection has proven to be of a node that the site has.
     #[must_use]
     pub fn is_member(&self, arrival: &Arrival) -> bool {
-        self.check_member(arrival).is_ok()
+        self.check_member(arrival).is_ok() && self.has_own_key(arrival)
+    }
+
+    /// Whether what a caller says of the site's successor counts.
+    #[must_use]
+    pub fn believes(&self, arrival: &Arrival) -> bool {
+        self.judge(arrival).is_ok()
     }
 
     /// As much of this node's state as a caller may know. A stranger learns which site this is; a removed node, that it was removed.
@@ -89,11 +102,16 @@ impl Cluster {
     /// Copies the roll, and ends the connections of those who are not on it.
     pub(super) fn call_roll(&self) {
         let status = self.status();
-        let roll = self.read(|machine| Roll {
-            // Before the entry that founds the site, not even its founder is in the state.
-            applied: if machine.site_id().is_some() { machine.applied() } else { 0 },
-            members: machine.nodes().keys().chain(&status.voters).chain(&status.learners).copied().collect(),
-            keys_behind: machine.keys().is_secured() && machine.keys().step > self.keyring().step(),
+        let roll = self.read(|machine| {
+            let keys = machine.keys();
+            let keys_behind = keys.is_secured() && keys.step > self.keyring().step();
+            Roll {
+                // Before the entry that founds the site, not even its founder is in the state.
+                applied: if machine.site_id().is_some() { machine.applied() } else { 0 },
+                members: machine.nodes().keys().chain(&status.voters).chain(&status.learners).copied().collect(),
+                keys_behind,
+                pinned: (keys.stage > Stage::Secure || keys_behind).then(|| keys.node_keys.clone()),
+            }
         });
         *self.shared.guard.roll.write() = roll;
         self.shared.guard.let_in.lock().retain(|arrival| {
@@ -107,6 +125,12 @@ impl Cluster {
     fn judge(&self, arrival: &Arrival) -> Result<(), (ErrorCode, &'static str)> {
         let members_only = self.keyring().is_members_only() || self.shared.guard.roll.read().keys_behind;
         if members_only { self.check_member(arrival) } else { Ok(()) }
+    }
+
+    fn has_own_key(&self, arrival: &Arrival) -> bool {
+        let roll = self.shared.guard.roll.read();
+        let (Some(pinned), Way::Member(id)) = (&roll.pinned, &arrival.way) else { return true };
+        pinned.get(id).map_or_else(|| roll.members.contains(id), |known| arrival.key.is_some_and(|key| key.0 == *known))
     }
 
     fn check_member(&self, arrival: &Arrival) -> Result<(), (ErrorCode, &'static str)> {

@@ -29,7 +29,9 @@ impl Cluster {
         let request = &v1::CompareSitesRequest { predecessors: self.predecessors(), grpc: own_address.to_owned() };
         let compare = |address: String| async move {
             let Ok(mut peer) = self.peer(&address) else { return };
-            if let Ok(answer) = call(&address, ANSWER_MAX, peer.compare_sites(request.clone())).await {
+            if let Ok(answer) = call(&address, ANSWER_MAX, peer.compare_sites(request.clone())).await
+                && self.believes_at(&address)
+            {
                 self.hear_of(&answer.predecessors, &address);
             }
         };
@@ -52,6 +54,11 @@ impl Cluster {
     pub fn serve_compare_sites(&self, request: &v1::CompareSitesRequest) -> v1::CompareSitesResponse {
         self.hear_of(&request.predecessors, &request.grpc);
         v1::CompareSitesResponse { predecessors: self.predecessors() }
+    }
+
+    /// A removed node still has a certificate, and may still be among the seeds.
+    fn believes_at(&self, address: &str) -> bool {
+        !self.keyring().is_members_only() || self.read(|machine| machine.nodes().values().any(|node| node.grpc == address))
     }
 
     fn predecessors(&self) -> Vec<Vec<u8>> {

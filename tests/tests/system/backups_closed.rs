@@ -29,6 +29,11 @@ async fn keys_come_back_by_their_passphrase_or_are_new_and_no_backup_shows_a_sec
     cluster.person("bob", &["engineer"]).await?;
     let (bob, at, file) = (cluster.logged_in("bob").await?, cluster.endpoints(), cluster.dir().join("site.lkb").display().to_string());
     bob.run(&at, &["backup", &file]).await?.refused("forbidden")?;
+    let operator = cluster.nodes[0].client.with_token(&cluster.token("shift", &["operator"]).await?.secret);
+    for (reader, shown) in [(&cluster.nodes[0].client, "notify.ops"), (&operator, "notify...\"")] {
+        let audit = reader.request("GET", "/api/v1/audit", &[], "").await?.body;
+        assert!(audit.contains(shown), "{audit}");
+    }
     refused(&mut cluster, 0, "echo short | labkeeper backup short.lkb --keys", (1, "LAB1022")).await?;
     std::fs::write(cluster.dir().join("passphrase"), "correct cryostat staple\n")?;
     follow(&mut cluster, "backup-keys").await?;

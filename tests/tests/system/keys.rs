@@ -36,6 +36,24 @@ async fn is_refused(node: &Node, route: &Route, code: ErrorCode, words: &str) ->
     Ok(())
 }
 
+/// Under a member's number or a new one, signed with the authority on another node's disk.
+async fn takes_no_forged_command(node: &Node, stolen: &Node) -> anyhow::Result<()> {
+    for number in [1, 1 << 40] {
+        let dir = tempfile::tempdir()?;
+        let forged = Keyring::open(dir.path(), vec![])?;
+        forged.own_key()?;
+        forged.adopt(Keyring::open(&stolen.data_dir(), vec![])?.share()?, [9; 16], number, Timestamp(0))?;
+        let peer = PeerServiceClient::new(channel(node, &Route::Node(forged)).await?);
+        wait::until("a forged certificate to be refused", wait::SOON, || async {
+            let answer = peer.clone().propose(v1::ProposeRequest::default()).await;
+            ensure!(answer.as_ref().is_err_and(|said| said.message().contains("by its key")), "{answer:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 async fn samples(node: &Node, route: &Route) -> anyhow::Result<Streaming<v1::WatchOwnedResponse>> {
     let mut stream = PeerServiceClient::new(channel(node, route).await?).watch_owned(v1::WatchOwnedRequest::default()).await?.into_inner();
     stream.message().await?.context("a first message")?;
@@ -83,6 +101,10 @@ async fn strangers_and_a_stolen_node_are_not_taken_for_nodes() -> anyhow::Result
     }
     ends(open).await?;
     is_refused(&cluster.nodes[0], &as_stolen, ErrorCode::NodeRemoved, "has removed").await?;
+    // The node that hears this lives on to the end of the test.
+    let site = uuid::Uuid::parse_str(&cluster.nodes[0].client.status().await?.site_id)?;
+    let succeeded = v1::CompareSitesRequest { predecessors: vec![site.as_bytes().to_vec()], grpc: String::new() };
+    PeerServiceClient::new(channel(&cluster.nodes[0], &as_stolen).await?).compare_sites(succeeded).await?;
     cluster.nodes[2].kill9()?;
 
     // With the authority's key the thief signs as any node, which does not get him the next authority.
@@ -116,6 +138,9 @@ async fn each_change_of_keys_waits_for_a_node_that_is_down_and_loses_no_command(
             cluster.nodes[2].kill9()?;
             let comes_back = async {
                 stands_at(&cluster.nodes[1], first, &[&cluster.nodes[2].name]).await?;
+                if first == "trusting" {
+                    takes_no_forged_command(&cluster.nodes[1], &cluster.nodes[2]).await?;
+                }
                 cluster.nodes[2].start().await
             };
             let (ran, ()) = tokio::try_join!(desk.run(&socket, &change), comes_back)?;

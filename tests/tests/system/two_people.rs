@@ -24,6 +24,7 @@ async fn one_waits_until_another_has_countersigned_and_the_audit_names_both() ->
     let set = ["set", TAG, "3", "--select", "--yes", "--wait", "verified"];
 
     take_two(&cluster, 2_000).await?;
+    cluster.local(0, &set).await?.refused("a token of your own")?;
     cluster.admin(&set).await?.refused("ended before anybody countersigned it")?;
     bob.run(&at, &["countersign", TAG, "3"]).await?.refused("nobody has")?;
 

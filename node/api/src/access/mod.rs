@@ -69,7 +69,7 @@ impl AccessService for Services {
         let name = caller.person().filter(|_| name.is_empty()).cloned().map_or_else(|| named("name", &name), Ok)?;
         if caller.person() != Some(&name) {
             self.cluster.door().require(Right::Admin, &Place::Site)?;
-        } else if !caller.may(Right::Admin) || !old_password.is_empty() {
+        } else if caller.has_session || !caller.may(Right::Admin) || !old_password.is_empty() {
             // Whoever finds a page left open must not make the account his own.
             login::check(self.cluster.door(), &caller, name.as_str(), old_password).await?;
         }

@@ -30,7 +30,7 @@ pub(crate) struct Caller {
     /// Whether he may only what he was granted.
     pub(super) is_bound: bool,
     pub(super) call: &'static str,
-    pub(super) has_session: bool,
+    pub(crate) has_session: bool,
     pub(super) is_due_to_be_seen: bool,
     pub(super) proven: Option<Proven>,
 }

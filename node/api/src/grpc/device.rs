@@ -7,6 +7,7 @@
 //! ```
 
 use super::Services;
+use crate::commit::permit_at;
 use crate::error::ApiError;
 use crate::tree;
 use labkeeper_field::ownership::board::BusKey;
@@ -37,7 +38,7 @@ impl DeviceService for Services {
     async fn probe_device(&self, request: Request<v1::ProbeDeviceRequest>) -> Result<Response<v1::ProbeDeviceResponse>, Status> {
         let (request, site) = (request.into_inner(), self.cluster.read(|machine| machine.site().clone()));
         let Some((name, device)) = declared_at(&site, &request.address).await else { return Ok(Response::new(Default::default())) };
-        self.cluster.door().require(Right::Configure, &Place::Scope(Scope::Device(name.clone())))?;
+        self.permit_probe(&site, name, device, &request).await?;
         let owner = self.cluster.read(|machine| {
             let (_, ownership) = machine.ownerships().find(|(segment, _)| *segment == device.segment.as_str())?;
             machine.nodes().get(&ownership.owner?).map(|node| (node.name.to_string(), node.grpc.clone()))
@@ -57,12 +58,31 @@ impl DeviceService for Services {
 }
 
 impl Services {
-    async fn ask_device(&self, name: &Name, device: &DeviceSpec, request: &v1::ProbeDeviceRequest) -> Result<Vec<String>, ApiError> {
-        let unit = request.unit.map_or(Ok(device.unit_id), u8::try_from);
-        let unit = unit.map_err(|_| ApiError::new(ErrorCode::BadRequest, "unit: more than 255"))?;
+    /// Another unit at the same address is another device; one that is not declared is the whole site's matter.
+    async fn permit_probe(
+        &self,
+        site: &SiteSpec,
+        name: &Name,
+        device: &DeviceSpec,
+        request: &v1::ProbeDeviceRequest,
+    ) -> Result<(), ApiError> {
+        let unit = request.unit.unwrap_or(device.unit_id.into());
+        let mut on_bus = site.devices.iter().filter(|(_, other)| (&other.segment, &other.address) == (&device.segment, &device.address));
+        let asked = on_bus.find(|(_, other)| u32::from(other.unit_id) == unit).map(|(name, _)| Scope::Device(name.clone()));
+        let target = asked.as_ref().map_or_else(|| format!("unit {unit} beside {name}"), Scope::to_string);
+        let place = asked.map_or(Place::Site, Place::Scope);
+        if request.question.is_empty() {
+            return self.cluster.door().require(Right::Configure, &place);
+        }
         if request.question.len() > QUESTION_BYTES_MAX {
             return Err(ApiError::new(ErrorCode::BadRequest, format!("question: more than {QUESTION_BYTES_MAX} bytes")));
         }
+        permit_at(&self.cluster, Right::Configure, place, "ProbeDevice", &target, &request.question).await
+    }
+
+    async fn ask_device(&self, name: &Name, device: &DeviceSpec, request: &v1::ProbeDeviceRequest) -> Result<Vec<String>, ApiError> {
+        let unit = request.unit.map_or(Ok(device.unit_id), u8::try_from);
+        let unit = unit.map_err(|_| ApiError::new(ErrorCode::BadRequest, "unit: more than 255"))?;
         let bus = self.status.board.lock().get(&BusKey { segment: device.segment.to_string(), address: device.address.clone() }).cloned();
         let bus = bus.ok_or_else(|| ApiError::new(ErrorCode::NotOwner, format!("no node talks to {name} at this moment")))?;
         let turn = timeout(TURN_WITHIN, TURN.lock()).await.map_err(|_| ApiError::new(ErrorCode::Overloaded, "too many probes at once"))?;

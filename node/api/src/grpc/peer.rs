@@ -63,7 +63,8 @@ impl PeerService for Services {
     }
 
     async fn compare_sites(&self, request: Request<v1::CompareSitesRequest>) -> Result<Response<v1::CompareSitesResponse>, Status> {
-        Ok(Response::new(self.cluster.serve_compare_sites(request.get_ref())))
+        let said = if self.cluster.believes(arrival(&request)?) { request.into_inner() } else { v1::CompareSitesRequest::default() };
+        Ok(Response::new(self.cluster.serve_compare_sites(&said)))
     }
 
     async fn compare(&self, request: Request<v1::CompareRequest>) -> Result<Response<v1::CompareResponse>, Status> {

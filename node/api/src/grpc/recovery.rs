@@ -51,7 +51,14 @@ impl Services {
             let code = if caller().is_proven() { ErrorCode::Forbidden } else { ErrorCode::ProofNeeded };
             return Err(ApiError::new(code, "the backup of a site that knows people is for its admins"));
         }
-        if self.status.leader().is_some() { permit(&self.cluster, Right::Admin, "GetBackup", "site", "").await } else { Ok(()) }
+        if self.status.leader().is_some() {
+            return permit(&self.cluster, Right::Admin, "GetBackup", "site", "").await;
+        }
+        if caller().credential().is_some() && self.cluster.read(|machine| machine.is_closed()) {
+            let why = "without a majority this node cannot tell whether a token still counts; admin.sock gives a backup";
+            return Err(ApiError::new(ErrorCode::NoLeader, why));
+        }
+        Ok(())
     }
 }
 

@@ -130,7 +130,7 @@ async fn set_password(client: &mut Client, output: Output, whose: Option<String>
     let you = confide(client).await?;
     let no_person = || CliError::usage(ErrorCode::BadRequest, format!("{} has no password", you.name), "name the person");
     let name = whose.or_else(|| name(&you.name).ok()).ok_or_else(no_person)?;
-    let needs_old = name == you.name && !you.grants.iter().any(|grant| grant == "admin");
+    let needs_old = name == you.name && (you.proof == "password" || !you.grants.iter().any(|grant| grant == "admin"));
     let old_password = if needs_old { prompt::hidden(&format!("present password of {name}"))? } else { String::new() };
     let request = v1::SetPasswordRequest { name: name.clone(), password: prompt::new_password(&name)?, old_password, reason, id: new_id() };
     // One node only: a second one would find that the present password is wrong.

@@ -116,6 +116,9 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::NotSecured, "whoever reaches a node can still speak as one, and so as anybody"));
         }
         let (action, target, _) = deed.in_words();
+        let asking = self.witness.as_ref().and_then(|witness| witness.credential);
+        let is_logout = matches!(deed, AccessDeed::Revoke { id } if Some(id) == asking);
+        let inviters = (!is_logout && !self.keys.invites.is_empty()).then(|| self.inviters());
         let change = match deed {
             AccessDeed::Open if reason.trim().is_empty() => Err(Rejection::new(ErrorCode::ReasonNeeded, "opening a site needs a reason")),
             AccessDeed::Open => Ok(std::mem::replace(&mut self.access.closed, false).then(|| "closed -> open".to_owned())),
@@ -132,6 +135,10 @@ impl Machine {
         };
         if let Some(detail) = change? {
             self.note(Note { actor, action, target: &target, detail, reason });
+            if inviters.is_some_and(|before| self.inviters() < before) {
+                // A join code does not name its maker, and gives the keys to everything.
+                self.keys.invites.retain(|invite| invite.used_by.is_some());
+            }
             effects.push(Effect::AccessChanged);
             self.warn_of_tokens(effects);
             self.warn_if_exposed(effects);

@@ -100,6 +100,13 @@ impl Machine {
         Ok(Proof::Credential(id))
     }
 
+    /// How many people, sessions and tokens can make a join code.
+    pub(super) fn inviters(&self) -> usize {
+        let people = self.access.people.values().filter(|person| !person.disabled && person.grants.contains(&Role::Admin.into()));
+        let proven = self.lasting().filter_map(|credential| self.identify(&Proof::Credential(credential.id()), self.time).ok());
+        people.count().saturating_add(proven.filter(|who| who.may(Right::Admin, &Place::Site)).count())
+    }
+
     /// Who a proof stands for.
     ///
     /// # Errors

@@ -49,7 +49,7 @@ impl Machine {
             };
         };
         let Some(invite) = self.keys.invites.iter().find(|invite| invite.code == code) else {
-            return refuse(ErrorCode::JoinCodeUnknown, "the site has made no such code, or has changed its keys since".into());
+            return refuse(ErrorCode::JoinCodeUnknown, "the site has made no such code, or has changed its keys or admins since".into());
         };
         let known = self.nodes.iter().find(|(_, known)| known.instance == node.instance).map(|(id, _)| *id);
         let is_other = known.is_some_and(|id| self.keys.node_keys.get(&id) != Some(&key));

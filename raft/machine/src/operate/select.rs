@@ -178,6 +178,11 @@ impl Machine {
             return Err((ErrorCode::StaleSelection, format!("the selection of {tag} is void: {why}")));
         }
         check_value(tag, present, value)?;
+        // Behind a claimed name, root or a token of the site may be the very one who has countersigned.
+        let person = || self.access.credentials.get(&self.witness.as_ref()?.credential?)?.person.as_ref();
+        if spec.two_person && person().is_none() {
+            return Err((ErrorCode::Forbidden, format!("{tag} takes two people, and {actor} is not proven to be a person")));
+        }
         if spec.two_person && present.countersigned_by.is_none() {
             return Err((ErrorCode::CountersignatureNeeded, format!("{tag} takes two people, and nobody has countersigned its selection")));
         }

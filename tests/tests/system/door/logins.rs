@@ -49,6 +49,11 @@ async fn a_session_counts_at_every_node_at_once_and_is_its_persons_alone() -> an
     for token in others.iter().chain([&session]) {
         refused(&get(&bob.with_token(token), "tags").await?, 401, ErrorCode::TokenEnded)?;
     }
+    cluster.person("cy", &["admin"]).await?;
+    let (cy, at) = (cluster.logged_in("cy").await?, cluster.endpoints());
+    let left_open = nodes[0].with_token(&cluster.token_of("cy")?);
+    refused(&post(&left_open, "people/password", json!({ "password": new })).await?, 401, ErrorCode::LoginFailed)?;
+    cy.fed(&at, &["user", "password"], &format!("{PASSWORD}\n{new}\n")).await?.with_code(0)?;
     in_audit(&nodes[0], |entry| entry.target == "Login" && entry.actor != "bob").await?;
     ensure!(!get(&nodes[0], "audit").await?.body.contains("my-password"), "what was typed as a name is kept");
     cluster.finish()

@@ -100,6 +100,14 @@ async fn a_node_that_is_cut_off_shows_values_and_does_nothing_for_a_token_that_h
     let restart = json!({ "path": "telemetry/rate", "action": "CHILD_ACTION_RESTART", "passedOn": true });
     let (set, restarted) = tokio::try_join!(post(&thief, "commands", setting(SET, 666)), post(&thief, "tree/control", restart))?;
     ensure!(set.status >= 503 && restarted.status >= 503, "{set:?} {restarted:?}");
+    let cut_off = &cluster.nodes[alone].client;
+    wait::until("an admin is sent to the socket for a backup", wait::SOON, || async {
+        let answer = RecoveryServiceClient::new(cut_off.channel()).get_backup(v1::GetBackupRequest {}).await;
+        ensure!(answer.is_err_and(|said| said.message().contains("admin.sock gives")));
+        Ok(())
+    })
+    .await?;
+    cluster.local(alone, &["backup", &cluster.dir().join("site.lkb").display().to_string()]).await?.with_code(0)?;
 
     // What it finds on its disk after a start may be older still.
     cluster.nodes[alone].kill9()?;

@@ -109,14 +109,19 @@ async fn a_grant_counts_in_its_scope_alone_and_the_audit_shows_each_his_part() -
                 let site = taken(get(admin, "site").await?)?;
                 let probe = v1::ProbeDeviceRequest {
                     address: site["site"]["devices"]["pump"]["address"].as_str().context("an address")?.into(),
+                    question: "holding:0+1".into(),
                     ..Default::default()
                 };
-                code_of(DeviceServiceClient::new(client.channel()).probe_device(probe).await)
+                let mut devices = DeviceServiceClient::new(client.channel());
+                let undeclared = v1::ProbeDeviceRequest { unit: Some(99), ..probe.clone() };
+                assert_eq!(code_of(devices.probe_device(undeclared).await), Some(ErrorCode::Forbidden));
+                code_of(devices.probe_device(probe).await)
             };
             assert_eq!(found == Some(ErrorCode::Forbidden), is_refused, "{call}: {found:?}");
         }
     }
 
+    in_audit(admin, |entry| entry.actor == "token:here" && entry.detail == "ProbeDevice" && entry.target == "device/pump").await?;
     let done = in_audit(admin, |entry| entry.command_id == command["id"]).await?;
     assert_eq!([done.actor, done.proof, done.from], ["token:here".to_owned(), format!("token {}", token.id), "127.0.0.1".to_owned()]);
     in_audit(admin, |entry| entry.actor == "token:there" && numbered(&entry.refused) == Some(ErrorCode::Forbidden)).await?;

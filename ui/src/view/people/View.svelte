@@ -80,7 +80,7 @@
               <th scope="row">{person.name}</th>
               <td data-head="Grants">{person.grants.join(', ')}</td>
               <td data-head="Login">{person.disabled ? 'disabled' : person.hasPassword ? 'password' : 'tokens only'}</td>
-              <td data-head="Do">{@render buttons(wishesOf(person))}</td>
+              <td data-head="Do">{@render buttons(wishesOf(person, access.isSession && person.name === access.name))}</td>
             {/snippet}
           </Facts>
         {/snippet}

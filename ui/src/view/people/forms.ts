@@ -48,13 +48,13 @@ export const OWN_PASSWORD = wish('Change your password', '', 'Your other session
   door.setPassword({ ...deed, oldPassword: typed('password'), password: passwordOf(typed) }),
 );
 
-export function wishesOf({ name, grants, disabled }: PersonStatus): Wish[] {
+export function wishesOf({ name, grants, disabled }: PersonStatus, isOwnSession: boolean): Wish[] {
   return [
     wish('Change grants', `of ${name}`, ROLES, [{ ...GRANTS, value: grants.join(', ') }], (door, typed, deed) =>
       door.changePerson({ ...deed, name, grants: grantsOf(typed) }),
     ),
-    wish('Set password', `of ${name}`, 'The sessions of this person end.', NEW, (door, typed, deed) =>
-      door.setPassword({ ...deed, name, password: passwordOf(typed) }),
+    wish('Set password', `of ${name}`, 'The sessions of this person end.', isOwnSession ? [PASSWORD, ...NEW] : NEW, (door, typed, deed) =>
+      door.setPassword({ ...deed, name, oldPassword: isOwnSession ? typed('password') : '', password: passwordOf(typed) }),
     ),
     wish(disabled ? 'Enable' : 'Disable', name, disabled ? '' : ENDS, [], (door, _, deed) =>
       door.changePerson({ ...deed, name, disabled: !disabled }),
