@@ -23,6 +23,8 @@ use std::time::{Duration, Instant};
 /// How far apart a clock may be and still count: what a node is told of as an alarm about its clock. Asking takes some milliseconds, and half a
 /// second at most, so that a right clock is never taken for a wrong one.
 pub(crate) const NEAR: Duration = Duration::from_secs(1);
+/// How far a minority of clocks may move the site's time: a lab that was switched off over the holidays, and a sixth of a token's life.
+const LEAP_MAX: Duration = Duration::from_secs(15 * 86_400);
 
 /// What another node said of its clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +63,10 @@ pub(crate) fn common(own: (NodeId, Timestamp), told: &BTreeMap<NodeId, Told>, vo
     let possible = times.partition_point(|time| time.saturating_add(NEAR) < stamped);
     // If all are behind, the site's time has run away earlier: it stands still until they have come up to it, whatever is stamped.
     let times = if possible < times.len() { &times[possible..] } else { &times[..] };
-    times.get((times.len() - 1) / 2).map_or(Common::Unknown, |time| Common::Time(*time))
+    // What is left may be a minority, and wrong too: those that were not heard would tell.
+    let is_doubtful = times.len() < majority && answers.len() < voters.len();
+    let median = times.get((times.len() - 1) / 2).filter(|time| !is_doubtful || time.saturating_since(stamped) <= LEAP_MAX);
+    median.map_or(Common::Unknown, |time| Common::Time(*time))
 }
 
 /// This node's idea of the site's time. Clones share it.
@@ -143,6 +148,14 @@ mod tests {
         assert_eq!(of(&[0, YEAR_S, YEAR_S, -YEAR_S, 0], 0), time(0));
         assert_eq!(of(&[YEAR_S], 0), time(YEAR_S), "alone it can only believe itself");
         assert_eq!(of(&[0, 0, 0], YEAR_S), time(0), "a site whose time ran away under version 0.1");
+    }
+
+    #[test]
+    fn of_two_wrong_clocks_the_one_that_is_ahead_waits_for_the_third() {
+        let behind = BTreeMap::from([(2, Told::Time(at(NOON_S - YEAR_S)))]);
+        let with = |own| common((1, at(NOON_S + own)), &behind, &(1..=3).collect(), at(NOON_S));
+        assert_eq!(with(YEAR_S), Common::Unknown);
+        assert_eq!(with(86_400), time(86_400), "after a day without power");
     }
 
     #[test]
