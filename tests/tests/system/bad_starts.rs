@@ -119,7 +119,7 @@ fn damage(data_dir: &Path) -> anyhow::Result<std::path::PathBuf> {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
                 dirs.push(entry.path());
-            } else {
+            } else if entry.file_name() != "reserve" {
                 files.push((entry.metadata()?.len(), entry.path()));
             }
         }

@@ -171,9 +171,11 @@ async fn a_survivor_without_a_majority_names_no_leader_and_is_not_healthy() -> a
     for other in (0..3).filter(|node| *node != survivor) {
         cluster.nodes[other].kill9()?;
     }
-    wait::until("the leader to be forgotten", wait::SOON, || async {
+    // Each is forgotten two seconds after its own last answer.
+    wait::until("both others to be forgotten", wait::SOON, || async {
         let status = cli::run(&endpoint, &["cluster", "status", "--json"]).await?.with_code(0)?.json()?;
-        ensure!(status["leader"].is_null(), "{}", status["leader"]);
+        let gone = status["nodes"].as_array().into_iter().flatten().filter(|node| node["role"] == "unreachable").count();
+        ensure!(status["leader"].is_null() && gone == 2, "{status}");
         Ok(())
     })
     .await?;
