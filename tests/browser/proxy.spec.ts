@@ -41,7 +41,7 @@ test('everything that the page asks for first lies below the path', async ({ lab
   lab.page.on('websocket', (socket) => asked.push(socket.url().replace('ws:', 'http:')));
   await lab.open(url, '');
   // Later the page also calls the nodes by the addresses that they advertise.
-  const own = asked.slice(0, 6);
+  const own = asked.slice(0, 1 + asked.findIndex((each) => each.endsWith('/api/v1/live')));
   expect(own.filter((each) => !each.startsWith(`${url}/`))).toEqual([]);
   expect(own.some((each) => each.endsWith('/api/v1/live'))).toBe(true);
 });

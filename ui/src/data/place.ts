@@ -50,7 +50,7 @@ export function whoDrives(
     const holder = controlOf(control ?? [], `${site?.devices[device]?.segment}/${device}`, site)?.holder;
     return holder ? [`${holder} has control of ${device}.`] : [];
   });
-  return [...driven, ...(control && held.length === 0 ? ['Nobody has control: any operator may act.'] : held)].join(' ');
+  return [...driven, ...(control && held.length === 0 ? ['Nobody has control: operators may act.'] : held)].join(' ');
 }
 
 /** The device of an alarm, then those that its guidance names. */

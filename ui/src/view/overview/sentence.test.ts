@@ -92,7 +92,7 @@ describe('an alarm', () => {
     const over = { ...WARM, alarm: 'gas/gas-1/argon/low', active: false, sinceUnixNs: ago(1) };
     const said = say({ alarms: listOf(over, { ...WARM, alarm: 'gas/gas-1/oxygen/low', priority: 'high' }, { ...seen, comments }) });
     expect(said.alarm?.alarm).toBe(TOO_WARM);
-    expect(said.about).toContain('Nobody has control: any operator may act. ann acknowledged it at 16:22: “ramping down”');
+    expect(said.about).toContain('Nobody has control: operators may act. ann acknowledged it at 16:22: “ramping down”');
   });
   it('that is over waits for somebody to see it', () => {
     const over = { ...WARM, state: 'returned', active: false, sinceUnixNs: ago(1) };

@@ -37,7 +37,7 @@
     <p>
       {#if asked.trouble}<span class="quiet">As of {clock(asked.answeredMs)}:</span>{/if}
       {#if !control}
-        Nobody has control of {device}: any operator may act.{page.operator.name ? '' : ' To take it, give your name at the top right.'}
+        Nobody has control of {device}: operators may act.{page.operator.name ? '' : ' To take it, give your name at the top right.'}
       {:else}
         <b>{isMine ? 'You have' : `${control.holder} has`}</b> control of {control.scope} until {clock(control.untilUnixMs)}{control.reason
           ? `: ${control.reason}`
