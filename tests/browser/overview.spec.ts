@@ -58,8 +58,9 @@ test('somebody who was never here finds the worst alarm, and acknowledges it wit
   await expect(said).toContainText('ben has control of magnet-1.');
   await control('give');
   await said.getByLabel('What was done').fill('magnet ramps down');
+  await said.getByLabel('By whom').pressSequentially('cleo');
   await said.getByRole('button', { name: 'Acknowledge' }).click();
-  await expect(said).toContainText(/operator acknowledged it at \d\d:\d\d: “magnet ramps down”/);
+  await expect(said).toContainText(/cleo acknowledged it at \d\d:\d\d: “magnet ramps down”/);
   await expect(said.getByRole('button', { name: 'Acknowledge' })).toHaveCount(0);
   expect(await worst()).toMatchObject({ acknowledged: true, comments: [{ text: 'magnet ramps down' }] });
 });

@@ -8,6 +8,7 @@ const set = { access: Access.READ_WRITE, type: 'f32' };
 const SITE = create(SiteSchema, {
   devices: {
     'cryostat-1': { segment: 'cryo', tags: { cold_head: { access: Access.READ, type: 'f32' } } },
+    'chiller-1': { segment: 'cryo', tags: { flow: set, outlet: { unit: 'degC' }, target: { ...set, unit: 'degC' } } },
     'magnet-1': {
       segment: 'magnet',
       tags: { heater: { ...set, type: 'bool' }, field: set, current: { ...set, rampPerS: 1 }, start: { ...set, action: {} } },
@@ -21,6 +22,7 @@ it('leads to what the guidance names, and there to what can be operated', () => 
   expect(placeOf(alarm(WARM, 'Ramp magnet-1 to zero.'), SITE)).toEqual({ name: 'magnet-1', path: 'magnet/magnet-1' });
   expect(tagToOperate(alarm(WARM, 'Ramp magnet-1 to zero.'), SITE), 'what can be ramped').toBe('magnet/magnet-1/current');
   expect(tagToOperate(alarm(WARM, 'Lower the field of magnet-1.'), SITE), 'what is named').toBe('magnet/magnet-1/field');
+  expect(tagToOperate(alarm('cryo/chiller-1/outlet/warm'), SITE), 'what has its unit').toBe('cryo/chiller-1/target');
   expect(tagToOperate(alarm(WARM), SITE), 'nothing can be set there').toBe('cryo/cryostat-1/cold_head');
   expect(tagToOperate(alarm('system/node-lost/lab-a'), SITE)).toBe('');
 });

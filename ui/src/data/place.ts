@@ -20,12 +20,15 @@ export function placeOf(alarm: AlarmStatus, site: Site | undefined): Place | und
   return alarm.alarm.startsWith('system/') ? 'cluster' : undefined;
 }
 
-/** What to operate about an alarm: at its place what the guidance names, or what can be ramped or set; else what the alarm is about. */
+/** What to operate about an alarm: at its place what the guidance names, or has its unit, or can be ramped or set; else its own tag. */
 export function tagToOperate(alarm: AlarmStatus, site: Site | undefined): string {
   const place = placeOf(alarm, site);
   if (!place || place === 'cluster') return tagOfAlarm(alarm.alarm);
   const guidance = alarm.action.toLowerCase();
-  const rankOf = ([name, tag]: [string, Tag]) => (guidance.includes(name.replace(/_/g, ' ')) ? 0 : tag.rampPerS ? 1 : 2);
+  const [, device = '', own = ''] = alarm.alarm.split('/');
+  const unit = site?.devices[device]?.tags[own]?.unit;
+  const rankOf = ([name, tag]: [string, Tag]) =>
+    guidance.includes(name.replace(/_/g, ' ')) ? 0 : unit && tag.unit === unit ? 1 : tag.rampPerS ? 2 : 3;
   const [first] = Object.entries(site?.devices[place.name]?.tags ?? {})
     .filter(([, tag]) => hasSetpoint(tag) && tag.type !== 'bool')
     .sort((a, b) => rankOf(a) - rankOf(b));

@@ -1,5 +1,6 @@
 <!-- The sentence about the site, with what can be done about it at its right. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import type { Page } from '../../state/page.svelte';
   import Acknowledge from '../parts/Acknowledge.svelte';
   import Link from '../parts/Link.svelte';
@@ -35,10 +36,13 @@
 
   /** What was done, for the occurrence that is on the screen. */
   let comment = $state('');
+  /** Whoever takes the time for a word is asked who they are, once. */
+  let asksName = $state(false);
   const occurrence = $derived(alarm ? `${alarm.alarm}#${alarm.occurrence}` : '');
   $effect(() => {
     void occurrence;
     comment = '';
+    asksName = untrack(() => !page.operator.name);
   });
 </script>
 
@@ -59,6 +63,14 @@
     <div class="deeds">
       {#if alarm}
         <input aria-label="What was done" placeholder="What was done?" autocomplete="off" maxlength="500" bind:value={comment} />
+        {#if comment && asksName}
+          <input
+            aria-label="By whom"
+            placeholder="By whom?"
+            maxlength="64"
+            oninput={(event) => page.operator.setName(event.currentTarget.value)}
+          />
+        {/if}
         <Acknowledge {page} {alarm} {comment} />
       {/if}
       {#if place === 'cluster'}
