@@ -6,7 +6,7 @@ use labkeeper_tests::lab::node_name;
 use labkeeper_tests::ports::Port;
 use labkeeper_tests::{Cluster, Lab, Setup, cli, page, usage};
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -79,39 +79,36 @@ fn lab(devices: usize, nodes: usize) -> anyhow::Result<Lab> {
 
 async fn measure(cluster: &mut Cluster, lasts: Duration) -> anyhow::Result<String> {
     sleep(WARM_UP).await;
-    let nodes = cluster.nodes.iter_mut().map(|node| Ok((node.process()?.id(), node.data_dir()))).collect::<anyhow::Result<Vec<_>>>()?;
-    let mean = |of: &dyn Fn(u32, &Path) -> anyhow::Result<f64>| {
-        anyhow::Ok(nodes.iter().map(|(process, dir)| of(*process, dir)).sum::<anyhow::Result<f64>>()? / nodes.len() as f64)
-    };
-    let processor = || mean(&|process, _| Ok(usage::processor_time(process)?.as_secs_f64()));
-    let history = || mean(&|_, dir| Ok(bytes_below(&dir.join("history")) as f64));
-    let (began, processor_before, history_before) = (Instant::now(), processor()?, history()?);
+    let nodes = cluster.nodes.iter_mut().map(|node| Ok(node.process()?.id())).collect::<anyhow::Result<Vec<_>>>()?;
+    let mean =
+        |of: fn(u32) -> anyhow::Result<f64>| anyhow::Ok(nodes.iter().copied().map(of).sum::<anyhow::Result<f64>>()? / nodes.len() as f64);
+    let processor = || mean(|process| Ok(usage::processor_time(process)?.as_secs_f64()));
+    let written = || mean(written_bytes);
+    let (began, processor_before, written_before) = (Instant::now(), processor()?, written()?);
     sleep(lasts).await;
     let [cores, bytes_per_s] =
-        [processor()? - processor_before, history()? - history_before].map(|more| more / began.elapsed().as_secs_f64());
-    let memory = mean(&|process, _| Ok(usage::resident_bytes(process)? as f64))?;
+        [processor()? - processor_before, written()? - written_before].map(|more| more / began.elapsed().as_secs_f64());
+    let memory = mean(|process| Ok(usage::resident_bytes(process)? as f64))?;
     let read: f64 = cluster.nodes[0].client.status().await?.nodes.iter().map(|node| node.samples_per_s).sum();
     let takeover = owner_lost(cluster, 0, false).await?.as_secs_f64();
     Ok(format!("{read:.0} | {cores:.3} | {:.0} | {:.1} | {takeover:.2}", memory / 1e6, bytes_per_s / 1e3))
 }
 
-/// A file that goes meanwhile has none.
-fn bytes_below(path: &Path) -> u64 {
-    match std::fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| bytes_below(&entry.path())).sum(),
-        Err(_) => path.metadata().map_or(0, |file| file.len()),
-    }
+/// What a process has had written to disks. The sizes of files would not tell: journals are made ahead of their use.
+fn written_bytes(process: u32) -> anyhow::Result<f64> {
+    let counts = std::fs::read_to_string(format!("/proc/{process}/io"))?;
+    Ok(counts.lines().find_map(|line| line.strip_prefix("write_bytes: ")).unwrap_or_default().parse()?)
 }
 
 const HEAD: &str = "\
 ## Growth
 
 Modbus devices of ten tags each, twenty behind a gateway, polled once a second; every value is new each time, and every node records all of them.
-Three more are polled ten times a second. Figures are those of one node, the mean over all. The history grows by that much in its journal, before it
-is packed into files. A takeover is one `kill -9` of an owner, until its successor has written a setpoint and read it back. `labkeeper-bench growth`.
+Three more are polled ten times a second. Figures are those of one node, the mean over all. What is written is the log and the journal of the history,
+which is packed into files later. A takeover is one `kill -9` of an owner, until its successor has written a setpoint and read it back. `labkeeper-bench growth`.
 ";
 
 const TABLE: &str = "\
-| devices | nodes | readings/s of the site | cores | memory, MB | history, kB/s | takeover, s |
+| devices | nodes | readings/s of the site | cores | memory, MB | written to disk, kB/s | takeover, s |
 |--:|--:|--:|--:|--:|--:|--:|
 ";

@@ -28,6 +28,8 @@ const TAGS: usize = 100;
 /// What a logger brings at a time, and the most that Labkeeper takes in one message is 262,144 samples: half an hour of all tags.
 const BATCH_S: usize = 1_800;
 const BATCHES: usize = 48;
+/// How often each is given the day. Once takes the fastest a second or two, which one slow moment of the disk decides.
+const FILLS: usize = 3;
 /// What is asked about the day: of how many tags, and by which intervals in seconds. Labkeeper has sums of five minutes, so none for the last one.
 const QUESTIONS: [(usize, usize); 3] = [(1, 900), (TAGS, 900), (1, 60)];
 
@@ -74,20 +76,16 @@ pub(crate) async fn run(arguments: &Day) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
     let now_ms = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
     let from_ms = (now_ms / DAY_MS - 1) * DAY_MS;
-    let mut stores: [Box<dyn Store>; 4] = [
-        Box::new(labkeeper::Labkeeper::start(dir.path()).await?),
-        Box::new(victoria::Victoria::start(dir.path()).await?),
-        Box::new(influx::Influx::start(dir.path()).await?),
-        Box::new(duckdb::DuckDb::start(dir.path())?),
-    ];
-    let mut figures: Vec<Figures> = stores.iter().map(|store| Figures { name: store.name(), ..Figures::default() }).collect();
     let mut made = Made::new(from_ms);
     let batches: Vec<Batch> = (0..BATCHES).map(|_| made.next_batch()).collect();
-    for (store, figures) in stores.iter_mut().zip(&mut figures) {
-        figures.took = store.take(&batches).await?;
+    let (mut stores, mut figures) = (vec![], vec![]);
+    for kind in [Kind::Labkeeper, Kind::Victoria, Kind::Influx, Kind::DuckDb] {
+        let (mut store, took) = filled(kind, dir.path(), &batches).await?;
         // Whoever is next has the machine to itself.
-        figures.bytes = store.settle().await?;
-        eprintln!("{}: {:.2?}, {} bytes", figures.name, figures.took, figures.bytes);
+        let (name, bytes) = (store.name(), store.settle().await?);
+        eprintln!("{name}: {took}, {bytes} bytes");
+        figures.push(Figures { name, took: took.quantile(0.5), bytes, ..Figures::default() });
+        stores.push(store);
     }
     for _ in 0..arguments.rounds {
         for (number, (tags, interval_s)) in QUESTIONS.into_iter().enumerate() {
@@ -105,6 +103,34 @@ pub(crate) async fn run(arguments: &Day) -> anyhow::Result<()> {
         page::write_section(path, "day", &report)?;
     }
     stores.into_iter().try_for_each(|store| store.finish())
+}
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Labkeeper,
+    Victoria,
+    Influx,
+    DuckDb,
+}
+
+/// Brings the day into several fresh ones of a kind, each started when the one before has ended; the last of them, and how long each took.
+async fn filled(kind: Kind, dir: &Path, batches: &[Batch]) -> anyhow::Result<(Box<dyn Store>, Spread)> {
+    let mut took = Spread::default();
+    let mut fill = async || {
+        let dir = tempfile::tempdir_in(dir)?.keep();
+        let mut store: Box<dyn Store> = match kind {
+            Kind::Labkeeper => Box::new(labkeeper::Labkeeper::start(&dir).await?),
+            Kind::Victoria => Box::new(victoria::Victoria::start(&dir).await?),
+            Kind::Influx => Box::new(influx::Influx::start(&dir).await?),
+            Kind::DuckDb => Box::new(duckdb::DuckDb::start(&dir)?),
+        };
+        took.add(store.take(batches).await?);
+        anyhow::Ok(store)
+    };
+    for _ in 1..FILLS {
+        fill().await?.finish()?;
+    }
+    Ok((fill().await?, took))
 }
 
 /// The samples in the making, and the answers that belong to them.
@@ -219,7 +245,7 @@ fn head(arguments: &Day, flush: Duration) -> String {
          InfluxDB to do so after ten seconds instead of hours; Labkeeper does it when a day is over. DuckDB's is that of a Parquet file, sorted and packed by\n\
          zstd.\n\n\
          - Machine: {}; one flush of 4 KiB takes {} us.\n\
-         - Medians of {} rounds of questions. In brackets, how many times better Labkeeper is; below 1 it is behind.\n\n\
+         - Medians of {FILLS} days, each into a fresh one, and of {} rounds of questions. In brackets, how many times better Labkeeper is; below 1 it is behind.\n\n\
          | | million samples a second, synced | bytes of each | a tag's day, ms | {TAGS} tags' day, ms | a tag's day by minutes, ms |\n\
          |---|--:|--:|--:|--:|--:|\n",
         TAGS * BATCHES * BATCH_S,
