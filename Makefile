@@ -25,7 +25,7 @@ SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time: three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
 
-.PHONY: help demo clean-demo package package-test ui ui-shots test setup lint build rules unit raft simulation system python python-airflow python-faults python-bench wheel browser budgets fix deny advisories sim nights soak chaos bench
+.PHONY: help demo clean-demo package package-test ui ui-shots test setup lint build rules unit raft simulation system python python-airflow python-faults python-bench wheel browser budgets fix deny advisories sim nights soak chaos endurance bench
 
 help: ## what there is
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 20
@@ -168,6 +168,13 @@ RATE ?= 20000
 chaos: build ## bad days by chance, at 20,000 samples a second: make chaos ROUNDS=200 WRITE=docs/benchmarks.md
 	@$(STEP) "build, optimised" cargo build --release -p labkeeper
 	@$(STEP) "chaos, $(ROUNDS) days" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_RATE=$(RATE) LABKEEPER_ROUNDS=$(ROUNDS) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- chaos:: --nocapture
+
+# One device that tells the time in each segment: five nodes, a browser and all clients share two cores.
+endurance: RATE = 1800
+endurance: MINUTES = 60
+endurance: setup build ## every driver, client and fault, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=docs/benchmarks.md
+	@$(STEP) "build, optimised" cargo build --release --features require-ui -p labkeeper
+	@$(STEP) "endurance, $(MINUTES) minutes" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_RATE=$(RATE) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- --ignored endurance:: --nocapture
 
 bench: ## setpoints per second and failover beside etcd, a closed site beside an open one, writes beside EPICS, a burst of alarms, live values to many beside NATS, a day beside VictoriaMetrics, InfluxDB and DuckDB, a week beside DuckDB, control with and without a history, polling beside libmodbus and pymodbus, supervision beside Erlang; rewrites docs/benchmarks.md
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server

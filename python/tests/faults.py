@@ -73,9 +73,12 @@ class Day:
                 except labkeeper.OutcomeUnknown:
                     self.unknown += 1
                 except labkeeper.DeviceFailed as error:
-                    # What would be unknown, were it not for the counter. `judge` holds the site to this word.
-                    assert "not executed" in error.message and "an earlier owner" in error.message
+                    assert self.may_fail(error), error
                     self.undone += 1
+
+    def may_fail(self, error):
+        """What would be unknown, were it not for the counter. `judge` holds the site to this word."""
+        return "not executed" in error.message and "an earlier owner" in error.message
 
     def watch(self):
         updates = self.lab.watch("hall/plc/steps", idle=True)

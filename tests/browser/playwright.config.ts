@@ -2,6 +2,7 @@
 // against the mock that UI developers use. Nodes that somebody else has started are looked at and given setpoints, and left alive.
 
 import { defineConfig } from '@playwright/test';
+import { launchOptions } from './chromium.mjs';
 import { isMock, MOCK_NODES } from './nodes';
 
 /** What needs nobody to do anything to the lab. */
@@ -43,19 +44,7 @@ export default defineConfig({
     // The page takes no styles but its own; a picture that is compared needs one more.
     bypassCSP: process.env['LABKEEPER_SHOTS'] === 'look-alike.ts',
     screenshot: 'only-on-failure',
-    launchOptions: {
-      executablePath: process.env['LABKEEPER_CHROMIUM'] ?? '/usr/bin/chromium',
-      // The page is served by this machine; a browser that phones home meanwhile proves nothing.
-      args: [
-        '--no-sandbox',
-        '--disable-gpu',
-        '--disable-quic',
-        '--no-first-run',
-        '--disable-background-networking',
-        '--disable-component-update',
-        '--disable-sync',
-      ],
-    },
+    launchOptions,
   },
   ...(isMock && {
     webServer: { command: 'npm --prefix ../../ui run dev:mock', url: `${MOCK_NODES[0]}/api/v1/cluster`, reuseExistingServer: true },

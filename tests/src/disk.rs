@@ -8,6 +8,9 @@ use std::process::Command;
 /// Left free by [`SmallDisk::fill`]: what a node writes within seconds, so that it meets the end in its own work.
 const LEFT_BYTES: u64 = 256 << 10;
 
+/// More than a node writes while its disk is made smaller, which the kernel refuses below what is in use.
+const SLACK_BYTES: u64 = 16 << 20;
+
 /// A file system in memory, unmounted when dropped.
 #[derive(Debug)]
 pub struct SmallDisk {
@@ -35,6 +38,23 @@ impl SmallDisk {
         let bytes = (free.f_bavail * free.f_frsize).saturating_sub(LEFT_BYTES);
         std::fs::write(self.at.join("ballast"), vec![0; usize::try_from(bytes)?])?;
         Ok(())
+    }
+
+    /// Takes its last byte, however large it is: it is made hardly larger than what it holds, and the rest is filled.
+    ///
+    /// # Errors
+    /// When mounting is refused.
+    pub fn exhaust(&self) -> anyhow::Result<()> {
+        let disk = statvfs(&self.at)?;
+        let bytes = (disk.f_blocks - disk.f_bfree) * disk.f_frsize + SLACK_BYTES;
+        if bytes < disk.f_blocks * disk.f_frsize {
+            run("mount", &["-o", &format!("remount,size={bytes}"), &self.at.display().to_string()])?;
+        }
+        let mut ballast = std::fs::File::options().create(true).append(true).open(self.at.join("ballast"))?;
+        match std::io::copy(&mut std::io::repeat(0), &mut ballast) {
+            Err(error) if error.kind() == std::io::ErrorKind::StorageFull => Ok(()),
+            other => bail!("filling {}: {other:?}", self.at.display()),
+        }
     }
 
     /// Gives it ten times its size.

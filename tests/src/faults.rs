@@ -16,6 +16,10 @@ pub enum Harm {
     Down,
     /// Its disk is an older copy, so it ends.
     OldDisk,
+    /// Its disk has no room, so it ends, and then waits.
+    Full,
+    /// It was taken out of the site.
+    Left,
     /// Its process is held still.
     Frozen,
     /// Some of its links to other nodes are cut, or all are thin.

@@ -56,6 +56,7 @@ pub mod setup;
 pub mod silence;
 pub mod spread;
 mod terminal;
+mod upkeep;
 pub mod usage;
 pub mod wait;
 pub mod web;

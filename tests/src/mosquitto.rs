@@ -18,6 +18,7 @@ pub const PASSWORD: &str = "s3cret word";
 pub struct Mosquitto {
     folder: TempDir,
     port: Port,
+    enter: Vec<String>,
     process: Option<Process>,
 }
 
@@ -27,7 +28,15 @@ impl Mosquitto {
     /// # Errors
     /// When it is not installed or does not start.
     pub async fn start() -> anyhow::Result<Self> {
-        let mut broker = Self { folder: TempDir::with_prefix("labkeeper-mosquitto-")?, port: Port::reserve()?, process: None };
+        Self::start_at(Port::reserve()?, &[]).await
+    }
+
+    /// Starts a broker that runs behind `enter`, as its clients do: in a network namespace.
+    ///
+    /// # Errors
+    /// When it is not installed or does not start.
+    pub async fn start_at(port: Port, enter: &[String]) -> anyhow::Result<Self> {
+        let mut broker = Self { folder: TempDir::with_prefix("labkeeper-mosquitto-")?, port, enter: enter.to_vec(), process: None };
         let (passwords, at) = (broker.folder.path().join("passwords"), broker.address());
         std::fs::write(&passwords, format!("{USER}:{PASSWORD}\n"))?;
         ensure!(Command::new("mosquitto_passwd").arg("-U").arg(&passwords).status().await.context("package mosquitto")?.success());
@@ -44,7 +53,7 @@ impl Mosquitto {
     /// When it does not answer.
     pub async fn launch(&mut self) -> anyhow::Result<()> {
         let args = ["-c", "PATH=$PATH:/usr/sbin exec mosquitto -c \"$0/conf\"", &self.folder.path().display().to_string()];
-        self.process = Some(Process::start("mosquitto", Path::new("sh"), &args, &self.folder.path().join("log"))?);
+        self.process = Some(Process::behind("mosquitto", &self.enter, Path::new("sh"), &args, &[], &self.folder.path().join("log"))?);
         wait::until("the broker to answer", wait::SOON, || self.retain("ready", "ready")).await
     }
 
@@ -67,7 +76,8 @@ impl Mosquitto {
     }
 
     async fn client(&self, program: &str, args: &[&str]) -> anyhow::Result<String> {
-        let ran = Command::new(program).args(self.login()).args(args).kill_on_drop(true).output().await?;
+        let line: Vec<&str> = self.enter.iter().map(String::as_str).chain([program]).collect();
+        let ran = Command::new(line[0]).args(&line[1..]).args(self.login()).args(args).kill_on_drop(true).output().await?;
         ensure!(ran.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&ran.stderr));
         Ok(String::from_utf8(ran.stdout)?.trim_end().to_owned())
     }
@@ -96,7 +106,7 @@ impl Mosquitto {
     pub async fn subscribe(&self, topic: &str) -> anyhow::Result<Process> {
         let (login, log) = (self.login(), self.folder.path().join(topic.replace('/', "-")));
         let args: Vec<_> = login.iter().map(String::as_str).chain(["-t", "ready", "-t", topic]).collect();
-        let process = Process::start("mosquitto_sub", Path::new("mosquitto_sub"), &args, &log)?;
+        let process = Process::behind("mosquitto_sub", &self.enter, Path::new("mosquitto_sub"), &args, &[], &log)?;
         wait::until("a subscription", wait::SOON, || async { process.log().contains("ready\n").then_some(()).context("none") }).await?;
         Ok(process)
     }

@@ -12,6 +12,7 @@ use crate::disk::{SlowDisk, SmallDisk};
 use crate::faults::{Faults, Harm};
 use crate::network::{End, Links};
 use crate::old_disks::OldDisks;
+use crate::upkeep;
 use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -36,6 +37,12 @@ pub enum Step {
     Stop(Who),
     /// Starts every node that does not run.
     Restart,
+    /// `labkeeper restart` on one machine after the other. It counts as no fault, so it excuses no doubt.
+    RollingRestart,
+    /// It is taken out of the site while it runs, and switched off.
+    Leave(Who),
+    /// The machine that has left joins as a new node, with an empty disk.
+    Join,
     /// Puts back an older copy of a node's disk: of one that was killed, and has worked since. Needs [`Nemesis::copying_disks`].
     OldDisk,
     /// Waits until the nodes with old disks have ended, and lets them join anew.
@@ -48,6 +55,8 @@ pub enum Step {
     Partition(Vec<Vec<usize>>),
     /// It neither hears nor is heard by the other nodes.
     Isolate(Who),
+    /// A partition with it on the smaller side, which is as large as a minority can be: two of five.
+    Split(Who),
     /// `to` does not hear `from`, which still hears it.
     OneWay {
         /// Who is not heard.
@@ -73,6 +82,8 @@ pub enum Step {
     ClockRate(Who, f64),
     /// Its disk is full. Needs [`Nemesis::small_disk`].
     DiskFull(Who),
+    /// Its disk is filled to the last byte until it ends; started again, it waits for room. Needs [`Nemesis::small_disk`].
+    DiskRunsOut(Who),
     /// Its disk takes so many writes a second and not more.
     SlowDisk(Who, u32),
     /// Every disk is fast and has space.
@@ -95,6 +106,7 @@ pub struct Nemesis {
     slow: Vec<SlowDisk>,
     small: BTreeMap<usize, SmallDisk>,
     old: Option<OldDisks>,
+    left: Option<usize>,
     story: Vec<String>,
     faults: Faults,
 }
@@ -102,7 +114,7 @@ pub struct Nemesis {
 impl Default for Nemesis {
     fn default() -> Self {
         let (frozen, slow, small, story, faults) = <(_, _, _, Vec<String>, _)>::default();
-        Self { began: Instant::now(), frozen, slow, small, old: None, story, faults }
+        Self { began: Instant::now(), frozen, slow, small, old: None, left: None, story, faults }
     }
 }
 
@@ -169,19 +181,37 @@ impl Nemesis {
         crate::disk::run("cp", &["-a", &format!("{}/.", kept.display()), &data_dir.display().to_string()])
     }
 
+    /// Moves a stopped node's data from its small disk back to the machine's.
+    ///
+    /// # Errors
+    /// When it is on none.
+    pub fn usual_disk(&mut self, cluster: &Cluster, at: usize) -> anyhow::Result<()> {
+        ensure!(!cluster.nodes[at].is_running(), "{} runs", cluster.nodes[at].name);
+        let small = self.small.remove(&at).context("its data is on no small disk")?;
+        let data_dir = cluster.nodes[at].data_dir();
+        let kept = data_dir.with_extension("kept");
+        std::fs::remove_dir_all(&kept)?;
+        // A disk that was never filled has none.
+        let _ = std::fs::remove_file(data_dir.join("ballast"));
+        crate::disk::run("cp", &["-a", &data_dir.display().to_string(), &kept.display().to_string()])?;
+        drop(small);
+        Ok(std::fs::rename(kept, data_dir)?)
+    }
+
+    /// Notes a harm before it is done: its victim must not be seen to suffer earlier.
+    async fn note(&mut self, cluster: &Cluster, harm: Harm, at: usize) {
+        let harm = if harm == Harm::Cut && cluster.leads(at).await { Harm::CutLeader } else { harm };
+        self.faults.begin(&cluster.nodes[at].name, harm, now_ns());
+    }
+
     async fn harm(&mut self, cluster: &mut Cluster, step: &Step, at: usize) -> anyhow::Result<()> {
         // A segment's owner may be a node that was killed a moment ago, until its lease has run out.
         if step.is_for_the_living() && !cluster.nodes[at].is_running() {
             self.story.push("           which is down already".into());
             return Ok(());
         }
-        let harm = match step.harm() {
-            Some(Harm::Cut) if cluster.leads(at).await => Some(Harm::CutLeader),
-            harm => harm,
-        };
-        if let Some(harm) = harm {
-            // Noted before it is done: its victim must not be seen to suffer earlier.
-            self.faults.begin(&cluster.nodes[at].name, harm, now_ns());
+        if let Some(harm) = step.harm() {
+            self.note(cluster, harm, at).await;
         }
         let count = cluster.nodes.len();
         let others = || (0..count).filter(move |other| *other != at).map(End::Node);
@@ -200,6 +230,18 @@ impl Nemesis {
                 self.frozen.insert(at);
             }
             Step::Isolate(_) => change(cluster, |links| others().for_each(|other| links.cut(me, other)))?,
+            Step::Split(_) => {
+                let (few, rest): (Vec<_>, Vec<_>) = (0..count).partition(|node| (node + count - at) % count < (count - 1) / 2);
+                for other in few.iter().filter(|other| **other != at) {
+                    self.note(cluster, Harm::Cut, *other).await;
+                }
+                change(cluster, |links| links.partition(&[few, rest]))?;
+            }
+            Step::Leave(_) => {
+                self.left = Some(at);
+                self.old.iter_mut().for_each(|old| old.forget(at));
+                upkeep::leave(cluster, at).await?;
+            }
             Step::Deafen(_) => change(cluster, |links| others().for_each(|other| links.cut_way(other, me)))?,
             Step::Mute(_) => change(cluster, |links| others().for_each(|other| links.cut_way(me, other)))?,
             Step::Thin(_, bytes_per_s) => change(cluster, |links| links.make_thin(at, *bytes_per_s))?,
@@ -208,6 +250,9 @@ impl Nemesis {
             Step::ClockStep(_, ms) => cluster.nodes[at].clock()?.step(*ms)?,
             Step::ClockRate(_, rate) => cluster.nodes[at].clock()?.run_at(*rate)?,
             Step::DiskFull(_) => self.small.get(&at).context("its data is on no small disk")?.fill()?,
+            Step::DiskRunsOut(_) => {
+                upkeep::run_out_of_disk(&mut cluster.nodes[at], self.small.get(&at).context("its data is on no small disk")?).await?;
+            }
             Step::SlowDisk(_, writes_per_s) => {
                 let data_dir = cluster.nodes[at].data_dir();
                 self.slow.push(SlowDisk::slow_down(cluster.nodes[at].process()?.id(), &data_dir, *writes_per_s)?);
@@ -224,6 +269,8 @@ impl Nemesis {
                     node.launch()?;
                 }
             }
+            Step::RollingRestart => upkeep::restart_in_turn(cluster).await?,
+            Step::Join => upkeep::join_anew(cluster, self.left.take().context("no node has left")?).await?,
             Step::OldDisk => {
                 let old = self.old.as_mut().context("no disk was copied: `Nemesis::copying_disks`")?;
                 let Some(at) = old.next() else { return Ok(()) };
@@ -287,7 +334,9 @@ impl Step {
         match self {
             Self::Kill(_) | Self::Stop(_) => Some(Harm::Down),
             Self::Freeze(_) => Some(Harm::Frozen),
-            Self::Isolate(_) | Self::Deafen(_) | Self::Mute(_) | Self::Thin(..) => Some(Harm::Cut),
+            Self::Isolate(_) | Self::Deafen(_) | Self::Mute(_) | Self::Thin(..) | Self::Split(_) => Some(Harm::Cut),
+            Self::DiskRunsOut(_) => Some(Harm::Full),
+            Self::Leave(_) => Some(Harm::Left),
             Self::CutField(_) => Some(Harm::OffField),
             _ => None,
         }
@@ -298,6 +347,8 @@ impl Step {
         match self {
             Self::Restart => &[Harm::Down],
             Self::ReplaceOldDisks => &[Harm::OldDisk],
+            Self::MendDisks => &[Harm::Full],
+            Self::Join => &[Harm::Left],
             Self::Thaw => &[Harm::Frozen],
             Self::Heal => &[Harm::Cut, Harm::CutLeader, Harm::OffField],
             _ => &[],
@@ -309,9 +360,10 @@ impl Step {
         match self {
             Self::Kill(who) | Self::Stop(who) | Self::Freeze(who) | Self::Isolate(who) | Self::Deafen(who) | Self::Mute(who) => Some(*who),
             Self::CutField(who) | Self::RestoreField(who) | Self::DiskFull(who) => Some(*who),
+            Self::Split(who) | Self::Leave(who) | Self::DiskRunsOut(who) => Some(*who),
             Self::ClockStep(who, _) | Self::ClockRate(who, _) | Self::SlowDisk(who, _) | Self::Thin(who, _) => Some(*who),
             Self::Restart | Self::Thaw | Self::Partition(_) | Self::OneWay { .. } | Self::Heal => None,
-            Self::OldDisk | Self::ReplaceOldDisks => None,
+            Self::OldDisk | Self::ReplaceOldDisks | Self::RollingRestart | Self::Join => None,
             Self::MendDisks | Self::SlowDevices(_) | Self::MendDevices | Self::Wait(_) | Self::Settle => None,
         }
     }

@@ -163,6 +163,12 @@ impl Node {
         &self.config
     }
 
+    /// What a command line begins with so that it runs on its machine.
+    #[must_use]
+    pub fn enter(&self) -> &[String] {
+        &self.seat.enter
+    }
+
     /// Its data directory.
     #[must_use]
     pub fn data_dir(&self) -> PathBuf {

@@ -7,9 +7,8 @@
 //! Old is a copy whose node others would miss something of: they know what it had on its disk from the second word of a session on. One that
 //! is younger may go unnoticed if the leader is lost at the same moment, and the manual says so.
 
-use crate::cluster::{Cluster, join};
 use crate::disk::run;
-use crate::{cli, wait};
+use crate::{Cluster, cli, upkeep, wait};
 use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -46,6 +45,11 @@ impl OldDisks {
         run("cp", &["-a", &data.display().to_string(), &dir.display().to_string()])?;
         self.copies.insert(at, Copy { dir, session: last_session(&cluster.nodes[at].log()), is_old: false });
         Ok(())
+    }
+
+    /// Drops the copy of a node that has left: it is no older disk of the one that joins under its name.
+    pub fn forget(&mut self, at: usize) {
+        self.copies.remove(&at);
     }
 
     /// Waits until whatever was copied is old. Every node must run.
@@ -109,18 +113,7 @@ impl OldDisks {
             // The links may have been healed a moment ago.
             cluster.leader().await?;
             cli::run(&cluster.endpoints(), &["cluster", "leave", &name]).await?.with_code(0)?;
-            std::fs::remove_dir_all(cluster.nodes[at].data_dir())?;
-            cluster.nodes[at].start().await?;
-            let to = cluster.nodes[cluster.leader().await?].peers.to_string();
-            join(&cluster.nodes[at].client, &to).await.with_context(|| format!("{name} joins anew"))?;
-            let (leader, all) = (cluster.leader().await?, cluster.nodes.len());
-            let client = &cluster.nodes[leader].client;
-            wait::until("every node to vote", wait::SOON, || async {
-                let voters = client.status().await?.voters;
-                ensure!(voters.len() == all, "{voters:?}");
-                Ok(())
-            })
-            .await?;
+            upkeep::join_anew(cluster, at).await?;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -22,7 +23,10 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 pub struct Plant {
     process: Process,
     control: Port,
+    enter: Vec<String>,
     log: PathBuf,
+    /// How many bytes of the log were parsed, and their writes: after an hour, parsing all would take longer than a day of faults.
+    parsed: Mutex<(usize, Vec<Write>)>,
     http: reqwest::Client,
 }
 
@@ -50,6 +54,9 @@ pub struct Write {
     /// Whether it only claims the device's fence register.
     #[serde(default)]
     pub claim: bool,
+    /// What an instrument that speaks lines was told.
+    #[serde(default)]
+    pub line: Option<String>,
 }
 
 /// Registers are numbers in JSON, coils are booleans.
@@ -90,7 +97,7 @@ impl Plant {
         let address = format!("{listen}:{}", control.address().port());
         let args = ["sim", "--site", &site, "--control", &address, "--write-log", &writes];
         let process = Process::behind("sim", &enter, &program()?, &args, &[], &dir.join("sim.log"))?;
-        let mut plant = Self { process, control, log, http: reqwest::Client::builder().timeout(ANSWER_MAX).build()? };
+        let mut plant = Self { process, control, enter, log, parsed: Mutex::default(), http: reqwest::Client::builder().timeout(ANSWER_MAX).build()? };
         let up = wait::until("the simulated devices", wait::SOON, || plant.get("/devices")).await;
         plant.process.must_run()?;
         up?;
@@ -111,10 +118,14 @@ impl Plant {
     /// # Errors
     /// When the file cannot be read.
     pub fn recorded(&self) -> anyhow::Result<Vec<Write>> {
+        let (bytes, writes) = &mut *self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
         let text = std::fs::read_to_string(&self.log)?;
         // The last line may be in the making.
-        let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
-        whole.lines().map(|line| serde_json::from_str(line).with_context(|| line.to_owned())).collect()
+        for line in text[*bytes..].split_inclusive('\n').filter(|line| line.ends_with('\n')) {
+            writes.push(serde_json::from_str(line).with_context(|| line.to_owned())?);
+            *bytes += line.len();
+        }
+        Ok(writes.clone())
     }
 
     /// Every write to a cell of a device so far, in order.
@@ -174,6 +185,12 @@ impl Plant {
         let answer = self.http.delete(self.url(&format!("/devices/{device}/fault"))).send().await?;
         ensure!(answer.status().is_success(), "{}: {}", answer.status(), answer.text().await?);
         Ok(())
+    }
+
+    /// What a command line begins with so that it runs where the plant stands.
+    #[must_use]
+    pub fn enter(&self) -> &[String] {
+        &self.enter
     }
 
     /// The process.

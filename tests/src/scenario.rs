@@ -8,6 +8,10 @@ use std::time::Duration;
 /// How long a fault lasts: from shorter than an election to longer than a lease, its guard and an election together, so that
 /// some end before anybody has noticed, some in the middle of a takeover, and some long after.
 const LASTS_MS: std::ops::Range<u64> = 100..4_000;
+/// How long one lasts that is to be felt: longer than a takeover.
+const FELT_MS: std::ops::Range<u64> = 3_000..6_000;
+/// Days in a round of [`day_in_turn`]: six of a kind each, and three by chance.
+pub const ROUND: u32 = 9;
 /// One bad day in so many has a second fault while the first one lasts: then a majority may be gone.
 const SECOND_ONE_IN: u32 = 3;
 /// How late slow devices answer. Eight tags, each written and read back, take one a second and a half: a lease.
@@ -29,6 +33,25 @@ pub fn bad_day(chance: &mut StdRng) -> Vec<Step> {
     }
     steps.extend(repair());
     steps
+}
+
+/// A day of the endurance run, and what its kind is called. The kinds come in turn, so the first [`ROUND`] days have them all.
+#[must_use]
+pub fn day_in_turn(day: u32, chance: &mut StdRng) -> (&'static str, Vec<Step>) {
+    let (who, lasting) = (who(chance), Step::Wait(Duration::from_millis(chance.random_range(FELT_MS))));
+    let (kind, mut steps) = match day % ROUND {
+        0 => ("kill", vec![Step::Kill(who), lasting]),
+        1 => ("freeze", vec![Step::Freeze(who), lasting]),
+        2 => ("partition", vec![Step::Split(who), lasting]),
+        // A segment's home, by its position: its data has to be moved before the day.
+        3 => ("full disk", vec![Step::DiskRunsOut(Who::Node(chance.random_range(0..SEGMENTS.len()))), lasting]),
+        4 => ("rolling restart", vec![Step::RollingRestart]),
+        5 => ("leave and join", vec![Step::Leave(who), lasting, Step::Join]),
+        _ => return ("chaos", bad_day(chance)),
+    };
+    steps.insert(0, queueing_up());
+    steps.extend(repair());
+    (kind, steps)
 }
 
 /// Everything that repairs, and then the wait for health.

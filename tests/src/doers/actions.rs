@@ -13,7 +13,7 @@ use crate::faults::Faults;
 use anyhow::Context as _;
 use futures::future::try_join_all;
 use labkeeper_proto::v1::{self, CommandState};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 
@@ -21,8 +21,6 @@ use tokio::sync::watch;
 pub const SEGMENTS: [&str; 3] = ["cryo", "furnace", "vacuum"];
 /// People at each device: one's action is before the other's in the device's queue.
 const PEOPLE: u64 = 2;
-/// Nodes of the cluster.
-const NODES: usize = 3;
 /// Pause after an outcome.
 const PAUSE: Duration = Duration::from_millis(40);
 /// How far a client waits for one node's answer before it asks the next.
@@ -94,7 +92,7 @@ pub type Owners = BTreeMap<String, BTreeMap<i64, String>>;
 
 /// Everything that is wrong with the actions that clients were told of; `done` says how often the devices did each number.
 #[must_use]
-pub fn convictions(told: &[Told], done: &BTreeMap<u32, usize>, owners: &Owners, faults: &Faults) -> Vec<String> {
+pub fn convictions(told: &[Told], done: &BTreeMap<u32, usize>, owners: &Owners, faults: &Faults, nodes: usize) -> Vec<String> {
     let mut wrong = Vec::new();
     for Told { number, command } in told {
         let times = done.get(number).copied().unwrap_or(0);
@@ -108,16 +106,16 @@ pub fn convictions(told: &[Told], done: &BTreeMap<u32, usize>, owners: &Owners, 
             wrong.push(format!("action {number} was done {times} times and ended as {state:?}: {command:?}"));
         }
         if state == CommandState::Unknown {
-            wrong.extend(unexplained(command, owners, faults).map(|why| format!("action {number} is in doubt, {why}: {command:?}")));
+            wrong.extend(unexplained(command, owners, faults, nodes).map(|why| format!("action {number} is in doubt, {why}: {command:?}")));
         }
     }
-    let asked: Vec<u32> = told.iter().map(|told| told.number).collect();
+    let asked: BTreeSet<u32> = told.iter().map(|told| told.number).collect();
     wrong.extend(done.keys().filter(|number| !asked.contains(number)).map(|number| format!("nobody asked for {number}")));
     wrong
 }
 
 /// Why a doubt is not explained by a fault; `None` if it is.
-fn unexplained(command: &v1::Command, owners: &Owners, faults: &Faults) -> Option<String> {
+fn unexplained(command: &v1::Command, owners: &Owners, faults: &Faults, nodes: usize) -> Option<String> {
     let at = |state| crate::client::reached(command, state);
     let (Some(begun), Some(ended)) = (at(CommandState::Dispatched), at(CommandState::Unknown)) else {
         return Some("though nobody had begun it".into());
@@ -127,7 +125,7 @@ fn unexplained(command: &v1::Command, owners: &Owners, faults: &Faults) -> Optio
         return Some("and nobody owned the segment when it was begun".into());
     };
     let span = || begun - AFTERMATH_NS..=ended;
-    let is_explained = faults.of(owner, span()).next().is_some() || faults.left_no_majority(NODES, span()) || faults.cut_a_leader(span());
+    let is_explained = faults.of(owner, span()).next().is_some() || faults.left_no_majority(nodes, span()) || faults.cut_a_leader(span());
     (!is_explained).then(|| format!("and nothing had happened to {owner}, which began it"))
 }
 
@@ -151,7 +149,7 @@ mod tests {
             faults.begin(node, Harm::Frozen, s * S);
             faults.end(Harm::Frozen, (s + 1) * S);
         }
-        convictions(told, &done.iter().copied().collect(), &owners, &faults).len()
+        convictions(told, &done.iter().copied().collect(), &owners, &faults, 3).len()
     }
 
     #[test]

@@ -11,6 +11,8 @@ use tokio::sync::watch;
 
 /// How many numbers a day has; a device keeps them as 32-bit reals, which are exact up to 16 million.
 const NUMBERS_A_DAY: u32 = 60_000;
+/// How many days have numbers of their own.
+pub const DAYS_MAX: u32 = (1 << 24) / NUMBERS_A_DAY;
 /// Entries of the audit asked for at once.
 const PAGE: u32 = 1_000;
 
@@ -82,7 +84,7 @@ impl Desk {
     /// # Errors
     /// With every conviction; or when the plant or the cluster does not answer.
     pub async fn judge(&mut self, cluster: &Cluster, nemesis: &Nemesis, evidence: &Evidence, day: Day) -> anyhow::Result<()> {
-        let mut wrong = actions::convictions(&self.actions, &done(cluster).await?, &owners(evidence), nemesis.faults());
+        let mut wrong = actions::convictions(&self.actions, &done(cluster).await?, &owners(evidence), nemesis.faults(), cluster.nodes.len());
         let clients = cluster.clients();
         shelves::ended(&clients[0]).await?;
         let after = self.rows.last().map_or(0, |row| row.number);

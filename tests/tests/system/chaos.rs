@@ -18,6 +18,7 @@ use labkeeper_tests::load::{self, Load};
 use labkeeper_tests::outage::{until_committed, until_controlled_at_last};
 use labkeeper_tests::spread::{ROW_HEAD, Spread};
 use labkeeper_tests::{Cluster, Evidence, Lab, Nemesis, Oracle, Setup, Step, Who, chance, history, page, scenario};
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -45,41 +46,15 @@ async fn on_bad_days_nothing_is_driven_by_two_and_nothing_acknowledged_is_lost()
     let days = chance::rounds(8);
     let lab = clocks::furnish(desk::furnish(Lab::for_bad_days()?)?, clocks::rate(), "")?;
     let mut cluster = Setup::new(3, lab).with_network().start().await?;
-    let (mut nemesis, mut evidence, mut oracle) = (Nemesis::copying_disks(), Evidence::default(), Oracle::default());
-    let (mut desk, mut outages) = (Desk::default(), Outages::default());
-    evidence.note(&cluster).await?;
+    let mut lived = Days::begin(&cluster).await?;
     for day in 0..days {
         let steps = scenario::bad_day(&mut chance);
         let told = || format!("day {day} of {days}, LABKEEPER_SEED={seed}, {steps:?}");
-        let dawn = history::now_ms()?;
-        let first = one_day(&mut cluster, &mut nemesis, (&mut oracle, &mut desk, &mut evidence), &steps, day).await.with_context(told)?;
-        let dusk = history::now_ms()?;
-        let judged = evidence.judge(&cluster).await.with_context(told)?;
-        desk.judge(&cluster, &nemesis, &evidence, first.desk).await.with_context(told)?;
-        let mut samples = 0;
-        for segment in ["cryo", "furnace", "vacuum"] {
-            samples += history::judge(&cluster, segment, 0, dawn).await.with_context(told)?;
-        }
-        let recorded = if clocks::rate() > 0 { clocks::judge(&cluster, dawn..dusk).await.with_context(told)? } else { Recorded::default() };
-        outages.recorded.push(recorded);
-        let commands = oracle.len();
-        println!(
-            "day {day}: {:?}; {commands} commands acknowledged, {judged} writes and claims, {samples} samples of setpoints and {recorded} judged",
-            &steps[..2]
-        );
-        match steps.iter().find_map(victim) {
-            Some(Who::Leader) => outages.leader_lost.add(first.committed),
-            Some(Who::Owner(_)) => outages.owner_lost.add(first.controlled),
-            _ => {}
-        }
+        let seen = lived.pass(&mut cluster, &steps, day).await.with_context(told)?;
+        println!("day {day}: {:?}; {}", &steps[..2], lived.judge(&cluster, seen).await.with_context(told)?);
     }
-    println!("{desk}");
-    desk.must_have_worked(days)?;
-    oracle.ask_for_setpoints(&cluster.clients()).await.with_context(|| format!("LABKEEPER_SEED={seed}"))?;
-    for grant in evidence.grants().values().filter(|grant| grant.cause() == GrantCause::SessionExpired) {
-        grant.enabled_ms.into_iter().for_each(|ms| outages.takeover.add(Duration::from_millis(ms)));
-    }
-    let report = report(&outages, days, seed);
+    println!("{}", lived.desk);
+    let report = lived.end(&cluster, days, seed).await?;
     println!("{report}");
     if let Some(path) = std::env::var_os("LABKEEPER_WRITE") {
         page::write_section(Path::new(&path), "chaos", &report)?;
@@ -87,21 +62,33 @@ async fn on_bad_days_nothing_is_driven_by_two_and_nothing_acknowledged_is_lost()
     cluster.finish()
 }
 
-/// What clients saw on one day: the longest gaps, and what those at work were told.
-struct Seen {
-    desk: Day,
-    committed: Duration,
-    controlled: Duration,
+/// One site's days so far: what was done to it, and what everybody was told.
+#[derive(Default)]
+pub(crate) struct Days {
+    pub(crate) nemesis: Nemesis,
+    pub(crate) oracle: Oracle,
+    pub(crate) desk: Desk,
+    evidence: Evidence,
+    outages: Outages,
 }
 
-/// One day under load. What it leaves must be consistent before the next one begins.
-async fn one_day(
-    cluster: &mut Cluster,
-    nemesis: &mut Nemesis,
-    (oracle, desk, evidence): (&mut Oracle, &mut Desk, &mut Evidence),
-    steps: &[Step],
-    day: u32,
-) -> anyhow::Result<Seen> {
+/// A day that is yet to be judged.
+pub(crate) struct Seen {
+    desk: Day,
+    time_ms: Range<i64>,
+}
+
+impl Days {
+    pub(crate) async fn begin(cluster: &Cluster) -> anyhow::Result<Self> {
+        let mut days = Self { nemesis: Nemesis::copying_disks(), ..Self::default() };
+        days.evidence.note(cluster).await?;
+        Ok(days)
+    }
+
+    /// One day under load. What it leaves must be consistent before the next one begins.
+    pub(crate) async fn pass(&mut self, cluster: &mut Cluster, steps: &[Step], day: u32) -> anyhow::Result<Seen> {
+        let Self { nemesis, oracle, desk, evidence, outages } = self;
+        let dawn = history::now_ms()?;
     let clients = cluster.clients();
     let segment = match steps.iter().find_map(victim) {
         Some(Who::Owner(segment)) => segment,
@@ -128,7 +115,38 @@ async fn one_day(
     }
     cluster.applied(today.commands().map(|command| command.log_index).max().unwrap_or(0)).await?;
     today.ask_for_commands(&clients).await?;
-    Ok(Seen { desk: at_work, committed: committed?, controlled: controlled? })
+        let (committed, controlled) = (committed?, controlled?);
+        match steps.iter().find_map(victim) {
+            Some(Who::Leader) => outages.leader_lost.add(committed),
+            Some(Who::Owner(_)) => outages.owner_lost.add(controlled),
+            _ => {}
+        }
+        Ok(Seen { desk: at_work, time_ms: dawn..history::now_ms()? })
+    }
+
+    /// Judges a day, while nobody commands; says how much there was to judge.
+    pub(crate) async fn judge(&mut self, cluster: &Cluster, seen: Seen) -> anyhow::Result<String> {
+        let judged = self.evidence.judge(cluster).await?;
+        self.desk.judge(cluster, &self.nemesis, &self.evidence, seen.desk).await?;
+        let mut samples = 0;
+        for segment in ["cryo", "furnace", "vacuum"] {
+            samples += history::judge(cluster, segment, 0, seen.time_ms.start).await?;
+        }
+        let recorded = if clocks::rate() > 0 { clocks::judge(cluster, seen.time_ms).await? } else { Recorded::default() };
+        self.outages.recorded.push(recorded);
+        let commands = self.oracle.len();
+        Ok(format!("{commands} commands acknowledged, {judged} writes and claims, {samples} samples of setpoints and {recorded} judged"))
+    }
+
+    /// Judges what all days have left, and reports their outages.
+    pub(crate) async fn end(mut self, cluster: &Cluster, days: u32, seed: u64) -> anyhow::Result<String> {
+        self.desk.must_have_worked(days)?;
+        self.oracle.ask_for_setpoints(&cluster.clients()).await.with_context(|| format!("LABKEEPER_SEED={seed}"))?;
+        for grant in self.evidence.grants().values().filter(|grant| grant.cause() == GrantCause::SessionExpired) {
+            grant.enabled_ms.into_iter().for_each(|ms| self.outages.takeover.add(Duration::from_millis(ms)));
+        }
+        Ok(report(&self.outages, days, seed))
+    }
 }
 
 fn control_tag(segment: &str) -> String {
@@ -153,7 +171,7 @@ async fn longest_gap(
 
 fn victim(step: &Step) -> Option<Who> {
     match step {
-        Step::Kill(who) | Step::Freeze(who) | Step::Isolate(who) => Some(*who),
+        Step::Kill(who) | Step::Freeze(who) | Step::Isolate(who) | Step::Split(who) => Some(*who),
         _ => None,
     }
 }

@@ -22,6 +22,7 @@ mod desk;
 mod device_habits;
 mod door;
 mod drain;
+mod endurance;
 mod failover;
 mod field_network;
 mod first_device;

@@ -36,7 +36,7 @@ fn lab() -> anyhow::Result<Lab> {
 }
 
 /// A connection whose streams take 64 kB each before somebody reads them.
-async fn connect(node: &Node) -> anyhow::Result<Channel> {
+pub(crate) async fn connect(node: &Node) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{}", node.grpc.address()))?;
     Ok(endpoint.tcp_nodelay(true).initial_stream_window_size(65_535).connect().await?)
 }

@@ -1,0 +1,150 @@
+//! A device of every driver, called as its driver, with a tag `level` that is set higher and higher.
+//!
+//! All but the one behind the broker stand in the plant, so the judge of writes sees who drove them. For that, the class in Python talks to
+//! what the plant takes for an instrument of the driver `line`.
+
+use super::guests::PYTHON;
+use anyhow::{Context as _, ensure};
+use futures::future::try_join_all;
+use labkeeper_model::site::DriverKind;
+use labkeeper_tests::cli::Program;
+use labkeeper_tests::mosquitto::{Mosquitto, PASSWORD, USER};
+use labkeeper_tests::outage::until_controlled_at_last;
+use labkeeper_tests::plant::Write;
+use labkeeper_tests::ports::Port;
+use labkeeper_tests::process::Process;
+use labkeeper_tests::repo::root;
+use labkeeper_tests::{Client, Cluster, Lab, Setup};
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tempfile::{NamedTempFile, TempDir};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+/// The first level: the class refuses 13.
+pub(super) const FIRST: u64 = 100;
+/// How often the device behind the broker tells its level, which sets the pace of all: several times within a lease.
+const TELL_EVERY: Duration = Duration::from_millis(250);
+
+const REGISTERS: &str = r#"simulate = "bank"
+tags.level = { register = "holding:0", type = "u32", access = "rw" }
+"#;
+const LINES: &str = r#"line.identify = { ask = "*IDN?", expect = "^VALVE" }
+tags.level = { ask = "LEVEL?", write = "LEVEL {value}", type = "u32", access = "rw" }
+"#;
+const TOPICS: &str = r#"tags.level = { topic = "level", publish = "level/set", type = "u32", access = "rw" }
+"#;
+const CLASS: &str = r#"code = "rig 1.0.0"
+class = "Valve"
+tags.level = { type = "f64", access = "rw" }
+"#;
+
+fn segment(driver: DriverKind) -> &'static str {
+    match driver {
+        DriverKind::ModbusTcp | DriverKind::Python => "cryo",
+        DriverKind::ModbusRtu | DriverKind::Scpi => "furnace",
+        DriverKind::Line | DriverKind::Mqtt => "vacuum",
+    }
+}
+
+fn declared(device: DriverKind, driver: DriverKind, keys: &str) -> String {
+    format!("\n[devices.{}]\nsegment = {:?}\ndriver = {:?}\npoll = \"250ms\"\n{keys}", device.as_str(), segment(device), driver.as_str())
+}
+
+/// What the devices need beside the plant.
+pub(super) struct Instruments {
+    broker: Mosquitto,
+    /// Its log has each command that came through the broker.
+    heard: Process,
+    _files: (TempDir, NamedTempFile),
+}
+
+impl Instruments {
+    /// Founds a site with the lab and these devices. It settles once they are played.
+    pub(super) async fn start(nodes: usize, mut lab: Lab) -> anyhow::Result<(Cluster, Self)> {
+        use DriverKind::{Line, ModbusRtu, ModbusTcp, Mqtt, Python, Scpi};
+        let (code, password) = (tempfile::tempdir()?, NamedTempFile::new()?);
+        std::fs::write(&password, PASSWORD)?;
+        let digest = install(code.path()).await?;
+        for (device, driver) in [(ModbusTcp, ModbusTcp), (ModbusRtu, ModbusRtu), (Scpi, Scpi), (Line, Line), (Python, Line)] {
+            let (port, keys) = (Port::reserve()?, if driver.is_modbus() { REGISTERS } else { LINES });
+            lab = lab.text(&declared(device, driver, &format!("address = \"{}\"\n{keys}", port.address()))).port(port);
+        }
+        let setup = Setup::new(nodes, lab).with_network().with_node_key(&format!("mqtt_password_file = {:?}", password.path()));
+        let mut cluster = setup.with_environment("LABKEEPER_DRIVERS", &code.path().display().to_string()).uninitialised().await?;
+        ensure!(!cluster.plant.enter().is_empty(), "the endurance run needs namespaces: leave LABKEEPER_NETWORK out");
+
+        let site = std::fs::read_to_string(cluster.site_file())?;
+        let (others, last) = site.split_once(&declared(Python, Line, "address = \"")).context("the class's instrument")?;
+        let link: std::net::SocketAddr = last.split_once('"').context("its address")?.0.parse()?;
+        let broker = Mosquitto::start_at(Port::fixed((link.ip(), 1883).into()), cluster.plant.enter()).await?;
+        let heard = broker.subscribe("level/set").await?;
+        let python = declared(Python, Python, &format!("link = \"tcp://{link}\"\ndigest = {digest:?}\n{CLASS}"));
+        let mqtt = declared(Mqtt, Mqtt, &format!("address = \"{}\"\nuser = {USER:?}\n{TOPICS}", broker.address()));
+        std::fs::write(cluster.site_file(), format!("{others}{python}{mqtt}"))?;
+        cluster.found().await?;
+        cluster.apply().await?;
+        Ok((cluster, Self { broker, heard, _files: (code, password) }))
+    }
+
+    /// Plays the device behind the broker for as long as something takes.
+    pub(super) async fn play_during<T>(&self, something: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+        let play = async {
+            loop {
+                let level = self.heard.log().lines().rev().find_map(|line| line.parse().ok()).unwrap_or(0_u64);
+                self.broker.retain("level", &level.to_string()).await?;
+                sleep(TELL_EVERY).await;
+            }
+        };
+        tokio::select! {
+            failed = play => failed,
+            ended = something => ended,
+        }
+    }
+
+    /// Each device was given every level before `next`, in order, and no other. A setpoint may be written more than once.
+    pub(super) fn judge(&self, cluster: &Cluster, next: u64) -> anyhow::Result<()> {
+        let writes = cluster.plant.recorded()?;
+        for driver in DriverKind::ALL {
+            let device = driver.as_str();
+            let mut given: Vec<u64> = match driver {
+                DriverKind::Mqtt => self.heard.log().lines().skip(1).map(str::parse).collect::<Result<_, _>>()?,
+                _ => writes.iter().filter(|write| write.device == device).map(level).collect::<Result<_, _>>()?,
+            };
+            given.dedup();
+            let right = given.iter().zip(FIRST..next).take_while(|(given, verified)| *given == verified).count();
+            let rest = &given[right.saturating_sub(1)..];
+            ensure!(given.iter().copied().eq(FIRST..next), "{FIRST}..{next} were verified at {device}, whose record ends in {rest:?}");
+        }
+        Ok(())
+    }
+}
+
+/// Brings one level after the other to all devices, the last one when the day is done. Returns the next.
+pub(super) async fn drive(clients: &[Client], mut level: u64, done: &watch::Receiver<bool>) -> anyhow::Result<u64> {
+    let tags = DriverKind::ALL.map(|driver| format!("{}/{}/level", segment(driver), driver.as_str()));
+    loop {
+        let is_last = *done.borrow();
+        try_join_all(tags.iter().map(|tag| until_controlled_at_last(clients, tag, level, Instant::now()))).await?;
+        level += 1;
+        if is_last {
+            return Ok(level);
+        }
+    }
+}
+
+/// Installs the class; its digest.
+async fn install(into: &Path) -> anyhow::Result<String> {
+    let [python, rig, into] = [root().join(PYTHON), root().join("python/tests/rig"), into.into()].map(|path| path.display().to_string());
+    let ran = Program::under_test()?.with("LABKEEPER_PYTHON", &python).run("", &["driver", "install", &rig, "--into", &into]).await?;
+    Ok(ran.with_code(0)?.out.trim().rsplit_once('/').context("where it is installed")?.1.to_owned())
+}
+
+fn level(write: &Write) -> Result<u64, std::num::ParseIntError> {
+    write.line.as_ref().map_or(Ok(number(&write.values)), |line| line.trim_start_matches("LEVEL ").parse())
+}
+
+/// What registers hold, the most significant first.
+pub(super) fn number(words: &[u16]) -> u64 {
+    words.iter().fold(0, |number, word| number << 16 | u64::from(*word))
+}
