@@ -97,7 +97,8 @@ impl Plant {
         let address = format!("{listen}:{}", control.address().port());
         let args = ["sim", "--site", &site, "--control", &address, "--write-log", &writes];
         let process = Process::behind("sim", &enter, &program()?, &args, &[], &dir.join("sim.log"))?;
-        let mut plant = Self { process, control, enter, log, parsed: Mutex::default(), http: reqwest::Client::builder().timeout(ANSWER_MAX).build()? };
+        let mut plant =
+            Self { process, control, enter, log, parsed: Mutex::default(), http: reqwest::Client::builder().timeout(ANSWER_MAX).build()? };
         let up = wait::until("the simulated devices", wait::SOON, || plant.get("/devices")).await;
         plant.process.must_run()?;
         up?;

@@ -48,16 +48,16 @@ pub(crate) async fn leave(cluster: &mut Cluster, at: usize) -> anyhow::Result<()
 /// Lets the machine of a node that has left join with an empty disk, and waits until all vote.
 pub(crate) async fn join_anew(cluster: &mut Cluster, at: usize) -> anyhow::Result<()> {
     let name = cluster.nodes[at].name.clone();
-            std::fs::remove_dir_all(cluster.nodes[at].data_dir())?;
-            cluster.nodes[at].start().await?;
-            let to = cluster.nodes[cluster.leader().await?].peers.to_string();
-            join(&cluster.nodes[at].client, &to).await.with_context(|| format!("{name} joins anew"))?;
-            let (leader, all) = (cluster.leader().await?, cluster.nodes.len());
-            let client = &cluster.nodes[leader].client;
-            wait::until("every node to vote", wait::SOON, || async {
-                let voters = client.status().await?.voters;
-                ensure!(voters.len() == all, "{voters:?}");
-                Ok(())
-            })
-            .await
+    std::fs::remove_dir_all(cluster.nodes[at].data_dir())?;
+    cluster.nodes[at].start().await?;
+    let to = cluster.nodes[cluster.leader().await?].peers.to_string();
+    join(&cluster.nodes[at].client, &to).await.with_context(|| format!("{name} joins anew"))?;
+    let (leader, all) = (cluster.leader().await?, cluster.nodes.len());
+    let client = &cluster.nodes[leader].client;
+    wait::until("every node to vote", wait::SOON, || async {
+        let voters = client.status().await?.voters;
+        ensure!(voters.len() == all, "{voters:?}");
+        Ok(())
+    })
+    .await
 }

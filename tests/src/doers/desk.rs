@@ -84,7 +84,8 @@ impl Desk {
     /// # Errors
     /// With every conviction; or when the plant or the cluster does not answer.
     pub async fn judge(&mut self, cluster: &Cluster, nemesis: &Nemesis, evidence: &Evidence, day: Day) -> anyhow::Result<()> {
-        let mut wrong = actions::convictions(&self.actions, &done(cluster).await?, &owners(evidence), nemesis.faults(), cluster.nodes.len());
+        let mut wrong =
+            actions::convictions(&self.actions, &done(cluster).await?, &owners(evidence), nemesis.faults(), cluster.nodes.len());
         let clients = cluster.clients();
         shelves::ended(&clients[0]).await?;
         let after = self.rows.last().map_or(0, |row| row.number);

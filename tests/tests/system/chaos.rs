@@ -89,32 +89,33 @@ impl Days {
     pub(crate) async fn pass(&mut self, cluster: &mut Cluster, steps: &[Step], day: u32) -> anyhow::Result<Seen> {
         let Self { nemesis, oracle, desk, evidence, outages } = self;
         let dawn = history::now_ms()?;
-    let clients = cluster.clients();
-    let segment = match steps.iter().find_map(victim) {
-        Some(Who::Owner(segment)) => segment,
-        _ => "cryo",
-    };
-    let (done, is_done) = watch::channel(false);
-    let first = u64::from(day) * 1_000_000;
-    let load = Load { first, ..LOAD };
-    let nemesis = load::beside(done, nemesis.take(cluster, steps));
-    let (told, at_work, committed, controlled, (), taken) = tokio::join!(
-        load.run(&clients, is_done.clone()),
-        desk.work(&clients, &is_done, day),
-        longest_gap(is_done.clone(), async |n, since| until_committed(&clients, "vacuum/bank-vacuum/s14", first + n, since).await),
-        longest_gap(is_done.clone(), async |n, since| until_controlled_at_last(&clients, &control_tag(segment), first + n, since).await),
-        evidence.note_until(&clients, is_done.clone()),
-        nemesis
-    );
-    taken?;
-    let at_work = at_work?;
-    let mut today = Oracle::default();
-    for command in told? {
-        today.told(command.clone()).map_err(anyhow::Error::msg)?;
-        oracle.told(command).map_err(anyhow::Error::msg)?;
-    }
-    cluster.applied(today.commands().map(|command| command.log_index).max().unwrap_or(0)).await?;
-    today.ask_for_commands(&clients).await?;
+        let clients = cluster.clients();
+        let segment = match steps.iter().find_map(victim) {
+            Some(Who::Owner(segment)) => segment,
+            _ => "cryo",
+        };
+        let (done, is_done) = watch::channel(false);
+        let first = u64::from(day) * 1_000_000;
+        let load = Load { first, ..LOAD };
+        let nemesis = load::beside(done, nemesis.take(cluster, steps));
+        let (told, at_work, committed, controlled, (), taken) = tokio::join!(
+            load.run(&clients, is_done.clone()),
+            desk.work(&clients, &is_done, day),
+            longest_gap(is_done.clone(), async |n, since| until_committed(&clients, "vacuum/bank-vacuum/s14", first + n, since).await),
+            longest_gap(is_done.clone(), async |n, since| until_controlled_at_last(&clients, &control_tag(segment), first + n, since)
+                .await),
+            evidence.note_until(&clients, is_done.clone()),
+            nemesis
+        );
+        taken?;
+        let at_work = at_work?;
+        let mut today = Oracle::default();
+        for command in told? {
+            today.told(command.clone()).map_err(anyhow::Error::msg)?;
+            oracle.told(command).map_err(anyhow::Error::msg)?;
+        }
+        cluster.applied(today.commands().map(|command| command.log_index).max().unwrap_or(0)).await?;
+        today.ask_for_commands(&clients).await?;
         let (committed, controlled) = (committed?, controlled?);
         match steps.iter().find_map(victim) {
             Some(Who::Leader) => outages.leader_lost.add(committed),

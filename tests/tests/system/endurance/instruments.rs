@@ -71,6 +71,8 @@ impl Instruments {
             lab = lab.text(&declared(device, driver, &format!("address = \"{}\"\n{keys}", port.address()))).port(port);
         }
         let setup = Setup::new(nodes, lab).with_network().with_node_key(&format!("mqtt_password_file = {:?}", password.path()));
+        // Left out, it would be half of the disk, and shrink with one that is made to run out.
+        let setup = setup.with_node_toml("[history]\ndisk = \"4GB\"\n");
         let mut cluster = setup.with_environment("LABKEEPER_DRIVERS", &code.path().display().to_string()).uninitialised().await?;
         ensure!(!cluster.plant.enter().is_empty(), "the endurance run needs namespaces: leave LABKEEPER_NETWORK out");
 

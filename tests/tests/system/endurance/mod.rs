@@ -75,7 +75,12 @@ fn lab() -> anyhow::Result<Lab> {
 }
 
 /// One round of days, and more until the end; what was endured.
-async fn endure(cluster: &mut Cluster, instruments: &Instruments, (seed, chance): (u64, &mut StdRng), end: Instant) -> anyhow::Result<String> {
+async fn endure(
+    cluster: &mut Cluster,
+    instruments: &Instruments,
+    (seed, chance): (u64, &mut StdRng),
+    end: Instant,
+) -> anyhow::Result<String> {
     let nodes = cluster.nodes.len();
     let (mut site, mut kinds, mut day) = (Site::open(cluster, instruments).await?, BTreeMap::<&str, u32>::new(), 0);
     while day < scenario::ROUND || (Instant::now() < end && day < desk::DAYS_MAX) {
