@@ -199,7 +199,7 @@ const FOREIGN: &[(&str, &[&str], &str)] = &[
     ("openraft-rt-sim", &["labkeeper-raft"], "as openraft"),
     ("sled", &["labkeeper-raft"], "its flush is not durable by itself: one place knows how to use it"),
     ("parquet", &["labkeeper-parquet"], "one place knows the library, whose major versions are four a year"),
-    ("zstd", &["labkeeper-history"], "one place knows how records are packed"),
+    ("zstd", &["labkeeper-history", "labkeeper-parquet"], "one place knows how records are packed, and one how pages are"),
     ("mqttbytes", &["labkeeper-drivers"], "one place knows the packets, and what the codec cannot read"),
     ("tokio-modbus", &["labkeeper-drivers"], "the node speaks of tags, not of registers"),
     (

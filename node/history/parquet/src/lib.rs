@@ -14,8 +14,8 @@
 //! A file that was made of several has, before its footer, a smaller one of that kind, with sums of every five minutes: so the curve of a day does not take
 //! reading each sample. Another one says which chunk each row came from. Other programs pass over both.
 //!
-//! The footer has a text, `labkeeper`, that says which rows are a tag's, and from which chunks they are. Pages end where a tag ends, so that what
-//! lies before a tag is skipped and never unpacked.
+//! The footer has a text, `labkeeper`, that says which rows are a tag's, and from which chunks they are. Pages of times and values end where a tag
+//! ends, so that what lies before a tag is skipped and never unpacked.
 
 mod export;
 mod merge;
@@ -23,6 +23,7 @@ mod origins;
 mod parts;
 mod read;
 mod sums;
+mod words;
 mod write;
 
 pub use export::Export;

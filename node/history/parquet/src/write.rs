@@ -1,14 +1,13 @@
 //! Writes a file.
 
+use crate::words::{self, Run};
 use crate::{HEAD_KEY, invalid};
-use bytes::Bytes;
 use labkeeper_history::block::{BlockHead, Table};
-use labkeeper_history::cell::Mark;
 use labkeeper_history::head::Chunk;
 use labkeeper_history::import::segment_of;
 use labkeeper_history::rows::{Rows, Sum};
 use parquet::basic::{Compression, Encoding, ZstdLevel};
-use parquet::data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
+use parquet::data_type::{ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::Result;
 use parquet::file::metadata::{KeyValue, SortingColumn};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
@@ -57,10 +56,8 @@ pub(crate) struct Writer {
     segment: String,
     file: SerializedFileWriter<Vec<u8>>,
     head: BlockHead,
-    group: Vec<(ByteArray, Rows)>,
+    group: Vec<(String, Rows)>,
     group_rows: usize,
-    /// The words of all qualities, made once.
-    qualities: Vec<ByteArray>,
     is_of_hours: bool,
 }
 
@@ -85,17 +82,7 @@ impl Writer {
             .build();
         let schema = format!("message samples {{ {COLUMNS} {} }}", if is_of_hours { SUMS } else { "" });
         let file = SerializedFileWriter::new(vec![], Arc::new(parse_message_type(&schema)?), Arc::new(properties))?;
-        // Copies of what is static count nobody.
-        let qualities = (0..64).map(|number| Bytes::from_static(Mark(number).quality().as_str().as_bytes()).into()).collect();
-        Ok(Self {
-            segment: segment_of(segment).to_owned(),
-            file,
-            head: BlockHead::default(),
-            group: vec![],
-            group_rows: 0,
-            qualities,
-            is_of_hours,
-        })
+        Ok(Self { segment: segment_of(segment).to_owned(), file, head: BlockHead::default(), group: vec![], group_rows: 0, is_of_hours })
     }
 
     /// Adds the rows of "device/tag" under one unit, type, and time within which it has a sample.
@@ -103,7 +90,7 @@ impl Writer {
         self.head.add_tag(tag, declared, rows.len(), tables.iter().copied());
         self.group_rows += rows.len();
         if !rows.is_empty() {
-            self.group.push((format!("{}/{tag}", self.segment).as_str().into(), rows));
+            self.group.push((format!("{}/{tag}", self.segment), rows));
         }
         if self.group_rows >= GROUP_ROWS { self.end_group() } else { Ok(()) }
     }
@@ -135,20 +122,19 @@ impl Writer {
     fn end_group(&mut self) -> Result<()> {
         let tags = std::mem::take(&mut self.group);
         self.group_rows = 0;
+        let [tag, quality] = [0, 4].map(|column| self.file.schema_descr().column(column));
         let mut group = self.file.next_row_group()?;
         let pages = pages(&tags);
-        column::<ByteArrayType>(&mut group, &pages, |tag, _, _| Some(tag.clone()))?;
-        column::<Int64Type>(&mut group, &pages, |_, rows, row| Some(rows.time_ms[row]))?;
-        column::<DoubleType>(&mut group, &pages, |_, rows, row| {
+        words::write(&mut group, tag, &tags.iter().map(|(tag, rows)| (tag.as_str(), rows.len())).collect::<Vec<_>>())?;
+        column::<Int64Type>(&mut group, &pages, |rows, row| Some(rows.time_ms[row]))?;
+        column::<DoubleType>(&mut group, &pages, |rows, row| {
             let mark = rows.mark[row];
             (!mark.is_empty() && !mark.is_text()).then_some(rows.value[row])
         })?;
-        column::<ByteArrayType>(&mut group, &pages, |_, rows, row| rows.text.get(&row).map(|text| text.as_str().into()))?;
-        column::<ByteArrayType>(&mut group, &pages, |_, rows, row| {
-            Some(self.qualities[usize::from(rows.mark[row].quality_number())].clone())
-        })?;
+        column::<ByteArrayType>(&mut group, &pages, |rows, row| rows.text.get(&row).map(|text| text.as_str().into()))?;
+        words::write(&mut group, quality, &tags.iter().flat_map(|(_, rows)| qualities(rows)).collect::<Vec<_>>())?;
         if self.is_of_hours {
-            let sum = |of: fn(&Sum) -> f64| move |_: &ByteArray, rows: &Rows, row: usize| rows.sums.get(&row).map(of);
+            let sum = |of: fn(&Sum) -> f64| move |rows: &Rows, row: usize| rows.sums.get(&row).map(of);
             column::<DoubleType>(&mut group, &pages, sum(|sum| sum.min))?;
             column::<DoubleType>(&mut group, &pages, sum(|sum| sum.max))?;
             column::<DoubleType>(&mut group, &pages, sum(|sum| sum.held_ms))?;
@@ -158,13 +144,17 @@ impl Writer {
     }
 }
 
+fn qualities(rows: &Rows) -> impl Iterator<Item = Run<'static>> {
+    rows.mark.chunk_by(|a, b| a.quality_number() == b.quality_number()).map(|alike| (alike[0].quality().as_str(), alike.len()))
+}
+
 /// Some rows of some tags.
-type Page<'t> = Vec<(&'t ByteArray, &'t Rows, std::ops::Range<usize>)>;
+type Page<'t> = Vec<(&'t Rows, std::ops::Range<usize>)>;
 
 /// Large tags have pages of their own, small ones share some.
-fn pages(tags: &[(ByteArray, Rows)]) -> Vec<Page<'_>> {
+fn pages(tags: &[(String, Rows)]) -> Vec<Page<'_>> {
     let (mut pages, mut page, mut page_rows): (Vec<Page<'_>>, Page<'_>, usize) = (vec![], vec![], 0);
-    for (tag, rows) in tags {
+    for (_, rows) in tags {
         for from in (0..rows.len()).step_by(PAGE_ROWS_MAX) {
             let range = from..rows.len().min(from + PAGE_ROWS_MAX);
             if page_rows + range.len() > PAGE_ROWS_MAX {
@@ -172,7 +162,7 @@ fn pages(tags: &[(ByteArray, Rows)]) -> Vec<Page<'_>> {
                 page_rows = 0;
             }
             page_rows += range.len();
-            page.push((tag, rows, range));
+            page.push((rows, range));
         }
         if page_rows >= PAGE_ROWS_MIN {
             pages.push(std::mem::take(&mut page));
@@ -187,7 +177,7 @@ fn pages(tags: &[(ByteArray, Rows)]) -> Vec<Page<'_>> {
 fn column<T: DataType>(
     group: &mut SerializedRowGroupWriter<'_, Vec<u8>>,
     pages: &[Page<'_>],
-    value: impl Fn(&ByteArray, &Rows, usize) -> Option<T::T>,
+    value: impl Fn(&Rows, usize) -> Option<T::T>,
 ) -> Result<()> {
     let Some(mut column): Option<SerializedColumnWriter<'_>> = group.next_column()? else { return Ok(()) };
     let writer = column.typed::<T>();
@@ -196,9 +186,9 @@ fn column<T: DataType>(
     for page in pages {
         levels.clear();
         values.clear();
-        for (tag, rows, range) in page {
+        for (rows, range) in page {
             for row in range.clone() {
-                let value = value(tag, rows, row);
+                let value = value(rows, row);
                 levels.push(i16::from(value.is_some()));
                 values.extend(value);
             }
