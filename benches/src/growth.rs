@@ -27,8 +27,8 @@ pub(crate) struct Growth {
     /// Further numbers of nodes, each with a thousand devices
     #[arg(long, value_delimiter = ',', default_value = "5,7")]
     nodes: Vec<usize>,
-    /// Seconds of each measurement
-    #[arg(long, default_value_t = 15)]
+    /// Seconds of each measurement; in these, each segment of a thousand devices or more writes a file
+    #[arg(long, default_value_t = 75)]
     seconds: u64,
     /// Where the nodes keep their data
     #[arg(long, default_value = "target")]
@@ -104,8 +104,8 @@ const HEAD: &str = "\
 ## Growth
 
 Modbus devices of ten tags each, twenty behind a gateway, polled once a second; every value is new each time, and every node records all of them.
-Three more are polled ten times a second. Figures are those of one node, the mean over all. What is written is the log and the journal of the history,
-which is packed into files later. A takeover is one `kill -9` of an owner, until its successor has written a setpoint and read it back. `labkeeper-bench growth`.
+Three more are polled ten times a second. Figures are those of one node, the mean over all. What is written is the log, the history's journal
+and files, and the day's backup. A takeover is one `kill -9` of an owner, until its successor has written a setpoint and read it back. `labkeeper-bench growth`.
 ";
 
 const TABLE: &str = "\

@@ -63,6 +63,9 @@ impl Fit {
 const ENDED_MS: i64 = 10_000;
 /// Nobody drove a segment for so long, or this node knows nothing of who did: a successor needs some seconds.
 const UNDRIVEN_MS: i64 = 15_000;
+/// Nothing came of a segment for as long as a chunk lasts, and the journal has gone on by so many files of 8 MiB: it was imported once, or is not
+/// declared any more. Its last chunk would keep all files since, for ever.
+const LEFT_BEHIND: (i64, u64) = (600_000, 8);
 
 /// Some minutes of one stream.
 #[derive(Clone, Debug)]
@@ -115,6 +118,11 @@ impl Chunk {
         self.filed < self.span.next
     }
 
+    /// Where its last record is.
+    fn last_place(&self) -> Option<(u64, u32)> {
+        self.places.last().map(|place| (place.file, place.at))
+    }
+
     /// All of its tags, by name.
     pub fn tags(&self) -> impl Iterator<Item = (&TagHead, &Rows)> {
         self.table.places.keys().filter_map(|tag| self.tag(tag))
@@ -135,6 +143,8 @@ pub struct Head {
     /// What may still come in files.
     holes: Holes,
     weight: usize,
+    /// The journal's file that has the latest record.
+    file: u64,
     now_ms: i64,
 }
 
@@ -153,6 +163,10 @@ impl Head {
         let missing = expected.unwrap_or(0)..*number;
         if !missing.is_empty() {
             self.holes.find(stream.clone(), missing, after_ms, self.now_ms);
+            return true;
+        }
+        // It was left behind, so nothing here says what has happened since.
+        if self.segments.get(&stream.segment).is_some_and(Chunks::is_empty) {
             return true;
         }
         // Whole streams may have come and gone meanwhile, or the end of the one before.
@@ -179,6 +193,7 @@ impl Head {
             return fit;
         }
         let (stream, number, until_ms) = (stream.clone(), *number, *until_ms);
+        self.file = place.file;
         let chunks = self.segments.entry(stream.segment.clone()).or_default();
         if let Said::Chunk(head) = &record.said {
             let before = chunks.range_mut((stream.epoch, 0)..(stream.epoch, number)).next_back().map(|(_, chunk)| chunk);
@@ -212,17 +227,31 @@ impl Head {
         fit
     }
 
+    /// The weight that it takes to go on: of each segment a chunk that fills, and one that waits for its file.
+    #[must_use]
+    pub fn room_needed(&self) -> usize {
+        2 * self.segments.values().filter_map(|chunks| chunks.values().map(|chunk| chunk.weight).max()).sum::<usize>()
+    }
+
+    fn is_left_behind(&self, chunk: &Chunk, now_ms: i64) -> bool {
+        let (ms, files) = LEFT_BEHIND;
+        now_ms - chunk.span.to_ms.max(chunk.taken_ms) > ms && chunk.last_place().is_some_and(|(file, _)| file + files < self.file)
+    }
+
     /// Lets the oldest chunks that have a file go until the rest weighs no more than so many samples, and others beyond a quarter more: then files
-    /// cannot be written. The newest of each segment stays.
+    /// cannot be written, or are not known yet after a start, so those go that came first. The newest of each segment stays until it is left behind.
     pub fn shrink(&mut self, weight_max: usize) {
         while self.weight > weight_max {
             let may_lose = self.weight > weight_max + weight_max / 4;
-            let may_go = |chunk: &Arc<Chunk>| may_lose || !chunk.needs_a_file();
-            let old = |chunks: &Chunks| {
-                chunks.iter().rev().skip(1).filter(|(_, chunk)| may_go(chunk)).map(|(key, chunk)| (chunk.span.to_ms, *key)).min()
+            let turn = |(newer, chunk): (usize, &Arc<Chunk>)| {
+                let may_go =
+                    if chunk.needs_a_file() { may_lose && newer > 0 } else { newer > 0 || self.is_left_behind(chunk, self.now_ms) };
+                may_go.then(|| ((chunk.last_place().filter(|_| chunk.needs_a_file()), chunk.span.to_ms), chunk.span.key()))
             };
-            let oldest = self.segments.iter().filter_map(|(segment, chunks)| old(chunks).map(|(to, key)| (to, segment.clone(), key))).min();
-            let Some((_, segment, key)) = oldest else { return };
+            let first = |chunks: &Chunks| chunks.values().rev().enumerate().filter_map(turn).min();
+            let first =
+                self.segments.iter().filter_map(|(segment, chunks)| first(chunks).map(|(turn, key)| (turn, segment.clone(), key))).min();
+            let Some((_, segment, key)) = first else { return };
             let gone = self.segments.get_mut(&segment).and_then(|chunks| chunks.remove(&key));
             self.weight -= gone.map_or(0, |chunk| chunk.weight);
             self.leave(&segment, key);
@@ -234,7 +263,7 @@ impl Head {
         let is_over = move |chunks: &Chunks, chunk: &Chunk| {
             let later = chunks.range(chunk.span.key()..).nth(1);
             let is_followed = later.is_some_and(|((epoch, _), _)| *epoch == chunk.span.epoch || now_ms - chunk.span.to_ms > ENDED_MS);
-            is_followed || is_quiet(&chunk.span, chunk.taken_ms, now_ms)
+            is_followed || is_quiet(&chunk.span, chunk.taken_ms, now_ms) || self.is_left_behind(chunk, now_ms)
         };
         self.segments.iter().flat_map(move |(segment, chunks)| {
             let found = chunks.values().filter(move |chunk| chunk.needs_a_file() && is_over(chunks, chunk));
@@ -369,70 +398,5 @@ impl Chunk {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cell::Cell;
-    use crate::record::Sampled;
-    use labkeeper_model::{Quality, Value};
-
-    /// Two segments, whose chunks of ten samples each take turns.
-    fn filled(chunks: u64) -> Head {
-        let mut head = Head::default();
-        for at in 0..chunks {
-            let stream = StreamId { segment: if at % 2 == 0 { "cryo" } else { "hall" }.into(), epoch: 1 + at / 2 };
-            let until_ms = i64::try_from(at).expect("few") * 1_000;
-            let cell = Cell::new(Some(&Value::Bool(true)), Quality::Good);
-            let samples = (0..10).map(|n| Sampled { tag: 0, time_ms: until_ms + n, cell: cell.clone() }).collect();
-            for (number, said) in [(0, Said::Chunk(ChunkHead::default())), (1, Said::Samples(samples))] {
-                let record = Record { stream: stream.clone(), number, until_ms, said };
-                assert_eq!(head.take(record, Place { file: at, at: 0, length: 9 }), Fit::Next);
-            }
-        }
-        head
-    }
-
-    #[test]
-    fn the_oldest_go_first_and_are_not_asked_for_again() {
-        let mut head = filled(8);
-        let each = head.weight / 8;
-        let over: Vec<_> = head.to_file(60_000).map(|(segment, chunk)| (segment.to_owned(), chunk.span.clone())).collect();
-        over.iter().for_each(|(segment, span)| head.filed(segment, span));
-        head.shrink(3 * each);
-        assert_eq!((head.weight, head.oldest_file()), (3 * each, Some(5)));
-        assert_eq!((head.kept().count(), head.expected().len()), (3, 8));
-        head.shrink(0);
-        assert_eq!(head.kept().count(), 2, "the newest of each segment stays");
-        let old = StreamId { segment: "cryo".into(), epoch: 1 };
-        assert_eq!((head.places(&old, 0).count(), head.expected()[&old]), (0, 2));
-    }
-
-    #[test]
-    fn what_has_no_file_goes_last() {
-        let mut head = filled(8);
-        let each = head.weight / 8;
-        let newest = head.segments["cryo"][&(4, 0)].span.clone();
-        head.filed("cryo", &head.segments["cryo"][&(3, 0)].span.clone());
-        head.shrink(7 * each);
-        assert_eq!(head.segments["cryo"].keys().map(|key| key.0).collect::<Vec<_>>(), [1, 2, 4]);
-        head.shrink(6 * each);
-        assert_eq!(head.weight, 7 * each, "a little more than there is room for");
-        head.shrink(4 * each);
-        assert_eq!(head.weight, 5 * each, "no files can be written");
-        assert!(head.segments["cryo"].contains_key(&newest.key()));
-    }
-
-    #[test]
-    fn a_chunk_is_over_when_another_has_begun_and_nothing_more_comes() {
-        let mut head = filled(4);
-        assert_eq!(head.to_file(5_000).next().map(|(segment, _)| segment), None, "its owner may have more to tell");
-        let (segment, chunk) = head.to_file(20_000).next().expect("the first owner's");
-        let (segment, span) = (segment.to_owned(), chunk.span.clone());
-        assert_eq!((segment.as_str(), span.epoch), ("cryo", 1));
-        head.filed(&segment, &span);
-        assert_eq!(head.to_file(20_000).next().map(|(segment, _)| segment), Some("hall"));
-        // More of it turns up.
-        let record = Record { stream: StreamId { segment, epoch: 1 }, number: 2, until_ms: 900, said: Said::Samples(vec![]) };
-        assert_eq!(head.take(record, Place { file: 9, at: 0, length: 1 }), Fit::Next);
-        assert_eq!(head.to_file(20_000).next().map(|(_, chunk)| chunk.span.next), Some(3));
-    }
-}
+#[path = "head_tests.rs"]
+mod tests;

@@ -10,7 +10,7 @@ use labkeeper_history::cell::Cell;
 use labkeeper_history::clock::Clock;
 use labkeeper_history::files::day_of;
 use labkeeper_history::gap::Reason;
-use labkeeper_history::head::{Fit, Place};
+use labkeeper_history::head::{Fit, Head, Place};
 use labkeeper_history::record::{ChunkHead, Loss, Record, SAMPLES_MAX, Said, Sampled};
 use labkeeper_model::{Moment, Timestamp};
 use std::collections::BTreeMap;
@@ -20,11 +20,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
-/// How many samples are kept in memory, of 17 bytes each, and in the journal, where they take some 5.
+/// How many samples are kept in memory, of 17 bytes each, and in the journal, where they take some 5; more where segments are many or large.
 const WEIGHT_MAX: usize = 4_000_000;
 /// A chunk ends after this time, with the day, or with a sixteenth of all that is kept in memory: then it gets a file.
 const CHUNK_MS_MAX: i64 = 600_000;
 const CHUNK_SAMPLES_MAX: usize = WEIGHT_MAX / 16;
+/// It is not full with less than so many for each tag. A file names all tags, in some 50 bytes each, so else what is written grows with their square.
+const CHUNK_SAMPLES_EACH: usize = 60;
 /// A pause is told from here on: a segment that is taken again for a new declaration is not read for less.
 const PAUSE_MS_MIN: i64 = 2_000;
 /// Longest silence of a stream: from it others know that nothing was missed.
@@ -92,11 +94,13 @@ impl Writer {
     pub(crate) fn open(recorder: Arc<Recorder>, folder: Box<dyn Folder>, at: Moment, wall: Timestamp) -> io::Result<Self> {
         let journal = {
             let mut head = recorder.head.write();
-            let journal = Journal::open(folder, recorder.files.clone(), |record, place| {
+            Journal::open(folder, recorder.files.clone(), |record, place| {
+                let begins_a_chunk = matches!(record.said, Said::Chunk(_));
                 head.take(record, place);
-            })?;
-            head.shrink(WEIGHT_MAX);
-            journal
+                if begins_a_chunk {
+                    make_room(&mut head);
+                }
+            })?
         };
         recorder.is_open.store(true, Ordering::Relaxed);
         Ok(Self { recorder, journal, clock: Clock::new(at, wall), own: BTreeMap::new(), imports: Imports::default() })
@@ -254,7 +258,7 @@ impl Writer {
                 }
                 head.take(record, Place { file, at: start + at, length });
             }
-            head.shrink(WEIGHT_MAX);
+            make_room(&mut head);
             head.oldest_file()
         };
         self.recorder.wake();
@@ -263,6 +267,10 @@ impl Writer {
         }
         true
     }
+}
+
+fn make_room(head: &mut Head) {
+    head.shrink(head.room_needed().max(WEIGHT_MAX));
 }
 
 /// What nobody recorded between the end of a stream and somebody who goes on with it.
@@ -282,7 +290,8 @@ impl Own {
         let (since_ms, lost) = self.lost.unwrap_or((self.told_ms, 0));
         self.at_stake = Some((since_ms, lost + samples.len() as u64 + left_out));
         let is_over = |began: i64| until_ms - began >= CHUNK_MS_MAX || day_of(until_ms) > day_of(self.told_ms);
-        let is_full = self.chunk_samples >= CHUNK_SAMPLES_MAX || self.chunk_ms.is_some_and(is_over);
+        let is_full =
+            self.chunk_samples >= CHUNK_SAMPLES_MAX.max(CHUNK_SAMPLES_EACH * self.head.tags.len()) || self.chunk_ms.is_some_and(is_over);
         let begins_ms = (self.chunk_ms.is_none() || is_full).then_some(self.told_ms);
         if let Some(began) = begins_ms {
             self.say(stream, Said::Chunk(self.head.clone()), began, page);

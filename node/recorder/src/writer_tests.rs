@@ -240,3 +240,19 @@ fn a_writer_that_failed_is_followed_by_one_that_goes_on() {
     assert_eq!(process.told().0, [(0, 0.0), (1, 1.0), (2, 2.0), (5, 5.0), (6, 6.0)]);
     assert_eq!(Process::start(&disk, 9).expect("power").told(), process.told());
 }
+
+#[test]
+fn chunks_wait_for_their_files_though_those_that_fill_are_more_than_the_usual_room() {
+    let (mut head, segments) = (Head::default(), 24);
+    // Each tag weighs as much as ten samples, so these are a full chunk.
+    let samples: Vec<_> = (0..23_000).map(|tag| Sampled { tag, time_ms: 0, cell: Cell::kept(Some(0.0), None, 1) }).collect();
+    for (number, said) in (0..).zip([Said::Chunk(ChunkHead::default()), Said::Samples(samples), Said::Chunk(ChunkHead::default())]) {
+        for segment in 0..segments {
+            let record =
+                Record { stream: StreamId { segment: format!("hall-{segment}"), epoch: 1 }, number, until_ms: 0, said: said.clone() };
+            head.take(record, Place { file: 0, at: 0, length: 1 });
+            make_room(&mut head);
+        }
+    }
+    assert_eq!(head.to_file(0).count(), segments);
+}
