@@ -25,14 +25,14 @@ SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time: three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
 
-.PHONY: help demo clean-demo package package-test ui ui-shots test setup lint build rules unit raft simulation system python python-airflow python-faults python-bench wheel browser budgets fix deny advisories sim nights soak chaos endurance bench
+.PHONY: help demo clean-demo package package-test package-again ui ui-shots test setup lint build rules unit raft simulation system python python-airflow python-faults python-bench wheel browser budgets fix deny advisories sim nights soak chaos endurance bench
 
 help: ## what there is
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 20
 
 demo: ui ## a simulated lab and three nodes on this machine; DEMO="--nodes 5 --fresh" passes options
-	@$(STEP) "build the node" cargo build --release --features require-ui -p labkeeper
-	exec target/release/labkeeper demo $(DEMO)
+	@$(STEP) "build the node" cargo build --profile demo --features require-ui -p labkeeper
+	exec target/demo/labkeeper demo $(DEMO)
 
 clean-demo: ## removes what `make demo` wrote
 	rm -rf .demo
@@ -41,13 +41,19 @@ package: ui ## .deb, tarball and container image, into target/package
 	@$(STEP) "build, optimised" scripts/package/build.sh
 	@$(STEP) "pack" scripts/package/all.sh target/package-build/release/labkeeper target/package
 
-package-test: ## tries what `make package` wrote: the .deb on a clean Debian 12, the image with deploy/compose; and the alerts (needs root)
-	@$(STEP) "programs" scripts/setup-server.sh lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
+package-test: ## tries what `make package` wrote: the .deb on a clean Debian 12, the image with deploy/compose, the tarball; and the alerts (needs root)
+	@$(STEP) "programs" scripts/setup-server.sh ip iproute2 lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
 	@$(STEP) "lintian" lintian --allow-root --fail-on error,warning target/package/*.deb
 	@$(STEP) ".deb" tests/deploy/deb.sh target/package/*.deb
 	@$(STEP) "image" unshare --net --pid --fork --mount-proc /usr/bin/python3 tests/deploy/image.py target/package/*.oci.tar
+	@mkdir -p target/unpacked && tar -C target/unpacked --strip-components=1 -xf target/package/*.tar.gz
+	@$(STEP) "tarball" tests/deploy/demo.sh target/unpacked/bin
 	@$(STEP) "alerts" promtool test rules tests/deploy/alerts_test.yml
 	@$(STEP) "Ansible" ansible-playbook --syntax-check deploy/ansible/site.yml
+
+package-again: ## compiles twice more: the same packages from another folder, and `cargo install --git` (needs root)
+	@$(STEP) "equal sums" tests/deploy/twice.sh
+	@$(STEP) "from source" tests/deploy/from-source.sh
 
 ui: ui/dist/index.html ## builds the web UI into ui/dist, if something of it has changed
 
