@@ -4,6 +4,7 @@ use crate::load::Client;
 use crate::{labkeeper, machine};
 use futures::future::try_join_all;
 use labkeeper_tests::cli;
+use labkeeper_tests::spread::{ROW_HEAD, Spread};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,6 +13,8 @@ use tokio::time::{Instant, sleep_until};
 /// Enough that none has to wait for its last answer while those take less than 64 ms, at 4,000 writes a second.
 const CLIENTS: u32 = 256;
 const TURN: Duration = Duration::from_secs(5);
+/// Commands that a site remembers. Until it has so many its state grows, and later turns would have more to do than earlier ones.
+const REMEMBERED: u64 = 100_000;
 
 /// What a backup costs.
 #[derive(Clone, Debug, clap::Args)]
@@ -20,7 +23,7 @@ pub(crate) struct Backup {
     #[arg(long, default_value_t = 4_000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// Turns of each kind
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Where the nodes keep their data
     #[arg(long, default_value = "target")]
@@ -39,25 +42,27 @@ pub(crate) async fn run(arguments: &Backup) -> anyhow::Result<()> {
     let connections: Vec<_> = connections.map(|client| Client::Labkeeper(client, labkeeper::COMMITTED_ONLY)).collect();
     let leader = cluster.nodes[cluster.leader().await?].grpc.address().to_string();
     let file = cluster.dir().join("site.lkb").display().to_string();
-    let (mut without, mut with, backup) = (Vec::new(), Vec::new(), ["backup", &file]);
+    eprintln!("filling the state");
+    for _ in 0..REMEMBERED.div_ceil(u64::from(rate) * TURN.as_secs()) {
+        paced(&connections, rate).await?;
+    }
+    let (mut without, mut with, mut took) = (Spread::default(), Spread::default(), Spread::default());
     for round in 1..=rounds {
         eprintln!("round {round} of {rounds}");
-        without.extend(paced(&connections, rate).await?);
-        let (times, made) = tokio::join!(paced(&connections, rate), cli::run(&leader, &backup));
-        made?.with_code(0)?;
-        with.extend(times?);
+        without.add(paced(&connections, rate).await?);
+        let began = Instant::now();
+        let backup = async { cli::run(&leader, &["backup", &file]).await?.with_code(0).map(|_| took.add(began.elapsed())) };
+        with.add(tokio::try_join!(paced(&connections, rate), backup)?.0);
     }
     let mut page = format!(
-        "## A backup under load\n\n`labkeeper-bench backup`: three nodes take {rate} setpoints a second, in {rounds} turns of {TURN:?} each way. A time counts from \
-         when the write was due.\n`labkeeper backup` asks the leader and verifies on the same machine; the last file had {} MB. {}.\n\n\
-         | turns | median | p99 | slowest |\n|---|---|---|---|\n",
+        "## A backup under load\n\n`labkeeper-bench backup`: three nodes take {rate} setpoints a second, in turns of {TURN:?}. A time counts from \
+         when the write was due.\n`labkeeper backup` asks the leader and verifies on the same machine; the file has {} MB. The aim is 10 ms more at most.\n\n\
+         - Machine: {}.\n\n| milliseconds | {ROW_HEAD}\n|---|--:|--:|--:|--:|--:|\n",
         std::fs::metadata(&file)?.len() / 1_000_000,
         machine::describe()
     );
-    for (name, mut times) in [("without a backup", without), ("with one in each", with)] {
-        times.sort_unstable();
-        let [p50, p99, most] = [50, 99, 100].map(|percent| times[(times.len() - 1) * percent / 100]);
-        writeln!(page, "| {name} | {p50:.1?} | {p99:.1?} | {most:.1?} |")?;
+    for (name, times) in [("p99 of a turn without a backup", without), ("p99 of a turn with one", with), ("the backup itself", took)] {
+        writeln!(page, "| {name} {}", times.row())?;
     }
     println!("{page}");
     if let Some(path) = &arguments.write {
@@ -66,8 +71,8 @@ pub(crate) async fn run(arguments: &Backup) -> anyhow::Result<()> {
     cluster.finish()
 }
 
-/// How long after its time each write of a turn was answered.
-async fn paced(connections: &[Client], rate: u32) -> anyhow::Result<Vec<Duration>> {
+/// How long after their time 99 of 100 writes of a turn were answered.
+async fn paced(connections: &[Client], rate: u32) -> anyhow::Result<Duration> {
     let (began, gap) = (Instant::now(), Duration::from_secs(1) / rate);
     let clients = (0..CLIENTS).zip(connections.iter().cycle().cloned()).map(|(first, mut client)| async move {
         let mut times = Vec::new();
@@ -79,5 +84,7 @@ async fn paced(connections: &[Client], rate: u32) -> anyhow::Result<Vec<Duration
         }
         anyhow::Ok(times)
     });
-    Ok(try_join_all(clients).await?.concat())
+    let mut times = try_join_all(clients).await?.concat();
+    times.sort_unstable();
+    Ok(times[(times.len() - 1) * 99 / 100])
 }

@@ -5,7 +5,7 @@
 //!
 //! The state is in memory only. After a start it is what the snapshot held, and openraft applies the log from there.
 
-use crate::aside::{LONG_FROM_BYTES, aside};
+use crate::aside::{LONG_FROM_BYTES, aside, gently};
 use crate::codec::{CodecError, command, snapshot};
 use crate::fault::Faults;
 use crate::kept::Kept;
@@ -344,7 +344,7 @@ impl<Rt: AsyncRuntime> RaftSnapshotBuilder<Types<Rt>> for Builder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let dump = self.dump.take().ok_or_else(|| io::Error::other("a snapshot is built once"))?;
-        let bytes = self.snapshots.save(self.meta.clone(), move || snapshot::encode(&dump)).await?;
+        let bytes = self.snapshots.save(self.meta.clone(), move || gently(move || snapshot::encode(&dump))).await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot: bytes })
     }
 }

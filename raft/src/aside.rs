@@ -16,10 +16,28 @@ pub fn aside<T>(work: impl FnOnce() -> T) -> T {
     if others_go_on { block_in_place(work) } else { work() }
 }
 
+/// Computes on a thread that gets a tenth of the processor where others want it: a whole state takes most of a second, and commands wait for none.
+/// The work must hold no lock.
+pub(crate) fn gently<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let lowered = || {
+        // On Linux this is the thread's own, and cannot be taken back. Where it is refused, the work is done all the same.
+        let _ = rustix::process::nice(10);
+        work()
+    };
+    std::thread::scope(|scope| scope.spawn(lowered).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::sync::mpsc;
+
+    #[test]
+    fn only_the_gentle_work_gives_way() {
+        let niceness = || rustix::process::getpriority_process(None).expect("its own");
+        let before = niceness();
+        assert_eq!((gently(niceness), niceness()), ((before + 10).min(19), before));
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn others_go_on_meanwhile() {

@@ -4,6 +4,7 @@
 //!   "labback1" | SHA-256 of the rest, 32 bytes | BackupRecord, with a Snapshot in it
 //! ```
 
+use crate::aside::gently;
 use crate::cluster::Cluster;
 use crate::codec::snapshot;
 use crate::types::ReadKind;
@@ -43,8 +44,10 @@ pub enum Flaw {
 /// The bytes of the file.
 #[must_use]
 pub fn encode(record: &v1::BackupRecord) -> Vec<u8> {
-    let body = record.encode_to_vec();
-    [&MAGIC[..], &Sha256::digest(&body)[..], &body].concat()
+    gently(|| {
+        let body = record.encode_to_vec();
+        [&MAGIC[..], &Sha256::digest(&body)[..], &body].concat()
+    })
 }
 
 /// Restores a file in memory, and checks its sum, the machine's invariants and the audit's chain. One of this very version must also give
@@ -53,6 +56,10 @@ pub fn encode(record: &v1::BackupRecord) -> Vec<u8> {
 /// # Errors
 /// The first [`Flaw`].
 pub fn verify(file: &[u8]) -> Result<(v1::BackupRecord, Machine), Flaw> {
+    gently(|| restored(file))
+}
+
+fn restored(file: &[u8]) -> Result<(v1::BackupRecord, Machine), Flaw> {
     let (sum, body) = file.strip_prefix(MAGIC).ok_or(Flaw::Foreign)?.split_first_chunk::<32>().ok_or(Flaw::Checksum)?;
     if Sha256::digest(body)[..] != sum[..] {
         return Err(Flaw::Checksum);
@@ -77,7 +84,7 @@ pub fn verify(file: &[u8]) -> Result<(v1::BackupRecord, Machine), Flaw> {
 /// # Errors
 /// The operating system's; "invalid data" with a [`Flaw`]. What had the name before is still there then.
 pub fn save(path: &Path, record: &v1::BackupRecord) -> io::Result<()> {
-    let check = |written: &[u8]| verify(written).map(drop).map_err(|flaw| io::Error::new(io::ErrorKind::InvalidData, flaw));
+    let check = |written: &[u8]| gently(|| restored(written).map(drop)).map_err(|flaw| io::Error::new(io::ErrorKind::InvalidData, flaw));
     files::write_checked(path, &encode(record), check)
 }
 
@@ -90,7 +97,8 @@ impl Cluster {
     pub async fn backup(&self) -> io::Result<v1::BackupRecord> {
         let confirmed = self.read_barrier(ReadKind::ReadIndex, Instant::now() + MAJORITY_MAX).await.is_ok();
         let cluster = Self::clone(self);
-        let state = spawn_blocking(move || snapshot::encode(&cluster.read(Machine::dump))).await?.into();
+        let encoded = |dump| gently(move || snapshot::encode(&dump).into());
+        let state = spawn_blocking(move || encoded(cluster.read(Machine::dump))).await?;
         let (node, made_unix_ns) = (self.shared.options.name.to_string(), (self.shared.options.clock)().0);
         Ok(v1::BackupRecord { version: VERSION.to_owned(), node, made_unix_ns, confirmed, state, sealed_keys: Vec::new() })
     }

@@ -7,7 +7,7 @@
 //!
 //! The hours are those of the site's time, so it is the same entry everywhere. Another version may write the same state in other bytes.
 
-use crate::aside::aside;
+use crate::aside::{aside, gently};
 use crate::codec::snapshot;
 use labkeeper_machine::{Dump, Machine};
 use labkeeper_model::{LogIndex, Timestamp};
@@ -44,7 +44,7 @@ impl Hourly {
     /// Hashes what was taken: a fraction of a second for 100,000 commands.
     pub(crate) fn settle(&self) {
         let Some((index, dump)) = self.taken.lock().take() else { return };
-        let hash = short(&aside(|| Sha256::digest(snapshot::encode(&dump))).into());
+        let hash = short(&aside(|| gently(move || Sha256::digest(snapshot::encode(&dump)))).into());
         *self.known.lock() = Some(v1::WholeState { index, hash, version: env!("CARGO_PKG_VERSION").into() });
     }
 
