@@ -1,9 +1,8 @@
 //! The question before what cannot be taken back. Whoever asks has said what will be done.
 
 use super::error::CliError;
-use super::prompt::agrees;
+use super::prompt::{agrees, is_attended};
 use labkeeper_model::ErrorCode;
-use std::io::IsTerminal as _;
 
 /// Whether to ask.
 #[derive(Debug, clap::Args)]
@@ -17,7 +16,7 @@ impl Consent {
     /// # Errors
     /// The answer is no, or nobody is there to give one.
     pub(super) fn ask(&self) -> Result<(), CliError> {
-        if self.yes || std::io::stdin().is_terminal() && agrees("go on?")? {
+        if self.yes || is_attended() && agrees("go on?")? {
             return Ok(());
         }
         Err(CliError::usage(ErrorCode::BadRequest, "nothing was changed, as nobody has agreed", "give --yes if that is meant"))
