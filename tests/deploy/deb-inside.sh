@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # What deb.sh runs on the clean machine.
 set -euxo pipefail
-trap 'journalctl -u labkeeper -n 30 --no-pager' ERR
+trap 'journalctl -u "labkeeper*" -n 30 --no-pager' ERR
 cd /srv
 node() { systemctl show --value --property "$1" labkeeper; }
 tag=cryo/chiller-1/temperature_setpoint
@@ -13,7 +13,10 @@ labkeeper doctor
 
 labkeeper setup --name lab-a --address 127.0.0.1 --reach '*' --found --admin ann
 systemd-run labkeeper sim --site /srv/site.toml
-labkeeper site apply site.toml --yes
+printf 'LISTEN=127.0.0.1:7502\nDEVICE=127.0.0.1:7700\n' >/etc/labkeeper/gate-chiller-1.env
+systemctl enable --now labkeeper-gate@chiller-1
+sed '/^\[devices.chiller-1\]/a fence = { gate = "127.0.0.1:7502" }' site.toml >gated.toml
+labkeeper site apply gated.toml --yes
 labkeeper set $tag 12.5 --wait verified --timeout 60s
 labkeeper doctor
 first=$(node MainPID)
@@ -29,7 +32,16 @@ labkeeper restart
 [ "$(readlink "/proc/$(node MainPID)/exe")" = /usr/bin/labkeeper ]
 labkeeper set $tag 13.5 --wait verified --timeout 60s
 
+# The manual's restore, which other tests follow with stand-ins for systemctl, runuser and chown.
+bash -ex procedures/backup.sh >/dev/null
+bash -ex procedures/restore.sh
+export LABKEEPER_ENDPOINTS=/var/lib/labkeeper/admin.sock
+timeout 60 sh -c "until labkeeper get 'cryo/**' --json >read && ! grep -q '\"bad' read; do sleep 0.2; done"
+labkeeper cluster confirm 'cryo/**' --adopt --yes
+labkeeper set $tag 14.5 --wait verified --timeout 60s
+
 apt-get remove -y labkeeper
+[ "$(systemctl is-active labkeeper-gate@chiller-1)" = inactive ]
 [ "$(node ActiveState) $(node Result)" = "inactive success" ]
 [ -e /etc/labkeeper/node.toml ]
 apt-get purge -y labkeeper | grep "/var/lib/labkeeper is left"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The .deb on a clean Debian 12 under its own systemd and without a network: install, set up, drive a device, upgrade, remove, purge. Needs root.
+# The .deb on a clean Debian 12 under its own systemd and without a network: install, set up, drive a device through a gate, upgrade, restore,
+# remove, purge. Needs root.
 # Usage: deb.sh DEB
 set -euo pipefail
 deb=$(realpath "$1")
@@ -13,7 +14,7 @@ fi
 root=$(mktemp -d)
 cp -a $clean/. "$root"
 cp "$deb" "$root/srv/labkeeper.deb"
-cp deploy/demo/site.toml tests/deploy/deb-inside.sh "$root/srv"
+cp -r tests/procedures deploy/demo/site.toml tests/deploy/deb-inside.sh "$root/srv"
 # The machine runs the script as its one job, and is switched off with its exit code.
 cat >"$root/etc/systemd/system/try.service" <<END
 [Unit]

@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# The README's first commands and the page, with an installed program, in an empty folder and a network of its own. Needs root.
+# Usage: demo.sh DIRECTORY_OF_THE_PROGRAM
+set -euo pipefail
+# The first process of its own: when it ends, the nodes do.
+[ $$ = 1 ] || exec unshare --net --pid --fork --mount-proc "$0" "$@"
+ip link set lo up
+PATH=$(realpath "$1"):$PATH
+commands=$(grep '^labkeeper ' "$(dirname "$0")/../../README.md")
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+
+labkeeper demo >said 2>&1 &
+timeout 60 sh -c 'until grep -q http://127.0.0.1:7680 said; do sleep 0.1; done' || { cat said; exit 1; }
+bash -exc "$commands"
+exec 3<>/dev/tcp/127.0.0.1/7680
+printf 'GET / HTTP/1.0\r\nHost: 127.0.0.1:7680\r\n\r\n' >&3
+grep 'assets/index-.*\.js' <&3
+kill $!
+wait
