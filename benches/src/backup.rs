@@ -5,7 +5,6 @@ use crate::{labkeeper, machine};
 use futures::future::try_join_all;
 use labkeeper_tests::cli;
 use labkeeper_tests::spread::{ROW_HEAD, Spread};
-use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -34,10 +33,26 @@ pub(crate) struct Backup {
 }
 
 /// Measures, and prints the report.
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints a report, and its progress")]
+#[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) async fn run(arguments: &Backup) -> anyhow::Result<()> {
+    let (rate, machine) = (arguments.rate, machine::describe());
+    let mut page = format!(
+        "## A backup under load\n\n`labkeeper-bench backup`: a site takes {rate} setpoints a second, in turns of {TURN:?}. A time counts from when the \
+         write was due. `labkeeper backup` asks the\nleader and verifies on the same machine. The aim is 10 ms more at most. One node has the room \
+         that a lab's machine has; three nearly fill two cores.\n\n\
+         - Machine: {machine}.\n\n| nodes | milliseconds | {ROW_HEAD}\n|--:|---|--:|--:|--:|--:|--:|\n"
+    );
+    for nodes in [1, 3] {
+        page += &rows(arguments, nodes).await?;
+    }
+    println!("{page}");
+    arguments.write.as_ref().map_or(Ok(()), |path| labkeeper_tests::page::write_section(path, "backup", &page))
+}
+
+#[expect(clippy::print_stderr, reason = "progress")]
+async fn rows(arguments: &Backup, nodes: usize) -> anyhow::Result<String> {
     let Backup { rate, rounds, .. } = *arguments;
-    let cluster = labkeeper::start_in(&arguments.disk.canonicalize()?).await?;
+    let cluster = labkeeper::start(&arguments.disk.canonicalize()?, nodes, false).await?;
     let connections = labkeeper::to_leader(&cluster, 8).await?.into_iter();
     let connections: Vec<_> = connections.map(|client| Client::Labkeeper(client, labkeeper::COMMITTED_ONLY)).collect();
     let leader = cluster.nodes[cluster.leader().await?].grpc.address().to_string();
@@ -54,21 +69,10 @@ pub(crate) async fn run(arguments: &Backup) -> anyhow::Result<()> {
         let backup = async { cli::run(&leader, &["backup", &file]).await?.with_code(0).map(|_| took.add(began.elapsed())) };
         with.add(tokio::try_join!(paced(&connections, rate), backup)?.0);
     }
-    let mut page = format!(
-        "## A backup under load\n\n`labkeeper-bench backup`: three nodes take {rate} setpoints a second, in turns of {TURN:?}. A time counts from \
-         when the write was due.\n`labkeeper backup` asks the leader and verifies on the same machine; the file has {} MB. The aim is 10 ms more at most.\n\n\
-         - Machine: {}.\n\n| milliseconds | {ROW_HEAD}\n|---|--:|--:|--:|--:|--:|\n",
-        std::fs::metadata(&file)?.len() / 1_000_000,
-        machine::describe()
-    );
-    for (name, times) in [("p99 of a turn without a backup", without), ("p99 of a turn with one", with), ("the backup itself", took)] {
-        writeln!(page, "| {name} {}", times.row())?;
-    }
-    println!("{page}");
-    if let Some(path) = &arguments.write {
-        labkeeper_tests::page::write_section(path, "backup", &page)?;
-    }
-    cluster.finish()
+    let itself = format!("the backup itself, {} MB", std::fs::metadata(&file)?.len() / 1_000_000);
+    cluster.finish()?;
+    let rows = [("p99 of a turn without a backup", without), ("p99 of a turn with one", with), (&itself, took)];
+    Ok(rows.map(|(name, times)| format!("| {nodes} | {name} {}\n", times.row())).concat())
 }
 
 /// How long after their time 99 of 100 writes of a turn were answered.

@@ -23,19 +23,19 @@ pub(crate) const DRIVEN: &str = "driven/bank-driven";
 /// # Errors
 /// When a node does not come up.
 pub(crate) async fn start_in(dir: &Path) -> anyhow::Result<Cluster> {
-    start(dir, false).await
+    start(dir, 3, false).await
 }
 
-/// The same, open or closed.
+/// The same with so many nodes, open or closed.
 ///
 /// # Errors
 /// When a node does not come up.
-pub(crate) async fn start(dir: &Path, closed: bool) -> anyhow::Result<Cluster> {
+pub(crate) async fn start(dir: &Path, nodes: usize, closed: bool) -> anyhow::Result<Cluster> {
     let ports = [Port::reserve()?, Port::reserve()?];
     let lab = Lab::empty().segment("bench", "lab-a").segment("driven", "lab-a");
     let lab = lab.text(&bank("bench", "bank", &ports[0])).text(&bank("driven", "bank-driven", &ports[1]));
     let [a, b] = ports;
-    let mut cluster = Setup::new(3, lab.port(a).port(b)).reaching_only("driven").below(dir.to_path_buf()).uninitialised().await?;
+    let mut cluster = Setup::new(nodes, lab.port(a).port(b)).reaching_only("driven").below(dir.to_path_buf()).uninitialised().await?;
     if closed { cluster.found_closed().await } else { cluster.found().await }?;
     cluster.apply().await?;
     let client = cluster.nodes[cluster.leader().await?].client.clone();

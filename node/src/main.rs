@@ -16,5 +16,5 @@ const BUILD: Build = Build {
 
 fn main() -> std::process::ExitCode {
     let verify_backup = |file: &[u8]| backup::verify(file).map_err(|flaw| flaw.to_string());
-    labkeeper_cli::main(NodeProgram { run: compose::run, open: own_data::open, verify_backup, save_backup: backup::save }, BUILD)
+    labkeeper_cli::main(NodeProgram { run: compose::run, open: own_data::open, verify_backup, save_backup: backup::save_verified }, BUILD)
 }

@@ -88,6 +88,16 @@ pub fn save(path: &Path, record: &v1::BackupRecord) -> io::Result<()> {
     files::write_checked(path, &encode(record), check)
 }
 
+/// As [`save`], for what [`verify`] has given: what is read back must be what was written.
+///
+/// # Errors
+/// As [`save`].
+pub fn save_verified(path: &Path, record: &v1::BackupRecord) -> io::Result<()> {
+    let file = encode(record);
+    let check = |written: &[u8]| if written == file { Ok(()) } else { Err(io::Error::new(io::ErrorKind::InvalidData, Flaw::Checksum)) };
+    gently(|| files::write_checked(path, &file, check))
+}
+
 impl Cluster {
     /// The state with everything that was committed before the call; without a majority, what this node has. Entries wait only for the
     /// dump, as they do for a snapshot.

@@ -78,7 +78,7 @@ pub(crate) async fn run(arguments: &Closed) -> anyhow::Result<()> {
 
 #[expect(clippy::print_stderr, reason = "progress")]
 async fn under_load(dir: &Path, rounds: usize) -> anyhow::Result<[Pair; 4]> {
-    let mut sites = [labkeeper::start_in(dir).await?, labkeeper::start(dir, true).await?];
+    let mut sites = [labkeeper::start_in(dir).await?, labkeeper::start(dir, 3, true).await?];
     let token = sites[1].token("bench", &["operator@segment/bench"]).await?.secret;
     sites[1].nodes.iter_mut().for_each(|node| node.client = node.client.with_token(&token));
     let declared = sites[0].nodes[0].client.site().get_site(v1::GetSiteRequest::default()).await?;

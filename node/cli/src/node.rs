@@ -24,7 +24,7 @@ pub struct NodeProgram {
     pub open: fn(&NodeConfig) -> Result<Box<dyn NodeData>, StartError>,
     /// Restores the bytes of a backup in memory, or says what is wrong with them.
     pub verify_backup: fn(&[u8]) -> Result<Backup, String>,
-    /// Writes a backup, which gets its name once it is verified.
+    /// Writes a verified backup, which gets its name once it is read back.
     pub save_backup: fn(&Path, &v1::BackupRecord) -> std::io::Result<()>,
 }
 
