@@ -1,6 +1,6 @@
 //! Runs a script of `tests/procedures` on a test's cluster, line for line, as somebody would type it on each machine.
 //!
-//! `# on NODE` says where. Each line goes to a shell, with the cluster's addresses and folders in place of the manual's. Programs that would change
+//! `# on NODE` or `# on every machine` says where. Each line goes to a shell, with the cluster's addresses and folders in place of the manual's. Programs that would change
 //! this machine have stand-ins, which ask the harness: `systemctl` starts and stops the node, and `apt` gives it the program under test.
 
 use crate::cli::Ran;
@@ -21,17 +21,43 @@ const LINE_MAX: Duration = wait::SOON.saturating_mul(4);
 /// # Errors
 /// At the first line that fails.
 pub async fn follow(cluster: &mut Cluster, name: &str) -> anyhow::Result<String> {
-    let script = std::fs::read_to_string(repo::root().join(format!("tests/procedures/{name}.sh")))?;
-    let (mut at, mut printed) = (None, String::new());
-    for line in script.lines() {
-        if let Some(machine) = line.strip_prefix("# on ") {
-            at = cluster.nodes.iter().position(|node| machine.starts_with(&node.name));
-        } else {
-            let ran = typed(cluster, at.context("on which machine?")?, line).await?.with_code(0)?;
-            printed.extend([ran.err, ran.out]);
+    let (script, mut printed) = (script(name)?, String::new());
+    for part in script.strip_prefix("# on ").context("on which machine?")?.split("\n# on ") {
+        let (machine, lines) = part.split_once('\n').context("nothing to type")?;
+        let is_meant = |at: &usize| machine == "every machine" || machine.starts_with(&cluster.nodes[*at].name);
+        let meant: Vec<usize> = (0..cluster.nodes.len()).filter(is_meant).collect();
+        ensure!(!meant.is_empty(), "there is no {machine}");
+        for at in meant {
+            for line in lines.lines() {
+                let ran = typed(cluster, at, line).await?.with_code(0)?;
+                printed.extend([ran.err, ran.out]);
+            }
         }
     }
     Ok(printed)
+}
+
+/// A script as it stands.
+///
+/// # Errors
+/// When there is none.
+pub fn script(name: &str) -> anyhow::Result<String> {
+    Ok(std::fs::read_to_string(repo::root().join(format!("tests/procedures/{name}.sh")))?)
+}
+
+/// The arguments of each line, with some words in place of the manual's: for lines that do not end, or that run beside each other.
+///
+/// # Errors
+/// When the script has another number of lines, runs another program, or lacks one of the words.
+pub fn arguments<'a, const LINES: usize>(script: &'a str, instead: &[(&str, &'a str)]) -> anyhow::Result<[Vec<&'a str>; LINES]> {
+    ensure!(
+        instead.iter().all(|(usual, _)| script.split_whitespace().any(|word| word == *usual)),
+        "not all of {instead:?} are in {script}"
+    );
+    let here = |word: &'a str| instead.iter().find(|(usual, _)| *usual == word).map_or(word, |(_, here)| here);
+    let of = |line: &'a str| Some(line.strip_prefix("labkeeper ")?.split_whitespace().take_while(|word| *word != "#").map(here).collect());
+    let lines: Option<Vec<_>> = script.lines().map(of).collect();
+    lines.and_then(|lines| lines.try_into().ok()).with_context(|| format!("not {LINES} lines of labkeeper: {script}"))
 }
 
 /// Runs one line on a node's machine.
@@ -63,7 +89,8 @@ pub async fn typed(cluster: &mut Cluster, at: usize, line: &str) -> anyhow::Resu
 fn placed(cluster: &Cluster, at: usize, line: &str) -> String {
     let node = &cluster.nodes[at];
     let paths = [("/srv", cluster.dir()), ("/var/lib/labkeeper", &node.data_dir()), ("/etc/labkeeper/node.toml", node.config())];
-    let line = paths.iter().fold(line.to_owned(), |line, (usual, here)| line.replace(usual, &here.display().to_string()));
+    let line = line.replace("10.1.0.", "127.0.0.").replace("10.2.0.", "127.0.1.");
+    let line = paths.iter().fold(line, |line, (usual, here)| line.replace(usual, &here.display().to_string()));
     cluster.nodes.iter().fold(line, |line, node| line.replace(&format!("{}:7600", node.name), &node.peers.to_string()))
 }
 

@@ -7,6 +7,7 @@
 use anyhow::{Context as _, ensure};
 use labkeeper_tests::outage::until_controlled;
 use labkeeper_tests::ports::Port;
+use labkeeper_tests::procedure::{arguments, script};
 use labkeeper_tests::process::Process;
 use labkeeper_tests::{Cluster, Lab, Nemesis, Setup, Step, Who, wait};
 use std::time::{Duration, Instant};
@@ -22,7 +23,9 @@ async fn start() -> anyhow::Result<(Cluster, Process, tempfile::TempDir)> {
     let device = lab.devices().first().context("a device")?.to_string();
     let lab = lab.device_key("bank-cryo", &format!("fence = {{ gate = \"{gate}\" }}"));
     let state = dir.path().join("gate.state").display().to_string();
-    let args = ["gate", "--listen", &gate, "--device", &device, "--state", &state];
+    let script = script("gate")?;
+    let [args] =
+        arguments(&script, &[("10.1.0.9:7502", &gate), ("192.168.7.2:502", &device), ("/var/lib/labkeeper-gate/chiller-1.state", &state)])?;
     let process = Process::labkeeper("gate", &args, &dir.path().join("gate.log"))?;
     Ok((Setup::new(3, lab).start().await?, process, dir))
 }

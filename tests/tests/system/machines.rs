@@ -4,10 +4,13 @@ use crate::backups::{CRYO, LOAD, journal_says, reads, refused};
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::GrantCause;
 use labkeeper_tests::cluster::join;
+use labkeeper_tests::network::Seat;
 use labkeeper_tests::outage::drive;
+use labkeeper_tests::ports::Port;
 use labkeeper_tests::procedure::{follow, typed};
 use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Node, Oracle, Setup, Step, cli, load, released, repo, wait};
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use tokio::sync::watch;
 
 const ALL: [&str; 3] = ["lab-a", "lab-b", "lab-c"];
@@ -24,13 +27,13 @@ pub(crate) async fn votes(client: &Client, names: &[&str]) -> anyhow::Result<()>
 #[test]
 fn the_procedures_of_the_manual_are_the_scripts_that_tests_follow() -> anyhow::Result<()> {
     let page = std::fs::read_to_string(repo::root().join("docs/operations.md"))?;
-    let blocks = page.split("```sh\n").filter_map(|block| Some(block.split_once("```")?.0));
-    let mut shown: BTreeSet<&str> = blocks.filter(|block| block.starts_with("# on ")).collect();
+    let mut shown: BTreeSet<&str> = page.split("```sh\n").skip(1).filter_map(|block| Some(block.split_once("```")?.0)).collect();
     let tests = repo::files_ending(&[".rs"])?;
     for script in repo::files_ending(&[".sh"])? {
         let Some(name) = script.path.strip_prefix("tests/procedures/").and_then(|name| name.strip_suffix(".sh")) else { continue };
         assert!(shown.remove(script.text.as_str()), "docs/operations.md does not show {} as it is", script.path);
-        assert!(tests.iter().any(|test| test.text.contains(&format!("cluster, \"{name}\")"))), "no test follows {}", script.path);
+        let calls = [format!("cluster, \"{name}\")"), format!("script(\"{name}\")")];
+        assert!(tests.iter().any(|test| calls.iter().any(|call| test.text.contains(call))), "no test follows {}", script.path);
     }
     assert!(shown.is_empty(), "these have no script in tests/procedures: {shown:#?}");
     Ok(())
@@ -93,6 +96,31 @@ async fn two_machines_have_one_vote_and_with_a_witness_that_does_not_lead_three(
     drive(&cluster.clients_but(1), CRYO, 3..4).await?;
     follow(&mut cluster, "leave").await?;
     votes(&cluster.nodes[0].client, &["lab-a"]).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn a_closed_site_moves_to_another_network() -> anyhow::Result<()> {
+    let mut cluster = Cluster::closed(3).await?;
+    drive(&cluster.clients(), CRYO, 1..2).await?;
+    let (ca, token, listen) = (cluster.ca()?, cluster.admin_token()?, Ipv4Addr::new(127, 0, 1, 1));
+    // They keep their ports reserved.
+    let mut before = std::mem::take(&mut cluster.nodes);
+    for node in &mut before {
+        node.kill9()?;
+        std::fs::write(node.config(), std::fs::read_to_string(node.config())? + "\n[cluster]\nseeds = []\n")?;
+        let [first, second] = [&node.grpc, &node.http].map(|port| Port::fixed((listen, port.address().port()).into()));
+        let mut moved =
+            Node::prepared(Seat { peers: first.address(), first, second, listen, ..Seat::at(0, 0) }, &node.name, cluster.dir())?;
+        moved.client = moved.client.trusting(&ca)?.with_token(&token);
+        cluster.nodes.push(moved);
+    }
+    follow(&mut cluster, "addresses").await?;
+    cluster.settled().await?;
+    reads(&cluster.nodes[2].client, CRYO, 1).await?;
+    drive(&cluster.clients(), CRYO, 2..3).await?;
+    let known = cluster.nodes[0].client.status().await?.nodes;
+    assert!(known.iter().all(|node| node.grpc.starts_with("127.0.1.1:")), "{known:#?}");
     cluster.finish()
 }
 

@@ -1,13 +1,14 @@
 //! Two nodes of three whose disks take five writes a second: renewals and commands go through their logs, so everything is slow and
-//! sessions may run out; nothing is driven by two, and nothing acknowledged is lost.
+//! sessions may run out; nothing is driven by two, and nothing acknowledged is lost. And a leader with such a disk, which gives way.
 //!
 //! The disk is slowed down by the kernel's bound on a process' writes (cgroups of version 1, root). Where there is none, the
 //! test says so and proves nothing.
 
+use crate::backups::journal_says;
 use anyhow::Context as _;
 use labkeeper_tests::load::{self, Load};
 use labkeeper_tests::outage::until_committed;
-use labkeeper_tests::{Evidence, Lab, Nemesis, Oracle, Setup, Step, Who};
+use labkeeper_tests::{Cluster, Evidence, Lab, Nemesis, Oracle, Setup, Step, Who, wait};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -49,5 +50,25 @@ async fn a_majority_with_slow_disks_endangers_nothing() -> anyhow::Result<()> {
     cluster.applied(oracle.commands().map(|command| command.log_index).max().unwrap_or(0)).await?;
     oracle.ask_for_commands(&clients).await?;
     evidence.judge(&cluster).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_is_slow_for_a_minute_says_so_and_gives_way() -> anyhow::Result<()> {
+    let (mut cluster, mut nemesis) = (Cluster::start(3).await?, Nemesis::default());
+    let leader = cluster.leader().await?;
+    if let Err(error) = nemesis.step(&mut cluster, &Step::SlowDisk(Who::Node(leader), 3 * WRITES_PER_S)).await {
+        println!("SKIPPED: {:#}", error.root_cause());
+        return cluster.finish();
+    }
+    let (clients, (done, is_done)) = (cluster.clients_but(leader), watch::channel(false));
+    let gives_way = async {
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        journal_says(&clients[0], &format!("system/slow-disk/{}", cluster.nodes[leader].name), "RAISED").await?;
+        wait::until("another leader", wait::SOON, || async { (cluster.leader().await? != leader).then_some(()).context("it leads") }).await
+    };
+    let (told, given) = tokio::join!(LOAD.run(&clients, is_done), load::beside(done, gives_way));
+    told.and(given)?;
+    nemesis.step(&mut cluster, &Step::MendDisks).await?;
     cluster.finish()
 }

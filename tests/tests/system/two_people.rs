@@ -1,7 +1,9 @@
 //! A tag that takes two people, from their two command lines; and the audit, which proves who they were.
 
 use anyhow::{Context as _, ensure};
+use labkeeper_tests::closed::{ADMIN, PASSWORD};
 use labkeeper_tests::declare::{redeclare, tag};
+use labkeeper_tests::procedure::{arguments, script};
 use labkeeper_tests::{Cluster, wait};
 
 const TAG: &str = "cryo/bank-cryo/gain";
@@ -52,5 +54,23 @@ async fn one_waits_until_another_has_countersigned_and_the_audit_names_both() ->
     for of_the_whole in ["export", "verify"] {
         bob.run(&at, &["audit", of_the_whole]).await?.refused("LAB8004")?;
     }
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn two_people_type_what_the_manual_shows() -> anyhow::Result<()> {
+    let cluster = Cluster::closed(1).await?;
+    cluster.person("bob", &["operator@segment/cryo"]).await?;
+    take_two(&cluster, 60_000).await?;
+    let (at, ann, bob, script) = (cluster.endpoints(), cluster.desk(ADMIN)?, cluster.desk("bob")?, script("two-people")?);
+    let [set, login, countersign] = arguments(&script, &[("cryo/magnet/current", TAG), ("50", "5")])?;
+    let answer = |question: &str| if question.ends_with("[y/N] ") { "y" } else { PASSWORD }.to_owned();
+    let second = async {
+        bob.attended(&at, &login, answer).await?.with_code(0)?;
+        wait::until("the selection", wait::SOON, || async { bob.attended(&at, &countersign, answer).await?.with_code(0) }).await
+    };
+    let (first, _) = tokio::try_join!(ann.attended(&at, &set, answer), second)?;
+    assert!(first.with_code(0)?.err.contains("countersigned by bob"));
+    assert_eq!(cluster.admin(&["get", TAG, "--json"]).await?.json()?["setpoint"]["value"], 5.0);
     cluster.finish()
 }
