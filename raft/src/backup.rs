@@ -45,8 +45,10 @@ pub enum Flaw {
 #[must_use]
 pub fn encode(record: &v1::BackupRecord) -> Vec<u8> {
     gently(|| {
-        let body = record.encode_to_vec();
-        [&MAGIC[..], &Sha256::digest(&body)[..], &body].concat()
+        let mut file = record.encode_to_vec();
+        let sum = Sha256::digest(&file);
+        file.splice(..0, MAGIC.iter().copied().chain(sum));
+        file
     })
 }
 

@@ -33,6 +33,8 @@ use std::sync::Arc;
 pub const FORMAT: u32 = format_of(Level::NEWEST);
 /// The oldest format that is read. What it lacks is as it was then: no session was ever opened, no alarm was ever raised.
 const FORMAT_MIN: u32 = 1;
+/// The number of `Snapshot.commands`.
+const COMMANDS_FIELD: u32 = 10;
 
 /// Each level has a format of its own, so that a state is read by every program that knows its level, and refused by all others.
 const fn format_of(level: Level) -> u32 {
@@ -47,9 +49,8 @@ fn level_of(format: u32) -> Level {
 /// A state as bytes.
 #[must_use]
 pub fn encode(dump: &Dump) -> Bytes {
-    let mut commands: Vec<_> = dump.commands.iter().map(|command| command_to_wire(command)).collect();
-    commands.sort_unstable_by(|a, b| a.id.cmp(&b.id));
-    let snapshot = v1::Snapshot {
+    // Messages one behind the other are one message. So the commands, which are nearly all of it, need not be in memory a second time.
+    let before = v1::Snapshot {
         format: format_of(dump.level),
         applied_index: dump.applied,
         time_unix_ns: dump.time.0,
@@ -59,7 +60,9 @@ pub fn encode(dump: &Dump) -> Bytes {
         nodes: dump.nodes.iter().map(|(id, node)| v1::NodeState { id: *id, node: Some(node_to_wire(node)) }).collect(),
         ownerships: dump.ownerships.iter().map(|(segment, o)| ownership_to_wire(segment, *o)).collect(),
         setpoints: dump.setpoints.iter().map(|(tag, setpoint)| setpoint_to_wire(tag, setpoint)).collect(),
-        commands,
+        ..Default::default()
+    };
+    let behind = v1::Snapshot {
         audit: dump.audit.iter().map(|entry| audit_to_wire(entry)).collect(),
         audit_next: dump.audit_next,
         audit_anchor: dump.audit_anchor.to_vec(),
@@ -84,8 +87,16 @@ pub fn encode(dump: &Dump) -> Bytes {
         running_hash: if dump.running == ORIGIN { vec![] } else { dump.running.to_vec() },
         departures: departures_to_wire(&dump.departures),
         deeds: dump.deeds.iter().map(|(id, deed)| once_to_wire(id, deed)).collect(),
+        ..Default::default()
     };
-    snapshot.encode_to_vec().into()
+    let mut commands: Vec<_> = dump.commands.iter().collect();
+    commands.sort_unstable_by_key(|command| command.id);
+    let mut bytes = before.encode_to_vec();
+    for command in commands {
+        prost::encoding::message::encode(COMMANDS_FIELD, &command_to_wire(command), &mut bytes);
+    }
+    bytes.extend(behind.encode_to_vec());
+    bytes.into()
 }
 
 /// The state that bytes stand for.
