@@ -57,6 +57,17 @@ pub fn furnish(mut lab: Lab, rate: u32, keys: &str) -> anyhow::Result<Lab> {
     Ok(lab)
 }
 
+/// Lets each take a millisecond for an answer. A takeover reads right behind the first poll, and both would get the same number.
+///
+/// # Errors
+/// When the plant does not answer.
+pub async fn keep_readings_apart(cluster: &Cluster) -> anyhow::Result<()> {
+    for device in cluster.lab().segments_of_devices()?.keys().filter(|device| is_one(device)) {
+        cluster.plant.fault(device, "slow:1").await?;
+    }
+    Ok(())
+}
+
 /// Whether a device is one of them: nobody commands it.
 #[must_use]
 pub fn is_one(device: &str) -> bool {

@@ -303,7 +303,7 @@ impl Nemesis {
                 }
             }
             Step::MendDevices => {
-                for device in cluster.lab().segments_of_devices()?.keys() {
+                for device in cluster.lab().segments_of_devices()?.keys().filter(|device| !clocks::is_one(device)) {
                     cluster.plant.clear_fault(device).await?;
                 }
             }

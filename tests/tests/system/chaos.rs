@@ -81,6 +81,7 @@ pub(crate) struct Seen {
 impl Days {
     pub(crate) async fn begin(cluster: &Cluster) -> anyhow::Result<Self> {
         let mut days = Self { nemesis: Nemesis::copying_disks(), ..Self::default() };
+        clocks::keep_readings_apart(cluster).await?;
         days.evidence.note(cluster).await?;
         Ok(days)
     }
