@@ -44,6 +44,7 @@ apt-get remove -y labkeeper
 [ "$(systemctl is-active labkeeper-gate@chiller-1)" = inactive ]
 [ "$(node ActiveState) $(node Result)" = "inactive success" ]
 [ -e /etc/labkeeper/node.toml ]
+rm /etc/labkeeper/gate-chiller-1.env
 apt-get purge -y labkeeper | grep "/var/lib/labkeeper is left"
 [ ! -e /etc/labkeeper ]
 [ -e /var/lib/labkeeper/identity ]
