@@ -76,6 +76,10 @@ impl Commands {
         self.outstanding.get(segment).into_iter().flatten().filter_map(|(_, id)| self.records.get(id))
     }
 
+    pub(crate) fn all_outstanding(&self) -> impl Iterator<Item = &Arc<CommandRecord>> {
+        self.outstanding.keys().flat_map(|segment| self.outstanding(segment))
+    }
+
     pub(crate) fn is_outstanding(&self, record: &CommandRecord) -> bool {
         self.outstanding.get(record.tag.segment()).is_some_and(|set| set.contains(&(record.log_index, record.id)))
     }

@@ -71,7 +71,7 @@ impl Machine {
         self.forget_what_is_gone();
         self.review_controls(effects);
         self.review_interlocks(&former, effects);
-        self.look_at_commands_again();
+        self.look_at_commands_again(&former);
         self.renew_epochs(&moved, effects);
         self.review(effects);
         Ok(Reply::SiteVersion(self.site_version))
@@ -122,9 +122,9 @@ impl Machine {
     }
 
     /// Whether a written command is outstanding depends on how its tag is declared to be verified.
-    fn look_at_commands_again(&mut self) {
+    fn look_at_commands_again(&mut self, former: &SiteSpec) {
         let written: Vec<_> = self.setpoints.values().filter(|s| s.state == CommandState::Written).map(|s| s.command_id).collect();
-        for id in written.into_iter().chain(self.written_actions()) {
+        for id in written.into_iter().chain(self.actions_verified_otherwise(former)) {
             if let Some(record) = self.commands.remove(&id) {
                 let standing = self.standing(&record);
                 self.commands.insert(record, standing);

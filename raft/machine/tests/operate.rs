@@ -6,7 +6,7 @@ use labkeeper_machine::{
     ACTIONS_MAX, ActionRequest, Command, CommandKind, CommandRecord, CommandReport, Deed, Level, Machine, NodeInfo, Origin, Rejection,
     Reply, SetpointRequest, Stamp,
 };
-use labkeeper_model::site::{Access, ActionSpec, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType};
+use labkeeper_model::site::{Access, ActionSpec, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType, Verify};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, LeaseTerms, Name, TagPath, Timestamp, Value};
 use std::sync::Arc;
 
@@ -179,4 +179,19 @@ fn what_nobody_began_expires_with_certainty_and_what_was_begun_does_not() {
     without.devices.get_mut("plc-1").expect("the device").tags.remove("start");
     lab.declare(without);
     assert_eq!(lab.record(1).state(), CommandState::Unknown);
+}
+
+#[test]
+fn a_written_action_is_outstanding_while_its_tag_is_declared_to_be_verified() {
+    let (mut lab, mut verified) = (Lab::new(), site());
+    let start = verified.devices.get_mut("plc-1").and_then(|plc| plc.tags.get_mut("start")).expect("declared");
+    start.action = None;
+    start.verify = Some(Verify { readback: name("valve"), tolerance: 0.0, timeout: std::time::Duration::from_secs(2) });
+    lab.open();
+    lab.run(1, "start").expect("taken");
+    lab.report(1, CommandState::Written, None);
+    for (site, outstanding) in [(verified, 1), (site(), 0)] {
+        lab.declare(site);
+        assert_eq!(lab.machine.outstanding("hall").count(), outstanding);
+    }
 }

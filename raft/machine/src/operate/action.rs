@@ -13,8 +13,9 @@ use crate::setpoint::{Refusal, is_same_value};
 use crate::state::{CommandKind, CommandRecord};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
 use crate::{Machine, Origin};
-use labkeeper_model::site::ValueType;
+use labkeeper_model::site::{SiteSpec, ValueType};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, TagPath, Timestamp, Value};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Most actions of one device that may be outstanding: at the 50 ms that one takes with its commit, a second and a half of work. Whoever
@@ -124,14 +125,9 @@ impl Machine {
     /// Ends the outstanding actions of tags that the site does not have. One that was begun may have been carried out.
     pub(crate) fn drop_removed_actions(&mut self, effects: &mut Vec<Effect>) {
         let is_gone = |record: &&Arc<CommandRecord>| record.kind == CommandKind::Action && self.site.tag(&record.tag).is_none();
-        let gone: Vec<(CommandId, CommandState, TagPath)> = self
-            .commands
-            .iter()
-            .filter(is_gone)
-            .filter(|record| self.commands.is_outstanding(record))
-            .map(|record| (record.id, record.state(), record.tag.clone()))
-            .collect();
-        for (id, state, tag) in gone {
+        let gone: BTreeMap<CommandId, _> =
+            self.commands.all_outstanding().filter(is_gone).map(|record| (record.id, (record.state(), record.tag.clone()))).collect();
+        for (id, (state, tag)) in gone {
             let (state, code) = match state {
                 CommandState::Committed => (CommandState::Cancelled, ErrorCode::Cancelled),
                 _ => (CommandState::Unknown, ErrorCode::OutcomeUnknown),
@@ -140,9 +136,15 @@ impl Machine {
         }
     }
 
-    /// The actions whose standing depends on how their tag is declared to be verified.
-    pub(crate) fn written_actions(&self) -> Vec<CommandId> {
+    /// The written actions of tags that have got or lost their `verify`. Only then are all remembered commands looked through, while entries wait.
+    pub(crate) fn actions_verified_otherwise(&self, former: &SiteSpec) -> Vec<CommandId> {
+        let verified =
+            |site: &SiteSpec| site.tags().filter(|(_, _, tag)| tag.verify.is_some()).map(|(path, ..)| path).collect::<BTreeSet<_>>();
+        let changed = &verified(former) ^ &verified(&self.site);
+        if changed.is_empty() {
+            return Vec::new();
+        }
         let is_written = |record: &&Arc<CommandRecord>| record.kind == CommandKind::Action && record.state() == CommandState::Written;
-        self.commands.iter().filter(is_written).map(|record| record.id).collect()
+        self.commands.iter().filter(is_written).filter(|record| changed.contains(&record.tag)).map(|record| record.id).collect()
     }
 }
