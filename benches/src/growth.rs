@@ -27,8 +27,8 @@ pub(crate) struct Growth {
     /// Further numbers of nodes, each with a thousand devices
     #[arg(long, value_delimiter = ',', default_value = "5,7")]
     nodes: Vec<usize>,
-    /// Seconds of each measurement; in these, each segment of a thousand devices or more writes a file
-    #[arg(long, default_value_t = 75)]
+    /// Seconds of each measurement; in these, each of three segments with a thousand devices or more between them writes a file
+    #[arg(long, default_value_t = 100)]
     seconds: u64,
     /// Where the nodes keep their data
     #[arg(long, default_value = "target")]
