@@ -12,8 +12,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 /// What is logged where `LABKEEPER_LOG` says nothing: our own events (the targets of all our crates begin with that
 /// word), and of libraries only errors. Consensus warns at each attempt to
 /// reach a node that is down, many times a second; that is told once, by whoever watches the nodes. The client of NATS calls each attempt to
-/// reach a server an error; that is told by the sink. Nor is it one that a call finds consensus stopped: the caller is told, and a fault ends the node.
-const FILTER_DEFAULT: &str = "error,async_nats=off,openraft::raft::raft_inner=off,labkeeper=info";
+/// reach a server an error; that is told by the sink.
+const FILTER_DEFAULT: &str = "error,async_nats=off,labkeeper=info";
 
 /// Sets up logging to standard error; `LABKEEPER_LOG` filters it (`debug`, `labkeeper=trace`, ...). Called once per process;
 /// a second call changes nothing.
