@@ -7,6 +7,8 @@
 //! `LABKEEPER_MINUTES` says for how long, `LABKEEPER_SEED` repeats the faults and their times, `LABKEEPER_NODES=5` leaves the other size out, and
 //! `LABKEEPER_WRITE=docs/benchmarks.md` writes what was endured.
 
+#![expect(clippy::print_stdout, reason = "an hour shows its progress")]
+
 mod guests;
 mod instruments;
 mod subscriber;
