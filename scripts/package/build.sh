@@ -4,4 +4,6 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 cargo_home=${CARGO_HOME:-$HOME/.cargo}
 export RUSTFLAGS="--remap-path-prefix=$PWD=labkeeper --remap-path-prefix=$cargo_home=cargo" CFLAGS="-ffile-prefix-map=$cargo_home=cargo"
-CARGO_PROFILE_RELEASE_DEBUG=0 exec cargo build --locked --release --features require-ui -p labkeeper --target-dir target/package-build
+# Stripped by the linker: the build id is a hash of all that it writes, and some names of symbols depend on the folder.
+CARGO_PROFILE_RELEASE_DEBUG=0 exec cargo rustc --locked --release --features require-ui -p labkeeper --target-dir target/package-build \
+    --bin labkeeper -- -C strip=symbols
