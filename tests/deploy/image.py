@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 import yaml
@@ -42,6 +43,11 @@ def main(work):
         running = [start(work, name) for name in ("devices", "lab-a", "lab-b", "lab-c")]
         for name in ("found", "join-b", "join-c", "declare"):
             assert start(work, name).wait(60) == 0, name
+        # As an engine waits: a node that has just started hands commands on before it calls itself ready.
+        give_up = time.monotonic() + 10
+        while start(work, "lab-c", "health").wait(10) != 0:
+            assert time.monotonic() < give_up, "lab-c does not become healthy"
+            time.sleep(0.2)
         assert start(work, "lab-c", f"set cryo/chiller-1/temperature_setpoint {value} --wait verified --timeout 30s").wait(60) == 0
         assert start(work, "lab-c", "health").wait(10) == 0
         for process in reversed(running):
