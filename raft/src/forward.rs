@@ -19,7 +19,6 @@ use crate::network::pool::Lane;
 use crate::propose::{COMMAND_BYTES_MAX, check_level};
 use crate::types::{Proposed, ReadKind};
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use labkeeper_machine::Command;
 use labkeeper_model::time::transfer_max;
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
@@ -51,13 +50,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ProposeError`]; nothing is tried again that may have been proposed.
-    ///
-    /// Boxed, as the barrier is: else the compiler proves for each of some hundred handlers that all of consensus may go to another thread.
-    pub fn propose(&self, command: Command, deadline: Instant) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
-        Box::pin(self.propose_anywhere(command, deadline))
-    }
-
-    async fn propose_anywhere(&self, command: Command, deadline: Instant) -> Result<Proposed, ProposeError> {
+    pub async fn propose(&self, command: Command, deadline: Instant) -> Result<Proposed, ProposeError> {
         let command = command::encode(&command);
         if command.len() > COMMAND_BYTES_MAX {
             return Err(ProposeError::TooLarge { bytes: command.len(), bytes_max: COMMAND_BYTES_MAX });
@@ -148,11 +141,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ProposeError`]; never in doubt.
-    pub fn read_barrier(&self, kind: ReadKind, deadline: Instant) -> BoxFuture<'_, Result<LogIndex, ProposeError>> {
-        Box::pin(self.pass_barrier(kind, deadline))
-    }
-
-    async fn pass_barrier(&self, kind: ReadKind, deadline: Instant) -> Result<LogIndex, ProposeError> {
+    pub async fn read_barrier(&self, kind: ReadKind, deadline: Instant) -> Result<LogIndex, ProposeError> {
         let index = loop {
             let outcome = match self.way()? {
                 Way::Here => timeout_at(deadline, self.read_index_here(kind)).await.unwrap_or(Err(too_late())),
