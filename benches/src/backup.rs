@@ -3,6 +3,7 @@
 use crate::load::Client;
 use crate::{labkeeper, machine};
 use futures::future::try_join_all;
+use labkeeper_machine::COMMANDS_MAX;
 use labkeeper_tests::cli;
 use labkeeper_tests::spread::{ROW_HEAD, Spread};
 use std::path::PathBuf;
@@ -12,8 +13,6 @@ use tokio::time::{Instant, sleep_until};
 /// Enough that none has to wait for its last answer while those take less than 64 ms, at 4,000 writes a second.
 const CLIENTS: u32 = 256;
 const TURN: Duration = Duration::from_secs(5);
-/// Commands that a site remembers. Until it has so many its state grows, and later turns would have more to do than earlier ones.
-const REMEMBERED: u64 = 100_000;
 
 /// What a backup costs.
 #[derive(Clone, Debug, clap::Args)]
@@ -58,7 +57,8 @@ async fn rows(arguments: &Backup, nodes: usize) -> anyhow::Result<String> {
     let leader = cluster.nodes[cluster.leader().await?].grpc.address().to_string();
     let file = cluster.dir().join("site.lkb").display().to_string();
     eprintln!("filling the state");
-    for _ in 0..REMEMBERED.div_ceil(u64::from(rate) * TURN.as_secs()) {
+    // Until the state is full, later turns would have more to do than earlier ones.
+    for _ in 0..(COMMANDS_MAX as u64).div_ceil(u64::from(rate) * TURN.as_secs()) {
         paced(&connections, rate).await?;
     }
     let (mut without, mut with, mut took) = (Spread::default(), Spread::default(), Spread::default());
