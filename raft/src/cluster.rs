@@ -16,10 +16,9 @@ use crate::news::News;
 use crate::options::{Options, config};
 use crate::propose::Proposer;
 use crate::site_time::SiteClock;
-use crate::start;
+use crate::start::{self, Writers};
 use crate::status::{RaftStatus, Role};
 use crate::store::data_dir::{DataDir, Identity};
-use crate::store::writer::WriterThread;
 use crate::types::Raft;
 use labkeeper_keys::{Keyring, Route};
 use labkeeper_machine::{Effect, Machine};
@@ -81,7 +80,7 @@ pub(crate) struct Member {
     pub(crate) identity: Identity,
     pub(crate) raft: Raft,
     pub(crate) proposer: Proposer,
-    pub(crate) writer: Arc<WriterThread>,
+    pub(crate) writers: Writers,
 }
 
 impl Drop for Shared {
@@ -305,9 +304,8 @@ impl Cluster {
         if let Err(error) = member.raft.shutdown().await {
             tracing::warn!(%error, "consensus did not stop in order");
         }
-        let writer = member.writer.clone();
-        // Waits for the thread, which writes what it still has.
-        let _ = tokio::task::spawn_blocking(move || writer.stop()).await;
+        let writers = member.writers.clone();
+        let _ = tokio::task::spawn_blocking(move || writers.stop()).await;
     }
 
     /// Stops at once, as if the process had been killed: nothing is handed over, nobody is told. For tests that kill nodes within
@@ -318,7 +316,7 @@ impl Cluster {
             runtime.shutdown_background();
         }
         if let Some(member) = self.shared.member.get() {
-            member.writer.stop();
+            member.writers.stop();
         }
         self.shared.dir.release();
     }

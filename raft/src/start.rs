@@ -65,13 +65,28 @@ pub(crate) struct Opened {
     pub(crate) log: LogStore<TokioRuntime>,
     pub(crate) snapshots: Snapshots,
     pub(crate) loaded: Option<(SnapshotMeta, Bytes)>,
-    pub(crate) writer: Arc<WriterThread>,
+    pub(crate) writers: Writers,
+}
+
+/// Whatever writes into the data directory for consensus.
+#[derive(Clone)]
+pub(crate) struct Writers {
+    log: Arc<WriterThread>,
+    snapshots: Arc<SnapshotDir>,
+}
+
+impl Writers {
+    /// Waits for what is being written. Nothing is written afterwards.
+    pub(crate) fn stop(&self) {
+        self.snapshots.close();
+        self.log.stop();
+    }
 }
 
 async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<Member, OpenError> {
     let task = shared.clone();
     let opened = tokio::task::spawn_blocking(move || open_store(&task.dir, &task.faults, &task.figures)).await;
-    let Opened { log, snapshots, loaded, writer } = opened.map_err(|e| OpenError::NotStarted(e.to_string()))??;
+    let Opened { log, snapshots, loaded, writers } = opened.map_err(|e| OpenError::NotStarted(e.to_string()))??;
     if shared.dir.identity() != Some(identity) {
         shared.dir.settle(identity)?;
     }
@@ -92,7 +107,7 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<Member, OpenEr
     };
     let raft = Raft::new(identity.node_id, config, dialer, log, machine).await;
     let raft = raft.map_err(|e| OpenError::NotStarted(e.to_string()))?;
-    Ok(Member { identity, proposer: Proposer::start(raft.clone(), shared), raft, writer })
+    Ok(Member { identity, proposer: Proposer::start(raft.clone(), shared), raft, writers })
 }
 
 /// Opens log and snapshot. Whatever is damaged is set aside with everything else: half a directory is of no use to anybody.
@@ -113,9 +128,9 @@ pub(crate) fn open_store(dir: &DataDir, faults: &Faults, figures: &crate::Figure
     let (log, snapshot) = LogStore::open(disk, shared_writer.clone()).map_err(io_error)?;
     let report = faults.clone();
     let failed = move |error: &io::Error| report.report_io("a snapshot cannot be written", error);
-    let files = SnapshotDir::open(&dir.path().join("snapshot"), failed).map_err(io_error)?;
-    let (snapshots, loaded) = Snapshots::open(Arc::new(files), shared_writer, snapshot).map_err(io_error)?;
-    Ok(Opened { log, snapshots, loaded, writer })
+    let files = Arc::new(SnapshotDir::open(&dir.path().join("snapshot"), failed).map_err(io_error)?);
+    let (snapshots, loaded) = Snapshots::open(files.clone(), shared_writer, snapshot).map_err(io_error)?;
+    Ok(Opened { log, snapshots, loaded, writers: Writers { log: writer, snapshots: files } })
 }
 
 /// What an error of the store means for the directory.

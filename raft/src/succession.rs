@@ -41,7 +41,7 @@ pub async fn replay(dir: &DataDir) -> Result<Replayed, OpenError> {
         return Err(OpenError::Differs { path: dir.path().into() });
     }
     let newer = |error: CodecError| OpenError::Newer { path: dir.path().into(), what: error.to_string() };
-    let Opened { mut log, snapshots, loaded, writer } = open_store(dir, &Faults::default(), &Figures::default())?;
+    let Opened { mut log, snapshots, loaded, writers } = open_store(dir, &Faults::default(), &Figures::default())?;
     let mut last = loaded.as_ref().and_then(|(meta, _)| meta.last_log_id);
     let mut votes = loaded.as_ref().map(|(meta, _)| meta.last_membership.membership().get_joint_config().clone()).unwrap_or_default();
     let replica = Replica::default();
@@ -54,7 +54,7 @@ pub async fn replay(dir: &DataDir) -> Result<Replayed, OpenError> {
         }
         last = Some(entry.log_id);
     }
-    writer.stop();
+    writers.stop();
     let machine = replica.read(Machine::clone);
     Ok(Replayed { end: log_end(last, &machine), machine, votes })
 }
@@ -92,7 +92,7 @@ pub async fn found(
     }
 
     draft.raise(machine.level())?;
-    let Opened { mut log, snapshots, writer, .. } = open_store(&draft, &Faults::default(), &Figures::default())?;
+    let Opened { mut log, snapshots, writers, .. } = open_store(&draft, &Faults::default(), &Figures::default())?;
     let entry = LogId { leader_id: LeaderId { term, node_id }, index: node_id };
     let meta = SnapshotMeta { last_log_id: Some(entry), last_membership: StoredMembership::new(Some(entry), membership) };
     let state = snapshot::encode(&machine.dump());
@@ -102,7 +102,7 @@ pub async fn found(
         log.save_vote(&Vote::new(term, node_id)).await
     };
     written.await.map_err(|error| OpenError::io(dir.path(), &error))?;
-    writer.stop();
+    writers.stop();
     draft.settle(identity)?;
     dir.take(draft)
 }

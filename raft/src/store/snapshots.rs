@@ -160,6 +160,8 @@ type Failed = Box<dyn Fn(&io::Error) + Send + Sync>;
 pub struct SnapshotDir {
     path: PathBuf,
     failed: Failed,
+    /// Held while the directory is changed.
+    is_open: parking_lot::Mutex<bool>,
 }
 
 impl SnapshotDir {
@@ -170,13 +172,24 @@ impl SnapshotDir {
     /// The operating system's.
     pub fn open(path: &Path, failed: impl Fn(&io::Error) + Send + Sync + 'static) -> io::Result<Self> {
         files::create_dir(path)?;
-        Ok(Self { path: path.to_owned(), failed: Box::new(failed) })
+        Ok(Self { path: path.to_owned(), failed: Box::new(failed), is_open: parking_lot::Mutex::new(true) })
+    }
+
+    /// Waits for a file that is being written, and changes nothing from then on. A snapshot that is still being encoded outlives consensus, and
+    /// would else be written into a directory that somebody else has by then.
+    pub fn close(&self) {
+        *self.is_open.lock() = false;
+    }
+
+    fn change(&self, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let is_open = self.is_open.lock();
+        if *is_open { work() } else { Err(io::Error::other("the snapshots are closed")) }
     }
 }
 
 impl SnapshotDisk for SnapshotDir {
     fn save(&self, name: &str, pieces: &[&[u8]]) -> io::Result<()> {
-        files::write(&self.path.join(name), pieces).inspect_err(|error| (self.failed)(error))
+        self.change(|| files::write(&self.path.join(name), pieces).inspect_err(|error| (self.failed)(error)))
     }
 
     fn load(&self, name: &str) -> io::Result<Bytes> {
@@ -184,13 +197,15 @@ impl SnapshotDisk for SnapshotDir {
     }
 
     fn keep_only(&self, name: &str) -> io::Result<()> {
-        for entry in std::fs::read_dir(&self.path)? {
-            let entry = entry?;
-            if entry.file_name() != name {
-                std::fs::remove_file(entry.path())?;
+        self.change(|| {
+            for entry in std::fs::read_dir(&self.path)? {
+                let entry = entry?;
+                if entry.file_name() != name {
+                    std::fs::remove_file(entry.path())?;
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     fn offload(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {

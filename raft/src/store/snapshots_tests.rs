@@ -110,3 +110,20 @@ async fn a_snapshot_that_cannot_be_written_is_reported() {
     assert_eq!(faults.first().await.code, ErrorCode::DataDirUnusable);
     assert!(writer.named.lock().is_empty(), "what is not there is not named");
 }
+
+#[tokio::test]
+async fn a_snapshot_that_is_encoded_when_the_node_stops_leaves_the_directory_alone() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let files = Arc::new(SnapshotDir::open(dir.path(), |error| panic!("a stop is no failure: {error}")).expect("a directory"));
+    let writer = Arc::new(Names { dir: dir.path().to_owned(), named: parking_lot::Mutex::default() });
+    let (snapshots, _) = Snapshots::open(files.clone(), writer, None).expect("none yet");
+    snapshots.save(meta(5), || Bytes::from_static(b"five")).await.expect("room");
+    let stopping = files.clone();
+    let encode = move || {
+        stopping.close();
+        Bytes::from_static(b"nine")
+    };
+    assert_eq!(snapshots.save(meta(9), encode).await.expect_err("it is closed").to_string(), "the snapshots are closed");
+    assert!(files.keep_only(NINTH).is_err());
+    assert_eq!(names(dir.path()), [FIFTH]);
+}

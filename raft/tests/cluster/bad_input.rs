@@ -1,6 +1,6 @@
 //! Whatever comes in from outside is answered with a code, or not at all; never with a panic, never half done.
 
-use crate::harness::{Node, PATIENCE, founded, propose, soon};
+use crate::harness::{Node, PATIENCE, founded, propose, snapshots_made, soon};
 use labkeeper_model::{ErrorCode, Name};
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1;
@@ -166,6 +166,7 @@ async fn refused(change: impl FnOnce(&Path)) -> (TempDir, Options, OpenError) {
     for number in 1..=200 {
         propose(&node.cluster, number).await;
     }
+    snapshots_made(&node, 60).await;
     node.cluster.shutdown().await;
     let (dir, _) = node.kill();
     change(dir.path());

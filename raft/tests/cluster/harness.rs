@@ -281,6 +281,19 @@ pub(crate) async fn all_applied(nodes: &[Node], index: u64) {
     }
 }
 
+/// Waits until no snapshot is due or being made. They are made beside the log, and on a busy machine long after it.
+pub(crate) async fn snapshots_made(node: &Node, every: u64) {
+    let until = soon();
+    loop {
+        let status = node.cluster.status();
+        if status.snapshot > 0 && status.last_log < status.snapshot + every {
+            return;
+        }
+        assert!(Instant::now() < until, "a snapshot is still due: {status:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 /// The position of the node that all others follow.
 pub(crate) async fn leader(nodes: &[Node]) -> usize {
     let until = soon();

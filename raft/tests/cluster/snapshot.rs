@@ -1,6 +1,6 @@
 //! A node that comes late gets a snapshot, in chunks, while the others go on.
 
-use crate::harness::{Node, PATIENCE, all_applied, applying, bytes, large_site, propose, soon, value};
+use crate::harness::{Node, PATIENCE, all_applied, applying, bytes, large_site, propose, snapshots_made, soon, value};
 use labkeeper_machine::Reply;
 use labkeeper_model::Value;
 use labkeeper_raft::Options;
@@ -23,7 +23,7 @@ async fn a_late_node_gets_a_snapshot_while_the_others_go_on() {
         propose(&first.cluster, number).await;
     }
     assert!(bytes(&first.cluster).len() > 2 * CHUNK_BYTES_MAX, "one chunk would show nothing");
-    assert!(first.cluster.status().snapshot > 0, "{:?}", first.cluster.status());
+    snapshots_made(&first, 200).await;
 
     // Somebody goes on writing all the while.
     let (writer, over) = (first.cluster.clone(), Arc::new(AtomicBool::new(false)));

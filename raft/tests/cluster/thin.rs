@@ -1,6 +1,6 @@
 //! Thin links and long looks at the state: what is large takes its time, and heartbeats wait for nothing.
 
-use crate::harness::{Node, PATIENCE, all_applied, applying, bytes, large_site, leader, propose, soon};
+use crate::harness::{Node, PATIENCE, all_applied, applying, bytes, large_site, leader, propose, snapshots_made, soon};
 use labkeeper_machine::Reply;
 use labkeeper_raft::{Options, Timing};
 use rand::distr::{Alphanumeric, SampleString as _};
@@ -117,6 +117,7 @@ async fn a_node_behind_a_thin_link_catches_up_while_commands_go_on() {
     for number in 1..=600 {
         propose(&first.cluster, number).await;
     }
+    snapshots_made(&first, 200).await;
     let second = behind_thin_link("b", often).await;
     let (mut number, mut longest) = (600, Duration::ZERO);
     {
