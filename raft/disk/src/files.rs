@@ -5,6 +5,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+/// A large file is synced after so many bytes, so that the log's own sync on the same disk never waits behind more: 3 ms at 400 MB/s.
+const UNSYNCED_BYTES_MAX: usize = 1 << 20;
+
 /// Writes a file under its name so that a power cut leaves the old one or the new one: written beside it, synced, renamed over
 /// it, and the directory synced.
 ///
@@ -24,13 +27,20 @@ pub fn write_private(path: &Path, pieces: &[&[u8]]) -> io::Result<()> {
 
 fn write_as(path: &Path, pieces: &[&[u8]], mode: u32) -> io::Result<()> {
     let beside = path.with_extension("tmp");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&beside)?;
-    for piece in pieces {
-        file.write_all(piece)?;
-    }
-    file.sync_all()?;
+    fill(OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&beside)?, pieces)?;
     std::fs::rename(&beside, path)?;
     sync_dir(path.parent().unwrap_or(path))
+}
+
+/// Writes all of a new file, and syncs it.
+fn fill(mut file: File, pieces: &[&[u8]]) -> io::Result<()> {
+    for part in pieces.iter().flat_map(|piece| piece.chunks(UNSYNCED_BYTES_MAX)) {
+        file.write_all(part)?;
+        if part.len() == UNSYNCED_BYTES_MAX {
+            file.sync_data()?;
+        }
+    }
+    file.sync_all()
 }
 
 /// Makes the names in a directory durable.
@@ -57,8 +67,6 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
 /// # Errors
 /// The operating system's, or that of `check`.
 pub fn write_checked(path: &Path, bytes: &[u8], check: impl FnOnce(&[u8]) -> io::Result<()>) -> io::Result<()> {
-    // Synced piece by piece, so that the log's own sync on the same disk never waits behind more: 3 ms at 400 MB/s.
-    const PIECE_BYTES: usize = 1 << 20;
     if path.metadata().is_ok_and(|found| !found.is_file()) {
         return Err(io::Error::other("it is no plain file"));
     }
@@ -66,8 +74,7 @@ pub fn write_checked(path: &Path, bytes: &[u8], check: impl FnOnce(&[u8]) -> io:
     beside.push(".part");
     // Left by a crash, if it is there.
     let _ = std::fs::remove_file(&beside);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
-    let written = bytes.chunks(PIECE_BYTES).try_for_each(|piece| file.write_all(piece).and_then(|()| file.sync_data()));
+    let written = fill(OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?, &[bytes]);
     let named = written.and_then(|()| check(&std::fs::read(&beside)?)).and_then(|()| std::fs::rename(&beside, path));
     named.inspect_err(|_| drop(std::fs::remove_file(&beside)))?;
     sync_dir(path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))
