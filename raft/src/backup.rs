@@ -69,7 +69,7 @@ fn restored(file: &[u8]) -> Result<(v1::BackupRecord, Machine), Flaw> {
     let record = v1::BackupRecord::decode(body).map_err(|error| Flaw::Unreadable(error.to_string()))?;
     let dump = snapshot::decode(&record.state).map_err(|error| Flaw::Unreadable(format!("version {} made it; {error}", record.version)))?;
     let machine = Machine::restore(dump);
-    if let Some(fault) = machine.audit_breach().or_else(|| machine.violations().into_iter().next()) {
+    if let Some(fault) = &machine.faults().first {
         return Err(Flaw::Unsound(fault.to_string()));
     }
     if machine.site_id().is_none() {

@@ -56,6 +56,19 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
+    /// A memory of these; of two with one id the later counts. Each index is sorted once, which takes a fraction of the time of inserting.
+    pub(crate) fn of(records: impl IntoIterator<Item = Arc<CommandRecord>>, standing: impl Fn(&CommandRecord) -> Standing) -> Self {
+        let records: BTreeMap<_, _> = records.into_iter().map(|record| (record.id, record)).collect();
+        let (ended, open): (Vec<_>, Vec<_>) = records.values().partition(|record| standing(record) == Standing::Ended);
+        let mut commands = Self {
+            by_log: records.values().map(|record| (record.log_index, record.id)).collect(),
+            ended: ended.iter().map(|record| (harmless_from(record), record.id)).collect(),
+            ..Self::default()
+        };
+        open.into_iter().for_each(|record| commands.await_owner(record));
+        Self { records, ..commands }
+    }
+
     pub(crate) fn get(&self, id: &CommandId) -> Option<&Arc<CommandRecord>> {
         self.records.get(id)
     }
@@ -103,14 +116,16 @@ impl Commands {
             Standing::Ended => {
                 self.ended.insert((harmless_from(&record), id));
             }
-            Standing::Outstanding => {
-                self.outstanding.entry(record.tag.segment().to_owned()).or_default().insert((record.log_index, id));
-                if record.state() == CommandState::Committed {
-                    self.waiting.insert((record.deadline, id));
-                }
-            }
+            Standing::Outstanding => self.await_owner(&record),
         }
         self.records.insert(id, record);
+    }
+
+    fn await_owner(&mut self, record: &CommandRecord) {
+        self.outstanding.entry(record.tag.segment().to_owned()).or_default().insert((record.log_index, record.id));
+        if record.state() == CommandState::Committed {
+            self.waiting.insert((record.deadline, record.id));
+        }
     }
 
     /// Takes a command out of the memory and all its indexes.
@@ -145,10 +160,7 @@ impl Commands {
 
     /// Whether the indexes hold exactly what they must, given which commands are outstanding.
     pub(crate) fn indexes_agree(&self, standing: impl Fn(&CommandRecord) -> Standing) -> bool {
-        let mut rebuilt = Self::default();
-        for record in self.records.values() {
-            rebuilt.insert(Arc::clone(record), standing(record));
-        }
+        let rebuilt = Self::of(self.iter().cloned(), standing);
         (&rebuilt.by_log, &rebuilt.outstanding, &rebuilt.waiting, &rebuilt.ended)
             == (&self.by_log, &self.outstanding, &self.waiting, &self.ended)
     }

@@ -93,10 +93,7 @@ impl Machine {
             running: dump.running,
             faults: Faults::default(),
         };
-        for record in dump.commands {
-            let standing = machine.standing(&record);
-            machine.commands.insert(record, standing);
-        }
+        machine.commands = Commands::of(dump.commands, |record| machine.standing(record));
         for fault in machine.violations().into_iter().chain(machine.audit_breach()) {
             machine.faults.latch(fault);
         }
