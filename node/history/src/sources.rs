@@ -1,4 +1,4 @@
-//! From which node each stream is fetched: from the one that records it, else from whoever has most of it.
+//! From which node each stream is fetched: from the one that records it, else from whoever has most of it. And in which order.
 
 use crate::StreamId;
 use labkeeper_model::{Epoch, NodeId};
@@ -41,6 +41,20 @@ pub fn sources(
     wanted
 }
 
+/// The order in which one node is asked for streams. A piece is filled from the first on, and only the first that has anything gets a record that is
+/// larger than the piece. So in a fixed order, one stream that has a little at every question would keep all behind it waiting for ever.
+#[derive(Debug, Default)]
+pub struct Turns(Vec<(StreamId, u64)>);
+
+impl Turns {
+    /// What is wanted, with the stream first that has not moved for longest.
+    pub fn order(&mut self, mut wanted: Positions) -> Vec<(StreamId, u64)> {
+        self.0.retain(|(stream, next)| wanted.get(stream) == Some(next) && wanted.remove(stream).is_some());
+        self.0.extend(wanted);
+        self.0.clone()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,6 +77,16 @@ mod tests {
         assert_eq!(sources(&mine, 1, &others, &recording(2)), expected);
         // The writer does not answer: what the others have of it is fetched, and I have as much.
         assert_eq!(sources(&mine, 1, &others, &recording(4)), BTreeMap::from([(3, BTreeSet::from([stream("hall", 3)]))]));
+    }
+
+    #[test]
+    fn a_stream_that_got_nothing_comes_before_those_that_did() {
+        let mut turns = Turns::default();
+        let mut order = |of: &[(&str, Epoch, u64)]| turns.order(positions(of)).into_iter().map(|(of, _)| of.segment).collect::<String>();
+        assert_eq!(order(&[("a", 1, 0), ("b", 1, 0), ("c", 1, 0)]), "abc");
+        assert_eq!(order(&[("a", 1, 1), ("b", 1, 0), ("c", 1, 0)]), "bca");
+        assert_eq!(order(&[("a", 1, 1), ("b", 1, 1), ("c", 1, 0)]), "cab");
+        assert_eq!(order(&[("a", 1, 1), ("b", 1, 1), ("d", 1, 0)]), "abd", "one is whole, and another is new");
     }
 
     #[test]

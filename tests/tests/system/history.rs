@@ -7,7 +7,7 @@ use labkeeper_tests::declare::redeclare;
 use labkeeper_tests::history::{Past, now_ms, pasts, told_by_all};
 use labkeeper_tests::outage::until_controlled;
 use labkeeper_tests::repo::root;
-use labkeeper_tests::{Client, Cluster, cli, wait};
+use labkeeper_tests::{Client, Cluster, Lab, Setup, cli, wait};
 use std::ops::Range;
 use std::path::Path;
 use std::time::Instant;
@@ -53,6 +53,25 @@ async fn what_was_recorded_outlives_its_owner_and_the_outage_says_why() -> anyho
     cluster.nodes[owner].answering().await?;
     let again = told(&cluster, from, 12.0).await?;
     assert!(again.samples.starts_with(&outlived.samples), "{again:?}\n{outlived:?}");
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn a_segment_that_always_has_something_new_holds_up_no_other() -> anyhow::Result<()> {
+    // Names that do not pack, 16 bytes each: the record that has them all is twice the first piece that a node asks for.
+    let name = |n: u64| format!("t{:032x}", u128::from(n).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835));
+    let many: String = (1..=1_000).map(|n| format!("{} = {{ register = \"holding:0\", type = \"u16\" }}\n", name(n))).collect();
+    let lab = Lab::empty().segment("clocks", "lab-a").segment("racks", "lab-a");
+    let lab = lab.device("clocks", "clock", "clock", "time = { register = \"input:0\", type = \"u32\" }\n")?;
+    let from = now_ms()?;
+    let mut cluster = Setup::new(3, lab.device("racks", "rack", "bank", &many)?).start().await?;
+    let tag = format!("racks/rack/{}", name(1));
+    told_by_all(&cluster, &tag, from, |past| !past.samples.is_empty()).await?;
+    // Who is behind asks once a second, and the clock has something each time.
+    cluster.nodes[2].stop().await?;
+    std::fs::remove_dir_all(cluster.nodes[2].data_dir().join("history"))?;
+    cluster.nodes[2].start().await?;
+    told_by_all(&cluster, &tag, from, |past| !past.samples.is_empty()).await?;
     cluster.finish()
 }
 

@@ -9,7 +9,7 @@
 
 use crate::peers::Peers;
 use labkeeper_history::StreamId;
-use labkeeper_history::sources::{Positions, sources};
+use labkeeper_history::sources::{Positions, Turns, sources};
 use labkeeper_model::{Epoch, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -53,8 +53,10 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>, peers: A
 async fn follow(id: NodeId, me: NodeId, cluster: Cluster, recorder: Arc<Recorder>, peers: Arc<Peers>) {
     let mut piece_bytes = PIECE_BYTES_MIN;
     let mut part: Option<Part> = None;
+    let mut turns = Turns::default();
     loop {
-        let from = part.as_ref().map_or_else(|| wanted(id, me, &cluster, &recorder, &peers), |part| vec![part.of.clone()]);
+        let in_turn = || told(turns.order(wanted(id, me, &cluster, &recorder, &peers)));
+        let from = part.as_ref().map_or_else(in_turn, |part| vec![part.of.clone()]);
         let grpc = cluster.read(|machine| machine.nodes().get(&id).map(|node| node.grpc.clone()));
         let Some(mut client) = grpc.filter(|_| !from.is_empty()).and_then(|grpc| cluster.peer(&grpc).ok()) else {
             sleep(LOOK_EVERY).await;
@@ -108,7 +110,7 @@ pub(super) fn next_piece(asked_bytes: u32, came_bytes: usize, took: Duration) ->
 }
 
 /// What a node is to be asked for.
-fn wanted(id: NodeId, me: NodeId, cluster: &Cluster, recorder: &Recorder, peers: &Peers) -> Vec<v1::HistoryPosition> {
+fn wanted(id: NodeId, me: NodeId, cluster: &Cluster, recorder: &Recorder, peers: &Peers) -> Positions {
     let recording: BTreeMap<String, (Epoch, NodeId)> = cluster.read(|machine| {
         let owned = machine.ownerships().filter_map(|(segment, owned)| Some((segment.to_owned(), (owned.epoch, owned.owner?))));
         owned.collect()
@@ -121,7 +123,7 @@ fn wanted(id: NodeId, me: NodeId, cluster: &Cluster, recorder: &Recorder, peers:
         let next = mine.get(&stream).copied().unwrap_or(0);
         (stream, next)
     };
-    told(streams.into_iter().map(from))
+    streams.into_iter().map(from).collect()
 }
 
 /// How far this node is, for others.
