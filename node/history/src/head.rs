@@ -335,7 +335,7 @@ impl Head {
     /// The oldest file of the journal that is still needed.
     #[must_use]
     pub fn oldest_file(&self) -> Option<u64> {
-        self.segments.values().flat_map(BTreeMap::values).flat_map(|chunk| &chunk.places).map(|place| place.file).min()
+        self.segments.values().flat_map(BTreeMap::values).filter_map(|chunk| chunk.places.first()).map(|place| place.file).min()
     }
 
     /// The next record of each stream, also of those that are too old to be kept.
