@@ -13,6 +13,10 @@
 
 use std::collections::BTreeMap;
 
+/// How much later than it is told a grant may have been: its time is the sum of two numbers that are cut to whole milliseconds. An owner that hands
+/// over lets go and is replaced within one.
+const GRANT_CUT_NS: i64 = 2_000_000;
+
 /// Something that reached a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deed {
@@ -135,9 +139,10 @@ fn too_late(deed: &Deed, grants: &[&Grant]) -> Option<String> {
     if deed.claim {
         return None;
     }
-    let so_far = grants.iter().filter(|grant| grant.at_ns.is_some_and(|at_ns| at_ns < deed.at_ns));
-    let latest = so_far.max_by_key(|grant| grant.epoch)?;
-    let is_its = deed.epoch.map_or(latest.to == deed.by, |epoch| epoch >= latest.epoch);
+    let before = |time_ns: i64| grants.iter().filter(move |grant| grant.at_ns.is_some_and(|at_ns| at_ns < time_ns));
+    let latest = before(deed.at_ns - GRANT_CUT_NS).max_by_key(|grant| grant.epoch)?;
+    let may_hold = || before(deed.at_ns).any(|grant| grant.epoch >= latest.epoch && grant.to == deed.by);
+    let is_its = deed.epoch.map_or_else(may_hold, |epoch| epoch >= latest.epoch);
     let late_ms = (deed.at_ns - latest.at_ns?) / 1_000_000;
     (!is_its).then(|| format!("{}; epoch {} had been granted to {} {late_ms} ms before", told(deed), latest.epoch, latest.to))
 }

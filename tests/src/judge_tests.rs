@@ -68,6 +68,13 @@ fn a_deed_after_the_next_grant_is_guilty_even_if_the_next_has_done_nothing_yet()
 }
 
 #[test]
+fn of_a_deed_in_the_moment_of_a_grant_nobody_knows_which_came_first() {
+    assert_eq!(["a a", "a4 a4", "a b"].map(|deeds| count(deeds, "a4@5 b5@19")), [0; 3]);
+    assert_eq!(["a a", "a4 a4"].map(|deeds| count(deeds, "a4@5 b5@17")), [1; 2], "3 ms are beyond doubt");
+    assert_eq!(count("a b", "a4@5 b5@21"), 1, "no grant is earlier than it is told");
+}
+
+#[test]
 fn senders_without_epochs_must_take_turns_as_granted() {
     assert_eq!(count("a b a", "a4@? b5@?"), 1, "a was never granted again");
     assert_eq!(count("a b a b", "a4@? b5@?"), 1, "b is innocent");
