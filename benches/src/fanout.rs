@@ -1,8 +1,8 @@
 //! What it costs to show 10,000 values that change ten times a second to one, ten and fifty subscribers, beside NATS and an EPICS server.
 //!
 //! ```text
-//!   device ─► node ─┬─ WatchTags ───► programs: name, value, time and quality of each tag
-//!                   └─ live socket ─► pages: the same in columns, without names
+//!   device ─► node ─┬─ WatchTags ───► programs: value, time and quality of each tag, by name or in columns
+//!                   └─ live socket ─► pages: the same in narrower columns
 //!   publisher ─► nats-server ─┬─ a message for each tag ─► subscribers
 //!                             └─ one message for all ────► subscribers
 //!   p4p server, an array of numbers ─► monitors
@@ -85,9 +85,13 @@ async fn ours(dir: &Path, duration: Duration, report: &mut String) -> anyhow::Re
     let server = cluster.nodes[0].process()?.id();
     let tenure = cluster.tenure("hall").await?;
     let (grpc, live) = (cluster.nodes[0].grpc.address(), cluster.nodes[0].client.url("/api/v1/live").replace("http://", "ws://"));
-    let mut rows = Rows::new("Labkeeper, programs (`WatchTags`)");
+    let mut rows = Rows::new("Labkeeper, programs (`WatchTags`), in columns");
     for count in SUBSCRIBERS {
-        rows.add(count, measure(server, count, duration, |tally| programs::subscribe(grpc, tally)).await?, report);
+        rows.add(count, measure(server, count, duration, |tally| programs::in_columns(grpc, tally)).await?, report);
+    }
+    let mut rows = Rows::new("Labkeeper, programs (`WatchTags`), by name");
+    for count in SUBSCRIBERS {
+        rows.add(count, measure(server, count, duration, |tally| programs::by_name(grpc, tally)).await?, report);
     }
     let mut rows = Rows::new("Labkeeper, pages (live socket)");
     for count in SUBSCRIBERS {
@@ -221,9 +225,9 @@ const HEAD: &str = "\
 
 10,000 values that all change ten times a second, to subscribers of all of them. Cores are the server's processor time a second: what it takes
 without subscribers (Labkeeper polls, judges and keeps the values itself, the others are handed them), and what it takes more with them. A
-program gets name, value, time and quality of each value, some 55 bytes; so does a subscriber of NATS. A page gets columns without names, 13
-bytes a value; an EPICS client an array of bare numbers, 8 bytes each. Subscribers count what comes and decode no more than that takes.
-`labkeeper-bench fanout`.
+program gets value, time and quality of each value: in columns, as the Python package asks for them, 22 bytes; with its name some 55, as a
+subscriber of NATS does. A page gets columns of 13 bytes a value; an EPICS client an array of bare numbers, 8 bytes each. Subscribers count what
+comes and decode no more than that takes. The aim is 0.1 cores more for fifty. `labkeeper-bench fanout`.
 ";
 
 const COLUMNS: &str = "\

@@ -4,6 +4,7 @@ use super::Tally;
 use super::scan::Scan;
 use anyhow::Context as _;
 use http_body_util::{BodyExt as _, Full};
+use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use labkeeper_proto::v1::{TagSample, WatchTagsRequest};
 use prost::Message as _;
 use prost::bytes::Bytes;
@@ -13,19 +14,37 @@ use std::sync::Arc;
 use tonic::body::Body;
 use tonic::codegen::Service as _;
 use tonic::codegen::http::Request;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 /// What a subscriber lets come before it has read: some messages of half a megabyte.
 const WINDOW: u32 = 4 << 20;
 /// In how large pieces.
 const FRAME: u32 = 1 << 20;
+/// As often as anything changes: a poll is one message, or two if it is cut.
+const RATE_HZ_MAX: u32 = 50;
 
-/// Reads and counts for as long as it is let.
-pub(super) async fn subscribe(node: SocketAddr, tally: Arc<Tally>) -> anyhow::Result<()> {
+async fn connect(node: SocketAddr) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{node}"))?.tcp_nodelay(true).max_frame_size(FRAME);
-    let mut channel = endpoint.initial_stream_window_size(WINDOW).initial_connection_window_size(WINDOW).connect().await?;
-    // As often as anything changes: a poll is one message, or two if it is cut.
-    let request = WatchTagsRequest { rate_hz_max: 50, ..Default::default() }.encode_to_vec();
+    Ok(endpoint.initial_stream_window_size(WINDOW).initial_connection_window_size(WINDOW).connect().await?)
+}
+
+/// Reads and counts samples in columns, as the Python package asks for them, for as long as it is let.
+pub(super) async fn in_columns(node: SocketAddr, tally: Arc<Tally>) -> anyhow::Result<()> {
+    let request = WatchTagsRequest { rate_hz_max: RATE_HZ_MAX, columns: true, ..Default::default() };
+    let mut messages = TagServiceClient::new(connect(node).await?).watch_tags(request).await?.into_inner();
+    loop {
+        let columns = messages.message().await?.context("the stream goes on")?.columns.unwrap_or_default();
+        if let Some(first) = columns.time_ns.first_chunk() {
+            tally.add_latency(i64::from_le_bytes(*first));
+        }
+        tally.add(columns.quality.len() as u64);
+    }
+}
+
+/// The same of samples that have their tag's name with them.
+pub(super) async fn by_name(node: SocketAddr, tally: Arc<Tally>) -> anyhow::Result<()> {
+    let mut channel = connect(node).await?;
+    let request = WatchTagsRequest { rate_hz_max: RATE_HZ_MAX, ..Default::default() }.encode_to_vec();
     let mut message = vec![0];
     message.extend(u32::try_from(request.len())?.to_be_bytes());
     message.extend(request);
