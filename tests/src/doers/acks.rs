@@ -53,18 +53,19 @@ pub fn declared() -> String {
     text + "]\n"
 }
 
-/// Raises and acknowledges until the day is done.
+/// Raises and acknowledges until the day is done. `earlier` is what the days before were told.
 ///
 /// # Errors
 /// When an alarm is not raised, or nobody answers.
-pub async fn run(nodes: &[Client], mut done: watch::Receiver<bool>, turn: &mut u64) -> anyhow::Result<Vec<Told>> {
-    let mut told = Vec::new();
+pub async fn run(nodes: &[Client], mut done: watch::Receiver<bool>, turn: &mut u64, earlier: &[Told]) -> anyhow::Result<Vec<Told>> {
+    let mut told: Vec<Told> = Vec::new();
     while goes_on(&mut done, PAUSE).await {
         let n = *turn % ALARMS;
         *turn += 1;
         let path = format!("vacuum/{DEVICE}/seen/is-{n}");
         let (first, mark) = (usize::try_from(n)?, mark("seen"));
-        let occurrence = raise(nodes, first, &path, FIRST + n).await?;
+        let last = earlier.iter().chain(&told).rfind(|told| told.alarm == path && told.answer.said.is_ok());
+        let occurrence = raise(nodes, first, &path, FIRST + n, last.map_or(0, |told| told.occurrence)).await?;
         let request =
             v1::AcknowledgeAlarmRequest { alarm: path.clone(), occurrence, actor: "cara".into(), comment: mark.clone(), id: new_id() };
         let answer = ask(nodes, first, |node| {
@@ -77,7 +78,7 @@ pub async fn run(nodes: &[Client], mut done: watch::Receiver<bool>, turn: &mut u
 }
 
 /// Drives the tag to a value until that value's alarm is raised; its occurrence. A setpoint may end without effect on a bad day.
-async fn raise(nodes: &[Client], first: usize, path: &str, value: u64) -> anyhow::Result<u64> {
+async fn raise(nodes: &[Client], first: usize, path: &str, value: u64, acknowledged: u64) -> anyhow::Result<u64> {
     let began = Instant::now();
     loop {
         let request = setpoint(SETPOINT, Kind::Unsigned(value));
@@ -86,7 +87,7 @@ async fn raise(nodes: &[Client], first: usize, path: &str, value: u64) -> anyhow
             async move { node.set(request).await }
         });
         answer.await?.said?;
-        match raised(nodes, path).await {
+        match raised(nodes, path, acknowledged).await {
             Err(error) if began.elapsed() > RAISED_MAX => return Err(error),
             Err(_) => {}
             raised => return raised,
@@ -94,15 +95,16 @@ async fn raise(nodes: &[Client], first: usize, path: &str, value: u64) -> anyhow
     }
 }
 
-/// Waits until an alarm needs somebody, as any node sees it; its occurrence. No older one is taken for it: that one is acknowledged.
-async fn raised(nodes: &[Client], path: &str) -> anyhow::Result<u64> {
+/// Waits until an alarm needs somebody, as any node sees it; its occurrence. A node that has just joined goes through the log, and may
+/// show one that was `acknowledged` since: to do that again would succeed, and write nothing.
+async fn raised(nodes: &[Client], path: &str, acknowledged: u64) -> anyhow::Result<u64> {
     let turn = std::cell::Cell::new(0);
     wait::until(&format!("{path} to be raised"), SET_AGAIN_AFTER, || {
         let node = &nodes[turn.get() % nodes.len()];
         turn.set(turn.get() + 1);
         async move {
             let seen = tokio::time::timeout(Duration::from_millis(500), alarm(node, path)).await??;
-            ensure!(seen.active && !seen.acknowledged, "{seen:?}");
+            ensure!(seen.active && !seen.acknowledged && seen.occurrence > acknowledged, "{seen:?}");
             Ok(seen.occurrence)
         }
     })

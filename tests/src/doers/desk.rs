@@ -66,7 +66,7 @@ impl Desk {
         let (acted, held, acked, shelved, declared) = tokio::try_join!(
             actions::run(nodes, done, first),
             batons::run(nodes, done, u64::from(day) * 1_000_000),
-            acks::run(nodes, done.clone(), &mut self.turns.0),
+            acks::run(nodes, done.clone(), &mut self.turns.0, &self.acks),
             shelves::run(nodes, done.clone(), &mut self.turns.1),
             async { Ok(declarations::run(nodes, done.clone(), &mut self.declarer).await) },
         )?;

@@ -1,4 +1,4 @@
-//! Everything at once, for an hour: the days and the judgement of `chaos.rs`, on three nodes and then on five, with a device of every driver, a
+//! Everything at once, for an hour: the days and the judgement of `chaos.rs`, on five nodes and then on three, with a device of every driver, a
 //! page, slow subscribers and Python clients, and with full disks, rolling restarts, and nodes that leave and join.
 //!
 //! ```text
@@ -41,7 +41,8 @@ async fn every_driver_and_client_comes_through_every_fault() -> anyhow::Result<(
     namespaces::allowed().context("the endurance run cuts links and mounts disks")?;
     let minutes: u32 = std::env::var("LABKEEPER_MINUTES").map_or(Ok(60), |text| text.parse()).context("MINUTES is a whole number")?;
     let sizes: &[u8] = match std::env::var("LABKEEPER_NODES").unwrap_or_default().as_str() {
-        "" => &[3, 5],
+        // The harder half first: it fails sooner.
+        "" => &[5, 3],
         "3" => &[3],
         "5" => &[5],
         other => bail!("LABKEEPER_NODES={other}: there are 3 and 5"),
