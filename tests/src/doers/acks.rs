@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// How many alarms there are. A step takes a quarter of a second at least, so each comes once in half a minute at most.
+/// How many alarms there are.
 const ALARMS: u64 = 120;
 /// The value at which the first is raised.
 const FIRST: u64 = 1_000;
@@ -22,8 +22,10 @@ const FIRST: u64 = 1_000;
 const SETPOINT: &str = "vacuum/bank-vacuum/s12";
 const DEVICE: &str = "bank-vacuum";
 const REGISTER: &str = "holding:24";
-/// Pause between two of them.
+/// Pause between two of them, until each has come once.
 const PAUSE: Duration = Duration::from_millis(20);
+/// And from then on. An owner says one word about an alarm in 68 s, and calls more chatter. Coming and going are two: 136 s / 120.
+const PAUSE_LATER: Duration = Duration::from_millis(1_150);
 /// Longest wait for an alarm before its setpoint is sent again: a takeover.
 const SET_AGAIN_AFTER: Duration = Duration::from_secs(3);
 /// Longest wait for an alarm to be raised: two faults, a takeover after each, and what a busy machine makes of it.
@@ -59,7 +61,7 @@ pub fn declared() -> String {
 /// When an alarm is not raised, or nobody answers.
 pub async fn run(nodes: &[Client], mut done: watch::Receiver<bool>, turn: &mut u64, earlier: &[Told]) -> anyhow::Result<Vec<Told>> {
     let mut told: Vec<Told> = Vec::new();
-    while goes_on(&mut done, PAUSE).await {
+    while goes_on(&mut done, if *turn < ALARMS { PAUSE } else { PAUSE_LATER }).await {
         let n = *turn % ALARMS;
         *turn += 1;
         let path = format!("vacuum/{DEVICE}/seen/is-{n}");
