@@ -52,7 +52,9 @@ test.describe('a node that dies', () => {
     await lab.open((await leaderAndFollower()).follower, 'cluster');
     await tell('fail', leader);
     await lab.page.getByTestId('notice-switched').getByRole('button', { name: 'Dismiss' }).click();
-    const next = await cluster();
+    // The page has found the new leader; the node that is asked here may not have yet.
+    let next = await cluster();
+    await expect.poll(async () => (next = await cluster()).leader).toMatch(new RegExp(`^(?!${leader}$).`));
     await expect(lab.page.getByRole('region', { name: `${leader} was lost` }).first()).toContainText(
       new RegExp(`${next.leader} called an election after [\\d\\s]+ ms, and led term ${next.term} after [\\d\\s]+ ms`),
     );

@@ -78,7 +78,9 @@ test('a setpoint that was under way when the leader died is written once, and it
   await expect(last).toHaveAttribute('data-state', /done|failed/, { timeout: 15_000 });
   const isWritten = (await last.getAttribute('data-state')) === 'done';
   expect(await writes()).toBe(before + (isWritten ? 1 : 0));
-  if (isWritten) expect(Number.parseFloat((await lab.cell(WRITABLE_TAG, 'value').textContent()) ?? '')).toBeCloseTo(wanted, 1);
+  // A command's end and the tag's value reach the page on different ways.
+  const shown = async () => Number.parseFloat((await lab.cell(WRITABLE_TAG, 'value').textContent()) ?? '');
+  if (isWritten) await expect.poll(shown).toBeCloseTo(wanted, 1);
 });
 
 test('a setpoint that a frozen leader has swallowed is carried out by the next, and the strip says so', async ({ lab }) => {
