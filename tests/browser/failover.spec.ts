@@ -73,7 +73,8 @@ test('a setpoint that was under way when the leader died is written once, and it
   const writes = async () => (JSON.parse(await tell('writes', device)) as number[][]).length;
   const before = await writes();
   const confirm = lab.panel.getByRole('button', { name: /^Confirm/ });
-  await Promise.all([confirm.click(), tell('fail', leader)]);
+  const sent = lab.page.waitForRequest((request) => request.postData()?.includes(WRITABLE_TAG) === true);
+  await Promise.all([confirm.click(), sent.then(() => tell('fail', leader))]);
   const last = lab.panel.getByTestId('progress').getByRole('listitem').last();
   await expect(last).toHaveAttribute('data-state', /done|failed/, { timeout: 15_000 });
   const isWritten = (await last.getAttribute('data-state')) === 'done';
