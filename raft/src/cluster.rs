@@ -327,6 +327,13 @@ impl Cluster {
         self.shared.replica.spoil(change);
     }
 
+    /// Lets go of what may be the last handle, in a task of consensus that goes on to a timer. The runtime ends with that handle, and does not
+    /// wait for a thread that has stepped [`crate::aside`]: its timers would be gone, which tokio answers with a panic. A task that has yielded
+    /// is on a thread that is waited for.
+    pub(crate) async fn let_go(self) {
+        tokio::task::yield_now().await;
+    }
+
     /// The voter that has most of the log, if this node leads.
     pub(crate) fn successor(&self) -> Option<NodeId> {
         let metrics = self.shared.member.get()?.raft.metrics().borrow_watched().clone();

@@ -70,7 +70,7 @@ pub(crate) async fn run(shared: Weak<Shared>) {
         cluster.look_at_others(index).await;
         index = next;
         let pause = if cluster.shared.clock.is_unknown() { LOOK_SOON } else { LOOK_EVERY };
-        drop(cluster);
+        cluster.let_go().await;
         sleep(pause).await;
     }
 }
@@ -193,6 +193,24 @@ mod tests {
 
     fn judged(hashes: &[(NodeId, u64)], voters: &[NodeId]) -> Agreement {
         judge(1, &hashes.iter().copied().collect(), &voters.iter().copied().collect())
+    }
+
+    #[tokio::test]
+    async fn a_look_that_outlasts_the_node_ends_without_a_panic() {
+        for _ in 0..20 {
+            let dir = tempfile::tempdir().expect("a directory");
+            let options = crate::Options::new(dir.path(), labkeeper_model::Name::new("a").expect("a name"));
+            let cluster = Cluster::open(options).await.expect("it opens");
+            let mut look = None;
+            cluster.shared.replica.clone().spoil(|_| {
+                look = Some(cluster.runtime().spawn(run(std::sync::Arc::downgrade(&cluster.shared))));
+                // Long enough for the look to step aside, as it waits for the state. It then has the last handle.
+                std::thread::sleep(Duration::from_millis(20));
+                drop(cluster);
+            });
+            let ended = look.expect("it was started").await;
+            assert!(!ended.as_ref().is_err_and(tokio::task::JoinError::is_panic), "{ended:?}");
+        }
     }
 
     #[test]

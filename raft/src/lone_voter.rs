@@ -68,7 +68,7 @@ pub(crate) async fn stand(shared: Weak<Shared>, raft: Raft, me: NodeId) {
             cluster.shared.faults.report(ErrorCode::DataDirOld, what);
             return;
         }
-        drop(cluster);
+        cluster.let_go().await;
         sleep(ASK_EVERY).await;
     }
 }

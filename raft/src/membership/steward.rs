@@ -46,6 +46,7 @@ pub(crate) async fn run(shared: Weak<Shared>) {
         if let Err(error) = cluster.tend().await {
             tracing::warn!(%error, "a change of membership is not done yet; it is tried again");
         }
+        cluster.let_go().await;
     }
 }
 
