@@ -94,7 +94,7 @@ impl Machine {
             faults: Faults::default(),
         };
         machine.commands = Commands::of(dump.commands, |record| machine.standing(record));
-        for fault in machine.violations().into_iter().chain(machine.audit_breach()) {
+        for fault in machine.violations_when_restored() {
             machine.faults.latch(fault);
         }
         machine

@@ -19,6 +19,18 @@ impl Machine {
     /// from a damaged dump.
     #[must_use]
     pub fn violations(&self) -> Vec<Fault> {
+        let mut found = self.violations_by_records();
+        let agree = self.commands.indexes_agree(|record| self.standing(record));
+        found.expect(agree, Invariant::IndexesAgree, || "an index of the commands is off".into());
+        found.faults
+    }
+
+    /// The same of a state that was just restored: its indexes were made from its records, and its audit came from a file.
+    pub(crate) fn violations_when_restored(&self) -> impl Iterator<Item = Fault> + use<> {
+        self.violations_by_records().faults.into_iter().chain(self.audit_breach())
+    }
+
+    fn violations_by_records(&self) -> Found<'_> {
         let mut found = Found { machine: self, faults: Vec::new() };
         found.nodes();
         found.sessions();
@@ -31,7 +43,7 @@ impl Machine {
         found.notices();
         found.keys();
         found.deeds();
-        found.faults
+        found
     }
 
     /// Where the chain of the audit breaks. Apart from [`Machine::violations`], as hashing the audit is no matter of microseconds.
@@ -149,8 +161,6 @@ impl Found<'_> {
             self.expect(!unfinished || standing == Standing::Outstanding, Invariant::OneOutstanding, || format!("{record:?}"));
             outstanding += usize::from(standing == Standing::Outstanding);
         }
-        let agree = commands.indexes_agree(|record| self.machine.standing(record));
-        self.expect(agree, Invariant::IndexesAgree, || "an index of the commands is off".into());
         let bounded = commands.len() <= COMMANDS_MAX.max(outstanding);
         self.expect(bounded, Invariant::MemoryBounded, || format!("{} commands", commands.len()));
     }
