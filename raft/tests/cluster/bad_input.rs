@@ -166,7 +166,7 @@ async fn refused(change: impl FnOnce(&Path)) -> (TempDir, Options, OpenError) {
     for number in 1..=200 {
         propose(&node.cluster, number).await;
     }
-    snapshots_made(&node, 60).await;
+    snapshots_made(&node).await;
     node.cluster.shutdown().await;
     let (dir, _) = node.kill();
     change(dir.path());

@@ -35,6 +35,7 @@ pub(crate) struct Node {
     pub(crate) dir: TempDir,
     /// Proposals of others that the node takes and never answers, if it is told to.
     pub(crate) swallowed: Arc<Swallowed>,
+    snapshot_every: u64,
     server: tokio::task::JoinHandle<()>,
 }
 
@@ -62,7 +63,7 @@ impl Node {
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
             drop(router.serve_with_incoming(incoming).await);
         });
-        let node = Self { cluster, address, name, dir, swallowed, server };
+        let node = Self { cluster, address, name, dir, swallowed, snapshot_every: options.snapshot_every, server };
         if moved && node.cluster.identity().is_some() {
             let (cluster, info) = (node.cluster.clone(), node.info());
             tokio::spawn(async move { while cluster.announce(info.clone()).await.is_err() {} });
@@ -282,11 +283,11 @@ pub(crate) async fn all_applied(nodes: &[Node], index: u64) {
 }
 
 /// Waits until no snapshot is due or being made. They are made beside the log, and on a busy machine long after it.
-pub(crate) async fn snapshots_made(node: &Node, every: u64) {
+pub(crate) async fn snapshots_made(node: &Node) {
     let until = soon();
     loop {
         let status = node.cluster.status();
-        if status.snapshot > 0 && status.last_log < status.snapshot + every {
+        if status.snapshot > 0 && status.last_log < status.snapshot + node.snapshot_every {
             return;
         }
         assert!(Instant::now() < until, "a snapshot is still due: {status:?}");

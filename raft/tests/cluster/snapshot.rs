@@ -23,7 +23,7 @@ async fn a_late_node_gets_a_snapshot_while_the_others_go_on() {
         propose(&first.cluster, number).await;
     }
     assert!(bytes(&first.cluster).len() > 2 * CHUNK_BYTES_MAX, "one chunk would show nothing");
-    snapshots_made(&first, 200).await;
+    snapshots_made(&first).await;
 
     // Somebody goes on writing all the while.
     let (writer, over) = (first.cluster.clone(), Arc::new(AtomicBool::new(false)));

@@ -117,7 +117,7 @@ async fn a_node_behind_a_thin_link_catches_up_while_commands_go_on() {
     for number in 1..=600 {
         propose(&first.cluster, number).await;
     }
-    snapshots_made(&first, 200).await;
+    snapshots_made(&first).await;
     let second = behind_thin_link("b", often).await;
     let (mut number, mut longest) = (600, Duration::ZERO);
     {
