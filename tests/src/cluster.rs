@@ -122,6 +122,18 @@ impl Cluster {
         .await
     }
 
+    /// Waits until each node has heard from all others. They ask each other twice a second, and a new site settles sooner.
+    pub(crate) async fn acquainted(&self) -> anyhow::Result<()> {
+        wait::until("every node to have been heard", wait::SOON, || async {
+            for node in &self.nodes {
+                let unheard = node.client.status().await?.nodes.into_iter().find(|other| other.role() == v1::NodeRole::Unreachable);
+                ensure!(unheard.is_none(), "{} has not heard {unheard:?}", node.name);
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// Waits for a leader that knows that it leads, and returns its position in `nodes`.
     ///
     /// # Errors

@@ -157,6 +157,7 @@ impl Setup {
         if closed { cluster.found_closed().await } else { cluster.found().await }?;
         cluster.apply().await?;
         cluster.settled().await?;
+        cluster.acquainted().await?;
         Ok(cluster)
     }
 }

@@ -25,13 +25,7 @@ async fn status_and_get_have_the_keys_that_were_promised() -> anyhow::Result<()>
     let leader = cluster.nodes[cluster.leader().await?].name.clone();
     let endpoints = cluster.endpoints();
 
-    // Nodes ask each other how they are twice a second, and a site settles sooner.
-    let status = wait::until("every node to have been heard", wait::SOON, || async {
-        let status = cli::run(&endpoints, &["cluster", "status", "--json"]).await?.with_code(0)?.json()?;
-        ensure!(status["nodes"].as_array().into_iter().flatten().all(|node| node["role"] != "unreachable"), "{status}");
-        Ok(status)
-    })
-    .await?;
+    let status = cli::run(&endpoints, &["cluster", "status", "--json"]).await?.with_code(0)?.json()?;
     has_keys(&status, &["leader", "term", "nodes", "segments"])?;
     assert_eq!((&status["leader"], status["term"].is_u64()), (&json!(leader), true));
     for node in status["nodes"].as_array().context("nodes")? {
