@@ -20,7 +20,7 @@ pub(crate) struct Backup {
     /// Setpoints a second
     #[arg(long, default_value_t = 4_000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// Turns of each kind; every third or so meets a snapshot, so a median needs many
+    /// Turns of each kind; single ones differ by more than the aim, so a median needs many
     #[arg(long, default_value_t = 11, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Where the nodes keep their data
