@@ -108,6 +108,8 @@ async fn the_demo_lives_ends_cleanly_resumes_and_starts_afresh() -> anyhow::Resu
     let mut demo = Demo::new()?;
     let client = demo.start(&[]).await?;
     ensure!(processes_of(&demo.dir())?.len() >= 5, "a demo, a plant and three nodes");
+    let segments = client.status().await?.segments;
+    ensure!(segments.iter().all(|segment| segment.owner == segment.home), "each node drives its own: {segments:?}");
     let first = client.reading("cryo/chiller-1/outlet_temperature").await?;
     wait::until("the simulated physics to move", wait::SOON, || async {
         let now = client.reading("cryo/chiller-1/outlet_temperature").await?;

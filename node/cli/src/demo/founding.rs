@@ -104,12 +104,26 @@ async fn join(node: &NodePlan, to: &str) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Waits until every node may drive devices: a segment whose home may not yet goes to another node for half a minute.
+async fn all_in_session(client: &Client) -> Result<(), CliError> {
+    let give_up = Instant::now() + STEP_MAX;
+    loop {
+        let nodes = status::fetch(client).await?.nodes;
+        let Some(late) = nodes.iter().find(|node| !node.session.is_some_and(|session| session.alive)) else { return Ok(()) };
+        if Instant::now() > give_up {
+            return Err(CliError::internal(format!("{} has opened no session", late.name)));
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
 /// Applies DIR/site.toml unless some site is in force: what a person applied in an earlier run counts.
 async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<(), CliError> {
     let client = Client::of(planned.iter().map(|node| node.grpc.clone()).collect(), STEP_MAX)?;
     if status::fetch(&client).await?.site_version > 0 {
         return Ok(());
     }
+    all_in_session(&client).await?;
     let file = SiteFile::load(&lab.dir.file("site.toml"))?;
     let (segments, devices, tags) = (file.site.segments.len(), file.site.devices.len(), file.site.tags().count());
     say(&format!("applying the site: {segments} segments, {devices} devices, {tags} tags"));
