@@ -47,7 +47,7 @@ pub use kinds::is_host_port;
 pub use lint::{Advice, Lint};
 pub use node::NodeConfig;
 pub use profiles::Profile;
-pub use samples::{Dates, Declared, Options, Samples, SamplesFormat, Zone, samples};
+pub use samples::{Dates, Declared, Options, Samples, SamplesFormat, Zone, declared_in, samples};
 pub use sheet::{Columns, Imported, Manual, Numbering, Sheet, export, import, import_registers};
 pub use site::SiteFile;
 pub use site_toml::to_toml;

@@ -10,13 +10,12 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use labkeeper_config::{ConfigError, Dates, Declared, Options, SamplesFormat, samples};
+use labkeeper_config::{ConfigError, Dates, Options, SamplesFormat, declared_in, samples};
 use labkeeper_history::answer::Stretch;
 use labkeeper_history::csv;
 use labkeeper_history::wire::batches;
 use labkeeper_host::clock;
-use labkeeper_model::site::ValueType;
-use labkeeper_model::{ErrorCode, TagPath};
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use serde::Deserialize;
 use tokio_stream::wrappers::ReceiverStream;
@@ -110,16 +109,12 @@ pub(super) async fn ingest(
         Some(zone.parse().map_err(|why| ApiError::new(ErrorCode::BadRequest, format!("zone: {why}")))?)
     };
     let site = state.services.cluster.read(|machine| machine.site().clone());
-    let declared = |tag: &TagPath| {
-        let (_, tag) = site.tag(tag)?;
-        Some(Declared { unit: &tag.unit, is_text: matches!(tag.value_type, ValueType::Text(_)) })
-    };
     let dates = dates.map(|first| match first {
         First::Day => Dates::DayFirst,
         First::Month => Dates::MonthFirst,
     });
     let format = SamplesFormat { zone, dates, time: time.into_iter().collect(), ..SamplesFormat::new(Options::REQUEST) };
-    let read = samples(&whole(body)?, "body", &format, declared);
+    let read = samples(&whole(body)?, "body", &format, declared_in(&site));
     let wrong = |error: ConfigError| {
         let errors: Vec<String> = error.findings.iter().filter(|finding| finding.is_error()).map(ToString::to_string).collect();
         ApiError::new(error.code, errors.join("\n"))

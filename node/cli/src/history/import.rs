@@ -6,11 +6,10 @@ use crate::error::CliError;
 use crate::output::{Form, Output, note, row};
 use crate::site::in_force;
 use futures::stream;
-use labkeeper_config::{Dates, Declared, Options, SamplesFormat, Zone, samples};
+use labkeeper_config::{Dates, Options, SamplesFormat, Zone, declared_in, samples};
 use labkeeper_history::answer::Stretch;
 use labkeeper_history::wire::batches;
 use labkeeper_host::clock;
-use labkeeper_model::site::ValueType;
 use labkeeper_model::{ErrorCode, TagPath};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
@@ -108,11 +107,7 @@ pub(crate) async fn run(args: ImportArgs) -> Result<(), CliError> {
         skips: args.skip,
         ..SamplesFormat::new(Options::COMMAND_LINE)
     };
-    let declared = |tag: &TagPath| {
-        let (_, tag) = site.tag(tag)?;
-        Some(Declared { unit: &tag.unit, is_text: matches!(tag.value_type, ValueType::Text(_)) })
-    };
-    let read = samples(&bytes, &file, &format, declared)?;
+    let read = samples(&bytes, &file, &format, declared_in(&site))?;
     read.warnings.iter().for_each(|warning| note(format!("warning: {warning}")));
     let is_known =
         |path: &TagPath| site.tag(path).is_some() || site.tags().any(|(_, _, tag)| tag.was.iter().any(|former| former.tag == *path));

@@ -144,11 +144,6 @@ fn tags(
         let what = format!("none of its columns says of which tag it is: {}", names());
         complaints.error(number, "", Wrong::new(what, format.options.tag));
     }
-    for (place, (_, tag)) in found.iter().enumerate() {
-        if found[..place].iter().any(|(_, other)| other == tag) {
-            complaints.error(number, &tag.to_string(), Wrong::new("has two columns", "leave one of them out"));
-        }
-    }
     found.sort_by_key(|(at, _)| *at);
     (!found.is_empty()).then_some(found)
 }

@@ -8,9 +8,11 @@
 //! The whole sheet is read before anything is brought in: either all of it makes sense, or every row that does not is told.
 
 mod columns;
+mod declared;
 mod time;
 mod units;
 
+pub use declared::{Declared, declared_in};
 pub use time::{Dates, Zone};
 
 use crate::encoding::{decode, guess};
@@ -25,7 +27,7 @@ use csv::StringRecord;
 use labkeeper_history::answer::Stretch;
 use labkeeper_history::cell::{Cell, Mark};
 use labkeeper_model::TagPath;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use time::{Times, Unread};
 
 /// So many rows that cannot be read are enough to see what is wrong.
@@ -88,15 +90,6 @@ impl SamplesFormat {
     pub const fn new(options: Options) -> Self {
         Self { columns: BTreeMap::new(), time: vec![], zone: None, dates: None, skips: false, options }
     }
-}
-
-/// How the site declares a tag.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Declared<'s> {
-    /// Its unit.
-    pub unit: &'s str,
-    /// Whether its values are texts.
-    pub is_text: bool,
 }
 
 /// What was in a sheet.
@@ -234,6 +227,10 @@ impl Reading<'_, '_> {
                 complaints.error(number, head.trim(), wrong);
             }
         }
+        let mut seen = BTreeSet::new();
+        for series in self.series.iter().filter(|series| !seen.insert(&series.tag)) {
+            complaints.error(number, series.tag.as_str(), Wrong::new("has two columns", "leave one of them out"));
+        }
     }
 
     /// The time as one text.
@@ -312,9 +309,9 @@ impl Reading<'_, '_> {
     /// Begins a series of a tag in the unit that the sheet says, if it says one.
     fn begin(&mut self, tag: TagPath, unit: &str) -> Result<(), Wrong> {
         let declared = (self.declared)(&tag);
-        let checked = declared.map_or(Ok(()), |declared| units::check(unit, &tag, declared.unit));
-        let stretch = Stretch { unit: declared.map_or(unit, |declared| declared.unit).to_owned(), ..Stretch::default() };
-        self.series.push(Series { is_text: declared.is_some_and(|declared| declared.is_text), tag, stretch, latest: None });
+        let checked = declared.as_ref().map_or(Ok(()), |declared| units::check(unit, &declared.tag, declared.unit));
+        let Declared { tag, unit, is_text } = declared.unwrap_or(Declared { tag, unit, is_text: false });
+        self.series.push(Series { tag, is_text, stretch: Stretch { unit: unit.to_owned(), ..Stretch::default() }, latest: None });
         checked
     }
 }

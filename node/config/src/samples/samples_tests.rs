@@ -19,7 +19,7 @@ fn format() -> SamplesFormat {
 /// A temperature, a pressure and texts; anything else the site does not have.
 fn declared(tag: &TagPath) -> Option<Declared<'static>> {
     let known = [("outlet", "degC"), ("pressure", "mbar"), ("state", "")].into_iter().find(|(name, _)| *name == tag.tag());
-    known.map(|(name, unit)| Declared { unit, is_text: name == "state" })
+    known.map(|(name, unit)| Declared { tag: tag.clone(), unit, is_text: name == "state" })
 }
 
 /// Tag, second of the hour, value and quality of each sample.
@@ -43,6 +43,26 @@ fn read(sheet: &str) -> Result<Read, String> {
 
 fn good(rows: &[(&str, i64, f64)]) -> Read {
     rows.iter().map(|(tag, second, value)| ((*tag).to_owned(), *second, Some(*value), "good")).collect()
+}
+
+#[test]
+fn a_name_in_another_letter_case_is_the_tag_unless_two_have_its_letters() {
+    let tags = [("outlet", ""), ("Pa", ""), ("pA", ""), ("flow", "was = [\"cryo/chiller-1/FLOW\"]")];
+    let tags = tags.map(|(name, more)| format!("[devices.chiller-1.tags.{name}]\nregister = \"input:0\"\ntype = \"u16\"\n{more}\n"));
+    let device = "[devices.chiller-1]\nsegment = \"cryo\"\ndriver = \"modbus-tcp\"\naddress = \"127.0.0.1:502\"";
+    let site = format!("[site]\nname = \"Lab\"\n[segments.cryo]\n{device}\n{}", tags.concat());
+    let site = crate::SiteFile::parse(&site, "site.toml").expect("a site").site;
+    let names = |sheet: &str| {
+        let read = samples(sheet.as_bytes(), "log.csv", &PLAIN, declared_in(&site)).map_err(|error| error.to_string())?;
+        Ok::<_, String>(read.tags.iter().map(|(tag, _)| tag.to_string()).collect::<Vec<_>>().join(" "))
+    };
+    assert_eq!(names("TIME,CRYO/CHILLER-1/OUTLET\n1767175200,1\n").as_deref(), Ok(A));
+    assert_eq!(names("tag,time,value\nCryo/Chiller-1/Outlet,1767175200,1\n").as_deref(), Ok(A));
+    for kept in ["cryo/chiller-1/pA", "cryo/chiller-1/PA", "cryo/chiller-1/FLOW"] {
+        assert_eq!(names(&format!("time,{kept}\n1767175200,1\n")).as_deref(), Ok(kept));
+    }
+    let twice = names(&format!("time,{A},CRYO/CHILLER-1/OUTLET\n1767175200,1,2\n")).expect_err("one of them would be lost");
+    assert!(twice.contains("has two columns"), "{twice}");
 }
 
 #[test]
