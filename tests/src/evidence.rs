@@ -1,7 +1,7 @@
 //! What a cluster leaves behind for the judge: the devices' record of writes, and the grants of segments as the nodes tell them.
 
 use crate::judge::{self, Deed, Grant};
-use crate::plant::Write;
+use crate::plant::{Connection, Write};
 use crate::{Client, Cluster};
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1;
@@ -93,9 +93,10 @@ impl Evidence {
 
     async fn judge_with(&mut self, cluster: &Cluster, clocks_are_right: bool) -> anyhow::Result<usize> {
         // In this order: a segment may be granted at any moment, and is driven afterwards.
-        let fresh = deeds(cluster)?.split_off(self.judged);
+        let (mut writes, connections) = deeds(cluster).await?;
+        let fresh = writes.split_off(self.judged);
         self.note(cluster).await?;
-        let deeds: Vec<Deed> = self.last.values().chain(&fresh).cloned().collect();
+        let deeds: Vec<Deed> = self.last.values().chain(&fresh).cloned().chain(connections).collect();
         let grants: Vec<Grant> = self.grants.values().map(|grant| as_grant(grant, clocks_are_right)).collect();
         let wrong = judge::convictions(&deeds, &grants);
         ensure!(wrong.is_empty(), "driven by two:\n{}\nunder the grants\n{grants:#?}", wrong.join("\n"));
@@ -115,23 +116,31 @@ fn as_grant(grant: &v1::TakeoverStatus, clocks_are_right: bool) -> Grant {
     }
 }
 
-/// Everything that reached a device, in the order of its arrival.
-fn deeds(cluster: &Cluster) -> anyhow::Result<Vec<Deed>> {
+/// Every write that reached a device, in the order of its arrival; and every connection to one that serves only its newest.
+async fn deeds(cluster: &Cluster) -> anyhow::Result<(Vec<Deed>, Vec<Deed>)> {
     let names: BTreeMap<IpAddr, &str> =
         cluster.nodes.iter().enumerate().filter_map(|(n, node)| Some((cluster.field_address(n)?, node.name.as_str()))).collect();
     let segments = cluster.lab().segments_of_devices()?;
-    let deed = |write: Write| -> anyhow::Result<Deed> {
-        let peer: SocketAddr = write.peer.parse().with_context(|| format!("{write:?}"))?;
-        let by = names.get(&peer.ip()).with_context(|| format!("from no node of the cluster: {write:?}"))?;
+    let by = |peer: &str| -> anyhow::Result<String> {
+        let name = names.get(&peer.parse::<SocketAddr>()?.ip()).with_context(|| format!("{peer} is no node of the cluster"))?;
+        Ok((*name).to_owned())
+    };
+    let segment = |device: &str| segments.get(device).cloned().with_context(|| format!("no such device: {device}"));
+    let written = |write: Write| -> anyhow::Result<Deed> {
         Ok(Deed {
             at_ns: write.time_unix_ns,
-            by: (*by).to_owned(),
-            segment: segments.get(&write.device).cloned().with_context(|| format!("no such device: {write:?}"))?,
+            by: by(&write.peer).with_context(|| format!("{write:?}"))?,
+            segment: segment(&write.device)?,
             epoch: write.epoch,
             claim: write.claim,
             what: format!("{}:{} = {:?}", write.table, write.address, write.values),
             device: write.device,
         })
     };
-    cluster.plant.recorded()?.into_iter().map(deed).collect()
+    let connected = |Connection { time_unix_ns, peer, device }| -> anyhow::Result<Deed> {
+        let (by, segment, what) = (by(&peer)?, segment(&device)?, "a connection".to_owned());
+        Ok(Deed { at_ns: time_unix_ns, by, segment, epoch: None, claim: true, what, device: format!("the port of {device}") })
+    };
+    let writes = cluster.plant.recorded()?.into_iter().map(written).collect::<anyhow::Result<_>>()?;
+    Ok((writes, cluster.plant.connections().await?.into_iter().map(connected).collect::<anyhow::Result<_>>()?))
 }

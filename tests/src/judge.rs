@@ -9,7 +9,8 @@
 //! ```
 //! A device with a fence register tells the epoch under which each write came, so its record alone convicts; whether the fence
 //! refused a write is no excuse, since other devices have none. A device without one tells only the sender; then the senders
-//! must have taken turns as the segment was granted. Knows nothing of clusters: plain data in, contradictions out.
+//! must have taken turns as the segment was granted. Connecting to a device that serves only its newest connection is a claim without an epoch: a
+//! former owner that reads on there is out of turn. Knows nothing of clusters: plain data in, contradictions out.
 
 use std::collections::BTreeMap;
 

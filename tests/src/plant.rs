@@ -59,6 +59,17 @@ pub struct Write {
     pub line: Option<String>,
 }
 
+/// A connection to a device that serves only one.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Connection {
+    /// When: UTC, nanoseconds since 1970.
+    pub time_unix_ns: i64,
+    /// Who: the address of the other end.
+    pub peer: String,
+    /// The device's name.
+    pub device: String,
+}
+
 /// Registers are numbers in JSON, coils are booleans.
 fn cells<'de, D: serde::Deserializer<'de>>(json: D) -> Result<Vec<u16>, D::Error> {
     #[derive(Deserialize)]
@@ -111,6 +122,15 @@ impl Plant {
     /// When the plant does not answer.
     pub async fn writes(&self) -> anyhow::Result<Vec<Write>> {
         let text = self.get("/writes").await?;
+        serde_json::from_str(&text).with_context(|| format!("reading {text}"))
+    }
+
+    /// Every connection so far to a device that serves only one, in order.
+    ///
+    /// # Errors
+    /// When the plant does not answer.
+    pub async fn connections(&self) -> anyhow::Result<Vec<Connection>> {
+        let text = self.get("/connections").await?;
         serde_json::from_str(&text).with_context(|| format!("reading {text}"))
     }
 

@@ -35,6 +35,14 @@ pub fn bad_day(chance: &mut StdRng) -> Vec<Step> {
     steps
 }
 
+/// A day on which an owner is cut off from the others until it has read on beside its successor for a while: its lease of 1.5 s, the 4.3 s that it
+/// then waits, and two more. Days by chance are seldom so long.
+#[must_use]
+pub fn day_of_reading_on(chance: &mut StdRng) -> Vec<Step> {
+    let owner = Who::Owner(SEGMENTS[chance.random_range(0..SEGMENTS.len())]);
+    [Step::Isolate(owner), Step::Wait(Duration::from_secs(8))].into_iter().chain(repair()).collect()
+}
+
 /// A day of the endurance run, and what its kind is called. The kinds come in turn, so the first [`ROUND`] days have them all.
 #[must_use]
 pub fn day_in_turn(day: u32, chance: &mut StdRng) -> (&'static str, Vec<Step>) {

@@ -42,4 +42,4 @@ pub use fault::Fault;
 pub use fence::FenceMode;
 pub use plant::{Bind, Plant, PlantError, PlantOptions};
 pub use server::SecondConnection;
-pub use write_log::{WriteOutcome, WriteRecord};
+pub use write_log::{ConnectionRecord, WriteOutcome, WriteRecord};

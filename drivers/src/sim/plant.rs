@@ -10,7 +10,7 @@ use super::model::MODELS;
 use super::quirk::QUIRKS;
 use super::server::{Behind, SecondConnection, Server};
 use super::units::Units;
-use super::write_log::{WriteLog, WriteRecord};
+use super::write_log::{ConnectionRecord, WriteLog, WriteRecord};
 use crate::clock::{Clock as _, SystemClock};
 use crate::modbus::Cells;
 use crate::modbus::{Exception, Framing};
@@ -153,11 +153,12 @@ impl Plant {
             let listener = listen(address, options.bind).await?;
             let local = listener.local_addr().map_err(|source| PlantError::Listen { address: address.to_owned(), source })?;
             let here = devices.iter().filter(|(_, spec)| spec.address == address);
-            let is_single = here.clone().any(|(_, spec)| spec.fencing == Fencing::SingleConnection);
+            let single = here.clone().find(|(_, spec)| spec.fencing == Fencing::SingleConnection);
             plant.addresses.extend(here.map(|(name, _)| (name.clone(), local)));
             let server = Server {
                 behind: Arc::new(behind),
-                single: is_single.then_some(options.second_connection),
+                single: single.map(|(name, _)| (name.to_string(), options.second_connection)),
+                log: Arc::clone(&log),
                 faults: plant.faults.subscribe(),
                 cancel: plant.cancel.clone(),
                 tasks: plant.tasks.clone(),
@@ -224,6 +225,12 @@ impl Plant {
     #[must_use]
     pub fn writes(&self) -> Vec<WriteRecord> {
         self.log.records()
+    }
+
+    /// The connections to devices that serve only one, oldest first: the last 100,000 of them.
+    #[must_use]
+    pub fn connections(&self) -> Vec<ConnectionRecord> {
+        self.log.connections()
     }
 
     /// What the device really holds, whatever fault it has. `None` if it has no such device or cells.

@@ -5,6 +5,8 @@
 use super::frame;
 use super::instrument::Rack;
 use super::units::{Master, Reaction, Units};
+use super::write_log::{ConnectionRecord, WriteLog};
+use crate::clock::{Clock as _, SystemClock};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -46,8 +48,9 @@ pub(super) enum Behind {
 /// One listening device, or several behind one address.
 pub(super) struct Server {
     pub(super) behind: Arc<Behind>,
-    /// Whether it serves one connection only, and which.
-    pub(super) single: Option<SecondConnection>,
+    /// The device that serves one connection only, if it is such a one, and which.
+    pub(super) single: Option<(String, SecondConnection)>,
+    pub(super) log: Arc<WriteLog>,
     /// Changes when a fault begins or ends.
     pub(super) faults: watch::Receiver<()>,
     pub(super) cancel: CancellationToken,
@@ -76,7 +79,10 @@ impl Server {
                 }
             };
             let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else { continue };
-            match (self.single, newest.take_if(|first| !first.task.is_finished())) {
+            if let Some((device, _)) = &self.single {
+                self.log.connected(ConnectionRecord { time_unix_ns: SystemClock.now().0, peer: peer.to_string(), device: device.clone() });
+            }
+            match (self.single.as_ref().map(|(_, second)| second), newest.take_if(|first| !first.task.is_finished())) {
                 (Some(SecondConnection::IsRefused), Some(first)) => {
                     newest = Some(first);
                     continue;

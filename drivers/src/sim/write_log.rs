@@ -1,7 +1,8 @@
 //! Every write that arrived at the plant, in the order in which it was decided, with its time and sender.
 //!
 //! Tests read it to see who wrote what: two owners that drive one device, a write after a lease ended, a write that should
-//! never have been sent. So a write is logged before it is answered, whether it was carried out or not.
+//! never have been sent. So a write is logged before it is answered, whether it was carried out or not. Where a device serves one
+//! connection, connecting is a deed as well: it throws the owner out.
 
 use crate::modbus::Cells;
 use labkeeper_model::Epoch;
@@ -59,6 +60,17 @@ pub struct WriteRecord {
     pub line: Option<String>,
 }
 
+/// A connection to a device that serves only one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConnectionRecord {
+    /// When it was accepted, UTC in nanoseconds since 1970.
+    pub time_unix_ns: i64,
+    /// Who made it: the address and port of the other end.
+    pub peer: String,
+    /// The device, or the first of those that share its address.
+    pub device: String,
+}
+
 /// The log: in memory, and in a file if there is one.
 #[derive(Debug, Default)]
 pub(super) struct WriteLog {
@@ -68,6 +80,7 @@ pub(super) struct WriteLog {
 #[derive(Debug, Default)]
 struct Inner {
     records: VecDeque<WriteRecord>,
+    connections: VecDeque<ConnectionRecord>,
     file: Option<File>,
 }
 
@@ -75,7 +88,7 @@ impl WriteLog {
     /// A log that appends to a file, or one in memory only.
     pub(super) fn open(path: Option<&Path>) -> io::Result<Self> {
         let file = path.map(|path| OpenOptions::new().create(true).append(true).open(path)).transpose()?;
-        Ok(Self { inner: Mutex::new(Inner { records: VecDeque::new(), file }) })
+        Ok(Self { inner: Mutex::new(Inner { file, ..Inner::default() }) })
     }
 
     /// Appends a record. The line is with the operating system when this returns, so it outlives the process. The write is short
@@ -88,16 +101,30 @@ impl WriteLog {
                 tracing::error!(%error, "the plant's write log cannot be written");
             }
         }
-        if inner.records.len() == RECORDS_MAX {
-            inner.records.pop_front();
-        }
-        inner.records.push_back(record);
+        keep(&mut inner.records, record);
+    }
+
+    /// Notes a connection, in memory only.
+    pub(super) fn connected(&self, record: ConnectionRecord) {
+        keep(&mut self.inner.lock().connections, record);
+    }
+
+    /// The connections, oldest first.
+    pub(super) fn connections(&self) -> Vec<ConnectionRecord> {
+        self.inner.lock().connections.iter().cloned().collect()
     }
 
     /// The records in memory, oldest first.
     pub(super) fn records(&self) -> Vec<WriteRecord> {
         self.inner.lock().records.iter().cloned().collect()
     }
+}
+
+fn keep<T>(records: &mut VecDeque<T>, record: T) {
+    if records.len() == RECORDS_MAX {
+        records.pop_front();
+    }
+    records.push_back(record);
 }
 
 #[cfg(test)]

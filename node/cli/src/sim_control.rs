@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `GET /devices` | every device with its address and its fault |
 //! | `GET /writes?since=N` | the writes that arrived, without the first N of those that are kept |
+//! | `GET /connections` | who connected to devices that serve one connection |
 //! | `POST /devices/NAME/fault` with `{"fault": "slow:250"}` | the fault begins (`no_answer`, `slow:MS`, `exception:CODE`, `garbage`, `disconnect`, `flood`, `clamp:MAX`, `hang_up:MS`, `stuck`) |
 //! | `DELETE /devices/NAME/fault` | the fault ends |
 //! | `GET /devices/NAME/registers/TABLE/ADDRESS?count=N` | what stands there: `{"values": [...]}` |
@@ -25,6 +26,7 @@ pub(super) fn router(plant: Arc<Plant>) -> Router {
     Router::new()
         .route("/devices", get(devices))
         .route("/writes", get(writes))
+        .route("/connections", get(async |State(plant): State<Arc<Plant>>| Json(plant.connections())))
         .route("/devices/{device}/fault", post(inject).delete(clear))
         .route("/devices/{device}/registers/{table}/{address}", get(registers))
         .with_state(plant)

@@ -2,6 +2,7 @@
 //! clients command and somebody makes large declarations. On every day:
 //!
 //! - no device is driven by two: every write is of the epoch that holds, and by its owner;
+//! - a former owner that reads on writes nothing, and leaves a device alone that serves only its newest connection;
 //! - nothing that was acknowledged is lost, and every node tells the same of it: setpoints, control, acknowledgements, shelves;
 //! - every node tells the same past of each device, which is what the device had, or why it is not known;
 //! - no action is done twice, by the devices' own count, and none is in doubt without a fault of whoever had begun it;
@@ -27,6 +28,9 @@ use tokio::sync::watch;
 /// behind has something to catch up with.
 const LOAD: Load = Load { clients: 4, pause: Duration::from_millis(60), tags: 8, first: 0, most: u64::MAX };
 
+/// One day in so many, from the first on, has a former owner that reads on.
+const READS_ON_EVERY: u32 = 8;
+
 /// What was measured over all days.
 #[derive(Default)]
 struct Outages {
@@ -44,16 +48,21 @@ struct Outages {
 async fn on_bad_days_nothing_is_driven_by_two_and_nothing_acknowledged_is_lost() -> anyhow::Result<()> {
     let (seed, mut chance) = chance::from_environment();
     let days = chance::rounds(8);
-    let lab = clocks::furnish(desk::furnish(Lab::for_bad_days()?)?, clocks::rate(), "")?;
+    let mut lab = clocks::furnish(desk::furnish(Lab::for_bad_days()?)?, clocks::rate(), "")?;
+    for segment in ["cryo", "furnace", "vacuum"] {
+        let solo = format!("solo-{segment}");
+        lab = lab.bank(segment, &solo)?.device_key(&solo, "fence = \"single_connection\"");
+    }
     let mut cluster = Setup::new(3, lab).with_network().start().await?;
     let mut lived = Days::begin(&cluster).await?;
     for day in 0..days {
-        let steps = scenario::bad_day(&mut chance);
+        let steps = if day % READS_ON_EVERY == 0 { scenario::day_of_reading_on(&mut chance) } else { scenario::bad_day(&mut chance) };
         let told = || format!("day {day} of {days}, LABKEEPER_SEED={seed}, {steps:?}");
         let seen = lived.pass(&mut cluster, &steps, day).await.with_context(told)?;
         println!("day {day}: {:?}; {}", &steps[..2], lived.judge(&cluster, seen).await.with_context(told)?);
     }
     println!("{}", lived.desk);
+    assert!(cluster.nodes.iter().any(|node| node.log().contains("reading a segment on")), "nobody has read on");
     let report = lived.end(&cluster, days, seed).await?;
     println!("{report}");
     if let Some(path) = std::env::var_os("LABKEEPER_WRITE") {
