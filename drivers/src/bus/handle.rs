@@ -16,6 +16,7 @@ use crate::departure::{Departure, Guard};
 use crate::driver::{Cause, Driver, DriverError, Obstacle, Order, WriteError};
 use futures::FutureExt as _;
 use labkeeper_model::site::TagSpec;
+use labkeeper_model::site::{DeviceSpec, Fencing};
 use labkeeper_model::{Name, Sample, Value};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -45,6 +46,13 @@ impl Shared {
     /// A write with an id of its own.
     pub(super) fn order(&self, device: usize, tag: usize, value: Value) -> Order {
         Order { device, tag, value, id: format!("{}-{}", self.options.epoch, self.orders.fetch_add(1, Ordering::Relaxed)) }
+    }
+
+    /// Connecting to a device that serves only its newest connection throws its owner out, so it needs the permit as a write does: a process that
+    /// was frozen finds its connection ended before it is told that its lease has. A broker has client ids for those without a permit.
+    pub(super) fn may_connect(&self) -> Result<(), String> {
+        let throws_out = |device: &DeviceSpec| device.fencing == Fencing::SingleConnection && !device.bears_others();
+        if self.spec.devices.values().any(throws_out) { (self.options.permit)() } else { Ok(()) }
     }
 
     /// A write of the bus's own, which needs the permit alone.

@@ -161,7 +161,10 @@ impl<D: Driver> Task<D> {
 
     pub(super) async fn connect(&mut self) -> Result<(), DriverError> {
         self.shared.stats.lock().connects += 1;
-        let outcome = self.driver.connect().await;
+        let outcome = match self.shared.may_connect() {
+            Ok(()) => self.driver.connect().await,
+            Err(obstacle) => Err(DriverError::unreachable(format!("not connected: {obstacle}"))),
+        };
         match &outcome {
             Ok(()) => self.connected(),
             Err(error) => self.connect_failed(error),

@@ -160,6 +160,26 @@ async fn a_device_that_serves_its_newest_connection_cuts_the_old_owner_off() {
 }
 
 #[tokio::test]
+async fn an_owner_without_its_permit_does_not_come_back_to_a_device_that_serves_its_newest_connection() {
+    let (plant, spec) = plant(&[("plc", plc(Fencing::SingleConnection))], loopback()).await;
+    let permitted = Arc::new(AtomicBool::new(true));
+    let permit = Arc::clone(&permitted);
+    let permit = move || if permit.load(Ordering::SeqCst) { Ok(()) } else { Err("the lease has ended".to_owned()) };
+    let old = Bus::start(spec.clone(), BusOptions { permit: Arc::new(permit), ..owner(7) });
+    read_once(&old).await;
+    permitted.store(false, Ordering::SeqCst);
+    let new = Bus::start(spec, owner(8));
+    read_once(&new).await;
+    // A probe does not wait for the next attempt. The first may find its connection ended; the second needs another.
+    old.bus.probe(1, "holding:0+2").await.expect_err("it was thrown out");
+    let refused = old.bus.probe(1, "holding:0+2").await.expect_err("it stays out");
+    assert!(refused.to_string().contains("the lease has ended"), "{refused}");
+    assert_eq!(plant.connections().len(), 2, "one of each owner");
+    old.stop().await;
+    new.stop().await;
+}
+
+#[tokio::test]
 async fn a_device_that_serves_its_first_connection_is_taken_over_when_that_is_reset() {
     let (plant, old, mut new) = two_owners(SecondConnection::IsRefused).await;
     new.readings.wait_bad("value", BadReason::CommFailure).await;
