@@ -310,6 +310,11 @@ impl Scheduler {
         if never_completes { HealthState::Offline } else { device.health.state() }
     }
 
+    /// Returns whether the device's last request or connection attempt failed.
+    pub(crate) fn is_failing(&self, device: usize) -> bool {
+        self.devices[device].health.is_failing()
+    }
+
     /// Returns the effective interval of the device's fastest poll group.
     pub(crate) fn interval(&self, device: usize) -> Duration {
         self.groups[self.devices[device].groups.start].adaptive.interval()

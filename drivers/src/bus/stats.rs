@@ -64,6 +64,8 @@ pub struct QueueStats {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeviceStats {
     pub health: HealthState,
+    /// Whether the last request or connection attempt got no valid response.
+    pub is_failing: bool,
     /// Requests sent to the device.
     pub requests: u64,
     /// Requests that failed, by kind.

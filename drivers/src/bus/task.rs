@@ -270,6 +270,7 @@ impl<D: Driver> BusLoop<D> {
         let mut stats = self.shared.stats.lock();
         let Some(device) = stats.devices.get_mut(name) else { return };
         change(device);
+        device.is_failing = self.scheduler.is_failing(index);
         // Each run resets the health, and the supervisor never quarantines a driver whose failures are far apart. Repeated faults must
         // therefore mark the device as offline here.
         let keeps_failing = !self.devices[index].has_polled_all_tags && *self.shared.faults.lock() >= OFFLINE_AFTER;

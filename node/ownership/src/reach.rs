@@ -22,6 +22,9 @@ use std::time::Duration;
 /// How long an owner's reach must be poor before it is reported. This is longer than a switch needs to restart a port (1 to 2 s), and about
 /// as long as a takeover. A shorter outage would be over before the segment had moved.
 pub const REACH_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long most devices must have failed to respond before poor reach is reported without that wait. On a network that drops packets, a
+/// device counts as unreachable only after several timeouts, so the outage is already old. The extra second covers the retry backoff.
+pub const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How often an owner repeats its report of poor reach. It equals the shortest cooldown of a segment that has moved, so the state machine
 /// reconsiders the segment as soon as it may move again.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,6 +58,8 @@ pub struct ReachMonitor {
     count: Option<ReachCount>,
     /// When the next report is due.
     report_at: Option<Moment>,
+    /// Since when most devices have not responded.
+    unresponsive_since: Option<Moment>,
     /// Whether the last report was of poor reach.
     has_reported_poor: bool,
 }
@@ -65,11 +70,18 @@ impl ReachMonitor {
         Self::default()
     }
 
+    /// Records how many devices responded to their last request.
+    pub fn handle_responding(&mut self, responding: ReachCount, now: Moment) {
+        self.unresponsive_since = responding.is_poor().then(|| self.unresponsive_since.unwrap_or(now));
+    }
+
     /// Records how many devices are currently reachable.
     pub fn handle_count(&mut self, count: ReachCount, now: Moment) {
         self.count = Some(count);
         if count.is_poor() {
-            self.report_at.get_or_insert_with(|| now.saturating_add(REACH_TIMEOUT));
+            let latest = now.saturating_add(REACH_TIMEOUT);
+            let due = self.unresponsive_since.map_or(latest, |since| since.saturating_add(UNRESPONSIVE_TIMEOUT).min(latest));
+            self.report_at.get_or_insert(due);
         } else {
             self.report_at = self.has_reported_poor.then_some(now);
         }
@@ -207,6 +219,18 @@ mod tests {
         assert_eq!((reach.poll_timeout(), reach.handle_timeout(at(9_000))), (None, None));
         reach.handle_count(count(0, 3), at(9_000));
         assert_eq!(reach.handle_timeout(at(11_000)), None, "the timer must restart with the new outage");
+    }
+
+    #[test]
+    fn time_without_responses_counts_towards_the_report() {
+        let mut reach = ReachMonitor::new();
+        for (ms, responding) in [(0, 0), (500, 2), (1_000, 0), (4_000, 0)] {
+            reach.handle_responding(count(responding, 2), at(ms));
+            reach.handle_count(count(2, 2), at(ms));
+        }
+        assert_eq!(reach.poll_timeout(), None, "devices that accept connections are reachable");
+        reach.handle_count(count(0, 2), at(4_500));
+        assert_eq!([4_999, 5_000].map(|ms| reach.handle_timeout(at(ms))), [None, Some(count(0, 2))]);
     }
 
     #[test]

@@ -230,9 +230,15 @@ impl Control {
     fn update_reach(&mut self) {
         let now = clock::boot();
         let total = self.segment.site.devices.values().filter(|device| device.segment.as_str() == self.segment.name).count();
-        let reached: u64 = self.segment.buses().map(|(_, handle)| super::bus_registry::reachable_devices(&handle.stats())).sum();
+        let (mut reached, mut responding) = (0, 0);
+        for stats in self.segment.buses().map(|(_, handle)| handle.stats()) {
+            reached += super::bus_registry::reachable_devices(&stats);
+            responding += stats.devices.values().filter(|device| !device.is_failing).count() as u64;
+        }
         let to_u32 = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
-        self.reach.handle_count(ReachCount { reached: to_u32(reached), total: to_u32(total as u64) }, now);
+        let of_total = |n: u64| ReachCount { reached: to_u32(n), total: to_u32(total as u64) };
+        self.reach.handle_responding(of_total(responding), now);
+        self.reach.handle_count(of_total(reached), now);
         if let Some(reach_count) = self.reach.handle_timeout(now) {
             let (reached, total) = (reach_count.reached, reach_count.total);
             tracing::warn!(segment = self.segment.name, reached, of = total, "reporting the number of reachable devices");
