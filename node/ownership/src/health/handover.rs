@@ -45,7 +45,11 @@ impl Handover {
         // leader that has just lost all of its links. The second rule expires, so that a fault of all nodes does not rotate leadership.
         let without_status = NodeHealth { links: u32::from(local_health.links == 0 && self.recent_status > 0), ..NodeHealth::default() };
         let rank_of = |id: &NodeId| rank(peers.get(id).map_or(&without_status, |peer| &peer.health));
-        let better = candidates.iter().copied().min_by_key(rank_of).filter(|id| rank_of(id) < rank(local_health));
+        // A leader that no peer can call is worse than a voter with equally few links, because no lease can be renewed through it.
+        let (is_blocked, links, has_stall) = rank(local_health);
+        let is_unreachable = peers.len() > 1 && peers.values().all(|peer| !peer.reaches_us);
+        let better =
+            candidates.iter().copied().min_by_key(rank_of).filter(|id| rank_of(id) < (is_blocked, links, has_stall || is_unreachable));
         // A leader whose link flaps has no candidates while the link is down. That must not restart the count.
         if !candidates.is_empty() {
             self.outranked = if better.is_some() { self.outranked.saturating_add(1) } else { 0 };

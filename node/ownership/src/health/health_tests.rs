@@ -75,6 +75,9 @@ fn leader_hands_over_to_a_healthier_voter_and_never_to_an_equal() {
     };
     assert_eq!(first_transfer(peer(2).health, [(NodeId(2), peer(2)), (NodeId(3), peer(2))].into()), None);
     assert_eq!(first_transfer(peer(1).health, [(NodeId(2), peer(1)), (NodeId(3), peer(2))].into()), Some((8, NodeId(3))));
+    let cannot_call_us = Peer { reaches_us: false, ..peer(0) };
+    let flapping = Peer { health: NodeHealth { stall: Some(FLAPPING.into()), ..peer(0).health }, ..cannot_call_us.clone() };
+    assert_eq!(first_transfer(peer(0).health, [(NodeId(2), flapping), (NodeId(3), cannot_call_us)].into()), Some((8, NodeId(3))));
     let blocked = NodeHealth { is_blocked: true, ..peer(2).health };
     assert_eq!(first_transfer(blocked.clone(), PeerMap::new()), Some((1, NodeId(2))));
     let also_blocked = Peer { health: blocked.clone(), ..peer(2) };
@@ -290,6 +293,19 @@ fn outage_is_unreported_while_its_alarm_is_not_committed() {
     assert_eq!(unreported, [None, None, None, None, Some(Duration::from_millis(5_500))]);
     site.run(1);
     assert_eq!(site.check_only(), None);
+}
+
+#[test]
+fn renewals_that_all_come_too_late_do_not_end_an_outage() {
+    let mut site = Site::new(FeatureLevel::Three);
+    site.run(8);
+    let mut outage = None;
+    for _ in 0..3 {
+        outage = (0..9).map(|_| site.check_only()).last().flatten();
+        let session = site.machine.sessions()[&NodeId(2)];
+        site.apply(LogCommand::RenewSession { node: NodeId(2), session: session.id, seq: session.seq + 1 });
+    }
+    assert_eq!(outage, Some(Duration::from_millis(6_250)));
 }
 
 #[test]

@@ -28,6 +28,8 @@ struct NodeHistory {
     session: Option<Session>,
     /// The number of checks since the node's session was opened or renewed.
     since_renewal: u32,
+    /// Whether the last renewal came so late that the lease had almost or fully run out.
+    was_late: bool,
     /// For how many more checks the node's last outage is remembered.
     outage: u32,
     /// For how many more checks the node counts as unstable.
@@ -49,11 +51,11 @@ impl NodeHistory {
             return;
         };
         // After three quarters of its lease, an owner has started to write the safe values.
-        let was_late = std::mem::take(&mut self.since_renewal) >= checks(before.terms.lease * 3 / 4);
+        self.was_late = std::mem::take(&mut self.since_renewal) >= checks(before.terms.lease * 3 / 4);
         let was_planned = before.ended.is_some_and(|ended| ended < before.renewed.saturating_add(before.terms.lease));
         // After a partition, a delayed opening can be committed just before the node's next one. Both belong to the same outage.
         let was_unused = before.id != now.id && before.alive && before.seq == 0;
-        if (was_late || before.id != now.id) && !was_planned && !was_unused {
+        if (self.was_late || before.id != now.id) && !was_planned && !was_unused {
             if self.outage > 0 {
                 self.unstable = LINGER;
             }
@@ -151,7 +153,13 @@ impl SiteCheck {
         if !self.has_had_session || silent >= checks(COMMIT_GAP_MAX) {
             return;
         }
-        let uncontrolled = machine.site().segments.keys().filter(|segment| !self.is_controlled(machine, segment.as_str(), peers));
+        // On a very slow quorum, each renewal is committed after its lease has run out. Such a renewal does not end an outage.
+        let was_late = |segment: &Name| {
+            machine.ownership(segment.as_str()).owner.and_then(|owner| self.nodes.get(&owner)).is_some_and(|owner| owner.was_late)
+        };
+        let is_uncontrolled =
+            |segment: &&Name| !self.is_controlled(machine, segment.as_str(), peers) || (before.contains_key(*segment) && was_late(segment));
+        let uncontrolled = machine.site().segments.keys().filter(is_uncontrolled);
         self.uncontrolled = uncontrolled.map(|segment| (segment.clone(), before.get(segment).map_or(1, |n| n.saturating_add(1)))).collect();
     }
 
