@@ -1,6 +1,7 @@
 //! `labkeeper driver`: forwards its arguments to the tools of the Python package. Only the parts that must work without that package are
 //! implemented here: supervising a driver process for a node, and starting the driver twins of a simulated site.
 
+use crate::client::ClientArgs;
 use crate::error::CliError;
 use crate::output::note;
 use labkeeper_drivers::python::{InstalledDrivers, run_driver_process};
@@ -13,13 +14,32 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-/// Develop and install Python drivers: new, run, check, tags, install, host, twin
+/// Develop and install Python drivers: new, wrap, run, check, deploy, tags, install, host, twin
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct DriverArgs {
     /// Arguments for `python3 -m labkeeper.driver`; set LABKEEPER_PYTHON to use another interpreter
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<OsString>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Returns the arguments of the Python tool. `deploy` contacts the site through this program, so it also gets the program's path and the
+/// client options. They come first, so that the same options after `deploy` take precedence.
+fn tool_arguments(args: DriverArgs) -> Vec<OsString> {
+    let mut arguments = args.arguments;
+    if arguments.first().is_some_and(|command| command == "deploy") {
+        let mut program = OsString::from("--program=");
+        program.push(std::env::current_exe().unwrap_or_else(|_| "labkeeper".into()));
+        arguments.insert(1, program);
+        arguments.insert(1, OsString::from(format!("--endpoint={}", args.client.endpoint.join(","))));
+        arguments.insert(1, OsString::from(format!("--timeout={}ms", args.client.timeout.as_millis().max(1))));
+        if let Some(actor) = args.client.actor {
+            arguments.insert(1, OsString::from(format!("--as={actor}")));
+        }
+    }
+    arguments
 }
 
 /// Runs the command. The Python tool replaces this process.
@@ -35,7 +55,7 @@ pub(crate) async fn run(args: DriverArgs) -> Result<(), CliError> {
     let check_script = "import importlib.util, sys; sys.exit(not importlib.util.find_spec('labkeeper'))";
     let reason = match Command::new(&python).args(["-P", "-c", check_script]).output() {
         Ok(checked) if checked.status.success() => {
-            Command::new(&python).args(["-P", "-m", "labkeeper.driver"]).args(args.arguments).exec().to_string()
+            Command::new(&python).args(["-P", "-m", "labkeeper.driver"]).args(tool_arguments(args)).exec().to_string()
         }
         Ok(_) => "the package labkeeper is not installed, or Python is older than 3.11".to_owned(),
         Err(error) => error.to_string(),
