@@ -5,10 +5,12 @@ from __future__ import annotations
 import inspect
 import typing
 from collections.abc import Callable
+from enum import IntEnum
 from functools import partial
-from typing import Any, ClassVar, Generic, TypeVar, overload
+from typing import Any, ClassVar, Generic, TypeVar, Unpack, overload
 
-from ._link import Link
+from ._keys import ActionKeys, TagKeys, check_keys
+from ._link import DeviceError, Link
 
 Value = bool | int | float | str
 T = TypeVar("T")
@@ -32,8 +34,11 @@ class Member:
     """A class member that becomes a tag of the device. `keys` are the tag's keys in site.toml."""
 
     def __init__(self, kind: type, keys: dict[str, Any], doc: str | None = None) -> None:
+        self._enum = kind if _is_enum(kind) else None
+        if self._enum:
+            kind, keys = int, {"labels": {int(code): code.name for code in self._enum}, **keys}
         if kind not in TYPES:
-            raise TypeError(f"a tag is a bool, an int, a float or a str, not {kind!r}")
+            raise TypeError(f"a tag is a bool, an int, a float, a str or an IntEnum, not {kind!r}")
         self.name = ""
         self.kind = kind
         self.keys = {"description": doc.strip().splitlines()[0], **keys} if doc and doc.strip() else keys
@@ -53,13 +58,24 @@ class Member:
             raise TypeError(f"{self.name} is declared as {self.kind.__name__}, but its value is {value!r}")
         return typing.cast(Value, self.kind(value))
 
+    def _typed(self, value: Any) -> Any:
+        """Converts a plain value to the annotated type. Only an `IntEnum` needs a conversion."""
+        try:
+            return self._enum(value) if self._enum else value
+        except ValueError as error:
+            raise DeviceError(str(error)) from None
+
+
+def _is_enum(kind: object) -> typing.TypeGuard[type[IntEnum]]:
+    return isinstance(kind, type) and issubclass(kind, IntEnum)
+
 
 def _annotated_type(method: Callable[..., object], name: str) -> type:
     hint = typing.get_type_hints(method).get(name)
     kinds = [kind for kind in typing.get_args(hint) if kind is not type(None)] if type(None) in typing.get_args(hint) else [hint]
-    if len(kinds) != 1 or kinds[0] not in TYPES:
+    if len(kinds) != 1 or not (kinds[0] in TYPES or _is_enum(kinds[0])):
         subject = "the return type" if name == "return" else name
-        raise TypeError(f"{method.__qualname__}: annotate {subject} as bool, int, float or str")
+        raise TypeError(f"{method.__qualname__}: annotate {subject} as bool, int, float, str or an IntEnum")
     return typing.cast(type, kinds[0])
 
 
@@ -105,19 +121,19 @@ class Action(Member):
 class Pushed(Member):
     """A tag whose values the driver reports with `Driver.push`: `rate = Pushed(float, unit="Hz")`."""
 
-    def __init__(self, kind: type, **keys: Any) -> None:
-        super().__init__(kind, keys)
+    def __init__(self, kind: type, **keys: Unpack[TagKeys]) -> None:
+        super().__init__(kind, dict(keys))
 
 
 class Kept(Member, Generic[T]):
     """Persistent program state, stored as a setpoint: `target = Kept(4.2, unit="K")`. It is read and assigned like an attribute."""
 
-    def __init__(self, default: T, **keys: Any) -> None:
-        super().__init__(type(default), keys)
+    def __init__(self, default: T, **keys: Unpack[TagKeys]) -> None:
+        super().__init__(type(default), dict(keys))
         self.default = default
 
     def __get__(self, program: object, owner: type) -> T:
-        return typing.cast(T, vars(program).get(self.name, self.default)) if program else self.default
+        return typing.cast(T, self._typed(vars(program).get(self.name, self.default))) if program else self.default
 
     def __set__(self, program: Any, value: T) -> None:
         program._store_kept(self.name, self.plain(value))
@@ -126,7 +142,7 @@ class Kept(Member, Generic[T]):
 @overload
 def tag(getter: Callable[[Any], T], /) -> Tag[T]: ...
 @overload
-def tag(**keys: Any) -> Callable[[Callable[[Any], T]], Tag[T]]: ...
+def tag(**keys: Unpack[TagKeys]) -> Callable[[Callable[[Any], T]], Tag[T]]: ...
 def tag(getter: Any = None, /, **keys: Any) -> Any:
     """Decorates a method as the getter of a tag. Its return annotation is the tag's type. It returns None while there is no value.
 
@@ -139,7 +155,7 @@ def tag(getter: Any = None, /, **keys: Any) -> Any:
 @overload
 def action(method: Callable[..., object], /) -> Action: ...
 @overload
-def action(**keys: Any) -> Callable[[Callable[..., object]], Action]: ...
+def action(**keys: Unpack[ActionKeys]) -> Callable[[Callable[..., object]], Action]: ...
 def action(method: Any = None, /, **keys: Any) -> Any:
     """Decorates a method as an action, which is called at most once per command.
 
@@ -178,6 +194,8 @@ class Driver:
 
     def __init_subclass__(cls) -> None:
         for name, value in vars(cls).items():
+            if isinstance(value, Member):
+                check_keys(f"{cls.__name__}.{name}", value.keys, is_action=isinstance(value, Action))
             inherited = [vars(base)[name] for base in cls.__mro__[1:] if name in vars(base)]
             if isinstance(value, Member) and inherited and not isinstance(inherited[0], Member):
                 raise TypeError(f"{cls.__name__}.{name} would hide an inherited attribute; give the tag another name")

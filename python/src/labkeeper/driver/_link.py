@@ -18,14 +18,14 @@ class Link:
     send_end = "\n"
     receive_end = "\n"
     encoding = "latin-1"
+    _sends = 0  # Counts the attempts to send, so that the runtime knows whether a failed setter can have changed the instrument.
 
     def __init__(self) -> None:
         self._input_buffer = bytearray()
 
     def ask(self, line: str) -> str:
         """Discards unread input, sends a line, and returns the response line."""
-        self._input_buffer.clear()
-        self._send(self._encoded(line), afresh=True)
+        self._send_afresh(self._encoded(line))
         return self.line()
 
     def tell(self, line: str) -> None:
@@ -44,6 +44,7 @@ class Link:
 
     def send(self, data: bytes) -> None:
         """Sends bytes in one write."""
+        self._sends += 1
         self._send(bytes(data), afresh=False)
 
     def receive(self, count: int | None = None) -> bytes:
@@ -63,6 +64,12 @@ class Link:
     def close(self) -> None:
         """Discards unread input, and closes the connection if the driver owns it."""
         self._input_buffer.clear()
+
+    def _send_afresh(self, data: bytes) -> None:
+        """Discards unread input, and sends bytes."""
+        self._input_buffer.clear()
+        self._sends += 1
+        self._send(data, afresh=True)
 
     def _fill_buffer(self) -> None:
         try:

@@ -7,6 +7,7 @@ from typing import IO, Any
 
 from .._wire import DecodeError, pb
 from ..errors import BadQuality, Rejected
+from ._errors import is_visa_timeout
 from ._link import DeviceError
 
 PROTOCOL = 1
@@ -31,6 +32,8 @@ def printable(text: str) -> str:
 def failure(error: BaseException) -> Any:
     if isinstance(error, BadQuality | Rejected):  # This affects one computed tag, and the others stay good.
         error = DeviceError(error.message)
+    if is_visa_timeout(error):
+        error = TimeoutError(str(error))
     kind = next((number for number, kind in enumerate(_FAILURES) if isinstance(error, kind)), 0)
     return pb.PortFailure(kind=kind, message=printable(str(error)[:500]) or type(error).__name__)
 

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from .._wire import from_value, pb, to_value
 from ._class import Action, Driver, Kept, Pushed, Tag, Value, members, setters
 from ._code import Code, is_program
+from ._errors import is_visa_error, refused_values
 from ._link import DeviceError, Link
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
 from ._pushes import Pushes
@@ -169,7 +170,9 @@ class Runtime:
                         self._driver.link.close()
                 case _:
                     raise ConfigError("this runtime does not know the node's request; reinstall the driver with the node's version")
-        except expected as error:
+        except Exception as error:
+            if not isinstance(error, expected) and not is_visa_error(error):
+                raise
             return {"failure": failure(error)}
         return {"done": pb.Value()}
 
@@ -202,7 +205,7 @@ class Runtime:
     def _write(self, write: Any, begin_by: int) -> None:
         member = self._members[write.tag]
         try:
-            value = member.plain(from_value(write.value))
+            value = member._typed(member.plain(from_value(write.value)))
         except TypeError:
             raise DeviceError(f"{write.tag} takes {member.kind.__name__}; update its type with `labkeeper driver tags`") from None
         if begin_by and time.clock_gettime_ns(time.CLOCK_BOOTTIME) >= begin_by:
@@ -210,7 +213,8 @@ class Runtime:
         if isinstance(member, Kept):
             vars(self._driver)[write.tag] = value
         elif not isinstance(member, Action):
-            getattr(self._driver, self._setters[write.tag])(value)
+            with refused_values(self._driver.link):
+                getattr(self._driver, self._setters[write.tag])(value)
         elif member.takes_value:
             getattr(self._driver, write.tag)(value)
         elif value:

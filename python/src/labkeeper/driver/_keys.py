@@ -1,0 +1,59 @@
+"""The keywords of `tag`, `action`, `Pushed` and `Kept`. Type checkers and the class definition both reject any other keyword."""
+
+import difflib
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, TypedDict
+
+from ._port import ConfigError
+
+Range = Sequence[float] | Mapping[str, float]
+
+
+class TagKeys(TypedDict, total=False):
+    """A tag's keys in site.toml. `tolerance` is short for a `verify` table with the tag itself as the readback."""
+
+    type: str
+    description: str
+    access: str
+    unit: str
+    deadband: float
+    poll: str | None
+    valid: Range
+    labels: Mapping[int, str] | Mapping[str, str]
+    alarms: Sequence[Mapping[str, Any]]
+    limits: Range
+    tolerance: float
+    verify: Mapping[str, Any]
+    ramp: float
+    safe: bool | int | float | str
+    takeover: str
+    dangerous: bool
+    select: bool | str
+    two_person: bool
+    record: bool | str | Mapping[str, Any]
+    was: Sequence[str | Mapping[str, Any]]
+    pushed: bool
+    action: bool | Mapping[str, Any]
+    x: str
+
+
+class ActionKeys(TagKeys, total=False):
+    """The keywords of `action`."""
+
+    probe: str
+    within: str
+    timeout: str
+
+
+def suggestion(name: str, known: Iterable[str]) -> str:
+    """Returns the remedy for an unknown name: the most similar names, or else all names."""
+    known = sorted(known)
+    similar = difflib.get_close_matches(name, known)
+    return f"did you mean {' or '.join(similar)}?" if similar else f"choose from: {', '.join(known)}"
+
+
+def check_keys(subject: str, keys: Iterable[str], *, is_action: bool) -> None:
+    known = (ActionKeys if is_action else TagKeys).__optional_keys__
+    for key in keys:
+        if key not in known:
+            raise ConfigError(f"{subject} has the unknown keyword {key}; {suggestion(key, known)}")
