@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import Any
+from typing import Any, Literal, cast
 
 from . import _control, _tags, errors
 from ._core import Plan
@@ -16,7 +16,7 @@ from ._session import Session, make_id
 from ._time import Duration, from_ns, seconds
 from ._wire import Message, Value, enum_name, from_value, to_value
 from .errors import InDoubt, LabError, Rejected, StillGoing, Unreachable, VerifyFailed
-from .types import Outcome, Wait
+from .types import CommandState, Outcome, Wait
 
 # How long one request lets a node wait. Together with the attempt timeout, a frozen node costs 1.5 s, which is less than a takeover.
 WAIT_MS = 500
@@ -170,6 +170,7 @@ def _submit(
     except LabError as error:
         if isinstance(error, InDoubt):
             error.remedy = f"Call lab.command({id!r}) for its outcome once the site is reachable."
+        state: Literal["in_doubt", "unsent", "rejected"]
         state = "in_doubt" if isinstance(error, InDoubt) else "unsent" if isinstance(error, Unreachable) else "rejected"
         error.command = Outcome(id, tag, value, state, error=error.with_traceback(None), _via=session.via)
         return error.command
@@ -226,7 +227,7 @@ def _has_reached(status: Message, wait: Wait) -> bool:
 
 
 def _outcome(session: Session, status: Message, error: LabError | None = None) -> Outcome:
-    state, value = enum_name("CommandState", status.state), from_value(status.value)
+    state, value = cast(CommandState, enum_name("CommandState", status.state)), from_value(status.value)
     if state in _ERRORS or status.error.code:
         kind = errors.Expired if status.error.code == _EXPIRED else _ERRORS.get(state, errors.OutcomeUnknown)
         message = status.error.message or state

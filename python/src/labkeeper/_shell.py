@@ -98,7 +98,13 @@ class Shell(Generic[C]):
 def with_signature_of(plan: Callable[..., Any], method: F) -> F:
     """Gives a method the name, docstring and signature of its plan, for `help()` and completion."""
     method.__name__, method.__qualname__, method.__doc__ = plan.__name__, f"Lab.{plan.__name__}", plan.__doc__
-    method.__dict__["__signature__"] = inspect.Signature(list(inspect.signature(plan).parameters.values()))
+    signature = inspect.signature(plan)
+    session, *parameters = signature.parameters.values()
+    # The annotation is a string such as "Plan[Outcome]". A plan that emits items returns None, which is not its method's result.
+    result = str(signature.return_annotation).removeprefix("Plan[").removesuffix("]")
+    method.__dict__["__signature__"] = inspect.Signature(
+        [inspect.Parameter("self", session.kind), *parameters], return_annotation=signature.empty if result == "None" else result
+    )
     return method
 
 

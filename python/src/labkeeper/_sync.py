@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Generator
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from . import _alarms, _commands, _control, _history, _tags
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
@@ -16,6 +16,9 @@ from ._shell import TIMEOUT_DEFAULT_S, Shell, with_signature_of
 from ._time import Duration
 from ._web import GrpcWebCodec, TransportError
 from .tables import Update
+
+if TYPE_CHECKING:
+    from . import _typing
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -93,7 +96,7 @@ def _loop(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Conca
 class Lab(Shell[_Connection]):
     """A client for a site. It is thread-safe. `Lab(...)` is like `connect(...)`, but does not contact a node until the first call."""
 
-    get = _call(_tags.get)
+    get = cast("_typing.Get", _call(_tags.get))
     read = _call(_tags.read)
     read_all = _call(_tags.read_all)
     watch = _loop(_tags.watch)

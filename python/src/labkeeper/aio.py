@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextlib import aclosing, suppress
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from . import _alarms, _commands, _control, _history, _tags
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
@@ -19,6 +19,9 @@ from ._shell import Shell, with_signature_of
 from ._time import Duration
 from ._web import GrpcWebCodec, TransportError
 from .tables import Update
+
+if TYPE_CHECKING:
+    from . import _typing
 
 __all__ = ["Control", "Lab", "connect"]
 
@@ -107,7 +110,7 @@ def _loop(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Conca
 class Lab(Shell[_Connection]):
     """An asyncio client with the arguments of `labkeeper.connect`. It contacts a node at `async with`, `await` or the first call."""
 
-    get = _call(_tags.get)
+    get = cast("_typing.AsyncGet", _call(_tags.get))
     read = _call(_tags.read)
     read_all = _call(_tags.read_all)
     watch = _loop(_tags.watch)

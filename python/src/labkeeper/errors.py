@@ -33,9 +33,13 @@ class ControlLost(Rejected):
 class Expired(LabError):
     """The command's deadline passed before it started. Nothing was written."""
 
+    command: Outcome
+
 
 class Cancelled(LabError):
     """The command was cancelled before anything was written, or its ramp was stopped and stays at the value that it had reached."""
+
+    command: Outcome
 
 
 class Unreachable(LabError):
@@ -45,14 +49,19 @@ class Unreachable(LabError):
 class Superseded(LabError):
     """A newer setpoint replaced this one."""
 
+    command: Outcome
+
 
 class DeviceFailed(LabError):
     """The device refused the command, or its counter shows that it did not execute an action whose owner failed."""
+
+    command: Outcome
 
 
 class VerifyFailed(LabError):
     """The device accepted `want`, but reads `got`. If the reading has no value, `got` is its quality."""
 
+    command: Outcome
     want: Value | None = None
     got: Value | None = None
 
@@ -60,9 +69,13 @@ class VerifyFailed(LabError):
 class OutcomeUnknown(LabError):
     """The command may have been executed, and that cannot be determined. It is never repeated."""
 
+    command: Outcome
+
 
 class StillGoing(LabError):
     """The command is committed, but the wait timed out. Call `error.command.wait(60)` to keep waiting."""
+
+    command: Outcome
 
 
 class InDoubt(LabError):

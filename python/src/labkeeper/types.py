@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+import numbers
+import struct
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass, field, fields
 from datetime import datetime
 from typing import Any, Literal
 
@@ -12,6 +14,29 @@ from ._wire import Value as Value
 from .errors import BadQuality, LabError
 
 Wait = Literal["committed", "written", "verified"]
+# The states that a node reports. A state from a later version of the node is "unspecified".
+CommandState = Literal[
+    "received",
+    "validated",
+    "committed",
+    "dispatched",
+    "written",
+    "verified",
+    "rejected",
+    "expired",
+    "superseded",
+    "cancelled",
+    "failed",
+    "verify_failed",
+    "unknown",
+    "unspecified",
+]
+_F32_MAX = 3.4028234e38
+
+
+def _is_same(left: Any, right: Any) -> bool:
+    """Compares two fields as a tuple would, so that a reading with NaN equals itself."""
+    return left is right or bool(left == right)
 
 
 class Via:
@@ -55,7 +80,11 @@ class RampStatus:
 
 @dataclass(frozen=True)
 class Reading:
-    """A tag's latest sample. If the quality is bad, `value` is the last good value, and `float`, `int` and `bool` raise `BadQuality`."""
+    """A tag's latest sample.
+
+    `float`, `int`, `bool`, a format such as ".2f" and `==` with a plain value all use its value. If the quality is bad, they raise
+    `BadQuality`, and `value` is the last good value. Two readings are equal only if all their fields are equal.
+    """
 
     tag: str
     value: Value | None
@@ -101,6 +130,36 @@ class Reading:
     def __bool__(self) -> bool:
         return bool(self.checked())
 
+    def __format__(self, spec: str) -> str:
+        return format(self.checked(), spec) if spec else str(self)
+
+    def __eq__(self, other: Any) -> Any:
+        if isinstance(other, Reading):
+            return all(_is_same(getattr(self, each.name), getattr(other, each.name)) for each in fields(self) if each.compare)
+        if hasattr(other, "m_as"):
+            raise TypeError(f"{self.tag} cannot be compared with a quantity: convert it to {self.unit or 'a number'} with m_as()")
+        if getattr(other, "shape", None) == ():
+            other = other.item()
+        if isinstance(other, str | numbers.Number):
+            return self._has_value(other)
+        return NotImplemented if self.is_bad or other is None else self.value == other
+
+    def __hash__(self) -> int:
+        # A reading equals its value, so `reading in {1, 2}` needs both to have the same hash.
+        return hash(self.value if isinstance(self.value, Hashable) else self.tag)
+
+    def _has_value(self, other: object) -> bool:
+        value = self.checked()
+        if isinstance(other, str) and other in self.labels.values():
+            return self.label == other
+        if isinstance(other, str) != isinstance(value, str):
+            labels = f"; its labels are {', '.join(map(repr, self.labels.values()))}" if self.labels else ""
+            raise TypeError(f"{self.tag} has the type {self.type}, and cannot be compared with {other!r}{labels}")
+        if self.type == "f32" and isinstance(other, float) and abs(other) <= _F32_MAX and value != other:
+            # A device that was set to 0.1 holds the nearest 32-bit number.
+            other = struct.unpack("f", struct.pack("f", other))[0]
+        return value == other
+
     def __str__(self) -> str:
         shown = self.label or (f"{self.value:.7g}" if isinstance(self.value, float) else self.value)
         return f"{self.tag} = {shown} {self.unit}".rstrip() + ("" if self.is_good else f" ({self.quality})")
@@ -113,7 +172,7 @@ class Outcome:
     id: str
     tag: str
     value: Value | None
-    state: str
+    state: CommandState | Literal["in_doubt", "unsent"]
     revision: int = 0
     error: LabError | None = field(default=None, compare=False)
     owner: str = ""
