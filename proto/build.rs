@@ -24,6 +24,7 @@ const FILES: &[&str] = &[
     "audit",
     "notice",
     "recovery",
+    "run",
     "record",
     "record_access",
     "record_alarm",

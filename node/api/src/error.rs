@@ -62,6 +62,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::OtherSite
         | E::MembershipChanging
         | E::StaleEpoch
+        | E::StaleRunWriter
         | E::NotOwner
         | E::NoOtherOwner
         | E::Fenced

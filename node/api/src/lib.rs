@@ -33,6 +33,7 @@ mod pagination;
 pub mod ramp;
 mod replace;
 pub mod request;
+mod runs;
 pub mod services;
 pub mod site;
 mod site_time;

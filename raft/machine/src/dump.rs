@@ -67,6 +67,8 @@ pub struct Dump {
     pub operate: crate::commands::operate::OperateState,
     /// The outbox of notifications.
     pub notifications: crate::notifications::Outbox,
+    /// The run journals of programs.
+    pub runs: crate::runs::Runs,
     /// Users, tokens and secrets.
     pub access: crate::access::AccessState,
     /// The executed operations, by request id.

@@ -12,6 +12,7 @@
 //!        operate       actions, selections, ramps     notifications  the outbox of notifications
 //!        dedup         idempotent operations          feature_level  the format of log and state
 //!        request       client requests                access         users, tokens and permissions
+//!        runs          the run journals of programs
 //! ```
 //!
 //! **Deterministic.** The same entries give a bit-identical state on every node and at every replay. The crate reads no clock (time comes
@@ -22,9 +23,9 @@
 //! recur at every restart, on every replica. Arithmetic saturates where it could overflow, and each such place explains why that is
 //! harmless.
 //!
-//! **Bounded.** The size of the state is bounded by the site configuration plus the constants in `commands`, `audit` and `alarms`. Applying
-//! a log command costs O(log n) in the number of stored tag commands. A change of the configuration, the nodes or their sessions may visit
-//! the whole state. A session renewal does not.
+//! **Bounded.** The size of the state is bounded by the site configuration plus the constants in `commands`, `audit`, `alarms` and `runs`.
+//! Applying a log command costs O(log n) in the number of stored tag commands. A change of the configuration, the nodes or their sessions
+//! may visit the whole state. A session renewal does not.
 //!
 //! [`invariant`] lists the numbered invariants. The state machine does not depend on encodings, disks, networks, consensus or drivers. It
 //! trusts the caller to pass only committed entries.
@@ -44,6 +45,7 @@ pub mod ownership;
 pub mod reply;
 mod request;
 mod running_hash;
+pub mod runs;
 mod site;
 mod snapshot;
 pub mod state;
@@ -127,6 +129,7 @@ pub struct Machine {
     interlocks: interlocks::Interlocks,
     operate: commands::operate::OperateState,
     notifications: notifications::Outbox,
+    runs: runs::Runs,
     access: access::AccessState,
     /// The authenticated caller of the command that is being applied; `None` between commands.
     audit_identity: Option<audit::AuditIdentity>,

@@ -85,6 +85,8 @@ pub enum Operation {
     Interlock(Name, InterlockOp),
     /// Sends a test notification through a route.
     TestRoute { route: Name },
+    /// Changes a program's run journal.
+    AppendRun(crate::runs::RunAppend),
     /// Applies a site configuration atomically.
     ApplySite {
         site: SiteSpec,
@@ -221,6 +223,7 @@ impl Machine {
             Operation::Control(scope, operation) => self.control_op(scope, operation, origin, effects),
             Operation::Interlock(interlock, operation) => self.interlock_op(&interlock, operation, &origin, effects),
             Operation::TestRoute { route } => self.test_route(&route, actor, reason),
+            Operation::AppendRun(append) => self.append_run(append, actor),
             Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, actor, reason, effects),
             Operation::SetDraining { node, draining } => self.set_draining(node, draining, actor, reason, effects),
             Operation::RemoveNode { id } => self.remove_node(id, actor, effects),

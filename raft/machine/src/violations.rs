@@ -143,6 +143,8 @@ impl StateChecker<'_> {
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("interlock {unconfigured:?}"));
         let unconfigured = machine.operate.first_unconfigured(&machine.site);
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("ramp or selection of {unconfigured:?}"));
+        let unconfigured = machine.runs.keys().find(|device| !crate::runs::is_program(&machine.site, device));
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("run of {unconfigured:?}"));
         let takeovers = machine.takeovers.len();
         self.check(takeovers <= TAKEOVERS_MAX, Invariant::MemoryBounded, || format!("{takeovers} takeovers"));
     }

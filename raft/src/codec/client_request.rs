@@ -100,6 +100,7 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
         Operation::CorrectTime { to, corrections } => {
             Kind::CorrectTime(v1::CorrectTimeRecord { to_unix_ns: to.0, corrections: *corrections, actor, reason })
         }
+        Operation::AppendRun(append) => Kind::AppendRun(super::runs::append_to_wire(append, actor)),
         Operation::RemoveNode { id } => Kind::RemoveNode(v1::RemoveNode { node_id: id.0, actor }),
         Operation::RaiseFeatureLevel { level, members } => {
             Kind::RaiseLevel(v1::RaiseLevel { level: level_to_wire(*level), member_ids: members.iter().map(|id| id.0).collect(), actor })

@@ -139,6 +139,10 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::CorrectTime(v1::CorrectTimeRecord { to_unix_ns, corrections, actor, reason }) => {
             Operation::CorrectTime { to: Timestamp(to_unix_ns), corrections }.into_command(RequestOrigin::new(actor, reason))
         }
+        Kind::AppendRun(request) => {
+            let (append, actor) = super::runs::append_from_wire(request)?;
+            Operation::AppendRun(append).into_command(RequestOrigin::new(actor, ""))
+        }
         Kind::UpdateNode(update) => {
             LogCommand::UpdateNode { id: NodeId(update.node_id), node: node_from_wire(required("node", update.node)?)? }
         }

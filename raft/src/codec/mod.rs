@@ -24,6 +24,7 @@ mod operate;
 mod ownership;
 pub mod reply;
 pub mod rpc;
+pub mod runs;
 pub mod snapshot;
 
 pub use operate::{ramp_state_to_wire, steer_from_wire};

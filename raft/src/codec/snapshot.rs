@@ -88,6 +88,7 @@ pub fn encode(dump: &Dump) -> Bytes {
         access: access::state_to_wire(&dump.access),
         term: dump.term,
         time_corrections: dump.time_corrections,
+        runs: dump.runs.iter().map(|(device, run)| super::runs::run_to_wire(device, run)).collect(),
         running_hash: if dump.running_hash == GENESIS { vec![] } else { dump.running_hash.to_vec() },
         departures: device_moves_to_wire(&dump.device_moves),
         deeds: dump.dedup_table.iter().map(|(id, request)| idempotent_to_wire(id, request)).collect(),
@@ -150,6 +151,7 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         access: access::state_from_wire(snapshot.access)?,
         term: snapshot.term,
         time_corrections: snapshot.time_corrections,
+        runs: convert_all(snapshot.runs, super::runs::run_from_wire)?,
         running_hash: hash("running_hash", &snapshot.running_hash)?.unwrap_or(GENESIS),
         device_moves: device_moves_from_wire(snapshot.departures),
     })

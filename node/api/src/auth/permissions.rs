@@ -89,13 +89,13 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         Logout | RenewSession | IssueTicket | SetPassword | ListTokens | CreateToken | RevokeToken => (AccessRequirement::Authenticated, Always),
 
         GetTags | WatchTags | GetCommand | ListCommands | ListAlarms | WatchAlarms | ListAlarmJournal | ListAudit | GetClusterStatus
-        | ListControl | ListInterlocks | ExplainTag | ListNotices | GetSite | PlanSite | GetTree | WatchTree | GetTask
+        | ListControl | ListInterlocks | ExplainTag | ListNotices | GetSite | PlanSite | GetTree | WatchTree | GetTask | GetRun
         | GetMetrics | QueryHistory | FollowHistory | ExportHistory | CheckHistory | GetLogEnd => (AccessRequirement::Permission(Permission::View, Anywhere), IfAuthOn),
 
         AcknowledgeAlarm | CommentAlarm | ShelveAlarm | UnshelveAlarm => (AccessRequirement::Permission(Permission::Acknowledge, Anywhere), IfAuthOn),
 
         SetSetpoint | RunAction | CancelCommand | SteerRamp | SelectTag | DeselectTag | CountersignSelection
-        | TakeControl | RenewControl | GiveControl | AskForControl
+        | TakeControl | RenewControl | GiveControl | AskForControl | AppendRun
         | ResetAlarm | ResetInterlock | ConfirmHold | IngestHistory => (AccessRequirement::Permission(Permission::Operate, Anywhere), IfAuthOn),
 
         TakeAlarmOutOfService | ReturnAlarmToService | DefeatInterlock | RestoreInterlock | BreakControl

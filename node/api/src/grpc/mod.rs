@@ -14,6 +14,7 @@ mod offload;
 mod peer;
 mod pre_encoded;
 mod recovery;
+mod runs;
 mod tree;
 mod web;
 
@@ -38,6 +39,7 @@ use labkeeper_proto::v1::key_service_server::KeyServiceServer;
 use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
 use labkeeper_proto::v1::recovery_service_server::RecoveryServiceServer;
+use labkeeper_proto::v1::run_service_server::RunServiceServer;
 use labkeeper_proto::v1::site_service_server::SiteServiceServer;
 use labkeeper_proto::v1::tag_service_server::TagServiceServer;
 use labkeeper_proto::v1::tree_service_server::TreeServiceServer;
@@ -122,6 +124,7 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .add_service(KeyServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(AuditServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(NoticeServiceServer::new(services.clone()).accept_compressed(Gzip))
+        .add_service(RunServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(
             HistoryServiceServer::new(services.clone())
                 .accept_compressed(Gzip)

@@ -15,6 +15,7 @@
 //! | `GET /api/v1/interlocks`, `POST /api/v1/interlocks/reset`, `defeat`, `restore` | interlocks |
 //! | `GET /api/v1/explain?tag=TAG&actor=NAME` | why an actor cannot set a tag |
 //! | `GET /api/v1/notices`, `POST /api/v1/notices/test` | alarm notifications, and sending a test |
+//! | `GET /api/v1/runs?device=NAME&from=N&limit=N`, `POST /api/v1/runs/append` | a program's run journal |
 //! | `GET /api/v1/history?selector=GLOB&from=MS&to=MS&points=N&format=csv` | history queries |
 //! | `POST /api/v1/history?zone=ZONE&undeclared=true&actor=NAME&source=TEXT` | imports samples from a CSV file |
 //! | `/api/v1/access`, `people`, `tokens`, `secrets`; `GET /ca.crt` | authentication and users; `proto/rights.json` has each route's permission |
@@ -42,6 +43,7 @@ mod operate;
 mod read_only;
 mod route_table;
 mod routes;
+mod runs;
 mod tag_metrics;
 mod view;
 
@@ -135,6 +137,7 @@ fn api_routes() -> Routes<HttpState> {
         .merge(control::router())
         .merge(notifications::router())
         .merge(operate::router())
+        .merge(runs::router())
         .get("/history", Call::QueryHistory, history::query)
         .post("/history", Call::IngestHistory, history::ingest)
         .socket("/live", live::CALL, live::upgrade)

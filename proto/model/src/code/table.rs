@@ -219,6 +219,9 @@ error_codes! {
     BadControlTime = 3044, "bad_control_time",
         "The duration of a control lock must be between five seconds and ten minutes.",
         "Give a duration within that range, and renew the lock for as long as you need it.";
+    StaleRunWriter = 3070, "stale_run_writer",
+        "Another process has taken over the program's run journal.",
+        "Nothing to do: the newer process continues the run.";
 
     NoLeader = 4001, "no_leader",
         "The cluster currently has no leader because too few nodes can reach each other to form a quorum.",

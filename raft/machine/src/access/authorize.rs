@@ -55,6 +55,7 @@ impl Machine {
             Operation::Setpoint(request) => operate(&request.tag),
             Operation::Action(request) => operate(&request.tag),
             Operation::Select(request) => operate(&request.tag),
+            Operation::AppendRun(append) => caller.require(Permission::Operate, &device_target(append.device.as_str())),
             Operation::Ramp { tag, op: RampOp::Resume } | Operation::Deselect { tag, .. } | Operation::ReleaseHold { tag, .. } => {
                 operate(tag)
             }

@@ -55,6 +55,7 @@ fn audit_fields(operation: &Operation) -> Option<(&'static str, String, &'static
         Operation::Interlock(name, InterlockOp::Defeat { .. }) => ("interlock", name.to_string(), "defeat"),
         Operation::Interlock(name, InterlockOp::EndDefeat) => ("interlock", name.to_string(), "end the defeat"),
         Operation::TestRoute { route } => ("notify", route.to_string(), "test"),
+        Operation::AppendRun(append) => ("program", format!("device/{}", append.device), "append to the run journal"),
         Operation::ApplySite { .. } => ("site", "site".to_owned(), "apply"),
         Operation::SetDraining { node, draining } => ("drain", format!("node {node}"), if *draining { "drain" } else { "undrain" }),
         Operation::RemoveNode { id } => ("node", format!("node {id}"), "remove"),

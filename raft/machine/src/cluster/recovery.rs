@@ -104,6 +104,7 @@ impl Machine {
             self.hold_tags_after_restore();
             self.skip_occurrences(NUMBERS_TO_SKIP);
             self.notifications.drop_pending();
+            self.fail_restored_runs();
             self.access.credentials.retain(|_, credential| !credential.is_session());
             (self.control_locks, self.operate) = (ControlLocks::default(), OperateState::default());
         }

@@ -118,6 +118,7 @@ impl Machine {
         self.adjust_operations(step);
         self.adjust_alarms(step, effects);
         self.notifications.step_back(step);
+        self.runs.values_mut().for_each(|run| run.step_back(step));
         self.adjust_access(step, actor, effects);
         for segment in self.site.segments.keys().cloned().collect::<Vec<_>>() {
             if let Some(owner) = self.stored_ownership(segment.as_str()).owner {

@@ -100,6 +100,7 @@ impl Machine {
         self.holds.retain(|tag, _| is_writable(tag));
         self.drifts.retain(|tag, _| is_writable(tag));
         self.operate.drop_unconfigured(&site);
+        self.runs.retain(|device, _| crate::runs::is_program(&site, device));
         self.quarantined.retain(|device, quarantine| site.devices.get(device).is_some_and(|spec| spec.segment == quarantine.segment));
         self.reach_reports.retain(|segment, _| site.segments.contains_key(segment.as_str()));
         self.cooldowns.retain(|segment, _| site.segments.contains_key(segment.as_str()));

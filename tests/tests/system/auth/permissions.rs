@@ -85,6 +85,7 @@ fn targeted_request(call: &str, command: &Value) -> anyhow::Result<String> {
         "IngestHistory" => return Ok(format!("time,{TAG}\n{},8\n", now - 60_000)),
         "SetSetpoint" | "RunAction" | "SelectTag" | "CountersignSelection" => json!({ "id": id, "tag": TAG, "value": { "unsigned": 7 } }),
         "DeselectTag" | "ConfirmHold" => json!({ "id": id, "tag": TAG }),
+        "AppendRun" => json!({ "device": "pump" }),
         "CancelCommand" => json!({ "id": command["id"] }),
         "SteerRamp" => json!({ "tag": TAG, "how": "RAMP_STEER_RESUME" }),
         _ if call.contains("Alarm") => json!({ "alarm": ALARM }),

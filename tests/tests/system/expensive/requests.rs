@@ -148,6 +148,8 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         RestoreInterlock => request!(RestoreInterlockRequest { interlock: "guard".into(), reason: long_text() }),
         ProbeDevice => request!(ProbeDeviceRequest { question: long_text() }),
         TestNoticeRoute => request!(TestNoticeRouteRequest { route: "pager".into(), reason: long_text() }),
+        GetRun => request!(GetRunRequest { device: long_text() }),
+        AppendRun => request!(AppendRunRequest { device: "anneal".into(), code: long_text() }),
         GetTask => request!(GetTaskRequest { path: long_text() }),
         ControlChild => request!(ControlChildRequest { path: long_text() }),
         JoinCluster => request!(JoinClusterRequest { replaces: long_text() }),

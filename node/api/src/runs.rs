@@ -1,0 +1,60 @@
+//! API for the run journals of Python programs.
+
+use crate::commit::{Proposals, commit_and_wait};
+use crate::error::ApiError;
+use crate::pagination::PageBudget;
+use labkeeper_machine::runs::Run;
+use labkeeper_machine::{Operation, RequestOrigin};
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::convert::ConvertError;
+use labkeeper_proto::v1;
+use labkeeper_raft::codec::runs::{append_from_wire, device_from_wire, run_to_wire};
+use std::sync::Arc;
+
+/// Maximum number of steps in a page. Copying their references under the state's lock takes microseconds.
+const PAGE_STEPS_MAX: u32 = 1_000;
+
+fn bad_request(error: &ConvertError) -> ApiError {
+    ApiError::new(ErrorCode::BadRequest, error.to_string())
+}
+
+/// Returns a program's run with one page of its steps.
+///
+/// # Errors
+/// Fails if the device is not configured, or if a linearizable read finds no leader.
+pub(crate) async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Result<v1::GetRunResponse, ApiError> {
+    let device = device_from_wire(&request.device).map_err(|error| bad_request(&error))?;
+    if request.linearizable {
+        cluster.auth().catch_up().await?;
+    }
+    if !cluster.read(|machine| machine.site().devices.contains_key(&device)) {
+        return Err(ApiError::new(ErrorCode::UnknownScope, format!("{device} is not a device of this site")));
+    }
+    let limit = if request.limit == 0 { PAGE_STEPS_MAX } else { request.limit.min(PAGE_STEPS_MAX) };
+    let found = cluster.read(|machine| machine.program_run(&device).map(|run| (page(run, request.from, limit), run.steps.len())));
+    let Some((run, step_count)) = found else { return Ok(v1::GetRunResponse::default()) };
+    Ok(v1::GetRunResponse { run: Some(run_to_wire(&device, &run)), step_count: u32::try_from(step_count).unwrap_or(u32::MAX) })
+}
+
+/// Returns a copy of a run that has only the steps of one page.
+fn page(run: &Run, from: Option<u32>, limit: u32) -> Run {
+    let first = from.map_or(run.steps.len().saturating_sub(limit as usize), |from| from as usize);
+    let mut budget = PageBudget::new(limit);
+    let steps = run.steps.iter().skip(first).take_while(|step| budget.try_add(step.bytes())).map(Arc::clone).collect();
+    Run { id: run.id.clone(), writer: run.writer.clone(), code: run.code.clone(), end: run.end.clone(), steps, ..*run }
+}
+
+/// Commits a change to a run journal.
+///
+/// # Errors
+/// Fails if the request is malformed, another process is the journal's writer, or no quorum commits the change in time.
+pub(crate) async fn append(cluster: &Proposals, request: v1::AppendRunRequest) -> Result<v1::AppendRunResponse, ApiError> {
+    let (change, actor) = append_from_wire(request).map_err(|error| bad_request(&error))?;
+    change.check()?;
+    let device = change.device.clone();
+    commit_and_wait(cluster, Operation::AppendRun(change).into_command(RequestOrigin::new(actor, ""))).await?;
+    Ok(cluster.read(|machine| v1::AppendRunResponse {
+        time_unix_ns: machine.time().0,
+        full: machine.program_run(&device).is_some_and(|run| run.is_full),
+    }))
+}

@@ -1,0 +1,216 @@
+//! The run journals of Python programs: the current or last run of each program, with its steps. The program interprets the steps.
+//!
+//! A journal has one writer. A process becomes the writer by increasing the stored attempt by one, which is a compare-and-set. A delayed
+//! request of an earlier process is therefore rejected. A step only moves forward, so a repeated or delayed append changes nothing.
+
+use crate::cluster::time_correction::StepBack;
+use crate::reply::{Rejection, Reply};
+use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, check_len};
+use crate::{FeatureLevel, Machine};
+use labkeeper_model::site::{PythonLink, SiteSpec};
+use labkeeper_model::{ErrorCode, Name, Timestamp};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum number of steps in a run. It is enough for a sweep of 10,000 points with five steps each.
+pub const RUN_STEPS_MAX: usize = 50_000;
+/// Maximum size of a run's steps. A typical step takes 300 to 500 bytes, so this limit is a little above that of the steps.
+pub const RUN_BYTES_MAX: usize = 24 << 20;
+/// Maximum size of the steps of all runs. It keeps the journals near the size of a full command table.
+pub const ALL_RUNS_BYTES_MAX: usize = 4 * RUN_BYTES_MAX;
+/// The memory that a step takes in addition to its texts.
+const STEP_OVERHEAD_BYTES: usize = 200;
+/// Maximum length of a result or a traceback. It fits 800 numbers, or 100 stack frames.
+const RESULT_LEN_MAX: usize = 16 << 10;
+/// Maximum length of the name of a step or of the code. It is twice the length of a text tag, which shows the current step.
+const NAME_LEN_MAX: usize = 500;
+/// Maximum length of an id, a kind or a state. It fits several UUIDs.
+const ID_LEN_MAX: usize = 128;
+
+/// The runs, by the name of the program's device.
+pub type Runs = BTreeMap<Name, Run>;
+
+/// One step of a run. `RunStep` in `run.proto` describes the fields. The state machine sets the three times.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RunStep {
+    pub number: u32,
+    pub kind: String,
+    pub name: String,
+    pub state: String,
+    pub result: String,
+    pub replay: String,
+    pub repeats: u64,
+    pub wait_ms: Option<u64>,
+    pub started: Timestamp,
+    pub ended: Option<Timestamp>,
+    pub deadline: Option<Timestamp>,
+}
+
+impl RunStep {
+    /// Returns the size that counts towards the limits.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        STEP_OVERHEAD_BYTES + self.kind.len() + self.name.len() + self.state.len() + self.result.len() + self.replay.len()
+    }
+
+    fn has_ended(&self) -> bool {
+        self.state != "running"
+    }
+}
+
+/// The end of a run. The state machine sets its time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RunEnd {
+    pub state: String,
+    pub message: String,
+    pub traceback: String,
+    pub time: Timestamp,
+}
+
+/// One run of a program.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Run {
+    pub id: String,
+    /// Increases with each new writer, also from one run to the next.
+    pub attempt: u64,
+    pub writer: String,
+    /// The code with which the run started.
+    pub code: String,
+    pub started: Timestamp,
+    /// Each step's number is its index.
+    pub steps: Vec<Arc<RunStep>>,
+    /// The sum of [`RunStep::bytes`].
+    pub bytes: usize,
+    /// Whether a step did not fit. All later steps are then ignored, so that the journal has no gaps.
+    pub is_full: bool,
+    pub end: Option<RunEnd>,
+}
+
+impl Run {
+    /// Stores a step, unless the stored one is at least as advanced. The steps may then take up to `bytes_max`.
+    fn store(&mut self, mut step: RunStep, now: Timestamp, bytes_max: usize) {
+        let index = step.number as usize;
+        let stored = self.steps.get(index);
+        if self.is_full || stored.is_some_and(|stored| (stored.repeats, stored.has_ended()) >= (step.repeats, step.has_ended())) {
+            return;
+        }
+        let bytes = self.bytes.saturating_sub(stored.map_or(0, |stored| stored.bytes())).saturating_add(step.bytes());
+        if index >= RUN_STEPS_MAX || bytes > bytes_max {
+            self.is_full = true;
+            return;
+        }
+        step.started = stored.map_or(now, |stored| stored.started);
+        step.ended = step.has_ended().then_some(now);
+        step.deadline = match stored {
+            Some(stored) if stored.repeats == step.repeats => stored.deadline,
+            _ => step.wait_ms.map(|wait_ms| now.saturating_add(Duration::from_millis(wait_ms))),
+        };
+        self.bytes = bytes;
+        match self.steps.get_mut(index) {
+            Some(stored) => *stored = Arc::new(step),
+            None => self.steps.push(Arc::new(step)),
+        }
+    }
+
+    /// Keeps the time that is left of each wait when the site time is set back. The other times are records, and stay unchanged.
+    pub(crate) fn step_back(&mut self, correction: StepBack) {
+        for step in self.steps.iter_mut().filter(|step| !step.has_ended()) {
+            if let Some(deadline) = &mut Arc::make_mut(step).deadline {
+                correction.adjust(deadline);
+            }
+        }
+    }
+}
+
+/// A change to a run journal. `AppendRunRequest` in `run.proto` describes the fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RunAppend {
+    pub device: Name,
+    pub run: String,
+    pub attempt: u64,
+    pub writer: String,
+    pub code: String,
+    pub step: Option<RunStep>,
+    pub end: Option<RunEnd>,
+}
+
+impl RunAppend {
+    /// Checks the sizes of the request.
+    ///
+    /// # Errors
+    /// Fails if a text is too long.
+    pub fn check(&self) -> Result<(), Rejection> {
+        check_len("the run id", &self.run, ID_LEN_MAX)?;
+        check_len("the writer", &self.writer, ID_LEN_MAX)?;
+        check_len("the code", &self.code, NAME_LEN_MAX)?;
+        if let Some(step) = &self.step {
+            check_len("a step's kind", &step.kind, ID_LEN_MAX)?;
+            check_len("a step's state", &step.state, ID_LEN_MAX)?;
+            check_len("a step's name", &step.name, NAME_LEN_MAX)?;
+            check_len("a step's result", &step.result, RESULT_LEN_MAX)?;
+            check_len("a step's replay data", &step.replay, 2 * RESULT_LEN_MAX)?;
+        }
+        let Some(end) = &self.end else { return Ok(()) };
+        check_len("the run's state", &end.state, ID_LEN_MAX)?;
+        check_len("the run's message", &end.message, DETAIL_LEN_MAX)?;
+        check_len("the traceback", &end.traceback, RESULT_LEN_MAX)
+    }
+}
+
+pub(crate) fn is_program(site: &SiteSpec, device: &Name) -> bool {
+    site.devices.get(device).and_then(|device| device.python.as_ref()).is_some_and(|python| python.link == PythonLink::None)
+}
+
+impl Machine {
+    /// Returns the current or last run of a program.
+    #[must_use]
+    pub fn program_run(&self, device: &Name) -> Option<&Run> {
+        self.runs.get(device)
+    }
+
+    pub(crate) fn append_run(&mut self, append: RunAppend, actor: &str) -> Result<Reply, Rejection> {
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+        append.check()?;
+        if self.feature_level < FeatureLevel::Three {
+            return Err(Rejection::new(ErrorCode::LevelNeeded, "a run journal needs feature level 3"));
+        }
+        if !is_program(&self.site, &append.device) {
+            return Err(Rejection::new(ErrorCode::UnknownScope, format!("{} is not a program of this site", append.device)));
+        }
+        let stored_attempt = self.runs.get(&append.device).map_or(0, |run| run.attempt);
+        let same_run = self.runs.get(&append.device).filter(|run| run.id == append.run);
+        let is_writer = same_run.is_some_and(|run| run.attempt == append.attempt && run.writer == append.writer);
+        if !is_writer && stored_attempt.checked_add(1) != Some(append.attempt) {
+            let message = format!("the run journal of {} belongs to the process of attempt {stored_attempt}", append.device);
+            return Err(Rejection::new(ErrorCode::StaleRunWriter, message));
+        }
+        let (next, is_full) = same_run.map_or((0, false), |run| (run.steps.len(), run.is_full));
+        if let Some(step) = append.step.as_ref().filter(|step| !is_full && step.number as usize > next) {
+            return Err(Rejection::new(ErrorCode::BadRequest, format!("step {} cannot be stored before step {next}", step.number)));
+        }
+        let RunAppend { device, run: id, attempt, writer, code, step, end } = append;
+        let now = self.time;
+        let stored = self.runs.remove(&device).filter(|run| run.id == id);
+        let mut run = Run { attempt, writer, ..stored.unwrap_or_else(|| Run { id, code, started: now, ..Run::default() }) };
+        if run.end.is_none() {
+            let other_bytes: usize = self.runs.values().map(|other| other.bytes).sum();
+            let bytes_max = RUN_BYTES_MAX.min(ALL_RUNS_BYTES_MAX.saturating_sub(other_bytes));
+            if let Some(step) = step {
+                run.store(step, now, bytes_max);
+            }
+            run.end = end.map(|end| RunEnd { time: now, ..end });
+        }
+        self.runs.insert(device, run);
+        Ok(Reply::Done)
+    }
+
+    /// Fails the unfinished runs after a restore. The lost cluster may have executed steps that their journals do not have.
+    pub(crate) fn fail_restored_runs(&mut self) {
+        let message = "the site was restored from an earlier state, so the run cannot be resumed; check its devices";
+        let end = RunEnd { state: "failed".to_owned(), message: message.to_owned(), traceback: String::new(), time: self.time };
+        for run in self.runs.values_mut().filter(|run| run.end.is_none()) {
+            run.end = Some(end.clone());
+        }
+    }
+}
