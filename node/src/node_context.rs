@@ -118,7 +118,13 @@ impl NodeContext {
         });
         let retention = config.history.keep;
         let latest = Arc::<LatestSamples>::default();
-        let tags = Tags { cluster: cluster.clone(), latest: latest.clone(), peers: peers.clone(), watch_groups: Arc::default() };
+        let tags = Tags {
+            cluster: cluster.clone(),
+            latest: latest.clone(),
+            peers: peers.clone(),
+            buses: status.buses.clone(),
+            watch_groups: Arc::default(),
+        };
         Ok(Self {
             proposals: Proposals::new(Authenticator::new(cluster.clone(), (&config).into())),
             reports: CommandReportQueue::default(),

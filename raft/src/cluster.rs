@@ -273,6 +273,14 @@ impl Cluster {
         self.peer_on(address, Lane::Peer)
     }
 
+    /// Like [`Cluster::peer`], but over a separate connection for the reads of clients, so that they cannot delay lease renewals.
+    ///
+    /// # Errors
+    /// Returns [`ClusterError::Unreachable`] if the address is invalid.
+    pub fn peer_for_clients(&self, address: &str) -> Result<PeerServiceClient<Channel>, ClusterError> {
+        self.peer_on(address, Lane::Clients)
+    }
+
     pub(crate) fn peer_on(&self, address: &str, lane: Lane) -> Result<PeerServiceClient<Channel>, ClusterError> {
         let _runtime_guard = self.shared.handle.enter();
         client(address, self.shared.pool.channel(address, lane))

@@ -12,9 +12,9 @@ use super::queues::{ProbeJob, ReadJob, WriteJob, WriteReceipt};
 use super::task::BusLoop;
 use super::timer::now;
 use super::write_trace::{PendingWrite, WriteEntry, WriteStatus};
-use crate::driver::{Driver, DriverError, NotSentReason, WriteError, WriteRequest};
+use crate::driver::{Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
-use labkeeper_model::{Name, Sample};
+use labkeeper_model::{Name, Sample, Timestamp};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -184,12 +184,7 @@ impl<D: Driver> BusLoop<D> {
     async fn read_tag(&mut self, device: usize, tag: usize) -> Result<Sample, DriverError> {
         let started = self.line_free_at();
         if let Some(request) = self.driver.plan(device, &[tag]).pop() {
-            self.count_request(device);
-            let mut response = self.driver.read(device, &request).await;
-            let time = self.shared.clock.now();
-            if response.as_ref().is_ok_and(|readings| self.needs_confirmation(device, readings)) {
-                response = self.driver.confirm_reads(device).await.and(response);
-            }
+            let (response, time) = self.read_confirmed(device, &request).await;
             self.command_done(device, response.as_ref().err(), started);
             let mut last_values = self.shared.last_values.lock();
             if let Some(refusal) = response.as_ref().err().filter(|error| error.device_responded()) {
@@ -200,6 +195,21 @@ impl<D: Driver> BusLoop<D> {
             self.shared.last_values.lock().report_pushed(device, &[tag], started);
         }
         Ok(self.shared.last_values.lock().read_back(device, tag))
+    }
+
+    /// Performs one read request, and its confirmation if the driver needs one. Also returns when the response arrived.
+    pub(super) async fn read_confirmed(
+        &mut self,
+        device: usize,
+        request: &ReadRequest<D::Query>,
+    ) -> (Result<Vec<Reading>, DriverError>, Timestamp) {
+        self.count_request(device);
+        let mut response = self.driver.read(device, request).await;
+        let time = self.shared.clock.now();
+        if response.as_ref().is_ok_and(|readings| self.needs_confirmation(device, readings)) {
+            response = self.driver.confirm_reads(device).await.and(response);
+        }
+        (response, time)
     }
 
     /// Runs a user's ad hoc query. Its outcome does not affect the health or the samples of the configured devices.
@@ -216,7 +226,7 @@ impl<D: Driver> BusLoop<D> {
     }
 
     /// Fails immediately if the device or the connection is down and in backoff.
-    fn check_available(&self, device: usize) -> Result<(), DriverError> {
+    pub(super) fn check_available(&self, device: usize) -> Result<(), DriverError> {
         let at = now();
         let Some(retry_at) = self.scheduler.unavailable_until(device, at) else { return Ok(()) };
         let name = &self.devices[device].name;
@@ -226,7 +236,7 @@ impl<D: Driver> BusLoop<D> {
     }
 
     /// Ensures that there is a connection on which the device accepts requests from this owner.
-    async fn prepare(&mut self, device: usize) -> Result<(), DriverError> {
+    pub(super) async fn prepare(&mut self, device: usize) -> Result<(), DriverError> {
         self.ensure_connected().await?;
         self.ensure_device_ready(device).await
     }
@@ -235,7 +245,7 @@ impl<D: Driver> BusLoop<D> {
         if self.was_closed_idle() || !self.scheduler.is_up(now()) { self.connect().await } else { Ok(()) }
     }
 
-    fn command_done(&mut self, device: usize, error: Option<&DriverError>, started: Instant) {
+    pub(super) fn command_done(&mut self, device: usize, error: Option<&DriverError>, started: Instant) {
         match error {
             Some(error) if !error.device_responded() => self.on_device_failed(device, error, started),
             _ => {

@@ -5,6 +5,7 @@
 
 use super::factory::BusFactory;
 use super::last_values::{LastValues, ValueStatus};
+use super::measure::{MeasureJob, Measured};
 use super::milestones::{MilestoneTracker, Milestones};
 use super::options::BusOptions;
 use super::queues::{CommandQueues, EnqueueError, ProbeJob, QUEUE_LEN, ReadJob, WriteJob, WriteReceipt};
@@ -17,7 +18,7 @@ use crate::send_permit::{SendPermit, WriteGuard};
 use futures::FutureExt as _;
 use labkeeper_model::site::TagSpec;
 use labkeeper_model::site::{DeviceSpec, Fencing};
-use labkeeper_model::{Name, Sample, Value};
+use labkeeper_model::{Name, Sample, SessionId, Value};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -192,6 +193,54 @@ impl BusHandle {
             Ok(()) => {}
         }
         response.await.unwrap_or_else(|_| Err(stopped_error()))
+    }
+
+    /// Reads tags of one device with requests that are sent after this call, and returns the results in the order of `tags`. Concurrent
+    /// calls share their requests. The samples are also passed to the sink. If the device fails, their quality is bad.
+    ///
+    /// # Errors
+    /// Returns a [`DriverError`] if the bus is stopped, full, fenced or still connecting, or if it has no such readable tag.
+    pub async fn measure(&self, device: &str, tags: &[&str]) -> Result<Vec<Measured>, DriverError> {
+        let (reply, response) = oneshot::channel();
+        let mut job = MeasureJob { device: 0, tags: vec![], reply };
+        for tag in tags {
+            let Some((device_index, tag_index)) = self.find_readable(device, tag) else {
+                return Err(DriverError::permanent(format!("{device} has no readable tag {tag}")));
+            };
+            job.device = device_index;
+            job.tags.push(tag_index);
+        }
+        match self.shared.queues.push_measure_job(job) {
+            Err(EnqueueError::Full) => {
+                Err(DriverError::Transient { cause: TransientCause::Busy, message: "too many measurements are waiting".into() })
+            }
+            Err(EnqueueError::Closed) => Err(stopped_error()),
+            Ok(()) => response.await.unwrap_or_else(|_| Err(stopped_error())),
+        }
+    }
+
+    /// Returns the last sample of a readable tag, and whether the tag or a tag that it verifies has been written since.
+    #[must_use]
+    pub fn last_reading(&self, device: &str, tag: &str) -> Option<(Measured, bool)> {
+        let (device, tag) = self.find_readable(device, tag)?;
+        let last_values = self.shared.last_values.lock();
+        Some((last_values.measured(device, tag), last_values.is_outdated(device, tag)))
+    }
+
+    /// Checks that the samples of this bus may be given to clients as current. The bus must hold its lease, or have been opened without a
+    /// session for read-only polling.
+    ///
+    /// # Errors
+    /// Returns the reason why the lease check failed.
+    pub fn check_may_answer(&self) -> Result<(), String> {
+        if self.shared.options.session == SessionId(0) { Ok(()) } else { (self.shared.options.lease_check)() }
+    }
+
+    /// Returns the index of the device and of its readable tag.
+    fn find_readable(&self, device: &str, tag: &str) -> Option<(usize, usize)> {
+        let device = self.spec().devices.keys().position(|name| name.as_str() == device)?;
+        let tag = self.shared.last_values.lock().find_readable(device, tag)?;
+        Some((device, tag))
     }
 
     /// Sends an ad hoc query to a unit over the owner's connection; see [`Driver::probe`]. It produces no sample.

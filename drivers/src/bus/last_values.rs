@@ -8,6 +8,7 @@
 //!
 //! This module does not depend on requests.
 
+use super::measure::Measured;
 use super::{BusSpec, SampleSink};
 use crate::clock::Clock;
 use crate::driver::{DriverError, Reading};
@@ -51,6 +52,8 @@ struct TagState {
     pushed: Option<Box<(Reading, Instant)>>,
     /// A different value was commanded after the last push, so the pushed value cannot confirm a command.
     is_superseded: bool,
+    /// The tag, or a tag that it verifies, was written after the last reading.
+    is_outdated: bool,
     /// The tag that is read to verify writes to this one, if one is configured.
     readback: Option<Name>,
 }
@@ -78,6 +81,7 @@ impl LastValues {
                 has_been_usable: false,
                 pushed: None,
                 is_superseded: false,
+                is_outdated: false,
                 readback,
             }
         };
@@ -94,6 +98,27 @@ impl LastValues {
         self.devices[device].tags[tag].last.clone()
     }
 
+    /// Returns the index of a readable tag.
+    pub(super) fn find_readable(&self, device: usize, tag: &str) -> Option<usize> {
+        let tags = &self.devices[device].tags;
+        tags.binary_search_by(|state| state.name.as_str().cmp(tag)).ok().filter(|index| tags[*index].is_readable)
+    }
+
+    /// Returns whether the tag, or a tag that it verifies, was written after the last reading.
+    pub(super) fn is_outdated(&self, device: usize, tag: usize) -> bool {
+        self.devices[device].tags[tag].is_outdated
+    }
+
+    /// Returns the last sample of a tag for a client. A pushed value is stale if the tag was set to another value after the push.
+    pub(super) fn measured(&self, device: usize, tag: usize) -> Measured {
+        let TagState { last, quality_message, is_outdated, pushed, .. } = &self.devices[device].tags[tag];
+        if *is_outdated && pushed.is_some() && last.quality == Quality::Good {
+            let quality_message = Some("the device has not sent the value since the last write".into());
+            return Measured { sample: Sample { quality: STALE, ..last.clone() }, quality_message };
+        }
+        Measured { sample: last.clone(), quality_message: quality_message.clone() }
+    }
+
     /// Returns whether each device delivers usable values.
     pub(super) fn statuses(&self) -> Vec<ValueStatus> {
         self.devices.iter().map(DeviceValues::status).collect()
@@ -102,6 +127,7 @@ impl LastValues {
     /// Reports the readings of one response, which arrived at `time`.
     pub(super) fn report_readings(&mut self, device: usize, tags: &[usize], readings: Vec<Reading>, time: Timestamp) {
         for (tag, reading) in tags.iter().zip(readings) {
+            self.devices[device].tags[*tag].is_outdated = false;
             self.devices[device].report_reading(&*self.sink, *tag, reading, Duration::ZERO, time);
         }
     }
@@ -125,6 +151,7 @@ impl LastValues {
     pub(super) fn store_pushed(&mut self, device: usize, tag: usize, reading: Reading, at: Instant) {
         let tag = &mut self.devices[device].tags[tag];
         (tag.pushed, tag.is_superseded) = (Some(Box::new((reading, at))), false);
+        tag.is_outdated = false;
     }
 
     /// Records that a write was sent. If "on" and then "off" are commanded, an "off" that was pushed before both must not confirm the
@@ -132,6 +159,12 @@ impl LastValues {
     pub(super) fn record_write(&mut self, device: usize, tag: usize, value: &Value) {
         let tags = &mut self.devices[device].tags;
         let readback = tags[tag].readback.as_ref().and_then(|name| tags.binary_search_by_key(&name, |tag| &tag.name).ok()).unwrap_or(tag);
+        for index in [tag, readback] {
+            let state = &mut tags[index];
+            // A device need not push an unchanged value. Verification itself waits for a pushed readback.
+            let is_unchanged = state.last.value.as_ref().is_some_and(|last| last.within(value, 0.0));
+            state.is_outdated = state.pushed.is_none() || !(index == readback || is_unchanged);
+        }
         let readback = &mut tags[readback];
         readback.is_superseded |= readback.pushed.is_some() && !readback.last.value.as_ref().is_some_and(|last| last.within(value, 0.0));
     }

@@ -11,6 +11,7 @@
 //!
 //! Commands have priority over polls, and can run between two requests of one poll. Devices are served round-robin. For each device, writes
 //! go before single reads. After a burst of commands, one poll request runs, so that a flood of commands cannot starve polling.
+//! Reads that clients request have the lowest priority; see `measure.rs`.
 //!
 //! If the task panics or hangs, its supervisor starts a new one. The handles stay valid.
 //!
@@ -25,6 +26,7 @@ mod factory;
 mod handle;
 mod heartbeat;
 mod last_values;
+mod measure;
 mod milestones;
 mod options;
 mod poll_group;
@@ -38,6 +40,7 @@ mod write_trace;
 pub use factory::{BusFactory, BusTask};
 pub use handle::BusHandle;
 pub use last_values::ValueStatus;
+pub use measure::Measured;
 pub use milestones::Milestones;
 pub use options::{BusOptions, LeaseCheck, ProgressCallback};
 pub use queues::{QUEUE_LEN, WriteReceipt};

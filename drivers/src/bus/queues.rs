@@ -12,6 +12,7 @@
 //!
 //! This module does not depend on any driver.
 
+use super::measure::MeasureJob;
 use crate::driver::{Delivery, DriverError, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
 use labkeeper_model::{Name, Sample, Timestamp};
@@ -23,6 +24,9 @@ use tokio::sync::{Notify, oneshot};
 /// The capacity of a device's write queue, and of its queue of single reads. A device that responds in 10 ms processes 32 commands in 300
 /// ms, which a user barely notices. With a longer backlog, it is better to refuse a command immediately than to execute it late.
 pub const QUEUE_LEN: usize = 32;
+/// The maximum number of measurements that wait for a bus. Those of one device share their requests, so this only bounds memory. It is as
+/// many calls as one client connection may have in flight.
+const MEASURE_JOBS_MAX: usize = 1_024;
 
 /// The result of a successful write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,19 +88,23 @@ struct Inner {
     devices: Vec<DeviceQueue>,
     /// The device to serve next.
     next: usize,
+    /// The waiting measurements of all devices, oldest first.
+    measure_jobs: Vec<MeasureJob>,
 }
 
 /// The command queues of one bus.
 pub(super) struct CommandQueues {
     inner: Mutex<Inner>,
     filled: Notify,
+    measure_job_added: Notify,
 }
 
 impl CommandQueues {
     /// Creates empty queues for `devices` devices. They accept commands immediately, because a task is about to start.
     pub(super) fn new(devices: usize) -> Self {
         let devices = (0..devices).map(|_| DeviceQueue::default()).collect();
-        Self { inner: Mutex::new(Inner { generation: 0, open: true, devices, next: 0 }), filled: Notify::new() }
+        let inner = Inner { generation: 0, open: true, devices, next: 0, measure_jobs: vec![] };
+        Self { inner: Mutex::new(inner), filled: Notify::new(), measure_job_added: Notify::new() }
     }
 
     /// Opens the queues for a new task, and returns its generation. Earlier tasks get no more commands.
@@ -120,9 +128,10 @@ impl CommandQueues {
         }
         inner.open = false;
         let waiting: Vec<DeviceQueue> = inner.devices.iter_mut().map(std::mem::take).collect();
+        let measure_jobs = std::mem::take(&mut inner.measure_jobs);
         drop(inner);
         // Drop them outside the lock, because this wakes the waiting callers.
-        drop(waiting);
+        drop((waiting, measure_jobs));
     }
 
     /// Queues a write.
@@ -138,6 +147,41 @@ impl CommandQueues {
     /// Queues a probe. A probe belongs to no device, so it uses the read queue of the first one.
     pub(super) fn push_probe(&self, job: ProbeJob) -> Result<(), EnqueueError> {
         self.push(0, |device_queue| &mut device_queue.reads, Job::Probe(job))
+    }
+
+    /// Queues a measurement.
+    pub(super) fn push_measure_job(&self, job: MeasureJob) -> Result<(), EnqueueError> {
+        let mut inner = self.inner.lock();
+        if !inner.open {
+            return Err(EnqueueError::Closed);
+        }
+        inner.measure_jobs.retain(|waiting| !waiting.reply.is_closed());
+        if inner.measure_jobs.len() >= MEASURE_JOBS_MAX {
+            return Err(EnqueueError::Full);
+        }
+        inner.measure_jobs.push(job);
+        drop(inner);
+        self.measure_job_added.notify_waiters();
+        Ok(())
+    }
+
+    /// Waits until a measurement is queued. Returns immediately if one is in progress.
+    pub(super) async fn wait_for_measure_job(&self, is_measuring: bool) {
+        let added = self.measure_job_added.notified();
+        let is_empty = self.inner.lock().measure_jobs.is_empty();
+        if is_empty && !is_measuring {
+            added.await;
+        }
+    }
+
+    /// Takes all measurements of the device that has waited longest.
+    pub(super) fn take_measure_jobs(&self) -> Vec<MeasureJob> {
+        let mut inner = self.inner.lock();
+        let device = inner.measure_jobs.first().map(|job| job.device);
+        let (taken, others): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut inner.measure_jobs).into_iter().partition(|job| Some(job.device) == device);
+        inner.measure_jobs = others;
+        taken
     }
 
     /// Returns whether this is the generation of the newest task.

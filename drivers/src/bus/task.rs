@@ -7,6 +7,7 @@ use super::confirmation::HeldResponse;
 use super::factory::PROGRESS_EVERY;
 use super::handle::BusShared;
 use super::heartbeat::Heartbeat;
+use super::measure::Measurement;
 use super::options::ProgressCallback;
 use super::poll_group::PollGroup;
 use super::queues::Job;
@@ -48,10 +49,13 @@ pub(super) struct BusLoop<D: Driver> {
     pub(super) heartbeats: Vec<Heartbeat>,
     /// The responses that wait for a confirmation, oldest first. All are from one device and from the current connection.
     pub(super) held: Vec<HeldResponse>,
+    pub(super) measurement: Option<Measurement<D::Query>>,
     pub(super) scheduler: Scheduler,
     pub(super) shared: Arc<BusShared>,
     is_fast: bool,
     commands_in_a_row: u32,
+    /// Whether a measurement has used the bus since the last poll request.
+    has_measured: bool,
 }
 
 fn jitter() -> f64 {
@@ -86,10 +90,12 @@ impl<D: Driver> BusLoop<D> {
             groups: groups.into_iter().flatten().collect(),
             heartbeats,
             held: vec![],
+            measurement: None,
             scheduler,
             shared,
             is_fast,
             commands_in_a_row: 0,
+            has_measured: false,
         }
     }
 
@@ -110,6 +116,8 @@ impl<D: Driver> BusLoop<D> {
             let at = now();
             let action = self.scheduler.next(at);
             let takes_commands = matches!(action, BusAction::Wait { .. }) || self.commands_in_a_row < COMMANDS_IN_A_ROW_MAX;
+            let may_measure = matches!(action, BusAction::Wait { .. }) || !self.has_measured;
+            let is_measuring = self.measurement.is_some();
             let due = self.due(action, at);
             let awaits_pushes = D::RECEIVES_PUSHES && self.driver.is_connected();
             tokio::select! {
@@ -118,6 +126,10 @@ impl<D: Driver> BusLoop<D> {
                     Some(job) => self.serve(job).await,
                     None => break,
                 },
+                () = self.shared.queues.wait_for_measure_job(is_measuring), if may_measure => {
+                    self.has_measured = true;
+                    self.measure().await;
+                }
                 () = timer.until(due) => self.perform(action).await,
                 // A lost connection has already been reported for all devices, and the scheduler decides when to retry.
                 pushed = self.driver.next_pushed(), if awaits_pushes => drop(self.handle_pushed(pushed)),
@@ -152,6 +164,7 @@ impl<D: Driver> BusLoop<D> {
 
     async fn perform(&mut self, action: BusAction) {
         self.commands_in_a_row = 0;
+        self.has_measured = false;
         match action {
             BusAction::Wait { .. } => {}
             // A failure has already been reported for all devices, and the scheduler decides when to retry.

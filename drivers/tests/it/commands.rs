@@ -1,11 +1,11 @@
 //! Tests the order of commands and polls on a bus. The clock is paused, so the host's speed does not matter.
 
-use crate::scripted::Script;
+use crate::scripted::{Script, UnitBehavior};
 use crate::support::{Readings, device, name, tag};
 use labkeeper_drivers::bus::{QUEUE_LEN, WriteStatus};
 use labkeeper_drivers::{BusHandle, BusOptions, Clock, NotSentReason, WriteError, buses};
 use labkeeper_model::site::{TagSpec, ValueType};
-use labkeeper_model::{Timestamp, Value};
+use labkeeper_model::{BadReason, Quality, Timestamp, Value};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -61,6 +61,15 @@ impl Bus {
             let write = bus.write(&device, &tag, Value::U64(1), || Ok(()));
             // The timeout runs on the paused clock. A write that is never executed fails the test instead of polling forever.
             tokio::time::timeout(Duration::from_secs(60), write).await.expect("the write should be executed")
+        })
+    }
+
+    /// Measures tags, and returns their qualities.
+    fn measure(&self, tags: &'static [&'static str]) -> JoinHandle<Vec<Quality>> {
+        let bus = self.bus.clone();
+        tokio::spawn(async move {
+            let measured = bus.measure("d", tags).await.unwrap();
+            measured.into_iter().map(|measured| measured.sample.quality).collect()
         })
     }
 
@@ -198,4 +207,49 @@ async fn sample_times_increase_even_if_the_clock_is_frozen() {
         }
     }
     assert!(last > Some(Timestamp(1_000)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_measurements_share_a_later_read_and_alternate_with_polls() {
+    let bus = start_bus().await;
+    advance(40).await;
+    let first = bus.measure(&["t9"]);
+    advance(100).await;
+    // The first measurement's request is in flight. These two must not get its result.
+    let (second, third) = (bus.measure(&["t9"]), bus.measure(&["t9", "t8"]));
+    for measurement in [first, second, third] {
+        assert!(measurement.await.unwrap().iter().all(|quality| *quality == Quality::Good));
+    }
+    advance(250).await;
+    assert_eq!(bus.operations(8), [0, 18, 2, 16, 4, 18, 6, 8].map(|register| format!("read holding:{register} of 1")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_runs_before_the_rest_of_a_measurement() {
+    let bus = start_bus().await;
+    advance(40).await;
+    let measurement = bus.measure(&["t8", "t9"]);
+    advance(100).await;
+    bus.write("t7").await.unwrap().unwrap();
+    measurement.await.unwrap();
+    assert_eq!(bus.operations(3), ["read holding:0 of 1", "read holding:16 of 1", "write holding:14 of 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_measurement_has_a_bad_quality() {
+    let bus = start_bus().await;
+    bus.script.reject_tag(Some(8));
+    assert_eq!(bus.measure(&["t8", "t9"]).await.unwrap(), [Quality::Bad(BadReason::DeviceError), Quality::Good]);
+    bus.script.set(1, UnitBehavior::Dead);
+    assert_eq!(bus.measure(&["t9"]).await.unwrap(), [Quality::Bad(BadReason::Timeout)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn written_tag_is_outdated_until_it_is_read() {
+    let bus = start_bus().await;
+    let is_outdated = |tag: &str| bus.bus.last_reading("d", tag).unwrap().1;
+    bus.write("t9").await.unwrap().unwrap();
+    assert_eq!((is_outdated("t8"), is_outdated("t9")), (false, true));
+    bus.measure(&["t9"]).await.unwrap();
+    assert!(!is_outdated("t9"));
 }

@@ -26,6 +26,7 @@ pub mod history;
 pub mod http;
 pub mod interlocks;
 mod keys;
+mod measure;
 pub mod metrics;
 pub mod notifications;
 pub mod operate;

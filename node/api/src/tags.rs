@@ -3,6 +3,7 @@
 use crate::error::ApiError;
 use crate::watch::{WatchGroups, Watcher};
 use labkeeper_field::peers::Peers;
+use labkeeper_field::segment::bus_registry::BusRegistry;
 use labkeeper_field::telemetry::latest::LatestSamples;
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_host::clock;
@@ -33,6 +34,8 @@ pub struct Tags {
     pub latest: Arc<LatestSamples>,
     /// Tracks which other nodes are reachable.
     pub peers: Arc<Peers>,
+    /// This node's running buses.
+    pub buses: Arc<BusRegistry>,
     /// The active watch groups.
     pub watch_groups: Arc<WatchGroups>,
 }
@@ -49,6 +52,16 @@ pub fn selectors(texts: &[String]) -> Result<Vec<Selector>, ApiError> {
     texts.iter().map(parse).collect()
 }
 
+/// Checks that the first `count` globs without wildcards name tags among `tags`, which are sorted by name.
+pub(crate) fn check_named_tags_exist(texts: &[String], count: usize, tags: &[v1::TagReading]) -> Result<(), ApiError> {
+    for text in texts.iter().filter(|text| !text.contains(['*', '?']) && TagPath::parse(text).is_ok()).take(count) {
+        if tags.binary_search_by(|reading| reading.tag.cmp(text)).is_err() {
+            return Err(ApiError::new(ErrorCode::UnknownTag, format!("{text} is not a tag of this site")));
+        }
+    }
+    Ok(())
+}
+
 /// Converts a requested update rate to an interval. A rate of 0 selects the default.
 ///
 /// # Errors
@@ -62,7 +75,7 @@ pub fn rate_interval(rate_hz_max: u32) -> Result<Duration, ApiError> {
 }
 
 impl Tags {
-    /// Returns the latest values of the selected tags, sorted by name.
+    /// Returns the latest values of the selected tags, sorted by name. No good value is older than a verified setpoint; see `measure.rs`.
     ///
     /// # Errors
     /// Fails if a glob is malformed, a glob without wildcards names no tag, or a linearizable read finds no leader.
@@ -72,16 +85,10 @@ impl Tags {
             self.cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + BARRIER_TIMEOUT).await.map_err(wire::propose_error)?;
         }
         let tags = self.readings(&globs);
-        let literal = request.selectors.iter().find(|text| !text.contains(['*', '?']) && TagPath::parse(text).is_ok());
-        match literal {
-            Some(text) if !tags.iter().any(|reading| reading.tag == *text) => {
-                Err(ApiError::new(ErrorCode::UnknownTag, format!("{text} is not a tag of this site")))
-            }
-            _ => {
-                let (tags, next_page_token) = pagination::paginate(tags, |reading| &reading.tag, request.page_size, &request.page_token);
-                Ok(v1::GetTagsResponse { tags, next_page_token })
-            }
-        }
+        check_named_tags_exist(&request.selectors, 1, &tags)?;
+        let (mut tags, next_page_token) = pagination::paginate(tags, |reading| &reading.tag, request.page_size, &request.page_token);
+        self.refresh_from_owners(&mut tags).await;
+        Ok(v1::GetTagsResponse { tags, next_page_token })
     }
 
     /// Returns the selected tags with their samples and metadata, sorted by name.

@@ -8,6 +8,7 @@
 //!                                           └──────► control: takeover, one job per command, reachability
 //!  execute                                              └──► runners ──► reporter ──► log
 //!  telemetry   deadband, latest samples, alarm feed, relay
+//!  measure     reads devices for clients
 //!  peers       which other nodes respond
 //!  health      stalled nodes and uncontrolled segments, from all of these
 //! ```
@@ -19,6 +20,7 @@
 pub mod execute;
 pub mod health;
 pub mod lease;
+pub mod measure;
 pub mod peers;
 pub mod segment;
 pub mod telemetry;

@@ -19,9 +19,11 @@ pub(crate) enum Lane {
     Peer,
     /// Large commands that are forwarded to the leader.
     Bulk,
+    /// Reads that are forwarded to the owner of a segment.
+    Clients,
 }
 
-/// Maximum number of pooled connections. Seven nodes with five lanes need 35. Replaced nodes and changed addresses may add six times as
+/// Maximum number of pooled connections. Seven nodes with six lanes need 42. Replaced nodes and changed addresses may add five times as
 /// many. The pool is then cleared, and connections are reopened on demand.
 const CHANNELS_MAX: usize = 256;
 /// Timeout for opening a connection. It allows ten round trips across a continent. Between nearby nodes, connecting takes far less than an

@@ -423,6 +423,10 @@ impl PeerService for TestPeerService {
         Err(status(&ClusterError::Remote { code: ErrorCode::BadRequest, message: "no devices here".into() }))
     }
 
+    async fn read_owned(&self, _: Request<v1::ReadOwnedRequest>) -> Result<Response<v1::ReadOwnedResponse>, Status> {
+        Err(Status::unimplemented("no devices here"))
+    }
+
     async fn pull_history(&self, _: Request<v1::PullHistoryRequest>) -> Result<Response<v1::PullHistoryResponse>, Status> {
         Err(status(&ClusterError::Remote { code: ErrorCode::BadRequest, message: "no devices here".into() }))
     }

@@ -88,7 +88,8 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         InitClosed | JoinByCode => (AccessRequirement::Public, IfAuthOn),
         Logout | RenewSession | IssueTicket | SetPassword | ListTokens | CreateToken | RevokeToken => (AccessRequirement::Authenticated, Always),
 
-        GetTags | WatchTags | GetCommand | ListCommands | ListAlarms | WatchAlarms | ListAlarmJournal | ListAudit | GetClusterStatus
+        MeasureTags
+        | GetTags | WatchTags | GetCommand | ListCommands | ListAlarms | WatchAlarms | ListAlarmJournal | ListAudit | GetClusterStatus
         | ListControl | ListInterlocks | ExplainTag | ListNotices | GetSite | PlanSite | GetTree | WatchTree | GetTask | GetRun
         | GetMetrics | QueryHistory | FollowHistory | ExportHistory | CheckHistory | GetLogEnd => (AccessRequirement::Permission(Permission::View, Anywhere), IfAuthOn),
 
@@ -110,6 +111,7 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
 
         Append | Vote | PreVote | Transfer | InstallSnapshot | SendSnapshot
         | Propose | ReadIndex | Admit | Promote | Remove | TransferTo | PrepareLevel | RaiseLevelTo | Compare | GetNodeState
+        | ReadOwned
         | CompareSites | FetchKeys | WatchOwned | PullHistory | CompareHistory | PullHistoryFile => (AccessRequirement::Node, Always),
     }
 }

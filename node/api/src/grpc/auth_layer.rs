@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderValue, Request, Response};
 use futures::future::BoxFuture;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use labkeeper_keys::Transport;
+use labkeeper_keys::{ActiveRequest, Transport};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::Call;
 use std::sync::Arc;
@@ -60,6 +60,11 @@ where
             {
                 connection.disable_idle_timeout();
                 connection.arrival.exempt_from_limit();
+                if call == Some(Call::ReadOwned) {
+                    // A client chooses the size of this call, so it runs on the clients' threads.
+                    let response: Self::Future = Box::pin(self.services.call(request));
+                    return Box::pin(offload(self.clients.clone(), ActiveRequest::default(), false, response));
+                }
                 return Box::pin(self.services.call(request));
             }
             policy = CallPolicy { requirement: AccessRequirement::Public, is_always_enforced: false, ..policy };

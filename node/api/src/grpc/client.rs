@@ -30,6 +30,10 @@ impl TagService for Services {
         Ok(Response::new(self.tags.get(request.get_ref()).await?))
     }
 
+    async fn measure_tags(&self, request: Request<v1::MeasureTagsRequest>) -> Result<Response<v1::MeasureTagsResponse>, Status> {
+        Ok(Response::new(self.tags.measure(request.get_ref()).await?))
+    }
+
     async fn watch_tags(&self, request: Request<v1::WatchTagsRequest>) -> Result<Response<Self::WatchTagsStream>, Status> {
         let v1::WatchTagsRequest { selectors, rate_hz_max, page_size, columns } = request.into_inner();
         let watcher = self.tags.watch(selectors, rate_hz_max)?;

@@ -98,6 +98,10 @@ impl PeerService for Services {
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
+    async fn read_owned(&self, request: Request<v1::ReadOwnedRequest>) -> Result<Response<v1::ReadOwnedResponse>, Status> {
+        Ok(Response::new(self.tags.serve_read_owned(request.get_ref()).await?))
+    }
+
     async fn pull_history(&self, request: Request<v1::PullHistoryRequest>) -> Result<Response<v1::PullHistoryResponse>, Status> {
         let serving = history_sync::serve(self.history.recorder().clone(), request.into_inner());
         let stopped = || Status::unavailable("the node is shutting down");

@@ -123,6 +123,7 @@ fn router(state: HttpState, kind: HttpPortKind) -> Router {
 fn api_routes() -> Routes<HttpState> {
     Routes::new()
         .get("/tags", Call::GetTags, routes::tags)
+        .post("/tags/measure", Call::MeasureTags, routes::measure)
         .post("/commands", Call::SetSetpoint, routes::set)
         .get("/commands", Call::ListCommands, routes::commands)
         .get("/commands/{id}", Call::GetCommand, routes::command)

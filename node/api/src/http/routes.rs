@@ -82,6 +82,11 @@ pub(super) async fn tags(State(api): State<ReadOnlyApi>, query: Parameters<Vec<(
     Ok(Json(api.tags(&request).await?))
 }
 
+pub(super) async fn measure(State(state): State<HttpState>, body: Body) -> JsonResult<v1::MeasureTagsResponse> {
+    let request: v1::MeasureTagsRequest = parse(body)?;
+    Ok(Json(state.services.tags.measure(&request).await?))
+}
+
 pub(super) async fn set(State(state): State<HttpState>, body: Body) -> JsonResult<v1::SetSetpointResponse> {
     let command = state.services.commands.set(parse(body)?).await?;
     Ok(Json(v1::SetSetpointResponse { command: Some(command) }))

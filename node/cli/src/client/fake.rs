@@ -120,6 +120,10 @@ impl TagService for FakeNode {
         handler(request.into_inner()).map(Response::new)
     }
 
+    async fn measure_tags(&self, _: Request<v1::MeasureTagsRequest>) -> Result<Response<v1::MeasureTagsResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
+    }
+
     type WatchTagsStream = Pin<Box<dyn Stream<Item = Result<v1::WatchTagsResponse, Status>> + Send>>;
 
     async fn watch_tags(&self, _: Request<v1::WatchTagsRequest>) -> Result<Response<Self::WatchTagsStream>, Status> {

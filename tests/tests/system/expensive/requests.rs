@@ -104,6 +104,8 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
     let now = jiff::Timestamp::now().as_millisecond();
     Some(match call {
         GetTags => request!(GetTagsRequest { selectors: selectors() }).query(selected()).succeeds(),
+        MeasureTags => request!(MeasureTagsRequest { selectors: selectors() }),
+        ReadOwned => request!(ReadOwnedRequest { tags: selectors() }),
         WatchTags => request!(WatchTagsRequest { selectors: selectors(), rate_hz_max: 50 }).succeeds(),
         QueryHistory => {
             request!(QueryHistoryRequest { selectors: selectors(), from_unix_ms: now - 7_200_000 }).query(selected()).succeeds()

@@ -8,7 +8,14 @@ use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Selector, TagPath};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
+use std::time::Duration;
 use tonic::Response;
+
+/// How long to wait for a measurement before also requesting it from the next node. Each request may read the devices, and most respond
+/// within a second.
+const MEASURE_HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The longest wait that a node accepts.
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Show the latest values of tags
 ///
@@ -21,6 +28,9 @@ pub(crate) struct GetArgs {
     /// Confirm with the leader that the setpoints are current, instead of relying on the responding node's replica
     #[arg(long)]
     linearizable: bool,
+    /// Have the owners read the devices now, instead of showing the last poll. Waits through a takeover, up to --timeout
+    #[arg(long, conflicts_with = "linearizable")]
+    fresh: bool,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -31,8 +41,13 @@ pub(crate) struct GetArgs {
 /// Fails if a glob is invalid, a tag does not exist, or no node responds.
 pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
     check_selectors(&args.tags)?;
-    let client = Client::new(&args.client)?;
-    let readings = fetch(&client, &args.tags, args.linearizable).await?;
+    let mut client = Client::new(&args.client)?;
+    let readings = if args.fresh {
+        client.hedge_delay = MEASURE_HEDGE_DELAY;
+        measure(&client, &args.tags).await?
+    } else {
+        fetch(&client, &args.tags, args.linearizable).await?
+    };
     let output = Output { json: args.client.json };
     match (output.json, readings.as_slice()) {
         (true, [one]) if is_one_tag(&args.tags) => output.json(&one.json(), JsonLayout::Document),
@@ -56,6 +71,23 @@ pub(crate) fn check_selectors(texts: &[String]) -> Result<(), CliError> {
 
 fn is_one_tag(texts: &[String]) -> bool {
     matches!(texts, [one] if TagPath::parse(one).is_ok())
+}
+
+/// Has the owners read the tags that match the globs.
+async fn measure(client: &Client, tags: &[String]) -> Result<Vec<Reading>, CliError> {
+    let response = client
+        .call(Retry::Idempotent, async |channel, time_left: Duration| {
+            // The node gives up first, so that its error names the cause.
+            let wait = time_left.mul_f64(0.9).clamp(Duration::from_millis(1), WAIT_MAX);
+            let wait_ms_max = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+            let mut service = TagServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service.measure_tags(v1::MeasureTagsRequest { selectors: tags.to_vec(), wait_ms_max }).await.map(Response::into_inner)
+        })
+        .await?;
+    if response.tags.is_empty() {
+        return Err(CliError::failed(ErrorCode::UnknownTag, format!("no tag matches {}", tags.join(" "))));
+    }
+    response.tags.into_iter().map(Reading::try_from).collect()
 }
 
 /// Fetches all pages of the tags that match the globs.
@@ -92,7 +124,6 @@ mod tests {
     use crate::client::fake::FakeNode;
     use crate::output::reading::tests::full_reading;
     use labkeeper_api::error::ApiError;
-    use std::time::Duration;
 
     async fn fetch_setpoint_tag(fake: &FakeNode) -> Result<Vec<Reading>, CliError> {
         let client = Client::with_endpoints(vec![fake.endpoint()], Duration::from_secs(5)).expect("an endpoint");
