@@ -130,7 +130,7 @@ impl StatusSource {
                 removed,
                 leader: raft.leader.map(|id| machine.node_name(id)).unwrap_or_default(),
                 term: raft.term,
-                nodes: nodes::statuses(machine, &raft, &states, &self.peers),
+                nodes: nodes::statuses(machine, &raft, &states, &self.peers, why),
                 segments: segments::statuses(self, machine, &states, why),
                 takeovers: takeovers::latest(machine),
                 answered_by: self.me.name.to_string(),

@@ -9,15 +9,17 @@ use labkeeper_raft::{RaftStatus, Role};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Returns the status of every node, sorted by name. `states` has the reports of the nodes that respond.
+/// Returns the status of every node, sorted by name. `states` has the reports of the nodes that respond. With `why`, each
+/// status lists the node's installed drivers.
 pub(super) fn statuses(
     machine: &Machine,
     raft: &RaftStatus,
     states: &BTreeMap<NodeId, v1::GetNodeStateResponse>,
     peers: &Peers,
+    why: bool,
 ) -> Vec<v1::NodeStatus> {
     let mut nodes: Vec<v1::NodeStatus> =
-        machine.nodes().keys().filter_map(|id| status(machine, *id, raft, states.get(id), peers)).collect();
+        machine.nodes().keys().filter_map(|id| status(machine, *id, raft, states.get(id), peers, why)).collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     centre_clocks(&mut nodes);
     nodes
@@ -47,6 +49,7 @@ fn status(
     raft: &RaftStatus,
     state: Option<&v1::GetNodeStateResponse>,
     peers: &Peers,
+    why: bool,
 ) -> Option<v1::NodeStatus> {
     let node = machine.nodes().get(&id)?;
     let state_or_default = state.cloned().unwrap_or_default();
@@ -74,6 +77,7 @@ fn status(
         disk: state_or_default.disk,
         backup_unix_ms: state_or_default.backup_unix_ms,
         election: state_or_default.election,
+        drivers: why.then(|| v1::DriverDigests { digests: node.driver_digests.iter().cloned().collect() }),
     })
 }
 

@@ -81,6 +81,9 @@ pub(crate) struct ApplyArgs {
     /// Reason, for the audit log
     #[arg(long, default_value = "")]
     reason: String,
+    /// Apply only if the active configuration still has this version, which `site show` prints
+    #[arg(long, value_name = "VERSION")]
+    base_version: Option<u64>,
 }
 
 /// Runs the command.
@@ -144,6 +147,10 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
     let file = load(&args.file.file)?;
     let output = Output { json: args.file.client.json };
     let plan = fetch_plan(&args.file.client, &file.site).await?;
+    if let Some(expected) = args.base_version.filter(|expected| *expected != plan.base_version) {
+        let message = format!("the site configuration has version {}, not {expected}", plan.base_version);
+        return Err(CliError::failed_with(ErrorCode::SiteConflict, message, "repeat the change on the current configuration"));
+    }
     if !output.json {
         print_plan(output, &plan)?;
     }

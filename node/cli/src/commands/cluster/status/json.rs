@@ -51,6 +51,9 @@ struct NodeJson {
     level: Option<u32>,
     #[serde(skip_serializing_if = "String::is_empty")]
     stall: String,
+    /// The digests of the installed Python drivers. Present only with `--why`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drivers: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -207,6 +210,7 @@ impl From<v1::NodeStatus> for NodeJson {
             draining: node.draining,
             level: (node.level != 0).then_some(node.level),
             stall: node.stall,
+            drivers: node.drivers.map(|drivers| drivers.digests),
         }
     }
 }
