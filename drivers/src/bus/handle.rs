@@ -227,13 +227,18 @@ impl BusHandle {
         Some((last_values.measured(device, tag), last_values.is_outdated(device, tag)))
     }
 
-    /// Checks that the samples of this bus may be given to clients as current. The bus must hold its lease, or have been opened without a
-    /// session for read-only polling.
+    /// Returns whether the bus was opened without a lease session, which is the case for read-only polling.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.shared.options.session == SessionId(0)
+    }
+
+    /// Runs the lease check that also fences the bus's writes.
     ///
     /// # Errors
-    /// Returns the reason why the lease check failed.
-    pub fn check_may_answer(&self) -> Result<(), String> {
-        if self.shared.options.session == SessionId(0) { Ok(()) } else { (self.shared.options.lease_check)() }
+    /// Returns the reason why this node may not control the bus.
+    pub fn check_lease(&self) -> Result<(), String> {
+        (self.shared.options.lease_check)()
     }
 
     /// Returns the index of the device and of its readable tag.

@@ -29,9 +29,9 @@ const BATCH_TAGS_MAX: usize = 4_000;
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The part of a timeout that is reserved for the owner's response to arrive. It covers a round trip between continents.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(150);
-/// How long `GetTags` waits for owners. The CLI gives up on a node after 700 ms at the earliest, and the Python client after 1 s.
+/// How long `GetTags` waits for owners. With [`CATCH_UP_TIMEOUT`], it stays below the 1 s after which the Python client tries another node.
 const GET_TIMEOUT: Duration = Duration::from_millis(600);
-/// How long `GetTags` waits to learn the current owner from the leader. Without a quorum, a read can take this long.
+/// How long `GetTags` waits to catch up with the leader after a call to an owner has failed. It allows for one long round trip.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Readings of one segment, ordered by name.
@@ -110,10 +110,13 @@ impl Tags {
         if matches!(&outcome, Err(error) if error.code == ErrorCode::NodeTooOld) {
             return;
         }
-        // This node's replica may not know the current owner yet.
-        let catch_up_until = Instant::now() + CATCH_UP_TIMEOUT;
-        if outcome.is_err() && catch_up_until < until && self.cluster.read_barrier(ReadKind::ReadIndex, catch_up_until).await.is_ok() {
-            outcome = self.call_owner(names(&batch), false, until).await;
+        // This node's replica may not know the current owner or the last setpoint yet.
+        let mut may_lag = false;
+        if outcome.is_err() {
+            may_lag = self.cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + CATCH_UP_TIMEOUT).await.is_err();
+            if !may_lag && Instant::now() + CATCH_UP_TIMEOUT < until {
+                outcome = self.call_owner(names(&batch), false, until).await;
+            }
         }
         let (owner, samples) = outcome.unwrap_or_default();
         let mut samples = samples.into_iter();
@@ -124,7 +127,7 @@ impl Tags {
                 if clock::now().saturating_since(time(reading)) > stale_after(Duration::from_millis(reading.poll_ms)) {
                     mark_stale(reading, "");
                 }
-            } else if self.may_precede_setpoint(reading, readbacks) {
+            } else if may_lag || self.may_precede_setpoint(reading, readbacks) {
                 mark_stale(reading, "the sample may be older than the last setpoint, and the owner did not provide a newer one");
             }
         }

@@ -1,7 +1,7 @@
 //! The owner's side of a client's read. It measures tags, or returns latest samples that are not older than the last write to their tags.
 //!
 //! A node answers only while its lease is valid, so no other node can have written to the device. The exception is read-only polling,
-//! which keeps values visible on a site without a quorum.
+//! which keeps values visible without a quorum. Another node may then have written, so every requested tag is read again.
 
 use crate::segment::bus_registry::{BusKey, BusRegistry};
 use crate::telemetry::device_message;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 /// Reads tags through this node's buses, and returns one sample for each. The quality `not_yet_read` means that a retry may succeed.
 ///
 /// # Errors
-/// Returns the reason if this node does not control one of the devices.
+/// Returns the reason if this node controls none of the devices.
 pub async fn read_owned(site: &SiteSpec, buses: &BusRegistry, request: &v1::ReadOwnedRequest) -> Result<v1::ReadOwnedResponse, String> {
     let until = Instant::now() + Duration::from_millis(request.wait_ms_max.into());
     let mut paths = vec![];
@@ -25,8 +25,14 @@ pub async fn read_owned(site: &SiteSpec, buses: &BusRegistry, request: &v1::Read
         paths.push(TagPath::parse(tag).map_err(|error| format!("{tag:?}: {error}"))?);
     }
     let mut reads = vec![];
+    let mut refusals: Vec<String> = vec![];
     for tags in paths.chunk_by(|a, b| a.device() == b.device()) {
-        reads.push(read_device(find_bus(site, buses, &tags[0])?, tags, request.fresh, until));
+        let bus = find_bus(site, buses, &tags[0]);
+        refusals.extend(bus.as_ref().err().cloned());
+        reads.push(read_device(bus, tags, request.fresh, until));
+    }
+    if refusals.len() == reads.len() {
+        return Err(refusals.pop().unwrap_or_default());
     }
     let by_device = join_all(reads).await;
     let samples = (0u32..).zip(by_device.into_iter().flatten()).map(|(id, measured)| {
@@ -38,12 +44,20 @@ pub async fn read_owned(site: &SiteSpec, buses: &BusRegistry, request: &v1::Read
 
 fn find_bus(site: &SiteSpec, buses: &BusRegistry, path: &TagPath) -> Result<BusHandle, String> {
     let key = site.tag(path).map(|(device, _)| BusKey { segment: path.segment().to_owned(), address: device.address.clone() });
-    let bus = key.and_then(|key| buses.lock().get(&key).cloned()).ok_or_else(|| format!("it is not connected to {}", path.device()))?;
-    bus.check_may_answer()?;
+    let bus = key.and_then(|key| buses.lock().get(&key).cloned()).ok_or_else(|| format!("there is no connection to {}", path.device()))?;
+    check_lease(&bus)?;
     Ok(bus)
 }
 
-async fn read_device(bus: BusHandle, paths: &[TagPath], is_fresh: bool, until: Instant) -> Vec<Measured> {
+fn check_lease(bus: &BusHandle) -> Result<(), String> {
+    if bus.is_read_only() { Ok(()) } else { bus.check_lease() }
+}
+
+async fn read_device(bus: Result<BusHandle, String>, paths: &[TagPath], is_fresh: bool, until: Instant) -> Vec<Measured> {
+    let bus = match bus {
+        Ok(bus) => bus,
+        Err(reason) => return vec![bad(BadReason::NotYetRead, reason); paths.len()],
+    };
     let device = paths[0].device();
     let tags: Vec<&str> = paths.iter().map(TagPath::tag).collect();
     if !is_fresh {
@@ -51,7 +65,7 @@ async fn read_device(bus: BusHandle, paths: &[TagPath], is_fresh: bool, until: I
     }
     let outcome = timeout_at(until, bus.measure(device, &tags)).await;
     // A read that overlapped the end of the lease may have failed for that reason alone.
-    let failure = match (bus.check_may_answer(), outcome) {
+    let failure = match (check_lease(&bus), outcome) {
         (Ok(()), Ok(Ok(measured))) => return measured,
         (Ok(()), Ok(Err(error))) => bad(BadReason::NotYetRead, error.to_string()),
         (Ok(()), Err(_)) => bad(BadReason::Timeout, format!("{device} was not read before the request's timeout")),
@@ -68,10 +82,10 @@ async fn read_after_writes(bus: &BusHandle, device: &str, tags: &[&str], until: 
     for (place, tag) in tags.iter().enumerate() {
         let (mut measured, is_outdated) =
             bus.last_reading(device, tag).unwrap_or_else(|| (bad(BadReason::NotYetRead, String::new()), false));
-        if is_outdated {
+        if is_outdated || bus.is_read_only() {
             if measured.sample.quality == Quality::Good {
                 measured.sample.quality = Quality::Uncertain(UncertainReason::Stale);
-                measured.quality_message = Some("the tag has not been read since the last write".into());
+                measured.quality_message = Some("the tag may have been written since this reading".into());
             }
             outdated_places.push(place);
             outdated_tags.push(*tag);
