@@ -204,6 +204,11 @@ class Nodes:
         self._next_quorum_check[endpoint] += QUORUM_CHECK_BACKOFF * (self.clock.monotonic() - began)
         return False
 
+    def check_node(self, endpoint: str, timeout: float) -> Plan[None]:
+        """Raises `TransportError` if the node does not respond, or if it has no leader while another node has one."""
+        if not (yield from self._fetch_status(endpoint, timeout)) and (yield from self.switch_if_partitioned(endpoint)):
+            raise TransportError("it has no quorum")
+
     def _fetch_status(self, endpoint: str, timeout: float) -> Plan[bool]:
         """Updates the site time and the list of nodes, and returns whether there is a leader.
 

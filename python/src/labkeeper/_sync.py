@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _commands, _control, _history, _tags
+from . import _alarms, _commands, _control, _history, _measure, _tags
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._session import Session
 from ._settings import BACKLOG_BYTES_MAX, NODE_NAME, Endpoints, File, Settings, address
@@ -97,6 +97,7 @@ class Lab(Shell[_Connection]):
     """A client for a site. It is thread-safe. `Lab(...)` is like `connect(...)`, but does not contact a node until the first call."""
 
     get = cast("_typing.Get", _call(_tags.get))
+    measure = cast("_typing.Measure", _call(_measure.measure))
     read = _call(_tags.read)
     read_all = _call(_tags.read_all)
     watch = _loop(_tags.watch)

@@ -49,6 +49,11 @@ def read_all(session: Session, tags: Tags) -> Plan[Readings]:
     for first in range(0, len(globs), SELECTORS_MAX):
         response = yield from session.read_local("TagService/GetTags", selectors=globs[first : first + SELECTORS_MAX])
         found.update((reading.tag, reading) for reading in response.tags)
+    return to_readings(globs, found)
+
+
+def to_readings(globs: list[str], found: dict[str, Message]) -> Readings:
+    """Converts the `TagReading` messages that were returned for `globs`, and checks that every named tag is among them."""
     readings = Readings(
         {tag: _raw_sample(found[tag]) for tag in sorted(found)}, {tag: _metadata(reading) for tag, reading in found.items()}
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Coroutine, Iterable
 from typing import Any, Protocol, overload
 
+from ._time import Duration
 from .tables import Readings
 from .types import Reading
 
@@ -29,3 +30,17 @@ class AsyncGet(Protocol):
     def __call__(self, tags: str) -> Coroutine[Any, Any, ReadingOrReadings]: ...
     @overload
     def __call__(self, tags: Iterable[str]) -> Coroutine[Any, Any, Readings]: ...
+
+
+class Measure(Protocol):
+    @overload
+    def __call__(self, tags: str, *, timeout: Duration | None = None) -> ReadingOrReadings: ...
+    @overload
+    def __call__(self, tags: Iterable[str], *, timeout: Duration | None = None) -> Readings: ...
+
+
+class AsyncMeasure(Protocol):
+    @overload
+    def __call__(self, tags: str, *, timeout: Duration | None = None) -> Coroutine[Any, Any, ReadingOrReadings]: ...
+    @overload
+    def __call__(self, tags: Iterable[str], *, timeout: Duration | None = None) -> Coroutine[Any, Any, Readings]: ...

@@ -26,7 +26,7 @@ class TransportError(Exception):
 
     def __init__(self, cause: object, *, sent: bool = True) -> None:
         super().__init__("timed out" if isinstance(cause, TimeoutError) else str(cause))
-        self.sent = sent
+        self.sent, self.timed_out = sent, isinstance(cause, TimeoutError)
 
 
 class Refusal(Exception):

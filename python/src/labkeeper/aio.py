@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _commands, _control, _history, _tags
+from . import _alarms, _commands, _control, _history, _measure, _tags
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._session import Session
 from ._settings import BACKLOG_BYTES_MAX, NODE_NAME, address
@@ -111,6 +111,7 @@ class Lab(Shell[_Connection]):
     """An asyncio client with the arguments of `labkeeper.connect`. It contacts a node at `async with`, `await` or the first call."""
 
     get = cast("_typing.AsyncGet", _call(_tags.get))
+    measure = cast("_typing.AsyncMeasure", _call(_measure.measure))
     read = _call(_tags.read)
     read_all = _call(_tags.read_all)
     watch = _loop(_tags.watch)
