@@ -11,6 +11,7 @@ const FILES: &[&str] = &[
     "driver",
     "site",
     "tag",
+    "array",
     "command",
     "cluster",
     "control",

@@ -11,6 +11,7 @@
 //! | refused | the device works and rejected the request; check the request |
 //! | fenced | release the device; an owner with a newer epoch has claimed it |
 
+use crate::array::Array;
 use crate::send_permit::SendPermit;
 use labkeeper_model::{BadReason, Epoch, ErrorCode, Timestamp, Value};
 use std::future::{Future, pending};
@@ -143,6 +144,8 @@ pub enum Reading {
     Timestamped(Value, Timestamp),
     /// A value of unknown age. It is always stale.
     UnknownAge(Value),
+    /// The current array of an array tag.
+    Array(Arc<Array>),
     /// No value. Holds the reason for the bad quality and a message for users.
     Bad(BadReason, String),
 }

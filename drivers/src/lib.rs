@@ -18,6 +18,7 @@
 //! This crate does not depend on clusters, leases, setpoints or history. The lease check of the bus and the guard of each write decide
 //! whether a write may be sent. Samples are passed to the caller's sink.
 
+pub mod array;
 pub mod bus;
 pub mod clock;
 pub mod driver;

@@ -124,6 +124,7 @@ impl NodeContext {
             peers: peers.clone(),
             buses: status.buses.clone(),
             watch_groups: Arc::default(),
+            array_transfers: Arc::default(),
         };
         Ok(Self {
             proposals: Proposals::new(Authenticator::new(cluster.clone(), (&config).into())),

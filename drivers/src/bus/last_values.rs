@@ -40,6 +40,8 @@ struct DeviceValues {
 struct TagState {
     name: Name,
     is_readable: bool,
+    /// Whether the tag is read only on request. Its samples then do not show whether the device currently delivers values.
+    is_on_request: bool,
     valid: Option<Limits>,
     last: Sample,
     /// The message that explains why the last sample is not good.
@@ -74,6 +76,7 @@ impl LastValues {
             TagState {
                 name: name.clone(),
                 is_readable: tag.access.is_readable(),
+                is_on_request: tag.on_request,
                 valid: tag.valid,
                 last,
                 quality_message: None,
@@ -197,6 +200,11 @@ impl LastValues {
 }
 
 impl TagState {
+    /// Returns the timestamp of a sample that is reported at `now`.
+    fn next_time(&self, now: Timestamp) -> Timestamp {
+        now.max(Timestamp(self.last.time.0.saturating_add(1)))
+    }
+
     const fn count_fault(&mut self, is_fault: bool) {
         self.faults = if is_fault { self.faults.saturating_add(1) } else { 0 };
     }
@@ -204,7 +212,7 @@ impl TagState {
 
 impl DeviceValues {
     fn status(&self) -> ValueStatus {
-        let readable = || self.tags.iter().filter(|tag| tag.is_readable);
+        let readable = || self.tags.iter().filter(|tag| tag.is_readable && !tag.is_on_request);
         let Some(first) = readable().next() else { return ValueStatus::Usable };
         // With `max_age`, a new owner cannot judge a silent device until a value has arrived or `max_age` has passed.
         if readable().any(|tag| tag.faults == 0 && (tag.has_been_usable || self.max_age == Duration::MAX)) {
@@ -227,6 +235,11 @@ impl DeviceValues {
             Reading::Value(value) => self.store_value(tag, value, Some(age)),
             Reading::Timestamped(value, time) => self.store_value(tag, value, Some(age.max(now.saturating_since(time)))),
             Reading::UnknownAge(value) => self.store_value(tag, value, None),
+            Reading::Array(array) => {
+                let summary = Value::Text(array.summary());
+                sink.array(&self.name, &self.tags[tag].name, array, self.tags[tag].next_time(now));
+                self.store_value(tag, summary, Some(age))
+            }
             Reading::Bad(reason, message) => Some((Quality::Bad(reason), message)),
         };
         let is_fault = match &problem {
@@ -268,7 +281,7 @@ impl DeviceValues {
             tag.quality_message = message.map(str::to_owned);
             sink.set_quality_message(&self.name, &tag.name, message);
         }
-        tag.last.time = now.max(Timestamp(tag.last.time.0.saturating_add(1)));
+        tag.last.time = tag.next_time(now);
         tag.last.quality = quality;
         sink.sample(&self.name, &tag.name, index, tag.last.clone());
     }

@@ -47,9 +47,11 @@ pub use queues::{QUEUE_LEN, WriteReceipt};
 pub use stats::{BusStats, DeviceStats, ErrorCounts, QueueStats};
 pub use write_trace::{ENTRIES_MAX, WriteEntry, WriteStatus};
 
+use crate::array::Array;
 use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing};
-use labkeeper_model::{Name, Sample};
+use labkeeper_model::{Name, Sample, Timestamp};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Receives the samples that a bus reads.
 pub trait SampleSink: Send + Sync {
@@ -60,6 +62,9 @@ pub trait SampleSink: Send + Sync {
     ///
     /// `index` is the tag's position among the tags of its device, sorted by name. A lookup by name would cost more than reading the tag.
     fn sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample);
+
+    /// Receives the array of an array tag, just before the sample with the same time that summarizes it.
+    fn array(&self, _device: &Name, _tag: &Name, _array: Arc<Array>, _time: Timestamp) {}
 
     /// Called after a sample if the device responded with an unreliable value, as for a broken sensor. The last good value must then be
     /// treated as invalid. This differs from a missing response, after which the last good value may still be correct.

@@ -51,11 +51,11 @@ pub(super) struct PollGroup<Q> {
 }
 
 impl<Q> PollGroup<Q> {
-    /// Returns the poll groups of a device, fastest first. A device without readable tags gets one empty group, so that it is connected and
+    /// Returns the poll groups of a device, fastest first. A device without polled tags gets one empty group, so that it is connected and
     /// claimed before the first write.
     pub(super) fn for_device(driver: &impl Driver<Query = Q>, device: usize, spec: &DeviceSpec) -> Vec<Self> {
         let mut by_interval: BTreeMap<Duration, Vec<usize>> = BTreeMap::new();
-        for (index, tag) in spec.tags.values().enumerate().filter(|(_, tag)| tag.access.is_readable()) {
+        for (index, tag) in spec.tags.values().enumerate().filter(|(_, tag)| tag.access.is_readable() && !tag.on_request) {
             by_interval.entry(spec.poll_interval(tag)).or_default().push(index);
         }
         if by_interval.is_empty() {

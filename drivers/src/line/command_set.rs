@@ -1,5 +1,6 @@
 //! Compiles the patterns and templates in a device's configuration, and reports errors in them. Does no I/O.
 
+use super::array::parse_list;
 use super::checksum::Checksum;
 use super::framing::{ACK, LineFraming};
 use super::response::{self, StatusField};
@@ -156,7 +157,12 @@ impl Compiler {
             self.report(format!("{key}.parse"), r"the pattern has no capture group; put the value in parentheses, as in 'A=(\S+)'");
         }
         let example = query.example.filter(|_| self.problems.len() == problems_before);
-        if let Some(Reading::Bad(BadReason::Protocol, reason)) = example.map(|line| lines.decode(line.trim())) {
+        if let Some(array) = &tag.array {
+            // The example of a binary block is a list too.
+            if let Some(Err(reason)) = array.element.zip(example).map(|(element, list)| parse_list(element, list.as_bytes())) {
+                self.report(format!("{key}.example"), reason);
+            }
+        } else if let Some(Reading::Bad(BadReason::Protocol, reason)) = example.map(|line| lines.decode(line.trim())) {
             self.report(format!("{key}.example"), reason);
         }
         lines

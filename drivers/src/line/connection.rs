@@ -2,9 +2,11 @@
 //!
 //! This module does not interpret the lines.
 
+use super::array::block_range;
 use super::framing::{ACK, ENQ, LineFraming, NAK};
 use super::quoted;
 use super::session::refusal;
+use crate::array::{ARRAY_BYTES_MAX, too_large};
 use crate::driver::{DriverError, WriteError};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
@@ -17,6 +19,10 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 /// The maximum response length. It fits a scan of 4,000 channels at 16 characters each.
 const LINE_BYTES_MAX: usize = 64 << 10;
+/// A response is not a binary block if the block's length is not within this many bytes. It is more than the longest header and length.
+const BLOCK_START_BYTES_MAX: usize = 128;
+/// The minimum free space for one read from the socket. A whole Ethernet frame fits into it.
+const RECEIVE_BYTES_MIN: usize = 2 << 10;
 /// The number of timeouts after which the instrument must be silent: one for a late response to start, and one for it to end.
 const SILENT_AFTER_TIMEOUTS: u32 = 2;
 
@@ -67,6 +73,59 @@ impl LineConnection {
         }
         let remedy = "turn off the echo of the instrument or of its RS-485 adapter";
         Err(DriverError::protocol(format!("{} echoes {} instead of responding to it; {remedy}", self.peer, quoted(query))))
+    }
+
+    /// Sends the query of an array tag, and returns the bytes of its response. The data of a binary block may contain the terminator, so
+    /// the block's own length determines where it ends.
+    pub(super) async fn query_array(&mut self, framing: &LineFraming, query: &str) -> Result<Vec<u8>, DriverError> {
+        self.await_gap(framing).await;
+        self.check_no_pending_input()?;
+        let deadline = self.send_query(framing, query).await?;
+        let end = framing.receive_end.as_bytes();
+        while block_range(&self.received, end).is_none() {
+            // Without a terminator, the response is a list if it pauses before a block's length has arrived.
+            let until = framing.silence.filter(|_| !self.received.is_empty()).map_or(deadline, |silence| self.active_at + silence);
+            let has_ended = !end.is_empty() && self.received.windows(end.len()).any(|window| window == end);
+            if !has_ended
+                && self.received.len() < BLOCK_START_BYTES_MAX
+                && let Ok(result) = timeout_at(until, self.receive()).await
+            {
+                result?;
+                continue;
+            }
+            return match framing.silence {
+                Some(silence) => self.read_until_silence(framing, query, deadline, silence, ARRAY_BYTES_MAX).await,
+                None => self.read_until_terminator(framing, query, deadline, ARRAY_BYTES_MAX).await,
+            };
+        }
+        self.read_block(framing, query, deadline).await
+    }
+
+    /// Reads a block whose length has arrived, and the terminator after it.
+    async fn read_block(&mut self, framing: &LineFraming, query: &str, deadline: Instant) -> Result<Vec<u8>, DriverError> {
+        let range = block_range(&self.received, b"").unwrap_or_default();
+        let block = format!("the block of {} bytes that {} sent for {}", range.len(), self.peer, quoted(query));
+        if range.len() > ARRAY_BYTES_MAX {
+            return Err(DriverError::protocol(format!("{block} cannot be read: {}", too_large())));
+        }
+        while self.received.len() < range.end {
+            let late = || DriverError::protocol(format!("{block} did not arrive within {:?}; increase `timeout`", framing.timeout));
+            timeout_at(deadline, self.receive()).await.map_err(|_| late())??;
+        }
+        let response = self.take_received(range.end);
+        if framing.silence.is_none() {
+            let rest = self.read_until_terminator(framing, query, deadline, LINE_BYTES_MAX).await;
+            if !rest.is_ok_and(|rest| rest.trim_ascii().is_empty()) {
+                return Err(DriverError::protocol(format!("{block} is not followed by {:?}; check `ends`", framing.receive_end)));
+            }
+        }
+        Ok(response)
+    }
+
+    /// Removes the first `count` received bytes. They are not copied, and the connection does not keep the memory of a large response.
+    fn take_received(&mut self, count: usize) -> Vec<u8> {
+        let rest = self.received.split_off(count);
+        std::mem::replace(&mut self.received, rest)
     }
 
     /// Sends a query, and returns the deadline of its response. For a two-step query, waits for the ACK and sends ENQ.
@@ -129,8 +188,8 @@ impl LineConnection {
     /// Reads the next line, which is the response to `request`. Verifies and removes its checksum.
     pub(super) async fn read_line(&mut self, framing: &LineFraming, request: &str, deadline: Instant) -> Result<String, DriverError> {
         let line = match framing.silence {
-            Some(silence) => self.read_until_silence(framing, request, deadline, silence).await?,
-            None => self.read_until_terminator(framing, request, deadline).await?,
+            Some(silence) => self.read_until_silence(framing, request, deadline, silence, LINE_BYTES_MAX).await?,
+            None => self.read_until_terminator(framing, request, deadline, LINE_BYTES_MAX).await?,
         };
         let Some(data) = framing.strip_checksum(&line) else {
             let problem = format!("{} responded to {} with {}", self.peer, quoted(request), quoted(&decode_text(&line)));
@@ -139,17 +198,23 @@ impl LineConnection {
         Ok(decode_text(data).trim().to_owned())
     }
 
-    async fn read_until_terminator(&mut self, framing: &LineFraming, request: &str, deadline: Instant) -> Result<Vec<u8>, DriverError> {
+    async fn read_until_terminator(
+        &mut self,
+        framing: &LineFraming,
+        request: &str,
+        deadline: Instant,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, DriverError> {
         let end = framing.receive_end.as_bytes();
         let mut searched = 0;
         loop {
             if let Some(at) = (searched..self.received.len()).find(|at| self.received[*at..].starts_with(end)) {
-                let line = self.received[..at].to_vec();
-                self.received.drain(..at + end.len());
+                let mut line = self.take_received(at + end.len());
+                line.truncate(at);
                 return Ok(line);
             }
             searched = self.received.len().saturating_sub(end.len());
-            if self.received.len() > LINE_BYTES_MAX {
+            if self.received.len() > bytes_max {
                 return Err(self.unterminated_error(framing, request));
             }
             match timeout_at(deadline, self.receive()).await {
@@ -166,13 +231,15 @@ impl LineConnection {
         request: &str,
         deadline: Instant,
         silence: Duration,
+        bytes_max: usize,
     ) -> Result<Vec<u8>, DriverError> {
-        let Ok(first) = timeout_at(deadline, self.receive()).await else { return Err(self.no_response_error(framing, request)) };
-        first?;
+        if self.received.is_empty() {
+            timeout_at(deadline, self.receive()).await.map_err(|_| self.no_response_error(framing, request))??;
+        }
         loop {
             let Ok(result) = timeout(silence, self.receive()).await else { return Ok(std::mem::take(&mut self.received)) };
             result?;
-            if self.received.len() > LINE_BYTES_MAX || Instant::now() > deadline {
+            if self.received.len() > bytes_max || Instant::now() > deadline {
                 let problem = format!("the response of {} to {} did not end within {:?}", self.peer, quoted(request), framing.timeout);
                 return Err(DriverError::protocol(format!("{problem}; check `silence`, and turn off the instrument's automatic reports")));
             }
@@ -199,6 +266,7 @@ impl LineConnection {
     }
 
     async fn receive(&mut self) -> Result<(), DriverError> {
+        self.received.reserve(RECEIVE_BYTES_MIN);
         let read = self.stream.read_buf(&mut self.received).await;
         self.active_at = Instant::now();
         if let Ok(1..) = read { Ok(()) } else { Err(self.closed_error()) }

@@ -3,12 +3,12 @@
 //! A SCPI instrument does not respond to a query that it does not know or cannot execute, and adds an error to its error queue instead.
 //! After a timeout, the driver therefore checks whether the instrument still responds. If it does, only the tags of that query become bad.
 
-use super::command_set::CommandSet;
+use super::command_set::{CommandSet, TagLines};
 use super::connection::LineConnection;
 use super::failed_queries::{FailedQueries, QueryFailure, cause};
 use super::query::{clears_on_read, is_read_only};
-use super::quoted;
 use super::session::{ERRORS_MAX, LineSession, refusal};
+use super::{array, quoted};
 use crate::bus::BusSpec;
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
@@ -59,6 +59,14 @@ fn failed_read(failure: &QueryFailure, tag_count: usize) -> Result<Vec<Reading>,
         BadReason::DeviceError => Err(refusal(failure.message.clone())),
         reason => Ok(vec![Reading::Bad(reason, failure.message.clone()); tag_count]),
     }
+}
+
+/// Decodes the reading of a tag. An array is decoded on a blocking thread, so that it delays no other bus and no lease renewal.
+async fn decode(tag: &TagLines, query: &str, response: &Arc<Vec<u8>>) -> Reading {
+    let Some(spec) = tag.spec.array.clone() else { return tag.decode(String::from_utf8_lossy(response).trim()) };
+    let (query, response) = (query.to_owned(), Arc::clone(response));
+    let decoded = tokio::task::spawn_blocking(move || array::decode(&spec, &query, &response)).await;
+    decoded.unwrap_or_else(|error| Reading::Bad(BadReason::Protocol, error.to_string()))
 }
 
 impl LineDriver {
@@ -140,7 +148,12 @@ impl LineDriver {
             return failed_read(failure, tags.len());
         }
         session.select_and_sync(command_set).await?;
-        let line = match session.query_selected(command_set, query).await {
+        let response = if tags.iter().any(|tag| command_set.tags[*tag].spec.array.is_some()) {
+            session.query_array(command_set, query).await
+        } else {
+            session.query_selected(command_set, query).await.map(String::into_bytes)
+        };
+        let response = match response {
             Err(timeout) if timeout.reason() == BadReason::Timeout => {
                 let Some(errors) = session.errors_after_timeout(command_set, query).await else {
                     state.unanswered = Some(query.clone());
@@ -159,7 +172,11 @@ impl LineDriver {
             response => response?,
         };
         state.failed.record_response(query);
-        let readings: Vec<Reading> = tags.iter().map(|tag| command_set.tags[*tag].decode(&line)).collect();
+        let response = Arc::new(response);
+        let mut readings = Vec::with_capacity(tags.len());
+        for tag in tags {
+            readings.push(decode(&command_set.tags[*tag], query, &response).await);
+        }
         for (tag, reading) in tags.iter().zip(&readings) {
             if !matches!(reading, Reading::Bad(BadReason::Protocol, _)) {
                 state.undecodable.remove(tag);

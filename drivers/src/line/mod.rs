@@ -4,13 +4,14 @@
 //!   driver.rs ── interface to the bus ──► session.rs: handshake, lock, writes and errors ──► connection.rs: lines on a socket
 //!       │
 //!   command_set.rs: compiled configuration ──► response.rs: line -> value    template.rs: value -> line     query.rs     (pure)
-//!                                              framing.rs, checksum.rs       failed_queries.rs
+//!                                              framing.rs, checksum.rs       failed_queries.rs             array.rs
 //! ```
 //!
 //! A response does not identify its query. After one extra line, every tag would get the value of another tag, with good quality. Whenever
 //! the order is in doubt, the session therefore resynchronizes before it accepts another response. A shift can also go unnoticed, so
 //! the readings of a poll count only after `identify` has got its own response.
 
+pub(crate) mod array;
 mod checksum;
 pub(crate) mod command_set;
 mod connection;

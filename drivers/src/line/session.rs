@@ -218,6 +218,13 @@ impl LineSession {
         if self.confirm_response(device).await? { Ok(response) } else { Err(ambiguous_response_error(query)) }
     }
 
+    /// Like [`Self::query_selected`], for the query of an array tag.
+    pub(super) async fn query_array(&mut self, device: &CommandSet, query: &str) -> Result<Vec<u8>, DriverError> {
+        let response = self.connection.query_array(&device.framing, query).await?;
+        self.may_respond_late |= self.identity.take().is_some_and(|identity| identity.as_bytes() == response.trim_ascii());
+        if !self.may_respond_late || self.confirm_response(device).await? { Ok(response) } else { Err(ambiguous_response_error(query)) }
+    }
+
     /// Resynchronizes after `query` has timed out, and returns the instrument's error queue. Returns `None` if the instrument does not
     /// respond, or if the configuration has no query to find that out.
     pub(super) async fn errors_after_timeout(&mut self, device: &CommandSet, query: &str) -> Option<Vec<String>> {

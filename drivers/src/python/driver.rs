@@ -11,7 +11,7 @@
 use super::call::{GRACE, PendingCall};
 use super::port::{Port, PortLost};
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
-use super::{ProgramCredentials, run_driver_process};
+use super::{ProgramCredentials, array, run_driver_process};
 use crate::bus::{BusOptions, BusSpec};
 use crate::clock::{Clock as _, SystemClock};
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
@@ -269,7 +269,11 @@ impl Driver for PythonDriver {
             return Ok(vec![Reading::Bad(BadReason::Configuration, reason)]);
         }
         let response = self.request(name.as_str(), ToDriverKind::Read(name.to_string()), self.device.timeout).await;
-        match self.finish_call(response) {
+        let received = self.port.as_mut().and_then(|port| port.array.take());
+        let result = self.finish_call(response);
+        let spec = self.tags[request.query].1.array.as_ref();
+        match result {
+            Ok(value) if received.is_some() || (spec.is_some() && value.kind.is_some()) => Ok(vec![array::reading(spec, received).await]),
             Ok(value) => Ok(vec![wire::reading(value, value_type)]),
             // Report it as unreachable, because the bus backs off only if the device did not respond.
             Err(error) if error.device_responded() && !self.is_open => Err(DriverError::unreachable(error.to_string())),

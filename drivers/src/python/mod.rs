@@ -8,6 +8,7 @@
 //!
 //! The node identifies driver code only by its digest, and starts only code that is installed on this host.
 
+mod array;
 mod call;
 mod driver;
 mod port;

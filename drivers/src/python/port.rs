@@ -4,6 +4,7 @@
 //! Each frame is passed to the socket whole and without blocking. Lease messages and requests therefore cannot interleave, and there is no
 //! await between a write's guard and its frame. A process that lets the socket fill up is treated as dead.
 
+use super::array;
 use super::wire::{self, FromDriverKind, ToDriverKind, pb};
 use bytes::BytesMut;
 use rustix::net::{RecvFlags, SendFlags};
@@ -66,6 +67,8 @@ pub(super) struct Port {
     shared: Arc<PortShared>,
     incoming: BytesMut,
     pushed: Vec<pb::to_driver::Write>,
+    /// The parts of an array that the current request has returned so far, joined into one.
+    pub(super) array: Option<pb::from_driver::ArrayPart>,
     /// The number of pushed samples that were replaced by newer ones.
     pub(super) dropped: u64,
     /// When the last frame arrived.
@@ -86,7 +89,7 @@ impl Port {
                 shared.send_lease();
             }
         });
-        Ok(Self { shared, incoming: BytesMut::new(), pushed: vec![], dropped: 0, last_received_at: Instant::now() })
+        Ok(Self { shared, incoming: BytesMut::new(), pushed: vec![], array: None, dropped: 0, last_received_at: Instant::now() })
     }
 
     /// Sends a frame. A failure is reported by [`Self::next`].
@@ -94,7 +97,7 @@ impl Port {
         self.shared.send(kind, begin_by);
     }
 
-    /// Returns the next message, or `None` after a push, which is buffered. Cancel safe.
+    /// Returns the next message, or `None` after a push or a part of an array, which are buffered. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<FromDriverKind>, PortLost> {
         let message = loop {
             if let Some(message) = wire::take(&mut self.incoming).map_err(PortLost::Ended)? {
@@ -119,6 +122,7 @@ impl Port {
                 self.dropped = self.dropped.saturating_add(push.dropped);
                 Ok(None)
             }
+            FromDriverKind::ArrayPart(part) => array::append(&mut self.array, part).map(|()| None).map_err(PortLost::Ended),
             message => Ok(Some(message)),
         }
     }

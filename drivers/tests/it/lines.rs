@@ -7,8 +7,8 @@ use labkeeper_drivers::link::Link;
 use labkeeper_drivers::sim::{Fault, Plant, WriteOutcome};
 use labkeeper_drivers::{BusOptions, BusSpec, Driver as _, DriverError, NotSentReason, SendPermit, SystemClock, WriteError, buses};
 use labkeeper_model::site::{
-    Access, DeviceSpec, DriverKind, Fencing, Labels, LineChecksum, LineExchange, LineOptions, LineSource, LineStatus, SiteSpec, TagSpec,
-    ValueType,
+    Access, ArraySpec, DeviceSpec, DriverKind, Fencing, Labels, LineChecksum, LineExchange, LineOptions, LineSource, LineStatus, SiteSpec,
+    TagSpec, ValueType, WordOrder,
 };
 use labkeeper_model::{BadReason, Epoch, Quality, Value};
 use std::sync::Arc;
@@ -607,4 +607,46 @@ async fn identity_of_several_lines_confirms_a_poll_but_a_surplus_reading_does_no
     driver.0.confirm_reads(0).await.unwrap();
     assert_eq!(driver.0.confirm_reads(0).await.unwrap_err().reason(), BadReason::Protocol);
     driver.finish(script).await;
+}
+
+fn array_tag(ask: &str, block: Option<WordOrder>) -> TagSpec {
+    let array = ArraySpec { block, ..ArraySpec::parse_type("array(u16)").unwrap() };
+    let source = LineSource { example: some("10,2570,35"), ..query(ask) };
+    TagSpec { value_type: ArraySpec::SUMMARY_TYPE, array: Some(array), ..float_tag(source) }
+}
+
+#[tokio::test]
+async fn block_may_contain_the_terminator_and_a_wrong_format_affects_only_its_tag() {
+    let device = supply(scpi(), &[("curve", array_tag("CURV?", Some(WordOrder::Big)))]);
+    let steps = [IDENTIFY, NO_ERROR, ("CURV?", ":CURVE #14\0\n\n\n\r\n"), ("CURV?", "1,2\n"), IDENTIFY, ("VOLT?", "1.5\n")];
+    let (mut driver, script) = scripted(device, &[&steps]).await;
+    driver.handshake().await.unwrap();
+    assert!(matches!(driver.read().await, Ok(Reading::Array(array)) if array.data() == b"\n\0\n\n"));
+    assert!(matches!(driver.read().await, Ok(Reading::Bad(BadReason::Protocol, _))));
+    assert_eq!(driver.read_tag(1).await, Ok(Reading::Value(Value::F64(1.5))));
+    driver.finish(script).await;
+}
+
+#[tokio::test]
+async fn oversized_or_truncated_block_ends_the_connection() {
+    for (response, expected) in [("#9999999999", "limit of 32 MiB"), ("#14ab", "increase `timeout`"), ("#12abcd\n", "check `ends`")] {
+        let device = supply(scpi(), &[("curve", array_tag("CURV?", Some(WordOrder::Big)))]);
+        let (mut driver, script) = scripted(device, &[&[IDENTIFY, NO_ERROR, ("CURV?", response)]]).await;
+        driver.handshake().await.unwrap();
+        let error = driver.read().await.unwrap_err().to_string();
+        assert!(error.contains(expected) && !driver.0.is_connected(), "{response}: {error}");
+        driver.finish(script).await;
+    }
+}
+
+#[tokio::test]
+async fn simulated_block_and_list_give_the_same_summary_and_a_tag_on_request_is_not_polled() {
+    let block = TagSpec { on_request: true, ..array_tag("CURV?", Some(WordOrder::Big)) };
+    let mut lab = lab(&[("scope", supply(scpi(), &[("block", block), ("list", array_tag("TRAC?", None))]))]).await;
+    for _ in 0..6 {
+        assert_ne!(lab.readings.next().await.tag, "block");
+    }
+    let list = lab.readings.wait_good("list").await.value;
+    assert!(matches!(&list, Some(Value::Text(summary)) if summary.starts_with("u16[3] crc ")), "{list:?}");
+    assert_eq!(lab.get("scope", "block").await.value, list);
 }

@@ -13,6 +13,7 @@
 
 mod access;
 pub mod alarms;
+pub mod arrays;
 mod audit;
 pub mod auth;
 pub mod cluster;

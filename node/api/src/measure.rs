@@ -224,7 +224,7 @@ fn find_readbacks(site: &SiteSpec, tags: &[v1::TagReading]) -> Readbacks {
 fn needs_owner(reading: &v1::TagReading, readbacks: &Readbacks) -> bool {
     match quality(reading) {
         v1::Quality::BadNotOwned | v1::Quality::BadOwnerUnreachable | v1::Quality::BadQuarantined => false,
-        v1::Quality::BadNotYetRead => true,
+        v1::Quality::BadNotYetRead => !reading.on_request,
         _ => reading.access() == wire::access(Access::ReadWrite) || readbacks.contains_key(reading.tag.as_str()),
     }
 }

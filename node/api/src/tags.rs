@@ -1,5 +1,6 @@
 //! Reads tags: the latest values by glob, and streams of changes.
 
+use crate::arrays::ArrayTransfers;
 use crate::error::ApiError;
 use crate::watch::{WatchGroups, Watcher};
 use labkeeper_field::peers::Peers;
@@ -38,6 +39,8 @@ pub struct Tags {
     pub buses: Arc<BusRegistry>,
     /// The active watch groups.
     pub watch_groups: Arc<WatchGroups>,
+    /// The arrays that are being sent to clients.
+    pub array_transfers: Arc<ArrayTransfers>,
 }
 
 /// Parses the globs of a request. An empty list selects all tags.

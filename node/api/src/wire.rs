@@ -31,6 +31,14 @@ pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &Device
         tag: path.to_string(),
         unit: tag.unit.clone(),
         labels: tag.labels.0.clone(),
+        is_array: tag.array.is_some(),
+        x: tag
+            .array
+            .as_ref()
+            .and_then(|array| array.x.as_ref())
+            .map(|x| format!("{}/{}/{x}", path.segment(), path.device()))
+            .unwrap_or_default(),
+        on_request: tag.on_request,
         sample: None,
         why: String::new(),
         owner: machine.ownership(path.segment()).owner.map(|id| machine.node_name(id)).unwrap_or_default(),

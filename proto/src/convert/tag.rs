@@ -5,7 +5,8 @@ use super::{ConvertError, driver, name, unknown_number, value_opt};
 use crate::{map_enum, v1};
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmSpec, FormerName, Labels, Limits, NoValueCodes, Recording, TagSpec, Takeover, Verify, WordOrder,
+    Access, ActionSpec, AlarmSpec, ArraySpec, ElementType, FormerName, Labels, Limits, NoValueCodes, Recording, TagSpec, Takeover, Verify,
+    WordOrder,
 };
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ impl From<&TagSpec> for v1::Tag {
             record,
             was,
             poll,
+            on_request,
+            array,
             labels,
             valid,
             invalid,
@@ -60,6 +63,8 @@ impl From<&TagSpec> for v1::Tag {
             record: recording_to_wire(*record),
             was: was.iter().map(|FormerName { tag, factor }| v1::FormerName { tag: tag.to_string(), factor: *factor }).collect(),
             poll_ms: poll.map(millis),
+            on_request: *on_request,
+            array: array.as_ref().map(array_to_wire),
             labels: labels.0.clone(),
             valid: valid.map(Into::into),
             invalid: match invalid {
@@ -107,6 +112,8 @@ impl TryFrom<v1::Tag> for TagSpec {
             record: tag.record.map_or_else(|| Some(Recording::default()), recording),
             was: tag.was.into_iter().map(former_name).collect::<Result<_, _>>()?,
             poll: tag.poll_ms.map(Duration::from_millis),
+            on_request: tag.on_request,
+            array: tag.array.as_ref().map(array_from_wire).transpose()?,
             labels: Labels(tag.labels),
             valid: tag.valid.map(Into::into),
             invalid: match tag.invalid {
@@ -129,6 +136,24 @@ fn recording_to_wire(record: Option<Recording>) -> Option<v1::Recording> {
 
 fn recording(wire: v1::Recording) -> Option<Recording> {
     (!wire.off).then(|| Recording { every: Duration::from_millis(wire.every_ms), deadband: wire.deadband })
+}
+
+fn array_to_wire(array: &ArraySpec) -> v1::ArrayOptions {
+    let ArraySpec { element, x, block } = array;
+    v1::ArrayOptions {
+        element: element.map(ElementType::as_str).unwrap_or_default().to_owned(),
+        x: text_or_empty(x.as_ref()),
+        block: block.map_or(v1::WordOrder::Unspecified, v1::WordOrder::from).into(),
+    }
+}
+
+fn array_from_wire(wire: &v1::ArrayOptions) -> Result<ArraySpec, ConvertError> {
+    let element = ElementType::parse(&wire.element);
+    if element.is_none() && !wire.element.is_empty() {
+        return Err(ConvertError::new("array.element", format!("{:?} is not an element type", wire.element)));
+    }
+    let block = v1::WordOrder::try_from(wire.block).map_err(|_| unknown_number("array.block", wire.block))?;
+    Ok(ArraySpec { element, x: name_opt("array.x", &wire.x)?, block: (block != v1::WordOrder::Unspecified).then(|| block.into()) })
 }
 
 fn former_name(wire: v1::FormerName) -> Result<FormerName, ConvertError> {

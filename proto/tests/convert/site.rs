@@ -213,6 +213,15 @@ fn takeover_settings_round_trip() {
         let tag = TagSpec { record, ..tag.clone() };
         assert_eq!(TagSpec::try_from(v1::Tag::from(&tag)), Ok(tag));
     }
+    for block in [None, Some(labkeeper_model::site::WordOrder::Big)] {
+        let array = labkeeper_model::site::ArraySpec::parse_type("array(u16)").expect("a type");
+        let tag = TagSpec {
+            on_request: true,
+            array: Some(labkeeper_model::site::ArraySpec { x: Some(name_of("x")), block, ..array }),
+            ..tag.clone()
+        };
+        assert_eq!(TagSpec::try_from(v1::Tag::from(&tag)), Ok(tag));
+    }
     for failback in [None, Some(Duration::from_millis(1)), Some(SiteSpec::FAILBACK_DEFAULT), Some(Duration::from_secs(3600))] {
         let site = SiteSpec { failback, ..site() };
         assert_eq!(round_trip(&site), Ok(site));

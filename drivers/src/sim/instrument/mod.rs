@@ -10,6 +10,7 @@ pub(super) use rack::Rack;
 
 use super::fault::Fault;
 use super::write_log::WriteOutcome;
+use crate::line::array::list_to_block;
 use crate::line::command_set::{CheckQuery, CommandSet, TagLines};
 use crate::line::template::{Template, TemplatePart};
 use example_match::example_match;
@@ -84,6 +85,12 @@ impl Instrument {
         let values =
             queried().filter_map(|((name, _), tag)| Some((tag, self.visible_values.get(name).map(String::as_str).or(default_value)?)));
         Some(values.fold(example.unwrap_or_default(), |line, (tag, value)| insert_value(&line, tag, value)))
+    }
+
+    /// Converts the response to a query, which is a list, to a binary block if a tag of the query has one.
+    fn block_response(&self, query: &str, list: &str) -> Option<Vec<u8>> {
+        let mut queried = self.command_set.tags.iter().filter(|tag| tag.ask.as_deref() == Some(query));
+        queried.find_map(|tag| list_to_block(tag.spec.array.as_ref()?, list))
     }
 
     fn handle_write(&mut self, line: &str, peer: SocketAddr) -> Option<Reaction> {

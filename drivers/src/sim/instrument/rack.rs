@@ -56,7 +56,12 @@ impl Rack {
                 }
                 (Some(response), _) => response,
             };
-            stream.write_all(framing.frame(&response, &framing.receive_end).as_bytes()).await?;
+            let block = self.instruments[client.selected].lock().block_response(&line, &response);
+            let frame = match block {
+                Some(block) => [block.as_slice(), framing.receive_end.as_bytes()].concat(),
+                None => framing.frame(&response, &framing.receive_end).into_bytes(),
+            };
+            stream.write_all(&frame).await?;
         }
     }
 }

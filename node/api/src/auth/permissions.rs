@@ -88,7 +88,7 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         InitClosed | JoinByCode => (AccessRequirement::Public, IfAuthOn),
         Logout | RenewSession | IssueTicket | SetPassword | ListTokens | CreateToken | RevokeToken => (AccessRequirement::Authenticated, Always),
 
-        MeasureTags
+        MeasureTags | GetArray
         | GetTags | WatchTags | GetCommand | ListCommands | ListAlarms | WatchAlarms | ListAlarmJournal | ListAudit | GetClusterStatus
         | ListControl | ListInterlocks | ExplainTag | ListNotices | GetSite | PlanSite | GetTree | WatchTree | GetTask | GetRun
         | GetMetrics | QueryHistory | FollowHistory | ExportHistory | CheckHistory | GetLogEnd => (AccessRequirement::Permission(Permission::View, Anywhere), IfAuthOn),

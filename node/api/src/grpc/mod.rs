@@ -2,6 +2,7 @@
 //! included, so that grpcurl and grpc-health-probe work without configuration.
 
 mod alarms;
+mod arrays;
 mod audit;
 mod auth_layer;
 mod client;
@@ -28,6 +29,7 @@ use labkeeper_keys::Port;
 use labkeeper_proto::DESCRIPTORS;
 use labkeeper_proto::v1::access_service_server::AccessServiceServer;
 use labkeeper_proto::v1::alarm_service_server::AlarmServiceServer;
+use labkeeper_proto::v1::array_service_server::ArrayServiceServer;
 use labkeeper_proto::v1::audit_service_server::AuditServiceServer;
 use labkeeper_proto::v1::cluster_service_server::ClusterServiceServer;
 use labkeeper_proto::v1::command_service_server::CommandServiceServer;
@@ -119,6 +121,7 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .add_service(TreeServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(RecoveryServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(DeviceServiceServer::new(services.clone()).accept_compressed(Gzip))
+        .add_service(ArrayServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(AlarmServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(AccessServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(KeyServiceServer::new(services.clone()).accept_compressed(Gzip))

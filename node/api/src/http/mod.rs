@@ -16,6 +16,7 @@
 //! | `GET /api/v1/explain?tag=TAG&actor=NAME` | why an actor cannot set a tag |
 //! | `GET /api/v1/notices`, `POST /api/v1/notices/test` | alarm notifications, and sending a test |
 //! | `GET /api/v1/runs?device=NAME&from=N&limit=N`, `POST /api/v1/runs/append` | a program's run journal |
+//! | `GET /api/v1/array?tag=TAG` | the latest array of an array tag: a line of JSON, then the raw bytes |
 //! | `GET /api/v1/history?selector=GLOB&from=MS&to=MS&points=N&format=csv` | history queries |
 //! | `POST /api/v1/history?zone=ZONE&undeclared=true&actor=NAME&source=TEXT` | imports samples from a CSV file |
 //! | `/api/v1/access`, `people`, `tokens`, `secrets`; `GET /ca.crt` | authentication and users; `proto/rights.json` has each route's permission |
@@ -27,6 +28,7 @@
 mod accept;
 mod access;
 mod alarms;
+mod arrays;
 mod assets;
 mod cluster;
 mod control;
@@ -139,6 +141,7 @@ fn api_routes() -> Routes<HttpState> {
         .merge(notifications::router())
         .merge(operate::router())
         .merge(runs::router())
+        .get("/array", Call::GetArray, arrays::get)
         .get("/history", Call::QueryHistory, history::query)
         .post("/history", Call::IngestHistory, history::ingest)
         .socket("/live", live::CALL, live::upgrade)

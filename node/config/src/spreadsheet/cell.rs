@@ -31,7 +31,7 @@ pub(super) enum CellType {
     Identifier,
     /// A float. For a scale, it may also be the table that names the exponent register.
     Number,
-    /// A duration in seconds.
+    /// A duration in seconds, or `false` for a key that can be turned off.
     Seconds,
     /// `true` or empty.
     Flag,
@@ -109,6 +109,7 @@ pub(super) fn decode(kind: CellType, cell: &str, value_type: ValueType, decimals
         CellType::Toml => parse_toml(trimmed).map(Some),
         CellType::Number if trimmed.starts_with('{') => parse_toml(trimmed).map(Some),
         CellType::Number => number(trimmed, decimals).map(|number| Some(number.into())),
+        CellType::Seconds if trimmed.eq_ignore_ascii_case("false") => Ok(Some(false.into())),
         CellType::Seconds => parse_seconds(trimmed, decimals).map(|time| Some(duration(time).into())),
         CellType::Flag => flag(trimmed).map(|flag| flag.then(|| true.into())),
         CellType::Value => tag_value(cell, value_type, decimals).map(Some),

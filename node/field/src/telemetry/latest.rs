@@ -6,6 +6,7 @@
 //!
 //! The table does not depend on segment ownership. It stores which node measured each sample, and `readings` derives the quality from that.
 
+use super::arrays::LatestArrays;
 use super::filter::Filter;
 use super::monitor::MonitorInput;
 use super::subscription::Subscription;
@@ -33,6 +34,8 @@ pub struct MeasuredSample {
 #[derive(Debug, Default)]
 pub struct LatestSamples {
     tags: RwLock<Tags>,
+    /// The arrays that this node has read. Their samples are only summaries.
+    pub arrays: LatestArrays,
 }
 
 #[derive(Debug, Default)]

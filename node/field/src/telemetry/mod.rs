@@ -15,6 +15,7 @@
 //! `tests/tests/architecture.rs` enforces.
 
 pub mod alarm_feed;
+pub mod arrays;
 pub mod deadband;
 pub mod device_message;
 pub mod file_sync;

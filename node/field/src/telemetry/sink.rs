@@ -2,13 +2,14 @@
 //! latest samples, which is for display, gets them through each tag's deadband. Never waits.
 
 use super::alarm_feed::{AlarmFeed, TagInput};
+use super::arrays::{Array, MeasuredArray};
 use super::deadband::Deadband;
 use super::device_message;
 use super::latest::LatestSamples;
 use super::raw_readings::{RawReadings, SharedReadings};
 use labkeeper_drivers::bus::{BusSpec, SampleSink};
 use labkeeper_host::clock;
-use labkeeper_model::{Name, NodeId, Quality, Sample, TagPath};
+use labkeeper_model::{Name, NodeId, Quality, Sample, TagPath, Timestamp};
 use labkeeper_recorder::Recording;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -30,6 +31,8 @@ struct TagSink {
     deadband_width: f64,
     deadband: Mutex<Deadband>,
     quality_message: Mutex<Option<Arc<str>>>,
+    /// Keeps the latest array of an array tag in memory.
+    array: Mutex<Option<Arc<MeasuredArray>>>,
     raw_readings: Option<SharedReadings>,
     alarms: Option<TagInput>,
     recorded: Option<Arc<labkeeper_recorder::TagInput>>,
@@ -58,8 +61,11 @@ impl BusSink {
                 let raw_readings = raw_readings.tag(&path).cloned();
                 let alarms = alarm_feed.input(&path);
                 let recorded = recording.input(&path).cloned();
-                let (deadband, quality_message) = Default::default();
-                (tag.clone(), TagSink { id, deadband_width: spec.deadband, deadband, quality_message, raw_readings, alarms, recorded })
+                let (deadband, quality_message, array) = Default::default();
+                (
+                    tag.clone(),
+                    TagSink { id, deadband_width: spec.deadband, deadband, quality_message, array, raw_readings, alarms, recorded },
+                )
             });
             (name.clone(), tags.collect())
         });
@@ -73,6 +79,14 @@ impl BusSink {
 }
 
 impl SampleSink for BusSink {
+    fn array(&self, device: &Name, tag: &Name, array: Arc<Array>, time: Timestamp) {
+        let Some(row) = self.find(device, tag) else { return };
+        let Some(path) = self.latest.path(row.id) else { return };
+        let measured = Arc::new(MeasuredArray { array, time });
+        self.latest.arrays.publish(path, &measured);
+        *row.array.lock() = Some(measured);
+    }
+
     fn mark_unreliable(&self, device: &Name, tag: &Name) {
         if let Some(tag) = self.find(device, tag).and_then(|row| row.raw_readings.as_ref()) {
             let mut shared = tag.lock();

@@ -3,6 +3,7 @@
 //! Each problem names its configuration key, so that a caller that read the configuration from a file can point to the line.
 
 mod alarm;
+mod array;
 mod codes;
 mod driver;
 mod fencing;

@@ -5,6 +5,7 @@
 
 mod accept;
 mod alarm;
+mod array;
 mod check;
 mod codes;
 mod device;
@@ -25,6 +26,7 @@ mod template;
 
 pub use accept::TagValueError;
 pub use alarm::{AlarmClass, AlarmKind, AlarmSpec, Guidance, Levels, Priority};
+pub use array::{ArraySpec, ElementType};
 pub use check::{ELECTION_DEFAULT, Problem, Severity, TAGS_MAX, UnitSharing, check, check_with};
 pub use codes::{Labels, NoValueCodes};
 pub use device::{DeviceSpec, DriverKind, Heartbeat, OnLeaseLoss};

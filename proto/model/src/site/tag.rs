@@ -1,6 +1,6 @@
 //! The configuration of a tag: one readable or writable quantity of a device.
 
-use super::{AlarmSpec, Labels, NoValueCodes, Register, Source, ValueType};
+use super::{AlarmSpec, ArraySpec, Labels, NoValueCodes, Register, Source, ValueType};
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
 
@@ -148,6 +148,10 @@ pub struct TagSpec {
     pub was: Vec<FormerName>,
     /// The poll interval. `None` means the device's interval.
     pub poll: Option<Duration>,
+    /// Whether the tag is never polled, and is read only when a client measures it.
+    pub on_request: bool,
+    /// Set if the tag is an array. `value_type` is then [`ArraySpec::SUMMARY_TYPE`].
+    pub array: Option<ArraySpec>,
     pub labels: Labels,
     /// The range of plausible readings. Others have the quality `uncertain:out_of_range`.
     pub valid: Option<Limits>,
@@ -180,6 +184,8 @@ impl Default for TagSpec {
             record: Some(Recording::default()),
             was: vec![],
             poll: None,
+            on_request: false,
+            array: None,
             labels: Labels::default(),
             valid: None,
             invalid: NoValueCodes::Never,

@@ -16,8 +16,8 @@ mod guards;
 use crate::text::{duration, quoted, value};
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmKind, AlarmSpec, DeviceSpec, FormerName, Guidance, OnLeaseLoss, Recording, SegmentSpec, SiteSpec, TagSpec,
-    Takeover, Verify,
+    Access, ActionSpec, AlarmKind, AlarmSpec, ArraySpec, DeviceSpec, FormerName, Guidance, OnLeaseLoss, Recording, SegmentSpec, SiteSpec,
+    TagSpec, Takeover, Verify,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -201,6 +201,8 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         was,
         poll: _,
         labels: _,
+        on_request: _,
+        array,
         valid: _,
         invalid: _,
     } = tag;
@@ -211,7 +213,9 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
     vec![
         ("description", quoted(description)),
         ("register", or_none(source.register())),
-        ("type", value_type.to_string()),
+        ("type", array.as_ref().map_or_else(|| value_type.to_string(), ArraySpec::type_name)),
+        ("x", or_none(array.as_ref().and_then(|array| array.x.as_ref()))),
+        ("block", or_none(array.as_ref().and_then(|array| array.block).map(drivers::word_order))),
         ("word_order", or_none(source.register().map(|source| drivers::word_order(source.word_order)))),
         ("access", self::access(*access).to_owned()),
         ("unit", quoted(unit)),

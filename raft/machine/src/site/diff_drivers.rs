@@ -125,7 +125,7 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
         ("reply.topic", quoted_or_none(reply.as_ref().map(|reply| &reply.topic))),
         ("reply.json", quoted_or_none(reply.as_ref().and_then(|reply| reply.json.as_ref()))),
         ("pushed", (tag.source == Source::Method { is_pushed: true }).to_string()),
-        ("poll", or_none(tag.poll.map(duration))),
+        ("poll", if tag.on_request { false.to_string() } else { or_none(tag.poll.map(duration)) }),
         ("labels", list(&tag.labels.0.iter().map(|(code, label)| format!("{code}={}", quoted(label))).collect::<Vec<_>>())),
         ("valid", or_none(tag.valid.map(|valid| format!("{} to {}", valid.min, valid.max)))),
         ("invalid", invalid),

@@ -148,6 +148,7 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         ResetInterlock => request!(ResetInterlockRequest { interlock: "guard".into(), reason: long_text() }),
         DefeatInterlock => request!(DefeatInterlockRequest { interlock: "guard".into(), until_unix_ms: now + 60_000, reason: long_text() }),
         RestoreInterlock => request!(RestoreInterlockRequest { interlock: "guard".into(), reason: long_text() }),
+        GetArray => request!(GetArrayRequest { tag: long_text() }).query(format!("tag={}", tag(0))),
         ProbeDevice => request!(ProbeDeviceRequest { question: long_text() }),
         TestNoticeRoute => request!(TestNoticeRouteRequest { route: "pager".into(), reason: long_text() }),
         GetRun => request!(GetRunRequest { device: long_text() }),

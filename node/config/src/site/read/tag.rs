@@ -7,7 +7,8 @@ use crate::source::Table;
 use crate::values::{self, InvalidValue};
 use labkeeper_model::Value;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmKind, DriverKind, FormerName, Labels, Limits, NoValueCodes, Recording, TagSpec, Takeover, ValueType, Verify,
+    Access, ActionSpec, AlarmKind, ArraySpec, DriverKind, FormerName, Labels, Limits, NoValueCodes, Recording, TagSpec, Takeover,
+    ValueType, Verify,
 };
 use std::time::Duration;
 use toml::de::DeValue;
@@ -20,7 +21,8 @@ pub(crate) const TAKEOVER: &[(Takeover, &str)] =
 pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> Option<TagSpec> {
     let source = source::read(&table, driver, base);
     let has_exponent = table.has_table("scale") && driver.is_none_or(DriverKind::is_modbus);
-    let value_type = table.require("type", "\"f32\"", value_type);
+    let (value_type, array) = table.require("type", "\"f32\"", tag_type).unzip();
+    let poll = table.get("poll", poll_interval);
     let mut spec = TagSpec {
         description: table.get("description", values::text).unwrap_or_default(),
         // The source and type fall back to placeholders, so that the other keys can still be checked. A tag without a source or type is
@@ -44,7 +46,13 @@ pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> O
         ramp_per_s: table.get("ramp", values::number),
         record: record(&table),
         was: table.get("was", values::list(former_name)).unwrap_or_default(),
-        poll: table.get("poll", values::duration),
+        on_request: poll == Some(None),
+        poll: poll.flatten(),
+        array: array.flatten().map(|array| ArraySpec {
+            x: table.get("x", values::name),
+            block: table.get("block", values::keyword(source::WORD_ORDER)),
+            ..array
+        }),
         labels: table.get("labels", labels).unwrap_or_default(),
         valid: table.table("valid").and_then(limits),
         invalid: table.get("invalid", invalid).unwrap_or_default(),
@@ -93,6 +101,19 @@ fn invalid(value: &DeValue<'_>) -> Result<NoValueCodes, InvalidValue> {
     }
     let codes = values::list(values::number)(value).map(NoValueCodes::Codes);
     codes.map_err(|error| InvalidValue { remedy: "write it like [0x7FFF], or true".to_owned(), ..error })
+}
+
+/// Parses `poll = "1s"`. Returns `None` for `poll = false`, which means that the tag is read only on request.
+fn poll_interval(value: &DeValue<'_>) -> Result<Option<Duration>, InvalidValue> {
+    if value.as_bool() == Some(false) { Ok(None) } else { values::duration(value).map(Some) }
+}
+
+/// Parses a tag's `type`, which may be an array.
+fn tag_type(value: &DeValue<'_>) -> Result<(ValueType, Option<ArraySpec>), InvalidValue> {
+    let Some(text) = value.as_str().filter(|text| text.starts_with("array")) else { return Ok((value_type(value)?, None)) };
+    let remedy = "write it like \"array(f32)\", with u8, i8, u16, i16, u32, i32, u64, i64, f32 or f64";
+    let array = ArraySpec::parse_type(text).ok_or_else(|| InvalidValue::new(format!("unknown type {text:?}"), remedy))?;
+    Ok((ArraySpec::SUMMARY_TYPE, Some(array)))
 }
 
 pub(crate) fn value_type(value: &DeValue<'_>) -> Result<ValueType, InvalidValue> {

@@ -7,12 +7,14 @@ pub(crate) mod driver;
 pub(crate) mod sections;
 
 use super::read::fence::ON_LEASE_LOSS;
+use super::read::source::WORD_ORDER;
 use super::read::tag::{ACCESS, TAKEOVER};
 use humantime::format_duration;
 use labkeeper_model as model;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    ActionSpec, DeviceSpec, Fencing, FormerName, Heartbeat, Labels, Limits, NoValueCodes, Recording, SegmentSpec, SiteSpec, TagSpec, Verify,
+    ActionSpec, ArraySpec, DeviceSpec, Fencing, FormerName, Heartbeat, Labels, Limits, NoValueCodes, Recording, SegmentSpec, SiteSpec,
+    TagSpec, Verify,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -169,6 +171,8 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         record,
         was,
         poll,
+        on_request,
+        array,
         labels,
         valid,
         invalid,
@@ -176,7 +180,11 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
     let mut table = Table::new();
     set_text(&mut table, "description", description);
     driver::set_source(&mut table, source);
-    table["type"] = value(value_type.to_string());
+    table["type"] = value(array.as_ref().map_or_else(|| value_type.to_string(), ArraySpec::type_name));
+    if let Some(ArraySpec { element: _, x, block }) = array {
+        set_text(&mut table, "x", x.as_ref().map_or("", Name::as_str));
+        set_text(&mut table, "block", block.map_or("", |order| keyword_of(order, WORD_ORDER)));
+    }
     if let Some(source) = source.register() {
         driver::set_layout(&mut table, source);
     }
@@ -188,6 +196,9 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         }
     }
     set_duration(&mut table, "poll", *poll);
+    if *on_request {
+        table["poll"] = value(false);
+    }
     set_labels_and_validity(&mut table, labels, *valid, invalid);
     if let Some(Limits { min, max }) = *limits {
         table["limits"] = value(InlineTable::from_iter([("min", min), ("max", max)]));
