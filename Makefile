@@ -116,7 +116,7 @@ python: build ## check the Python package: ruff, mypy, pytest against real nodes
 	@$(STEP) "Python: format" $(IN_PYTHON) -m ruff format --check
 	@$(STEP) "Python: ruff" $(IN_PYTHON) -m ruff check
 	@$(STEP) "Python: mypy" $(IN_PYTHON) -m mypy
-	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy
+	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy ../benches/measure
 	@$(STEP) "Python: mypy on the packaging scripts" $(IN_PYTHON) -m mypy ../scripts/package/sbom.py
 	@$(STEP) "Python: tests, with PySide6" env QT_API=pyside6 $(IN_PYTHON) -m pytest
 	@$(STEP) "Python: widgets with PyQt6" env QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py
@@ -131,6 +131,13 @@ python-faults: ## test the Python client while nodes are killed, frozen and part
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 	@$(STEP) "release build" cargo build --release -p labkeeper
 	@$(STEP) "faults" $(IN_PYTHON) tests/bench_client.py --faults $(MINUTES) $(if $(WRITE),--write $(abspath $(WRITE)))
+
+.PHONY: measure-bench
+measure-bench: ## compare set-and-measure from Python with p4p and a softIOC: make measure-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "EPICS" scripts/setup-epics.sh
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" cargo build --release -p labkeeper)
+	@$(STEP) "set and measure" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
 python-bench: ## benchmark the Python client against grpcio, and driver faults: make python-bench WRITE=docs/reference/benchmarks.md
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
@@ -221,4 +228,5 @@ bench: ## run all benchmarks and rewrite the results in docs/reference/benchmark
 	@$(STEP) "supervision" target/release/labkeeper-bench supervision --write docs/reference/benchmarks.md
 	@$(STEP) "one day of history" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench day --write docs/reference/benchmarks.md
 	@$(MAKE) python-bench WRITE=docs/reference/benchmarks.md
+	@$(MAKE) measure-bench WRITE=docs/reference/benchmarks.md LABKEEPER_BIN=target/release/labkeeper
 	@$(STEP) "fan-out" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench fanout --write docs/reference/benchmarks.md

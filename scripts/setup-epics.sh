@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs EPICS (p4p, softIOC) and pymodbus into benches/.venv, for the write benchmark. Only `make bench` needs them.
+# Installs EPICS (p4p, softIOC) and pymodbus into benches/.venv, for `make bench` and `make measure-bench`.
 # Does nothing if they are already installed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
