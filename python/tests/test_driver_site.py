@@ -65,6 +65,7 @@ def test_python_driver_behaves_like_any_other_device(start, instrument):
     lab.run("hall/valve/do", "flood")
     good(lab, "hall/valve/count", lambda count: count == 20_000)
     good(lab, "hall/sums/doubled", lambda doubled: doubled == 84)
+    assert [reading.value for reading in lab.measure(["hall/valve/count", "hall/valve/level"]).values()] == [20_000, 42]
     for tag, quality, expected in [
         ("gauge/missing", "bad:no_value", ""),
         ("sums/of_missing", "bad:device_error", "hall/gauge/missing is bad:no_value"),

@@ -5,7 +5,7 @@ use crate::rig::{Rig, advance, rig_of};
 use crate::support::{Bus, bank, device, loopback, name, plant, tag};
 use labkeeper_drivers::driver::{Pushed, Reading};
 use labkeeper_drivers::{BusOptions, DriverError, HealthState, NotSentReason, RawData, ValueStatus, WriteError};
-use labkeeper_model::site::{DeviceSpec, Heartbeat, Limits, MqttSource, Register, TagSpec, ValueType};
+use labkeeper_model::site::{DeviceSpec, Heartbeat, Limits, MqttSource, Register, TagSpec, ValueType, Verify};
 use labkeeper_model::{BadReason, Quality, Timestamp, UncertainReason, Value};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -91,6 +91,27 @@ async fn pushed_value_is_good_until_it_is_too_old_or_its_device_is_offline() {
         assert_eq!(rig.readings.next().await.sample.quality, quality, "{after_ms} ms after {update:?}");
     }
     assert_eq!(rig.script.count("read"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn measurement_of_a_pushed_tag_is_stale_between_a_write_and_the_next_push() {
+    let verify = Some(Verify { readback: name("b"), tolerance: 0.0, timeout: Duration::from_secs(1) });
+    let mut device = meter();
+    device.tags.insert(name("a"), TagSpec { source: MqttSource::default().into(), verify, ..tag("holding:0", ValueType::U16) });
+    device.tags.insert(name("b"), tag("input:0", ValueType::U16));
+    let rig = start_rig(device, BusOptions::default());
+    let push = |value: u64| rig.script.push(Some(Pushed::Reading { device: 0, tag: 0, reading: Reading::Value(Value::U64(value)) }));
+    let measure = async || {
+        let sample = rig.bus.measure("d", &["a"]).await.unwrap().remove(0).sample;
+        (sample.value, sample.quality)
+    };
+    push(7);
+    advance(200).await;
+    assert_eq!(measure().await, (Some(Value::U64(7)), Quality::Good));
+    rig.write("d").await.unwrap().unwrap();
+    assert_eq!(measure().await, (Some(Value::U64(7)), STALE));
+    push(1);
+    assert_eq!(measure().await, (Some(Value::U64(1)), Quality::Good));
 }
 
 #[tokio::test(start_paused = true)]

@@ -37,6 +37,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         &[
             ("Show one tag", "labkeeper get cryo/chiller-1/outlet_temperature"),
             ("Show all tags of a segment as JSON", "labkeeper get 'cryo/**' --json"),
+            ("Read a device now", "labkeeper get --fresh furnace/psu-1/voltage"),
         ],
     ),
     ("labkeeper watch", &[("Watch all temperatures until Ctrl-C", "labkeeper watch '*/*/*temperature*'")]),
