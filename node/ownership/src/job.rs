@@ -39,6 +39,9 @@ pub const BUSY_RETRY_DELAY: Duration = Duration::from_millis(500);
 pub const WRITES_MAX: u32 = 3;
 /// The bounds of the interval between verification reads, which is a twentieth of the verification timeout.
 const VERIFY_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(250));
+/// The first pause between the verification reads of a confirmed write. A PLC shows a written value after one scan, which takes about this
+/// long. The shorter pauses cost at most six more reads.
+const VERIFY_PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// The next step for the caller, which performs the I/O.
 #[derive(Clone, Debug, PartialEq)]
@@ -188,7 +191,7 @@ impl SetpointJob {
             }
         };
         match self.phase {
-            Phase::Verifying { until } if is_still_waiting(until, now, self.verify_timeout()) => Next::Read(self.verify_pause()),
+            Phase::Verifying { until } if is_still_waiting(until, now, self.verify_timeout()) => Next::Read(self.verify_pause(until, now)),
             Phase::Verifying { .. } if self.was_written || self.sent >= WRITES_MAX => self.verify_failed(&actual, now),
             Phase::Verifying { .. } => {
                 self.last_error = format!("it reads {actual}");
@@ -236,8 +239,12 @@ impl SetpointJob {
         self.verification.as_ref().map_or(Duration::ZERO, |v| v.timeout)
     }
 
-    fn verify_pause(&self) -> Duration {
-        (self.verify_timeout() / 20).clamp(VERIFY_EVERY.0, VERIFY_EVERY.1)
+    /// Returns the pause before the next verification read. After a confirmed write, it equals the time since that write, so it doubles
+    /// until it reaches the regular interval.
+    fn verify_pause(&self, until: Timestamp, now: Timestamp) -> Duration {
+        let interval = (self.verify_timeout() / 20).clamp(VERIFY_EVERY.0, VERIFY_EVERY.1);
+        let elapsed = self.verify_timeout().saturating_sub(until.saturating_since(now));
+        if self.was_written { elapsed.clamp(VERIFY_PAUSE_MIN, interval) } else { interval }
     }
 
     fn verify_failed(&mut self, actual: &str, now: Timestamp) -> Next {

@@ -64,7 +64,9 @@ fn a_fresh_command_is_written_and_verified() {
     assert_eq!(job.start(ms(0)), Next::Write(Duration::ZERO));
     assert_eq!(job.handle(Event::Written(ms(5)), ms(5)), Next::Read(Duration::ZERO));
     assert_eq!(states(&mut job), [CommandState::Dispatched, CommandState::Written]);
-    assert_eq!(job.handle(reads(15.0, 6), ms(6)), Next::Read(Duration::from_millis(100)));
+    for (at, pause_ms) in [(6, 5), (15, 10), (45, 40), (105, 100)] {
+        assert_eq!(job.handle(reads(15.0, at), ms(at)), Next::Read(Duration::from_millis(pause_ms)), "at {at} ms");
+    }
     assert_eq!(job.handle(reads(19.95, 106), ms(106)), Next::End);
     let reports = job.take_reports();
     assert_eq!((reports[0].state, reports[0].time, reports[0].epoch), (CommandState::Verified, ms(106), Epoch(3)));
