@@ -118,6 +118,18 @@ pub trait Driver: Send {
         async { Err(DriverError::permanent("this driver does not support probes")) }
     }
 
+    /// Returns whether the driver has asked for [`Driver::handle_event`] since the last call. If the bus cannot serve the request, the
+    /// driver repeats it later.
+    fn take_event_request(&mut self) -> bool {
+        false
+    }
+
+    /// Lets the driver react to one event of its own, such as a change of a tag that it subscribes to. It may change the device, but only
+    /// while the lease check passes.
+    fn handle_event(&mut self) -> impl Future<Output = Result<(), DriverError>> + Send {
+        async { Ok(()) }
+    }
+
     /// Takes the description of a fault that needs a restart, if one has occurred. The bus task then ends with that message.
     fn take_fault(&mut self) -> Option<String> {
         None
@@ -177,15 +189,41 @@ pub struct WriteRequest {
     pub value: Value,
     /// A unique id, for protocols whose responses refer to their request. Consists of digits and hyphens.
     pub id: String,
+    /// For an action of a Python driver: the step to run. With `None`, an action runs to its end and its result is dropped.
+    pub step: Option<ActionStep>,
+}
+
+/// One step of an action that is a method of a Python driver. The bus serves other requests between two steps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ActionStep {
+    /// Calls the method. Holds the named arguments as a JSON object, or an empty text for none.
+    Start(String),
+    /// Runs the next step of an action that has yielded.
+    Resume,
+    /// Runs the cleanup code of an action that has yielded, and ends the action.
+    Stop,
+}
+
+/// The state of an action after one step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ActionReply {
+    /// The action waits for its next step. Holds its progress text, which may be empty.
+    Yielded(String),
+    /// The action has ended. Holds its result as JSON, or an empty text for none.
+    Returned(String),
+    /// The action has started and has ended without a result. Holds the reason.
+    Interrupted(String),
 }
 
 /// How far a write is known to have been delivered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Delivery {
     /// The device accepted the write, as far as the protocol can confirm that.
     Confirmed,
     /// The write was sent to an intermediary, such as a broker. Only a readback can show whether the device received it.
     Forwarded,
+    /// The driver has run one step of an action.
+    Step(ActionReply),
 }
 
 /// The cause of a transient error.

@@ -123,6 +123,7 @@ fn version_0_1_commands() -> [(&'static str, LogCommand); 8] {
         time: Timestamp(1_800_000_000_000_000_001),
         error: Some((ErrorCode::WriteFailed, "exception 2".into())),
         probe_before: None,
+        output: String::new(),
     };
     [
         ("command-found-site.v1", LogCommand::InitializeSite { level: FeatureLevel::One, site_id: *b"site-of-16-bytes", node: node() }),
@@ -246,6 +247,7 @@ fn record() -> TagCommand {
         ramp_per_s: None,
         probe_before: None,
         dispatched_epoch: None,
+        call: labkeeper_machine::ActionCall::default(),
     }
 }
 

@@ -12,7 +12,7 @@ use super::queues::{ProbeJob, ReadJob, WriteJob, WriteReceipt};
 use super::task::BusLoop;
 use super::timer::now;
 use super::write_trace::{PendingWrite, WriteEntry, WriteStatus};
-use crate::driver::{Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{ActionStep, Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
 use labkeeper_model::{Name, Sample, Timestamp};
 use std::sync::Arc;
@@ -21,6 +21,9 @@ use std::time::{Duration, Instant};
 impl<D: Driver> BusLoop<D> {
     pub(super) async fn write(&mut self, job: WriteJob) {
         let WriteJob { request, tag, permit, reply } = job;
+        if request.step == Some(ActionStep::Resume) {
+            self.poll_all_due().await;
+        }
         let ready = self.prepare_write(request.device).await;
         // The caller gave up while the write was queued, or while the bus was connecting.
         if reply.is_closed() {
@@ -32,6 +35,17 @@ impl<D: Driver> BusLoop<D> {
         };
         // Ignore the error: the caller may have given up while the frame was in flight.
         let _ = reply.send(outcome);
+    }
+
+    /// Lets the driver handle one event, if it has asked for that and the device accepts writes. Only Python drivers have events, and their
+    /// bus has one device.
+    pub(super) async fn serve_event(&mut self) {
+        if self.driver.take_event_request() && (self.shared.options.lease_check)().is_ok() && self.prepare_write(0).await.is_ok() {
+            let started = self.line_free_at();
+            if let Err(error) = self.driver.handle_event().await {
+                self.command_done(0, Some(&error), started);
+            }
+        }
     }
 
     /// Sends one heartbeat. A failure shows in the device's health and last error.
@@ -84,7 +98,15 @@ impl<D: Driver> BusLoop<D> {
             Err(WriteError::NotSent(_)) => {}
         }
         outcome.map(|delivery| {
-            self.count_write(device, permit);
+            // An action with its own timeout is expected to take longer than the device's `effect`.
+            let tag = || self.shared.spec.devices.values().nth(device).and_then(|spec| spec.tags.values().nth(request.tag));
+            if matches!(delivery, Delivery::Step(_))
+                && tag().is_some_and(|tag| tag.action.as_ref().is_some_and(|action| action.timeout.is_some()))
+            {
+                self.shared.stats.lock().writes += 1;
+            } else {
+                self.count_write(device, permit);
+            }
             WriteReceipt { at: self.shared.clock.now(), delivery }
         })
     }

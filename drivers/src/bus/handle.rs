@@ -13,7 +13,7 @@ use super::stats::{BusStats, DeviceStats, QueueStats};
 use super::write_trace::{WriteEntry, WriteTrace};
 use super::{BusSpec, SampleSink};
 use crate::clock::Clock;
-use crate::driver::{Driver, DriverError, NotSentReason, TransientCause, WriteError, WriteRequest};
+use crate::driver::{ActionStep, Driver, DriverError, NotSentReason, TransientCause, WriteError, WriteRequest};
 use crate::send_permit::{SendPermit, WriteGuard};
 use futures::FutureExt as _;
 use labkeeper_model::site::TagSpec;
@@ -47,7 +47,13 @@ pub(super) struct BusShared {
 impl BusShared {
     /// Creates a write request with a unique id.
     pub(super) fn write_request(&self, device: usize, tag: usize, value: Value) -> WriteRequest {
-        WriteRequest { device, tag, value, id: format!("{}-{}", self.options.epoch, self.next_write_id.fetch_add(1, Ordering::Relaxed)) }
+        WriteRequest {
+            device,
+            tag,
+            value,
+            id: format!("{}-{}", self.options.epoch, self.next_write_id.fetch_add(1, Ordering::Relaxed)),
+            step: None,
+        }
     }
 
     /// Checks whether this node may connect. If a device serves only its newest connection, connecting to it disconnects the current owner.
@@ -146,13 +152,29 @@ impl BusHandle {
         value: Value,
         guard: impl Fn() -> Result<(), String> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
+        self.write_step(device, tag, value, None, guard).await
+    }
+
+    /// Like [`Self::write`]. With a `step`, it runs one step of an action of a Python driver.
+    ///
+    /// # Errors
+    /// Returns a [`WriteError`], which states whether the step may have taken effect.
+    pub async fn write_step(
+        &self,
+        device: &Name,
+        tag: &Name,
+        value: Value,
+        step: Option<ActionStep>,
+        guard: impl Fn() -> Result<(), String> + Send + 'static,
+    ) -> Result<WriteReceipt, WriteError> {
         let not_sent = |error: DriverError| WriteError::NotSent(NotSentReason::Driver(error));
         let (device_index, tag_index, spec) = self.find_tag(device, tag).map_err(not_sent)?;
         let value = spec.accept(&value).map_err(|invalid| not_sent(DriverError::permanent(format!("{device}/{tag}: {invalid}"))))?;
         let (reply, response) = oneshot::channel();
         let permit = self.shared.send_permit(Box::new(guard));
         let abandon_on_drop = AbandonOnDrop(Arc::clone(&permit));
-        let job = WriteJob { request: self.shared.write_request(device_index, tag_index, value), tag: tag.clone(), permit, reply };
+        let request = WriteRequest { step, ..self.shared.write_request(device_index, tag_index, value) };
+        let job = WriteJob { request, tag: tag.clone(), permit, reply };
         match self.shared.queues.push_write(job) {
             Err(EnqueueError::Full) => {
                 self.update_queue_stats(device, |queues| queues.writes_refused += 1);

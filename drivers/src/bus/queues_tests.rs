@@ -10,7 +10,7 @@ type ReplyReceiver<T, E> = oneshot::Receiver<Result<T, E>>;
 fn write(device: usize) -> (WriteJob, ReplyReceiver<WriteReceipt, WriteError>) {
     let (reply, response) = oneshot::channel();
     let permit = Arc::new(SendPermit::new(Box::new(|| Ok(())), Arc::new(SystemClock)));
-    let request = WriteRequest { device, tag: 0, value: Value::U64(0), id: String::new() };
+    let request = WriteRequest { device, tag: 0, value: Value::U64(0), id: String::new(), step: None };
     (WriteJob { request, tag: Name::new("a").unwrap(), permit, reply }, response)
 }
 

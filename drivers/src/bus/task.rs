@@ -112,6 +112,7 @@ impl<D: Driver> BusLoop<D> {
                     self.send_heartbeat(heartbeat).await;
                 }
             }
+            self.serve_event().await;
             progress();
             let at = now();
             let action = self.scheduler.next(at);
@@ -172,6 +173,17 @@ impl<D: Driver> BusLoop<D> {
             // The next action will be to reconnect.
             BusAction::Read { .. } if self.was_closed_idle() => {}
             BusAction::Read { group, request } => self.poll(group, request).await,
+        }
+    }
+
+    /// Performs the poll requests that are due, each at most once. Called between the steps of a long action, which would otherwise leave
+    /// time for only one request after each step.
+    pub(super) async fn poll_all_due(&mut self) {
+        let at = now();
+        let requests: usize = self.groups.iter().map(PollGroup::step_count).sum();
+        for _ in 0..requests {
+            let action @ BusAction::Read { .. } = self.scheduler.next(at) else { break };
+            self.perform(action).await;
         }
     }
 

@@ -62,7 +62,7 @@ mod tests {
     use rand::{RngExt as _, SeedableRng as _};
 
     fn filled(template: &str, tag: &TagSpec, value: Value) -> String {
-        payload(template, tag, 3, &WriteRequest { device: 0, tag: 0, value, id: "7-1".into() })
+        payload(template, tag, 3, &WriteRequest { device: 0, tag: 0, value, id: "7-1".into(), step: None })
     }
 
     #[test]

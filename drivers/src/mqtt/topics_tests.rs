@@ -133,7 +133,7 @@ fn configuration_change_keeps_a_value_with_its_age_only_if_it_is_still_valid() {
     assert_eq!(after_change(&topics, scaled), update(Reading::UnknownAge(Value::F64(2.0))));
 
     let stale = update(Reading::UnknownAge(Value::U64(7)));
-    topics.handle_write(&WriteRequest { device: 0, tag: 0, value: Value::U64(8), id: "1".into() });
+    topics.handle_write(&WriteRequest { device: 0, tag: 0, value: Value::U64(8), id: "1".into(), step: None });
     assert_eq!(after_change(&topics, device()), stale, "a different value was commanded");
 
     receive(&mut topics, "t", "[7]", 6);

@@ -14,7 +14,7 @@ use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
 use super::{ProgramCredentials, array, run_driver_process};
 use crate::bus::{BusOptions, BusSpec};
 use crate::clock::{Clock as _, SystemClock};
-use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{ActionStep, Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions, Source, TagSpec};
@@ -22,6 +22,7 @@ use labkeeper_model::{BadReason, Name};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UnixStream};
@@ -55,6 +56,10 @@ pub struct PythonDriver {
     /// The next warning about dropped pushes is logged when their count exceeds this.
     dropped_warn_above: u64,
     fault: Option<String>,
+    /// Whether the class has methods that handle tag changes. Like setters, they can change the device.
+    subscribes: Arc<AtomicBool>,
+    /// When the latest action started.
+    action_started_at: Instant,
 }
 
 /// Returns the boot-clock time that is `ahead` from now. The clock is read first, so a stall in between makes the result earlier, never
@@ -87,12 +92,51 @@ impl PythonDriver {
             errors: 0,
             dropped_warn_above: 0,
             fault,
+            subscribes: Arc::default(),
+            action_started_at: Instant::now(),
         }
     }
 
     /// Returns whether the process can change the device without going through the node. It must then be killed when the lease ends.
     fn needs_kill_timer(&self) -> bool {
-        !self.python.link.has_address() && self.tags.iter().any(|(_, tag)| tag.access.is_writable())
+        !self.python.link.has_address()
+            && (self.subscribes.load(Ordering::Relaxed) || self.tags.iter().any(|(_, tag)| tag.access.is_writable()))
+    }
+
+    /// Returns the latest boot-clock time at which the process may start a method that changes the device, or 0 for no limit.
+    fn begin_by(&self) -> u64 {
+        if !self.needs_kill_timer() {
+            return 0;
+        }
+        let effect_window = self.device.effect.unwrap_or(self.options.write_timeout);
+        boot_ns_after(|| self.device.timeout.min((self.options.protocols.python.lease_remaining)().saturating_sub(effect_window)))
+    }
+
+    /// Returns how long a setter or a step of an action may take. The steps of an action share its timeout, but each gets at least the
+    /// device's timeout, so that the node can stop an overdue action between two steps.
+    fn write_timeout(&mut self, request: &WriteRequest) -> Duration {
+        let Some(timeout) = self.tags[request.tag].1.action.as_ref().and_then(|action| action.timeout) else { return self.device.timeout };
+        match request.step {
+            None | Some(ActionStep::Start(_)) => {
+                self.action_started_at = Instant::now();
+                timeout
+            }
+            Some(ActionStep::Resume | ActionStep::Stop) => {
+                timeout.saturating_sub(self.action_started_at.elapsed()).max(self.device.timeout)
+            }
+        }
+    }
+
+    /// Gives the process the address and the credentials with which it watches tags.
+    async fn subscribe(&mut self) -> Result<(), DriverError> {
+        self.subscribes.store(true, Ordering::Relaxed);
+        self.port.as_ref().ok_or_else(not_running_error)?.send_lease();
+        let pending_credentials = (self.options.protocols.python.credentials)();
+        let ProgramCredentials { endpoint, token, authority } = pending_credentials.await.map_err(DriverError::permanent)?;
+        // The connection to a driver host is not encrypted, so the host must have its own token.
+        let token = if self.python.link == PythonLink::Host { String::new() } else { token };
+        let credentials = pb::to_driver::Hello { endpoint, token, authority, ..pb::to_driver::Hello::default() };
+        self.request("driver startup", ToDriverKind::Subscribe(credentials), OPEN_MAX).await.map(drop)
     }
 
     async fn launch(&self) -> io::Result<OwnedFd> {
@@ -118,8 +162,12 @@ impl PythonDriver {
             ProgramCredentials::default()
         };
         let socket = if link == PythonLink::Host { self.link.open().await?.into_std().map(Into::into) } else { self.launch().await };
-        let lease = self.needs_kill_timer().then(|| Arc::clone(&self.options.protocols.python.lease_remaining));
-        let port = socket.and_then(|socket| Port::open(socket, move || lease.as_ref().map_or(0, |lease| boot_ns_after(&**lease))));
+        let lease = Arc::clone(&self.options.protocols.python.lease_remaining);
+        // The description, which arrives later, shows whether the class subscribes to tags.
+        let (needs_timer, subscribes) = (self.needs_kill_timer(), Arc::clone(&self.subscribes));
+        let kill_deadline =
+            move || if needs_timer || (!link.has_address() && subscribes.load(Ordering::Relaxed)) { boot_ns_after(&*lease) } else { 0 };
+        let port = socket.and_then(|socket| Port::open(socket, kill_deadline));
         self.port = Some(port.map_err(|error| DriverError::unreachable(format!("cannot start the driver process: {error}")))?);
         let hello = pb::to_driver::Hello {
             protocol: PROTOCOL,
@@ -144,6 +192,9 @@ impl PythonDriver {
             return Err(wrong_protocol());
         };
         self.class = class;
+        if self.class.subscribes {
+            self.subscribe().await?;
+        }
         let unsupported =
             self.tags.iter().enumerate().filter(|(_, (_, spec))| spec.source == PUSHED_SOURCE).filter_map(|(tag, (name, _))| {
                 let reason = self.missing_member(name, "pushed tag", &self.class.pushed)?;
@@ -232,9 +283,10 @@ impl Driver for PythonDriver {
             .collect()
     }
 
-    /// Allows for starting the process, fetching its description, `open()`, and one request with its repetition.
+    /// Allows for starting the process, fetching its description, `open()`, and one request with its repetition or the longest action.
     fn extra_timeout(&self) -> Duration {
-        START_MAX + 2 * OPEN_MAX + 5 * GRACE
+        let longest_action = self.tags.iter().filter_map(|(_, tag)| tag.action.as_ref()?.timeout).max().unwrap_or_default();
+        START_MAX + 2 * OPEN_MAX + 5 * GRACE + longest_action
     }
 
     async fn connect(&mut self) -> Result<(), DriverError> {
@@ -282,21 +334,23 @@ impl Driver for PythonDriver {
     }
 
     async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+        let timeout = self.write_timeout(request);
         let (name, tag) = &self.tags[request.tag];
         let (name, write) = (name.clone(), pb::to_driver::Write { tag: name.to_string(), value: Some(wire::value(&request.value)) });
-        let (message, missing) = match tag.action {
-            Some(_) => (ToDriverKind::Run(write), self.missing_member(&name, "action", &self.class.run)),
-            None => (ToDriverKind::Write(write), self.missing_member(&name, "setter", &self.class.written)),
+        let (message, missing) = match (&tag.action, &request.step) {
+            (Some(_), Some(step)) if self.class.runs_steps => {
+                (wire::action_request(write, step), self.missing_member(&name, "action", &self.class.run))
+            }
+            (Some(_), Some(ActionStep::Start(arguments))) if !arguments.is_empty() => {
+                let reason = "the driver's runtime does not support named arguments; reinstall the driver with this version's package";
+                (ToDriverKind::Run(write), Some(reason.to_owned()))
+            }
+            (Some(_), _) => (ToDriverKind::Run(write), self.missing_member(&name, "action", &self.class.run)),
+            (None, _) => (ToDriverKind::Write(write), self.missing_member(&name, "setter", &self.class.written)),
         };
         missing.map_or(Ok(()), |reason| Err(WriteError::NotSent(NotSentReason::Unencodable(reason))))?;
         let port = self.port.as_ref().ok_or_else(|| WriteError::NotSent(not_running_error().into()))?;
-        let timeout = self.device.timeout;
-        let effect_window = self.device.effect.unwrap_or(self.options.write_timeout);
-        let begin_by = if self.needs_kill_timer() {
-            boot_ns_after(|| timeout.min((self.options.protocols.python.lease_remaining)().saturating_sub(effect_window)))
-        } else {
-            0
-        };
+        let begin_by = self.begin_by();
         let refused = || WriteError::NotSent(NotSentReason::Guard(permit.refusal().unwrap_or_default().to_owned()));
         if !permit.check() {
             return Err(refused());
@@ -305,7 +359,10 @@ impl Driver for PythonDriver {
         if self.python.link != PythonLink::Tcp {
             permit.mark_sent();
         }
-        let response = self.await_response(name.as_str(), timeout, permit).await;
+        let (response, delivery) = match self.await_response(name.as_str(), timeout, permit).await {
+            Ok(FromDriverKind::Action(reply)) => (Ok(FromDriverKind::Done(pb::Value::default())), Delivery::Step(reply.into())),
+            response => (response, Delivery::Confirmed),
+        };
         // A refusal by the guard takes precedence over the result of the method.
         match (self.finish_call(response), permit.refusal()) {
             (_, Some(_)) if !permit.was_sent() => Err(refused()),
@@ -318,7 +375,7 @@ impl Driver for PythonDriver {
                 if !permit.was_sent() {
                     permit.mark_sent();
                 }
-                Ok(Delivery::Confirmed)
+                Ok(delivery)
             }
         }
     }
@@ -339,7 +396,7 @@ impl Driver for PythonDriver {
                 })
             });
             let updates: Vec<Pushed> = updates.chain(self.unsupported_pushed.drain(..)).collect();
-            if !updates.is_empty() {
+            if !updates.is_empty() || port.has_event {
                 return Ok(updates);
             }
             match timeout_at(port.last_received_at + SILENCE_MAX, port.next()).await {
@@ -350,6 +407,18 @@ impl Driver for PythonDriver {
             }
         };
         Err(self.on_port_lost(lost))
+    }
+
+    fn take_event_request(&mut self) -> bool {
+        self.port.as_mut().is_some_and(|port| std::mem::take(&mut port.has_event))
+    }
+
+    async fn handle_event(&mut self) -> Result<(), DriverError> {
+        let lease_check = Arc::clone(&self.options.lease_check);
+        let permit = SendPermit::new(Box::new(move || lease_check()), Arc::new(SystemClock));
+        self.port.as_ref().ok_or_else(not_running_error)?.send(ToDriverKind::HandleEvent(true), self.begin_by());
+        let response = self.await_response("an @on method", self.device.timeout, &permit).await;
+        self.finish_call(response).map(drop)
     }
 
     fn take_fault(&mut self) -> Option<String> {

@@ -71,6 +71,8 @@ pub(super) struct Port {
     pub(super) array: Option<pb::from_driver::ArrayPart>,
     /// The number of pushed samples that were replaced by newer ones.
     pub(super) dropped: u64,
+    /// Whether the process has a tag change to handle.
+    pub(super) has_event: bool,
     /// When the last frame arrived.
     pub(super) last_received_at: Instant,
 }
@@ -89,12 +91,25 @@ impl Port {
                 shared.send_lease();
             }
         });
-        Ok(Self { shared, incoming: BytesMut::new(), pushed: vec![], array: None, dropped: 0, last_received_at: Instant::now() })
+        Ok(Self {
+            shared,
+            incoming: BytesMut::new(),
+            pushed: vec![],
+            array: None,
+            dropped: 0,
+            has_event: false,
+            last_received_at: Instant::now(),
+        })
     }
 
     /// Sends a frame. A failure is reported by [`Self::next`].
     pub(super) fn send(&self, kind: ToDriverKind, begin_by: u64) {
         self.shared.send(kind, begin_by);
+    }
+
+    /// Sends a lease message now, ahead of the periodic one.
+    pub(super) fn send_lease(&self) {
+        self.shared.send_lease();
     }
 
     /// Returns the next message, or `None` after a push or a part of an array, which are buffered. Cancel safe.
@@ -118,6 +133,7 @@ impl Port {
                 Err(PortLost::Ended("the driver process pushed more samples than its credit allows".into()))
             }
             FromDriverKind::Push(push) => {
+                self.has_event |= push.has_event;
                 self.pushed.extend(push.samples);
                 self.dropped = self.dropped.saturating_add(push.dropped);
                 Ok(None)

@@ -1,7 +1,7 @@
 //! Encodes and decodes the frames that are exchanged with a driver process, and converts their messages to and from the bus's types. Does
 //! no I/O.
 
-use crate::driver::{DriverError, Reading, TransientCause};
+use crate::driver::{ActionReply, ActionStep, DriverError, Reading, TransientCause};
 use bytes::{Buf as _, BytesMut};
 use labkeeper_model::site::{TagSpec, ValueType};
 use labkeeper_model::{BadReason, Value};
@@ -63,6 +63,29 @@ pub(super) fn reading(returned: pb::Value, value_type: ValueType) -> Reading {
     };
     let wrong_type = |reason| Reading::Bad(BadReason::Protocol, format!("the driver's value does not fit: {reason}; check the tag's type"));
     TagSpec { value_type, ..TagSpec::default() }.coerce(&value).map_or_else(wrong_type, Reading::Value)
+}
+
+/// Returns the request for one step of an action.
+pub(super) fn action_request(write: pb::to_driver::Write, step: &ActionStep) -> ToDriverKind {
+    use pb::to_driver::action_request::Step;
+    let (step, arguments) = match step {
+        ActionStep::Start(arguments) => (Step::Start, arguments.clone()),
+        ActionStep::Resume => (Step::Resume, String::new()),
+        ActionStep::Stop => (Step::Stop, String::new()),
+    };
+    ToDriverKind::Action(pb::to_driver::ActionRequest { write: Some(write), arguments, step: step.into() })
+}
+
+impl From<pb::from_driver::ActionReply> for ActionReply {
+    fn from(reply: pb::from_driver::ActionReply) -> Self {
+        use pb::from_driver::action_reply::State;
+        match reply.state {
+            Some(State::Yielded(progress)) => Self::Yielded(progress),
+            Some(State::Returned(result)) => Self::Returned(result),
+            Some(State::Interrupted(reason)) => Self::Interrupted(reason),
+            None => Self::Interrupted("the driver process sent an unexpected response".to_owned()),
+        }
+    }
 }
 
 impl From<pb::PortFailure> for DriverError {

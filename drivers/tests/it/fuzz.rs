@@ -117,7 +117,7 @@ async fn driver_survives_random_responses() {
         let first = Register { table, address: rng.random() };
         let count = rng.random_range(1..=if table.is_bits() { 2_000 } else { 125 });
         if table.is_writable() && rng.random_ratio(1, 3) {
-            let request = WriteRequest { device: 0, tag: rng.random_range(0..3), value: Value::Bool(true), id: String::new() };
+            let request = WriteRequest { device: 0, tag: rng.random_range(0..3), value: Value::Bool(true), id: String::new(), step: None };
             writer.connect().await.unwrap();
             let permit = Arc::new(SendPermit::new(Box::new(|| Ok(())), Arc::new(SystemClock)));
             let _ = writer.write(&request, &permit).await;

@@ -77,7 +77,7 @@ impl BareDriver {
     }
 
     async fn write(&mut self, tag: usize, value: Value, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
-        self.0.write(&WriteRequest { device: 0, tag, value, id: "1".into() }, permit).await
+        self.0.write(&WriteRequest { device: 0, tag, value, id: "1".into(), step: None }, permit).await
     }
 
     async fn set(&mut self, volts: f64) -> Result<Delivery, WriteError> {

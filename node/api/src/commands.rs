@@ -3,7 +3,7 @@
 use crate::commit::{ProposalSlot, Proposals};
 use crate::error::ApiError;
 use crate::timeouts::COMMIT_TIMEOUT;
-use crate::{request, wire};
+use crate::{arguments, request, wire};
 use labkeeper_expression::Unit;
 use labkeeper_host::clock;
 use labkeeper_machine::log_command::LogCommand;
@@ -82,14 +82,17 @@ impl Commands {
         let slot = self.cluster.admit()?;
         let wait = wire::wait_level(request.wait)?;
         let wait_until = request::wait_until(request.wait_ms_max)?;
-        let (action, origin) = request::action(request, clock::now())?;
-        let is_verified = self.cluster.read(|machine| machine.site().tag(&action.tag).is_some_and(|(_, spec)| spec.verify.is_some()));
+        let (mut action, origin) = request::action(request, clock::now())?;
+        let site = self.cluster.read(|machine| Arc::clone(machine.site()));
+        let spec = site.tag(&action.tag).map(|(_, spec)| spec);
+        arguments::normalize(&mut action, spec)?;
+        let is_verified = spec.is_some_and(|spec| spec.verify.is_some());
         let wait = if is_verified { wait } else { wait.min(WaitLevel::Written) };
         let record = Self::commit(&slot, Operation::Action(action).into_command(origin)).await?;
         Ok(self.to_wire(&*self.wait_for(record, wait, wait_until).await))
     }
 
-    /// Cancels a command that has not started.
+    /// Cancels a command that has not started, or asks a long action to stop.
     ///
     /// # Errors
     /// Fails if the id is malformed or unknown, the command has started or finished, or no quorum commits the cancellation in time.

@@ -66,7 +66,13 @@ pub fn explain(tags: &Tags, request: &v1::ExplainTagRequest) -> Result<v1::Expla
     let refused = reasons.iter().any(|reason| reason.impact == Impact::Refuses);
     let selection = tags.cluster.read(|machine| machine.selection(&tag).map(crate::operate::selection_to_wire));
     let two_person = tags.cluster.read(|machine| machine.site().tag(&tag).is_some_and(|(_, spec)| spec.two_person));
-    Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(reason_to_wire).collect(), selection, two_person })
+    let quarantine_remedy = tags.cluster.read(|machine| machine.quarantine_remedy(tag.device()));
+    let to_wire =
+        |reason: Explanation| match quarantine_remedy.clone().filter(|_| (reason.topic, reason.impact) == ("device", Impact::Delays)) {
+            Some(remedy) => v1::ExplainReason { remedy, ..reason_to_wire(reason) },
+            None => reason_to_wire(reason),
+        };
+    Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(to_wire).collect(), selection, two_person })
 }
 
 /// Returns the error text of the device or driver for a tag whose reading is not good, if there is one.

@@ -13,6 +13,7 @@
 
 mod access;
 pub mod alarms;
+mod arguments;
 pub mod arrays;
 mod audit;
 pub mod auth;

@@ -78,6 +78,7 @@ pub fn action(request: v1::RunActionRequest, now: Timestamp) -> Result<(ActionRe
         tag: tag(&request.tag)?,
         value: request.value.map(TryInto::try_into).transpose().map_err(|error| bad_request(format!("value: {error}")))?,
         deadline: deadline(request.deadline_unix_ms, now),
+        arguments: request.arguments_json,
     };
     Ok((parsed, RequestOrigin::new(request.actor, request.reason)))
 }

@@ -31,6 +31,7 @@ pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &Device
         tag: path.to_string(),
         unit: tag.unit.clone(),
         labels: tag.labels.0.clone(),
+        parameters: tag.action.as_ref().map(|action| action.parameters.clone()).unwrap_or_default(),
         is_array: tag.array.is_some(),
         x: tag
             .array
@@ -124,6 +125,7 @@ pub fn cause(cause: TakeoverCause) -> v1::GrantCause {
 #[must_use]
 pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
     let state: CommandState = record.state();
+    let action_timeout = machine.site().tag(&record.tag).and_then(|(_, tag)| tag.action.as_ref()?.timeout).unwrap_or_default();
     v1::Command {
         id: record.id.to_string(),
         tag: record.tag.to_string(),
@@ -143,6 +145,11 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
             CommandKind::Action => v1::CommandKind::Action,
         }
         .into(),
+        arguments_json: record.call.arguments.clone(),
+        result_json: record.call.result.clone(),
+        progress: record.call.progress.clone(),
+        action_timeout_ms: u64::try_from(action_timeout.as_millis()).unwrap_or(u64::MAX),
+        stop_requested_by: record.call.stop_requested_by.clone().unwrap_or_default(),
         ramp_per_s: record.ramp_per_s,
         ramp: machine.ramp_of(record).map(|ramp| super::ramp::to_wire(machine, &record.tag, ramp)),
     }

@@ -63,6 +63,17 @@ pub enum Next {
     End,
 }
 
+/// How the method of a Python driver has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CallEnd {
+    /// It returned this result as JSON, or an empty text for none.
+    Returned(String),
+    /// This user stopped it, and its cleanup has run.
+    Stopped(String),
+    /// It ended early for this reason. A counter cannot show how much of it was executed.
+    Interrupted(String),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {
     ReadingMark,
@@ -193,6 +204,28 @@ impl ActionJob {
             (Phase::Writing, Event::MayHaveReached(error)) => self.enter_doubt(now, error),
             // The event does not belong to this phase, so repeat the phase's request.
             _ => self.repeat_request(RETRY_AFTER),
+        }
+    }
+
+    /// Handles the end of the method that [`Next::Write`] has called, and returns the next step.
+    #[must_use]
+    pub fn handle_call_end(&mut self, end: CallEnd, now: Timestamp) -> Next {
+        match end {
+            CallEnd::Returned(result) => {
+                let next = self.handle_written(now);
+                if let Some(written) = self.reports.last_mut() {
+                    written.output = result;
+                }
+                next
+            }
+            CallEnd::Stopped(user) => {
+                self.end(CommandState::Cancelled, now, Some((ErrorCode::Cancelled, format!("stopped by {user} after it had started"))))
+            }
+            CallEnd::Interrupted(reason) => self.end(
+                CommandState::Unknown,
+                now,
+                Some((ErrorCode::OutcomeUnknown, format!("it started, and will not be repeated; {reason}"))),
+            ),
         }
     }
 
@@ -332,7 +365,7 @@ impl ActionJob {
     }
 
     fn report(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
-        self.reports.push(CommandReport { id: self.id, epoch: self.epoch, state, time, error, probe_before: None });
+        self.reports.push(CommandReport { id: self.id, epoch: self.epoch, state, time, error, probe_before: None, output: String::new() });
     }
 }
 

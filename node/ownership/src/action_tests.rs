@@ -27,6 +27,7 @@ fn record(state: CommandState) -> TagCommand {
         ramp_per_s: None,
         probe_before: None,
         dispatched_epoch: None,
+        call: labkeeper_machine::ActionCall::default(),
     }
 }
 
@@ -62,6 +63,23 @@ fn outcomes(action: &mut ActionJob) -> Vec<(CommandState, Option<ErrorCode>)> {
 
 const UNKNOWN: (CommandState, Option<ErrorCode>) = (CommandState::Unknown, Some(ErrorCode::OutcomeUnknown));
 const NOT_EXECUTED: (CommandState, Option<ErrorCode>) = (CommandState::Failed, Some(ErrorCode::WriteFailed));
+
+#[test]
+fn end_of_a_method_is_reported_without_reading_the_counter() {
+    let cases = [
+        (CallEnd::Returned("[1]".into()), CommandState::Written, "[1]"),
+        (CallEnd::Stopped("ann".into()), CommandState::Cancelled, ""),
+        (CallEnd::Interrupted("too slow".into()), CommandState::Unknown, ""),
+    ];
+    for (end, state, output) in cases {
+        let mut job = action(CommandState::Committed, settings_with_probe(), None);
+        assert_eq!(job.handle(counter_reading(41), ms(1)), Next::CommitIntent { mark: Some(Value::U64(41)) });
+        assert_eq!(job.handle_intent_committed(), Next::Write(Duration::ZERO));
+        assert_eq!(job.handle_call_end(end, ms(3)), Next::End);
+        let reports: Vec<_> = job.take_reports().into_iter().map(|report| (report.state, report.output)).collect();
+        assert_eq!(reports, [(state, output.to_owned())]);
+    }
+}
 
 #[test]
 fn nothing_is_sent_before_the_intent_is_committed() {

@@ -281,7 +281,7 @@ impl SetpointJob {
     }
 
     fn report(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
-        self.reports.push(CommandReport { id: self.id, epoch: self.epoch, state, time, error, probe_before: None });
+        self.reports.push(CommandReport { id: self.id, epoch: self.epoch, state, time, error, probe_before: None, output: String::new() });
     }
 }
 

@@ -26,6 +26,7 @@ fn record(state: CommandState) -> TagCommand {
         ramp_per_s: None,
         probe_before: None,
         dispatched_epoch: None,
+        call: labkeeper_machine::ActionCall::default(),
     }
 }
 

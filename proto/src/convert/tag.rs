@@ -55,9 +55,12 @@ impl From<&TagSpec> for v1::Tag {
             dangerous: *dangerous,
             two_person: *two_person,
             alarms: alarms.iter().map(Into::into).collect(),
-            action: action
-                .as_ref()
-                .map(|ActionSpec { probe, within }| v1::Action { probe: text_or_empty(probe.as_ref()), within_ms: within.map(millis) }),
+            action: action.as_ref().map(|ActionSpec { probe, within, timeout, parameters }| v1::Action {
+                probe: text_or_empty(probe.as_ref()),
+                within_ms: within.map(millis),
+                timeout_ms: timeout.map(millis),
+                parameters: parameters.clone(),
+            }),
             select_ms: select.map(millis),
             ramp_per_s: *ramp_per_s,
             record: recording_to_wire(*record),
@@ -104,6 +107,8 @@ impl TryFrom<v1::Tag> for TagSpec {
                     Ok::<_, ConvertError>(ActionSpec {
                         probe: name_opt("action.probe", &action.probe)?,
                         within: action.within_ms.map(Duration::from_millis),
+                        timeout: action.timeout_ms.map(Duration::from_millis),
+                        parameters: action.parameters,
                     })
                 })
                 .transpose()?,

@@ -203,7 +203,12 @@ fn takeover_settings_round_trip() {
     let tag = TagSpec {
         safe: Some(Value::F64(20.0)),
         dangerous: true,
-        action: Some(ActionSpec { probe: Some(name_of("starts")), within: Some(Duration::from_secs(3)) }),
+        action: Some(ActionSpec {
+            probe: Some(name_of("starts")),
+            within: Some(Duration::from_secs(3)),
+            timeout: Some(Duration::from_secs(120)),
+            parameters: vec!["speed".to_owned()],
+        }),
         select: Some(Duration::from_secs(9)),
         ramp_per_s: Some(0.25),
         was: vec![FormerName { tag: TagPath::parse("a/b/c").expect("a tag"), factor: Some(0.5) }],

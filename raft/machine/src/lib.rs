@@ -62,7 +62,7 @@ pub use cluster::nodes::{DRIVER_DIGESTS_MAX, NODES_MAX};
 pub use cluster::recovery::{PreviousCluster, Recovery, RecoverySource, STALE_AFTER};
 pub use commands::control_lock::ControlOp;
 pub use commands::operate::{
-    ACTIONS_MAX, ActionRequest, OperateCommand, Ramp, RampOp, RampProgress, RampState, Selection, SelectionRequest,
+    ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest, OperateCommand, Ramp, RampOp, RampProgress, RampState, Selection, SelectionRequest,
 };
 pub use commands::{COMMANDS_MAX, DEADLINE_AHEAD_MAX, RETENTION};
 pub use dump::Dump;
@@ -79,8 +79,8 @@ pub use request::{ClientRequest, Operation, RequestOrigin};
 pub use site::SitePlan;
 pub use site::diff::diff;
 pub use state::{
-    AuditEntry, CommandKind, Cooldown, Drift, Hold, HoldReason, Ownership, Quarantine, ReachReport, ReconcileOutcome, Session, Setpoint,
-    TagCommand, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy,
+    ActionCall, AuditEntry, CommandKind, Cooldown, Drift, Hold, HoldReason, Ownership, Quarantine, ReachReport, ReconcileOutcome, Session,
+    Setpoint, TagCommand, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy,
 };
 
 use labkeeper_model::site::SiteSpec;

@@ -72,6 +72,8 @@ pub struct CommandReport {
     pub error: Option<(ErrorCode, String)>,
     /// For an action in `dispatched`: the value of the device's own counter before the action is sent.
     pub probe_before: Option<Value>,
+    /// For a `written` action: its result as JSON. For a `dispatched` action: its progress. Otherwise empty.
+    pub output: String,
 }
 
 /// A command in the Raft log: one change of the replicated state.

@@ -204,6 +204,7 @@ fn long_error_message_in_a_report_is_truncated() {
         time: Timestamp::from_millis(1_000_001),
         error: Some((ErrorCode::DeviceRefused, "\u{1f9ca}".repeat(MESSAGE_LEN_MAX))),
         probe_before: None,
+        output: String::new(),
     };
     assert_eq!(lab.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] }), Ok(Reply::Reported { refused: 0 }));
     let record = lab.machine.command(&CommandId([1; 16])).expect("the command is stored");

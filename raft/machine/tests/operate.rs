@@ -71,8 +71,9 @@ impl Lab {
 
     fn run(&mut self, id: u8, tag: &str) -> Result<Arc<TagCommand>, ErrorCode> {
         let deadline = self.now.saturating_add(std::time::Duration::from_secs(10));
-        let request = Operation::Action(ActionRequest { id: CommandId([id; 16]), tag: path(tag), value: None, deadline })
-            .into_command(RequestOrigin::new("ann", ""));
+        let request =
+            Operation::Action(ActionRequest { id: CommandId([id; 16]), tag: path(tag), value: None, deadline, arguments: String::new() })
+                .into_command(RequestOrigin::new("ann", ""));
         self.command(request)
     }
 
@@ -90,7 +91,8 @@ impl Lab {
 
     fn report(&mut self, id: u8, state: CommandState, probe_before: Option<Value>) -> u32 {
         let epoch = self.machine.ownership("hall").epoch;
-        let report = CommandReport { id: CommandId([id; 16]), epoch, state, time: self.now, error: None, probe_before };
+        let report =
+            CommandReport { id: CommandId([id; 16]), epoch, state, time: self.now, error: None, probe_before, output: String::new() };
         let reply = self.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] });
         let Ok(Reply::Reported { refused }) = reply else { panic!("{reply:?}") };
         refused
@@ -129,6 +131,82 @@ fn action_is_accepted_once_and_stores_the_reported_counter() {
     lab.report(1, CommandState::Written, None);
     assert_eq!((lab.record(1).state(), lab.machine.outstanding("hall").count()), (CommandState::Written, 0));
     assert_eq!(lab.report(1, CommandState::Failed, None), 1, "the action has already ended");
+}
+
+/// Returns a lab whose action `start` belongs to a Python driver, and has a timeout and a parameter.
+fn lab_with_method() -> Lab {
+    use labkeeper_model::site::{DriverKind, PythonLink, PythonOptions, Source};
+    let mut lab = Lab::new();
+    lab.raise_level(FeatureLevel::Three);
+    let action = ActionSpec { timeout: Some(std::time::Duration::from_secs(60)), parameters: vec!["n".into()], ..ActionSpec::default() };
+    let method = |action| TagSpec {
+        source: Source::Method { is_pushed: false },
+        value_type: ValueType::Bool,
+        access: Access::Write,
+        action: Some(action),
+        ..TagSpec::default()
+    };
+    let digest = "a".repeat(PythonOptions::DIGEST_LEN);
+    let python = PythonOptions {
+        code: "stage 1.0".into(),
+        digest: digest.clone(),
+        class: "Stage".into(),
+        link: PythonLink::Tcp,
+        ..PythonOptions::default()
+    };
+    let mut site = site();
+    let device = site.devices.get_mut("plc-1").expect("the device");
+    (device.driver, device.python) = (DriverKind::Python, Some(python));
+    device.tags = [(name("start"), method(action)), (name("plain"), method(ActionSpec::default()))].into();
+    lab.apply_site(site);
+    let (grpc, http, reach) = ("host:1".into(), "http://host:2".into(), vec!["*".into()]);
+    let node = NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach, driver_digests: [digest].into() };
+    lab.apply(LogCommand::UpdateNode { id: NodeId(1), node }).expect("the code is installed");
+    lab.open_session();
+    lab
+}
+
+fn run_with(lab: &mut Lab, id: u8, tag: &str, arguments: &str) -> Result<Arc<TagCommand>, ErrorCode> {
+    let deadline = lab.now.saturating_add(std::time::Duration::from_secs(10));
+    let request = ActionRequest { id: CommandId([id; 16]), tag: path(tag), value: None, deadline, arguments: arguments.to_owned() };
+    lab.command(Operation::Action(request).into_command(RequestOrigin::new("ann", "")))
+}
+
+fn report_output(lab: &mut Lab, id: u8, state: CommandState, output: &str) {
+    let (id, epoch) = (CommandId([id; 16]), lab.machine.ownership("hall").epoch);
+    let report = CommandReport { id, epoch, state, time: lab.now, error: None, probe_before: None, output: output.to_owned() };
+    lab.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] }).expect("reported");
+}
+
+#[test]
+fn action_stores_its_arguments_progress_and_result() {
+    let mut lab = lab_with_method();
+    assert_eq!(run_with(&mut lab, 1, "start", r#"{"n":1}"#).expect("accepted").state(), CommandState::Committed);
+    assert_eq!(run_with(&mut lab, 1, "start", r#"{"n":2}"#), Err(ErrorCode::CommandIdReused));
+    assert_eq!(error_code(&run_with(&mut lab, 2, "plain", r#"{"n":1}"#).expect("stored")), Some(ErrorCode::BadRequest));
+    let too_long = "1".repeat(labkeeper_machine::ACTION_JSON_BYTES_MAX + 1);
+    assert_eq!(run_with(&mut lab, 3, "start", &too_long), Err(ErrorCode::BadRequest));
+
+    assert_eq!(lab.report(1, CommandState::Dispatched, None), 0);
+    report_output(&mut lab, 1, CommandState::Dispatched, "half");
+    assert_eq!((lab.record(1).call.progress.as_str(), lab.record(1).steps.len()), ("half", 2));
+    report_output(&mut lab, 1, CommandState::Written, "[4]");
+    report_output(&mut lab, 1, CommandState::Written, "[5]");
+    assert_eq!(run_with(&mut lab, 1, "start", r#"{"n":1}"#).expect("the same command").call.result, "[4]");
+}
+
+#[test]
+fn running_action_is_cancelled_only_by_its_owner_after_a_stop_request() {
+    let mut lab = lab_with_method();
+    lab.run(1, "start").expect("accepted");
+    lab.run(2, "plain").expect("accepted");
+    assert_eq!([1, 2].map(|id| lab.report(id, CommandState::Dispatched, None)), [0, 0]);
+    assert_eq!(lab.cancel(2), Err(ErrorCode::NotCancellable), "an action without a timeout has no steps");
+    assert_eq!(lab.report(1, CommandState::Cancelled, None), 1, "no stop was requested");
+    let asked = lab.cancel(1).expect("asked to stop");
+    assert_eq!((asked.state(), asked.call.stop_requested_by.as_deref()), (CommandState::Dispatched, Some("bob")));
+    assert_eq!(lab.report(1, CommandState::Cancelled, None), 0);
+    assert_eq!((lab.record(1).state(), error_code(lab.record(1))), (CommandState::Cancelled, Some(ErrorCode::Cancelled)));
 }
 
 #[test]

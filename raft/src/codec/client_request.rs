@@ -64,7 +64,15 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
         }),
         Operation::Action(request) => {
             let (id, tag, value) = (request.id.0.to_vec(), request.tag.to_string(), request.value.as_ref().map(Into::into));
-            operate(Operate::SubmitAction(v1::SubmitAction { id, tag, value, deadline_unix_ns: request.deadline.0, actor, reason }))
+            operate(Operate::SubmitAction(v1::SubmitAction {
+                id,
+                tag,
+                value,
+                deadline_unix_ns: request.deadline.0,
+                actor,
+                reason,
+                arguments: request.arguments.clone(),
+            }))
         }
         Operation::Cancel { id } => operate(Operate::Cancel(v1::CancelRecord { id: id.0.to_vec(), actor, reason })),
         Operation::Ramp { tag, op: ramp_op } => {

@@ -281,6 +281,7 @@ fn report_to_wire(report: &CommandReport) -> v1::CommandReport {
         time_unix_ns: report.time.0,
         error: report.error.as_ref().map(Into::into),
         mark: report.probe_before.as_ref().map(Into::into),
+        output: report.output.clone(),
     }
 }
 
@@ -292,6 +293,7 @@ fn report_from_wire(report: v1::CommandReport) -> Result<CommandReport, ConvertE
         time: Timestamp(report.time_unix_ns),
         error: report.error.map(<(ErrorCode, String)>::try_from).transpose().map_err(|e| e.within("reports.error"))?,
         probe_before: value_opt(report.mark)?,
+        output: report.output,
     })
 }
 

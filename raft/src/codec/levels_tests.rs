@@ -102,6 +102,7 @@ fn command_requires_the_level_of_its_newest_field() {
         time: Timestamp(0),
         error: Some((code, "why".to_owned())),
         probe_before: None,
+        output: String::new(),
     };
     let reported = |code| {
         required_level(&encode(&LogCommand::ReportCommands { node: NodeId(1), reports: vec![report(code)] }))

@@ -42,7 +42,7 @@ pub(super) fn command_from_wire(record: v1::OperateCommandRecord) -> Result<LogC
             let id = command_id("id", &submit.id)?;
             let tag = tag_path("tag", &submit.tag)?;
             let value = value_opt(submit.value)?;
-            let request = ActionRequest { id, tag, value, deadline: Timestamp(submit.deadline_unix_ns) };
+            let request = ActionRequest { id, tag, value, deadline: Timestamp(submit.deadline_unix_ns), arguments: submit.arguments };
             Operation::Action(request).into_command(RequestOrigin::new(submit.actor, submit.reason))
         }
         Kind::Cancel(cancel) => {

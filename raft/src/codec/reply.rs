@@ -3,7 +3,7 @@
 use super::CodecError;
 use super::command::value_required;
 use bytes::Bytes;
-use labkeeper_machine::{CommandKind, Rejection, Reply, TagCommand};
+use labkeeper_machine::{ActionCall, CommandKind, Rejection, Reply, TagCommand};
 use labkeeper_model::{Epoch, ErrorCode, NodeId, Revision, SessionId, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id, required, tag_path, value_opt};
 use labkeeper_proto::v1;
@@ -73,6 +73,10 @@ pub(super) fn command_to_wire(command: &TagCommand) -> v1::CommandStateRecord {
         ramp_per_s: command.ramp_per_s,
         mark: command.probe_before.as_ref().map(Into::into),
         dispatched_epoch: command.dispatched_epoch.map(|id| id.0),
+        arguments: command.call.arguments.clone(),
+        result: command.call.result.clone(),
+        progress: command.call.progress.clone(),
+        stop_requested_by: command.call.stop_requested_by.clone(),
     }
 }
 
@@ -99,6 +103,12 @@ pub(super) fn command_from_wire(command: v1::CommandStateRecord) -> Result<TagCo
         ramp_per_s: command.ramp_per_s,
         probe_before: value_opt(command.mark)?,
         dispatched_epoch: command.dispatched_epoch.map(Epoch),
+        call: ActionCall {
+            arguments: command.arguments,
+            result: command.result,
+            progress: command.progress,
+            stop_requested_by: command.stop_requested_by,
+        },
     })
 }
 

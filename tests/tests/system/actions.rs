@@ -42,7 +42,8 @@ step = {{ register = "coil:0", type = "bool", access = "rw" }}
 /// Configures `step` as an action whose executions are counted by the tag `probe`. An empty `probe` means no counter.
 async fn configure_action(cluster: &Cluster, probe: &str) -> anyhow::Result<()> {
     reconfigure(&cluster.nodes[0].client, |site| {
-        tag(site, "plc-1", "step")?.action = Some(v1::Action { probe: probe.into(), within_ms: (!probe.is_empty()).then_some(0) });
+        tag(site, "plc-1", "step")?.action =
+            Some(v1::Action { probe: probe.into(), within_ms: (!probe.is_empty()).then_some(0), ..Default::default() });
         Ok(())
     })
     .await?;

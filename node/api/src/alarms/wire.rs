@@ -13,7 +13,7 @@ pub(super) fn status(machine: &Machine, id: &AlarmId) -> Option<v1::AlarmStatus>
 
 pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::AlarmStatus {
     let configured = machine.configured_alarm(id);
-    let guidance = configured.as_ref().map(|configured| configured.spec.guidance.clone()).unwrap_or_default();
+    let guidance = machine.alarm_guidance(id).unwrap_or_default();
     let Guidance { action, consequence, response_time, link } = guidance;
     let (acknowledged_unix_ns, acknowledged_by) = match &alarm.ack {
         Ack::Acked { at, by } if !by.is_empty() => (Some(at.0), by.clone()),

@@ -37,7 +37,8 @@ pub(super) enum CellType {
     Flag,
     /// A value of the type of the row's tag.
     Value,
-    /// `true`, or `probe:` and the counter tag, optionally followed by ` within ` and a duration.
+    /// `true`, or `probe:` and the counter tag, optionally followed by ` within ` and a duration. An action with a timeout or
+    /// parameters is a table in TOML syntax.
     Action,
     /// A list, a table or a value that can have several types, in TOML syntax.
     Toml,
@@ -83,6 +84,9 @@ pub(super) fn encode(kind: CellType, value: &Value) -> String {
         },
         (CellType::Toml, other) => escape_cell(other.to_string().trim()),
         (CellType::Text | CellType::Value, Value::String(text)) => escape_cell(text.value()),
+        (CellType::Action, Value::InlineTable(table)) if table.contains_key("timeout") || table.contains_key("parameters") => {
+            encode(CellType::Toml, value)
+        }
         (CellType::Action, Value::InlineTable(table)) => {
             let within =
                 table.get("within").and_then(Value::as_str).map(|within| format!("{WITHIN_SEPARATOR}{within}")).unwrap_or_default();
@@ -107,7 +111,7 @@ pub(super) fn decode(kind: CellType, cell: &str, value_type: ValueType, decimals
         CellType::Text => Ok(Some(unescape(cell).into())),
         CellType::Identifier => Ok(Some(trimmed.into())),
         CellType::Toml => parse_toml(trimmed).map(Some),
-        CellType::Number if trimmed.starts_with('{') => parse_toml(trimmed).map(Some),
+        CellType::Number | CellType::Action if trimmed.starts_with('{') => parse_toml(trimmed).map(Some),
         CellType::Number => number(trimmed, decimals).map(|number| Some(number.into())),
         CellType::Seconds if trimmed.eq_ignore_ascii_case("false") => Ok(Some(false.into())),
         CellType::Seconds => parse_seconds(trimmed, decimals).map(|time| Some(duration(time).into())),
@@ -257,6 +261,13 @@ mod tests {
         for cell in ["-1", "0.0005", "1e10", "1m", "1,5"] {
             decode_error(CellType::Seconds, cell);
         }
+    }
+
+    #[test]
+    fn action_round_trips_with_timeout_and_parameters() {
+        let cell = r#"{ timeout = "2m", parameters = ["exposure", "averages"] }"#;
+        let value = decode(CellType::Action, cell, ValueType::Bool, DecimalSeparator::Point).expect(cell).expect("not empty");
+        assert_eq!(encode(CellType::Action, &value), cell);
     }
 
     #[test]

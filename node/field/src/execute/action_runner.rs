@@ -57,6 +57,10 @@ impl Runner {
                     self.read_after(&mut action, probe.as_ref(), Duration::ZERO).await
                 }
                 Next::Verify(pause) => self.read_after(&mut action, readback.as_ref(), pause).await,
+                Next::Write(pause) if self.is_python_device() => {
+                    sleep_unless_zero(pause).await;
+                    self.call_method(&mut action).await
+                }
                 Next::Write(pause) => {
                     sleep_unless_zero(pause).await;
                     let written = self.write_once(action.wanted().clone()).await;
@@ -98,7 +102,7 @@ impl Runner {
         let id = self.record.id;
         let epoch = self.segment.epoch;
         let time = clock::now();
-        let intent = CommandReport { id, epoch, state: CommandState::Dispatched, time, error: None, probe_before };
+        let intent = CommandReport { id, epoch, state: CommandState::Dispatched, time, error: None, probe_before, output: String::new() };
         self.report(intent).await && self.wait_until(|record| has_committed_intent(record, epoch)).await
     }
 
@@ -140,6 +144,6 @@ impl Runner {
     }
 }
 
-fn has_committed_intent(record: &TagCommand, epoch: Epoch) -> bool {
+pub(super) fn has_committed_intent(record: &TagCommand, epoch: Epoch) -> bool {
     record.state() == CommandState::Dispatched && record.dispatched_epoch == Some(epoch)
 }

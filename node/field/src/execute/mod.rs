@@ -1,6 +1,7 @@
 //! Chooses how a command is executed: as a single write, as a ramp, or as an action that is sent at most once. State machines without I/O
 //! make the decisions, and [`Runner`] performs the I/O.
 
+mod action_call;
 pub mod action_runner;
 pub mod policy_ramp;
 pub mod ramp_runner;

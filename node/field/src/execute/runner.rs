@@ -30,9 +30,9 @@ pub struct Runner {
     /// The segment, with the session and epoch under which the command is executed.
     pub(crate) segment: Arc<Segment>,
     pub(crate) record: Arc<TagCommand>,
-    handle: BusHandle,
-    device: Name,
-    tag: Name,
+    pub(super) handle: BusHandle,
+    pub(super) device: Name,
+    pub(super) tag: Name,
 }
 
 impl Runner {
@@ -120,24 +120,22 @@ impl Runner {
         deadline: Option<Timestamp>,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Send + 'static,
     ) -> Option<Event> {
-        match self.segment.interlocks.check_write(&self.record.tag, &value) {
-            Some(blocked) if blocked.is_known => return Some(Event::Refused(ErrorCode::InterlockTripped, blocked.reason)),
-            // Right after a takeover, the interlock's verdict is unknown. The command waits instead of failing.
-            Some(blocked) => return Some(Event::NotSent(blocked.reason)),
-            None => {}
+        if let Some(blocked) = self.interlock_event(&value) {
+            return Some(blocked);
         }
         let guard = self.write_guard(deadline, value.clone(), precondition);
         Some(match self.handle.write(&self.device, &self.tag, value, guard).await {
             Ok(written) if written.delivery == Delivery::Forwarded => return None,
             Ok(written) => Event::Written(written.at),
-            Err(WriteError::NotSent(NotSentReason::Unencodable(message) | NotSentReason::Driver(DriverError::Permanent { message }))) => {
-                Event::Refused(ErrorCode::WriteFailed, message)
-            }
-            Err(WriteError::Refused(DriverError::Transient { cause: TransientCause::Busy, message })) => Event::Busy(message),
-            Err(WriteError::Refused(error)) => Event::Refused(ErrorCode::WriteFailed, error.to_string()),
-            Err(WriteError::MayHaveReached(error)) => Event::MayHaveReached(error.to_string()),
-            Err(error) => Event::NotSent(error.to_string()),
+            Err(error) => failure_event(error),
         })
+    }
+
+    /// Returns the outcome of a write of `value` if an interlock blocks it.
+    pub(super) fn interlock_event(&self, value: &Value) -> Option<Event> {
+        let blocked = self.segment.interlocks.check_write(&self.record.tag, value)?;
+        // Right after a takeover, the interlock's verdict is unknown. The command waits instead of failing.
+        Some(if blocked.is_known { Event::Refused(ErrorCode::InterlockTripped, blocked.reason) } else { Event::NotSent(blocked.reason) })
     }
 
     /// Returns whether this node should continue the command. It should if it still owns the command and no handover has begun.
@@ -154,7 +152,7 @@ impl Runner {
     ///
     /// It checks that the deadline has not passed, that no interlock blocks the value, that the command is still open and satisfies
     /// `precondition`, and that this node owns the segment under the same session and epoch.
-    fn write_guard(
+    pub(super) fn write_guard(
         &self,
         deadline: Option<Timestamp>,
         value: Value,
@@ -177,6 +175,19 @@ impl Runner {
     }
 }
 
+/// Classifies a failed write for the command's job.
+pub(super) fn failure_event(error: WriteError) -> Event {
+    match error {
+        WriteError::NotSent(NotSentReason::Unencodable(message) | NotSentReason::Driver(DriverError::Permanent { message })) => {
+            Event::Refused(ErrorCode::WriteFailed, message)
+        }
+        WriteError::Refused(DriverError::Transient { cause: TransientCause::Busy, message }) => Event::Busy(message),
+        WriteError::Refused(error) => Event::Refused(ErrorCode::WriteFailed, error.to_string()),
+        WriteError::MayHaveReached(error) => Event::MayHaveReached(error.to_string()),
+        error => Event::NotSent(error.to_string()),
+    }
+}
+
 fn unconfirmed() -> Event {
     Event::MayHaveReached("the write was forwarded, but the device has not confirmed it".into())
 }
@@ -190,7 +201,7 @@ pub(crate) async fn sleep_unless_zero(pause: Duration) {
 
 /// Checks against this node's replica that the command is still open and satisfies `precondition`, and that this node owns the segment
 /// under the same session and epoch. This is the epoch check of write fencing.
-fn may_execute(segment: &Segment, record: &TagCommand, precondition: impl Fn(&Machine, &TagCommand) -> bool) -> bool {
+pub(super) fn may_execute(segment: &Segment, record: &TagCommand, precondition: impl Fn(&Machine, &TagCommand) -> bool) -> bool {
     segment.context.cluster.read(|machine| {
         let is_open = machine.command(&record.id).is_some_and(|record| !record.state().is_terminal() && precondition(machine, record));
         is_open && machine.owns_segment(segment.context.me, segment.session, &segment.name, segment.epoch)

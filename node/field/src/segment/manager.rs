@@ -65,6 +65,7 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         read_only: BTreeMap::new(),
         release_proposed_at: BTreeMap::new(),
         confirmation_started_at: None,
+        retries: quarantine::Retries::default(),
     };
     manager.stop_orphaned_segments().await?;
     let mut state_watch = manager.context.cluster.state_watch();
@@ -80,6 +81,7 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         manager.stop_read_only(&wanted).await?;
         manager.reconcile(held).await?;
         manager.start_read_only(wanted).await;
+        manager.retry_quarantined().await;
         manager.report_quarantines();
         tokio::select! {
             biased;
@@ -109,6 +111,8 @@ struct SegmentManager {
     release_proposed_at: BTreeMap<(String, Epoch), Instant>,
     /// When this node last started to confirm its site configuration version.
     confirmation_started_at: Option<Instant>,
+    /// The quarantined buses that are being retried.
+    retries: quarantine::Retries,
 }
 
 impl SegmentManager {
@@ -330,13 +334,29 @@ impl SegmentManager {
         self.context.lease_handle.set_controlling(self.controlled.values().map(|segment| segment.session).chain(reopening).max());
     }
 
+    /// Restarts the buses that have been in quarantine for long enough, because the cause of their failures may be gone.
+    async fn retry_quarantined(&mut self) {
+        let due = {
+            let (tree, now) = (self.system.tree(), Instant::now().into_std());
+            let buses: Vec<_> =
+                self.controlled.values().flat_map(|segment| quarantine::bus_states(segment, self.children.path(), &tree, now)).collect();
+            self.retries.update(buses.into_iter())
+        };
+        for path in due {
+            tracing::info!(path, "retrying a quarantined bus");
+            if let Err(error) = self.system.release(&path).await {
+                tracing::warn!(path, %error, "a quarantined bus could not be retried");
+            }
+        }
+    }
+
     /// Reports the devices that entered or left quarantine. A device is quarantined after repeated failures of its bus. Also records in the
     /// history that quarantined devices are not being read, and passes failed segments to the health check.
     fn report_quarantines(&self) {
         let tree = self.system.tree();
         let mut states = vec![];
         for segment in self.controlled.values() {
-            let device_states = quarantine::states(segment, self.children.path(), &tree);
+            let device_states = quarantine::states(segment, self.children.path(), &tree, &self.retries);
             device_states
                 .iter()
                 .filter_map(|state| state.quarantined_device())

@@ -202,7 +202,7 @@ fn due_deliveries(machine: &Machine, now: Timestamp, in_flight: &BTreeSet<u64>) 
 
 fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<Delivery> {
     let site = machine.site();
-    let guidance = machine.configured_alarm(&pending.alarm).map(|configured| &configured.spec.guidance);
+    let guidance = machine.alarm_guidance(&pending.alarm);
     Some(Delivery {
         number: pending.number,
         progress: DeliveryProgress { posted: pending.posted, recipients: RecipientTracker::default() },
@@ -210,7 +210,7 @@ fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<
         route: pending.route.clone(),
         spec: site.routes.get(&pending.route)?.clone(),
         mail: site.mail.clone(),
-        message: Message::new(&site.name, pending, guidance),
+        message: Message::new(&site.name, pending, guidance.as_ref()),
     })
 }
 

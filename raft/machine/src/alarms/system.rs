@@ -43,7 +43,7 @@ pub const SYSTEM_REPORTS_MAX: usize = 16;
 const NODE_LOST: &str = "node-lost";
 const NO_OWNER: &str = "no-keeper";
 const NO_FAILOVER: &str = "no-failover";
-const QUARANTINED: &str = "quarantined";
+pub(super) const QUARANTINED: &str = "quarantined";
 const OUTCOME_UNKNOWN: &str = "outcome-unknown";
 pub(super) const NO_QUORUM: &str = "no-quorum";
 /// Most clocks disagree with the site time.

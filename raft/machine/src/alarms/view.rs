@@ -3,7 +3,7 @@
 use super::{Flood, JournalEntry};
 use crate::Machine;
 use labkeeper_alarm::Alarm;
-use labkeeper_model::site::TagSpec;
+use labkeeper_model::site::{Guidance, TagSpec};
 use labkeeper_model::{AlarmId, Name, TagPath};
 use std::sync::Arc;
 
@@ -27,6 +27,19 @@ impl Machine {
     /// Returns the alarms that have ever left the normal state or are overridden, ordered by id.
     pub fn alarm_records(&self) -> impl Iterator<Item = (&AlarmId, &Arc<Alarm>)> {
         self.alarms.records().iter()
+    }
+
+    /// Returns the instructions for an operator: the configured ones, or the built-in ones of a system alarm. They are never stored.
+    #[must_use]
+    pub fn alarm_guidance(&self, id: &AlarmId) -> Option<Guidance> {
+        match super::system::parts(id) {
+            Some((super::system::QUARANTINED, device)) => Some(Guidance {
+                action: self.quarantine_remedy(device)?,
+                consequence: "The device is not read, and commands to it expire.".to_owned(),
+                ..Guidance::default()
+            }),
+            _ => self.configured_alarm(id).map(|configured| configured.spec.guidance.clone()),
+        }
     }
 
     /// Returns the alarm journal, oldest first.

@@ -33,6 +33,7 @@ fn record(number: u64, state: CommandState, seconds: i64) -> Arc<TagCommand> {
         ramp_per_s: None,
         probe_before: None,
         dispatched_epoch: None,
+        call: crate::ActionCall::default(),
     })
 }
 

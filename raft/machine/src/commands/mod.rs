@@ -22,7 +22,7 @@ pub mod operate;
 pub(crate) mod report;
 pub(crate) mod setpoint;
 
-use crate::state::TagCommand;
+use crate::state::{ActionCall, TagCommand};
 use labkeeper_model::{CommandId, CommandState, LogIndex, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +32,10 @@ use std::time::Duration;
 /// setpoint command per tag, and a site has at most 100,000 tags). A record takes about 700 bytes with its indexes, so a full table takes
 /// 70 MB. If every text has its maximum length, a record takes 3 KB and a full table takes 300 MB.
 pub const COMMANDS_MAX: usize = 100_000;
+
+/// Maximum total size of the stored arguments, results and progress reports. Beyond it, the table counts as full. It holds 11,000 commands
+/// of the largest size, and keeps a full table below the size limit of a snapshot.
+const CALL_BYTES_MAX: usize = 100_000_000;
 
 /// Minimum time for which an ended command is kept, unless the table is full. It is one day, so that a script that was interrupted in the
 /// evening can query the outcome in the morning.
@@ -61,6 +65,8 @@ pub(crate) struct CommandTable {
     waiting: BTreeSet<(Timestamp, CommandId)>,
     /// Ended commands by age.
     ended: BTreeSet<(Timestamp, CommandId)>,
+    /// The total size of the records' arguments, results and progress reports.
+    call_bytes: usize,
 }
 
 impl CommandTable {
@@ -72,6 +78,7 @@ impl CommandTable {
         let mut commands = Self {
             by_log: records.values().map(|record| (record.log_index, record.id)).collect(),
             ended: ended.iter().map(|record| (retry_safe_from(record), record.id)).collect(),
+            call_bytes: records.values().map(|record| record.call.bytes()).sum(),
             ..Self::default()
         };
         outstanding.into_iter().for_each(|record| commands.index_outstanding(record));
@@ -121,6 +128,7 @@ impl CommandTable {
         let id = record.id;
         self.remove(&id);
         self.by_log.insert((record.log_index, id));
+        self.call_bytes += record.call.bytes();
         match phase {
             CommandPhase::Ended => {
                 self.ended.insert((retry_safe_from(&record), id));
@@ -137,10 +145,19 @@ impl CommandTable {
         }
     }
 
+    /// Changes the arguments, progress or result of a command.
+    pub(crate) fn update_call(&mut self, id: &CommandId, update: impl FnOnce(&mut ActionCall)) {
+        let Some(record) = self.records.get_mut(id) else { return };
+        let before = record.call.bytes();
+        update(&mut Arc::make_mut(record).call);
+        self.call_bytes = self.call_bytes.saturating_sub(before) + record.call.bytes();
+    }
+
     /// Removes a command from the table and from all indexes.
     pub(crate) fn remove(&mut self, id: &CommandId) -> Option<Arc<TagCommand>> {
         let record = self.records.remove(id)?;
         self.by_log.remove(&(record.log_index, *id));
+        self.call_bytes = self.call_bytes.saturating_sub(record.call.bytes());
         self.ended.remove(&(retry_safe_from(&record), *id));
         self.waiting.remove(&(record.deadline, *id));
         if let Some(set) = self.outstanding.get_mut(record.tag.segment()) {
@@ -154,7 +171,7 @@ impl CommandTable {
 
     /// Evicts ended commands: all that exceed the capacity, and a few of those that are older than [`RETENTION`].
     pub(crate) fn evict(&mut self, now: Timestamp) {
-        while self.records.len() > COMMANDS_MAX && self.evict_oldest(|_| true) {}
+        while (self.records.len() > COMMANDS_MAX || self.call_bytes > CALL_BYTES_MAX) && self.evict_oldest(|_| true) {}
         for _ in 0..EVICT_PER_ENTRY_MAX {
             if !self.evict_oldest(|from| from.saturating_add(RETENTION) < now) {
                 break;
@@ -170,8 +187,8 @@ impl CommandTable {
     /// Checks that the indexes match the records exactly, given the phase of each command.
     pub(crate) fn indexes_agree(&self, phase_of: impl Fn(&TagCommand) -> CommandPhase) -> bool {
         let rebuilt = Self::from_records(self.iter().cloned(), phase_of);
-        (&rebuilt.by_log, &rebuilt.outstanding, &rebuilt.waiting, &rebuilt.ended)
-            == (&self.by_log, &self.outstanding, &self.waiting, &self.ended)
+        (&rebuilt.by_log, &rebuilt.outstanding, &rebuilt.waiting, &rebuilt.ended, rebuilt.call_bytes)
+            == (&self.by_log, &self.outstanding, &self.waiting, &self.ended, self.call_bytes)
     }
 }
 

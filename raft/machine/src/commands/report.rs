@@ -12,10 +12,12 @@
 
 use crate::Machine;
 use crate::commands::lifecycle::{CommandStep, DispatchIntent, is_valid_transition};
+use crate::commands::operate::ACTION_JSON_BYTES_MAX;
 use crate::log_command::CommandReport;
 use crate::ownership::reconcile::is_storable;
 use crate::reply::{Effect, Reply};
-use crate::state::CommandKind;
+use crate::state::{CommandKind, TagCommand};
+use crate::text::{MESSAGE_LEN_MAX, truncate};
 use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, NodeId};
 use std::time::Duration;
 
@@ -45,13 +47,25 @@ impl Machine {
         ownership.owner == Some(node)
             && ownership.epoch == report.epoch
             && self.commands.is_outstanding(record)
-            && is_reportable(report.state)
-            && is_valid_transition(record.state(), report.state)
+            && (is_reportable(report.state) || (report.state == CommandState::Cancelled && record.call.stop_requested_by.is_some()))
+            && (is_valid_transition(record.state(), report.state) || is_progress(record, report))
     }
 
     fn apply_command_report(&mut self, node: NodeId, report: &CommandReport, effects: &mut Vec<Effect>) {
+        let Some(record) = self.commands.get(&report.id) else { return };
+        if is_progress(record, report) {
+            self.commands.update_call(&report.id, |call| call.progress = truncate(report.output.clone(), MESSAGE_LEN_MAX));
+            effects.push(Effect::CommandChanged { id: report.id });
+            return;
+        }
+        // The driver's runtime rejects a longer result. Truncating it would give invalid JSON.
+        if report.state == CommandState::Written && (1..=ACTION_JSON_BYTES_MAX).contains(&report.output.len()) {
+            self.commands.update_call(&report.id, |call| call.result.clone_from(&report.output));
+        }
         let time = report.time.min(self.time.saturating_add(CLOCK_AHEAD_MAX));
-        let error = default_code(report.state).map(|code| report.error.clone().unwrap_or_else(|| (code, code.summary().to_owned())));
+        let stop_code = (report.state == CommandState::Cancelled).then_some(ErrorCode::Cancelled);
+        let error =
+            default_code(report.state).or(stop_code).map(|code| report.error.clone().unwrap_or_else(|| (code, code.summary().to_owned())));
         let probe_before = report.probe_before.clone().filter(is_storable);
         let intent = (report.state == CommandState::Dispatched).then_some(DispatchIntent { epoch: report.epoch, probe_before });
         self.advance_command(&report.id, CommandStep { state: report.state, time, error, owner: Some(node), intent }, effects);
@@ -85,6 +99,12 @@ impl Machine {
         let message = format!("{}: the deadline passed {circumstance}", record.tag);
         self.end_command(id, state, (code, message), effects);
     }
+}
+
+/// Returns whether a report gives the progress of a running action, and comes from the owner that started it.
+fn is_progress(record: &TagCommand, report: &CommandReport) -> bool {
+    let is_running = record.kind == CommandKind::Action && record.state() == CommandState::Dispatched;
+    is_running && record.dispatched_epoch == Some(report.epoch) && report.state == CommandState::Dispatched && !report.output.is_empty()
 }
 
 /// Returns whether an owner may report this state. The state machine decides on the other states.

@@ -161,6 +161,7 @@ impl Machine {
             ramp_per_s: request.ramp_per_s,
             probe_before: None,
             dispatched_epoch: None,
+            call: crate::ActionCall::default(),
         });
         self.commands.insert(Arc::clone(&record), phase);
         effects.push(Effect::CommandChanged { id: record.id });

@@ -51,6 +51,18 @@ impl Machine {
         }
     }
 
+    /// Describes how to end the quarantine of a device. Returns `None` if the device is not quarantined.
+    #[must_use]
+    pub fn quarantine_remedy(&self, device: &str) -> Option<String> {
+        let Quarantine { node, segment, .. } = self.quarantined.get(device)?;
+        let (node, address) = (self.node_name(*node), &self.site.devices.get(device)?.address);
+        Some(format!(
+            "Find the cause with `labkeeper tree {node}`, and fix it. \
+             Then run `labkeeper tree release {node}/ownership/segments/{segment}/{address}`. \
+             A device that was quarantined for its own failures is also retried every few minutes."
+        ))
+    }
+
     fn audit_quarantine(&mut self, device: &Name, detail: String) {
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "quarantine", target: device.as_str(), detail, reason: "" });
     }

@@ -246,9 +246,12 @@ fn recording(record: Recording) -> String {
 }
 
 fn action(action: &ActionSpec) -> String {
-    let ActionSpec { probe, within } = action;
+    let ActionSpec { probe, within, timeout, parameters } = action;
     let within = within.map(|within| format!(" within {}", duration(within))).unwrap_or_default();
-    probe.as_ref().map_or_else(|| "true".to_owned(), |probe| format!("probed by {probe}{within}"))
+    let probed = probe.as_ref().map_or_else(|| "true".to_owned(), |probe| format!("probed by {probe}{within}"));
+    let timeout = timeout.map(|timeout| format!(", timeout {}", duration(timeout)));
+    let parameters = (!parameters.is_empty()).then(|| format!(", parameters {}", quoted(&parameters.join(" "))));
+    [Some(probed), timeout, parameters].into_iter().flatten().collect()
 }
 
 /// Returns a tag's alarms by name. The order of alarms has no meaning, and names are unique in an accepted configuration.

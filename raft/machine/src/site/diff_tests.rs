@@ -146,10 +146,10 @@ fn diff_covers_all_fields_of_devices_and_tags() {
         ("comm_priority: medium -> high", |d, _| d.comm_priority = Priority::High),
         ("tags.setpoint.action: none -> true", |_, t| t.action = Some(ActionSpec::default())),
         ("tags.setpoint.action: none -> probed by starts", |_, t| {
-            t.action = Some(ActionSpec { probe: Some(name("starts")), within: None })
+            t.action = Some(ActionSpec { probe: Some(name("starts")), within: None, ..ActionSpec::default() })
         }),
         ("tags.setpoint.action: none -> probed by starts within 3s", |_, t| {
-            t.action = Some(ActionSpec { probe: Some(name("starts")), within: Some(Duration::from_secs(3)) })
+            t.action = Some(ActionSpec { probe: Some(name("starts")), within: Some(Duration::from_secs(3)), ..ActionSpec::default() })
         }),
         ("tags.setpoint.select: none -> 10s", |_, t| t.select = Some(TagSpec::SELECT_DEFAULT)),
         ("tags.setpoint.ramp: none -> 0.5", |_, t| t.ramp_per_s = Some(0.5)),

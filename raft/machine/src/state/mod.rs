@@ -79,6 +79,29 @@ pub struct TagCommand {
     pub probe_before: Option<Value>,
     /// The epoch under which an owner reported `dispatched`.
     pub dispatched_epoch: Option<Epoch>,
+    /// For an action of a Python driver: its arguments, progress and result.
+    pub call: ActionCall,
+}
+
+/// The data that a command exchanges with the method of a Python driver. It is empty below feature level 3. The state machine treats the
+/// JSON as opaque text.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ActionCall {
+    /// The named arguments as a JSON object; empty for none.
+    pub arguments: String,
+    /// The returned value as JSON; empty for none.
+    pub result: String,
+    /// The latest progress report.
+    pub progress: String,
+    /// The user who asked the running action to stop.
+    pub stop_requested_by: Option<String>,
+}
+
+impl ActionCall {
+    /// Returns the size of the arguments, the result and the progress report together.
+    pub(crate) fn bytes(&self) -> usize {
+        self.arguments.len() + self.result.len() + self.progress.len()
+    }
 }
 
 impl TagCommand {

@@ -316,7 +316,15 @@ fn report() -> BoxedStrategy<CommandReport> {
     let error = option::of(text().prop_map(|message| (ErrorCode::DeviceTimeout, message)));
     let epoch = prop_oneof![6 => Just(1u64), 3 => 1..4u64, 1 => any::<u64>()];
     (id(), epoch, states, time, error)
-        .prop_map(|(id, epoch, state, time, error)| CommandReport { id, epoch: Epoch(epoch), state, time, error, probe_before: None })
+        .prop_map(|(id, epoch, state, time, error)| CommandReport {
+            id,
+            epoch: Epoch(epoch),
+            state,
+            time,
+            error,
+            probe_before: None,
+            output: String::new(),
+        })
         .boxed()
 }
 

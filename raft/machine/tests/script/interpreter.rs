@@ -131,7 +131,15 @@ impl Interpreter {
         let report = |(key, state): &(String, String)| {
             let state = CommandState::ALL.into_iter().find(|s| s.as_str() == state).ok_or(format!("{state} is not a command state"))?;
             let error = args.key("why").map(|message| (ErrorCode::DeviceRefused, message.to_owned()));
-            Ok(CommandReport { id: id(key)?, epoch: Epoch(epoch), state, time, error, probe_before: args.key("mark").map(value) })
+            Ok(CommandReport {
+                id: id(key)?,
+                epoch: Epoch(epoch),
+                state,
+                time,
+                error,
+                probe_before: args.key("mark").map(value),
+                output: String::new(),
+            })
         };
         command_pairs.map(report).collect()
     }

@@ -9,7 +9,7 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use tonic::Response;
 
-/// Cancel a command that has not started yet
+/// Cancel a command that has not started yet, or ask a long action to stop
 #[derive(Debug, clap::Args)]
 pub(crate) struct CancelArgs {
     /// UUID of the command, as shown by `labkeeper run` and `labkeeper commands --json`

@@ -38,6 +38,14 @@ pub(crate) struct CommandJson {
     reason: String,
     owner: Option<String>,
     steps: Vec<StepJson>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arguments: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    result: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    progress: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    stop_requested_by: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -100,6 +108,10 @@ impl TryFrom<v1::Command> for CommandJson {
             reason: wire.reason,
             owner: (!wire.owner.is_empty()).then_some(wire.owner),
             steps,
+            arguments: serde_json::from_str(&wire.arguments_json).ok(),
+            result: serde_json::from_str(&wire.result_json).ok(),
+            progress: wire.progress,
+            stop_requested_by: wire.stop_requested_by,
         })
     }
 }
@@ -107,22 +119,19 @@ impl TryFrom<v1::Command> for CommandJson {
 impl CommandJson {
     /// Describes the command and its state in one line.
     pub(crate) fn describe(&self) -> String {
-        format!("{} = {}: {} (id {})", self.tag, value::label_or(&self.label, &self.value), self.state, self.id)
+        let stopping = if self.state == "dispatched" && !self.stop_requested_by.is_empty() { ", asked to stop" } else { "" };
+        format!("{} = {}: {}{stopping} (id {})", self.tag, self.value_text(), self.state, self.id)
+    }
+
+    /// Returns the named arguments if there are any, and otherwise the value or its label.
+    fn value_text(&self) -> String {
+        value::label_or(&self.label, self.arguments.as_ref().unwrap_or(&self.value))
     }
 
     fn row(&self) -> Vec<String> {
         let time = self.steps.first().map_or("-", |step| step.time.as_str());
         let error = self.error.as_ref().map_or_else(String::new, |error| format!("{} {}", error.code, error.message));
-        row([
-            &self.log_index.to_string(),
-            time,
-            &self.tag,
-            &value::label_or(&self.label, &self.value),
-            self.state,
-            &self.by,
-            &self.reason,
-            &error,
-        ])
+        row([&self.log_index.to_string(), time, &self.tag, &self.value_text(), self.state, &self.by, &self.reason, &error])
     }
 }
 

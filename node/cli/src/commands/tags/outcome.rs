@@ -15,7 +15,7 @@ use crate::commands::cluster::status;
 use crate::error::{CliError, ErrorJson};
 use crate::output::reading::bad_response;
 use crate::output::value;
-use crate::output::{JsonLayout, Output};
+use crate::output::{JsonLayout, Output, note};
 use clap::ValueEnum;
 use labkeeper_model::{CommandState, ErrorCode, WaitLevel};
 use labkeeper_proto::convert::{command_state, value_opt};
@@ -69,6 +69,9 @@ pub(crate) struct OutcomeJson {
     pub(crate) state: Option<&'static str>,
     pub(crate) error: Option<ErrorJson>,
     log_index: u64,
+    /// The value that an action returned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    result: Option<serde_json::Value>,
 }
 
 /// The final outcome of a command.
@@ -83,7 +86,8 @@ impl std::fmt::Display for CommandOutcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let OutcomeJson { tag, value, label, revision, state, log_index, id, .. } = &self.json;
         let value = value::label_or(label, value);
-        write!(f, "{tag} = {value}: {} (revision {revision}, log index {log_index}, id {id})", state.unwrap_or("not sent"))
+        write!(f, "{tag} = {value}: {} (revision {revision}, log index {log_index}, id {id})", state.unwrap_or("not sent"))?;
+        self.json.result.as_ref().map_or(Ok(()), |result| write!(f, "\nresult: {result}"))
     }
 }
 
@@ -139,7 +143,8 @@ pub(crate) async fn send(
     level: WaitLevel,
     request: impl AsyncFn(Channel, u32) -> Result<Option<v1::Command>, Status>,
 ) -> Result<CommandOutcome, CliError> {
-    let deadline = Instant::now() + client.timeout();
+    let mut deadline = Instant::now() + client.timeout();
+    let (mut is_long_action_running, mut progress) = (false, String::new());
     loop {
         let response = client
             .call_until(deadline, Retry::Idempotent, async |channel, time_left| {
@@ -151,6 +156,16 @@ pub(crate) async fn send(
             Ok(command) => command.ok_or_else(|| bad_response(&"missing command"))?,
             Err(failure) => return Ok(outcome_from_failure(requested, &failure)),
         };
+        if command.state() == v1::CommandState::Dispatched && command.action_timeout_ms > 0 && level != WaitLevel::Committed {
+            if !std::mem::replace(&mut is_long_action_running, true) {
+                deadline += Duration::from_millis(command.action_timeout_ms);
+                note(format!("{} is running; stop it with `labkeeper cancel {}`", command.tag, command.id));
+            }
+            if command.progress != progress {
+                progress.clone_from(&command.progress);
+                note(progress.replace(char::is_control, " "));
+            }
+        }
         let outcome = outcome_from_command(command, level)?;
         // The command is still in progress: the wait of this one request ended before the overall deadline.
         let is_in_progress = outcome.wait_error.as_ref().is_some_and(|error| error.code == ErrorCode::WaitTimedOut.to_string());
@@ -183,6 +198,7 @@ fn outcome_from_command(command: v1::Command, level: WaitLevel) -> Result<Comman
         state: Some(state.as_str()),
         error: error.clone().map(Into::into),
         log_index: command.log_index,
+        result: serde_json::from_str(&command.result_json).ok(),
     };
     Ok(CommandOutcome { json, wait_error: error.filter(|_| !is_reached) })
 }
@@ -211,6 +227,7 @@ fn outcome_from_failure(requested: &RequestedCommand, failure: &Failure) -> Comm
         state,
         error: Some(error.clone().into()),
         log_index: 0,
+        result: None,
     };
     CommandOutcome { json, wait_error: Some(error) }
 }

@@ -146,8 +146,10 @@ fn action(tag: &Table<'_>) -> Option<ActionSpec> {
         let table = tag.table("action")?;
         let probe = table.get("probe", values::name);
         let within = table.get("within", values::duration);
+        let timeout = table.get("timeout", values::duration);
+        let parameters = table.get("parameters", values::list(values::text)).unwrap_or_default();
         table.finish();
-        return Some(ActionSpec { probe, within });
+        return Some(ActionSpec { probe, within, timeout, parameters });
     }
     tag.get("action", values::flag)?.then(ActionSpec::default)
 }

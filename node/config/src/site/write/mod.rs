@@ -217,14 +217,8 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
     if *dangerous {
         table["dangerous"] = value(true);
     }
-    match action {
-        None => {}
-        // A site file can set `within` only together with a probe.
-        Some(ActionSpec { probe: None, within: _ }) => table["action"] = value(true),
-        Some(ActionSpec { probe: Some(probe), within }) => {
-            let within = within.map(|within| ("within", duration(within)));
-            table["action"] = value([("probe", probe.to_string())].into_iter().chain(within).collect::<InlineTable>());
-        }
+    if let Some(action) = action {
+        table["action"] = action_item(action);
     }
     set_duration(&mut table, "select", *select);
     if *two_person {
@@ -315,6 +309,17 @@ pub(crate) fn set_duration(table: &mut Table, key: &str, time: Option<Duration>)
 
 pub(crate) fn duration(duration: Duration) -> String {
     format_duration(duration).to_string()
+}
+
+/// Returns `true` for an action without settings, and otherwise the table of its settings.
+fn action_item(action: &ActionSpec) -> Item {
+    let ActionSpec { probe, within, timeout, parameters } = action;
+    let texts = [("probe", probe.as_ref().map(Name::to_string)), ("within", within.map(duration)), ("timeout", timeout.map(duration))];
+    let mut table: InlineTable = texts.into_iter().filter_map(|(key, text)| Some((key, text?))).collect();
+    if !parameters.is_empty() {
+        table.insert("parameters", Value::Array(parameters.iter().map(String::as_str).collect::<Array>()));
+    }
+    if table.is_empty() { value(true) } else { value(table) }
 }
 
 #[cfg(test)]

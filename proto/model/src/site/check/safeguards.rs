@@ -1,7 +1,7 @@
 //! Validates groups, conditions, interlocks, actions, selections and ramps. `labkeeper-expression` validates their expressions.
 
 use super::Findings;
-use crate::site::{InterlockSpec, SiteSpec, TagSpec};
+use crate::site::{ActionSpec, DriverKind, InterlockSpec, SiteSpec, TagSpec};
 use crate::{Name, TagPath};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,6 +13,10 @@ const SELECT_MAX: Duration = Duration::from_secs(600);
 /// Maximum `within` of an action. If an action's outcome is lost, the device's other actions wait for this long. Ten minutes is enough for
 /// a slow motion stage.
 const WITHIN_MAX: Duration = Duration::from_secs(600);
+/// Maximum `timeout` of an action. A longer procedure should be a program, which resumes after a takeover.
+const ACTION_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Maximum number of parameters of an action, and maximum length of each name in bytes. Hand-written methods stay far below both.
+const PARAMETERS_MAX: usize = 64;
 /// Maximum `max_age` of an interlock's inputs.
 const AGE_MAX: Duration = Duration::from_secs(3600);
 
@@ -92,6 +96,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
         if let Some(within) = action.within.filter(|within| *within > WITHIN_MAX) {
             findings.error(&["action", "within"], format!("{within:?} is longer than {WITHIN_MAX:?}"), "choose a shorter time");
         }
+        check_method(findings, device, action);
     }
     if tag.two_person && tag.select.is_none() {
         findings.error(&["two_person"], "the second person countersigns a selection, and the tag has none".into(), "add select = \"2m\"");
@@ -111,6 +116,21 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
         if !(ramp.is_finite() && ramp > 0.0) {
             findings.error(&["ramp"], format!("{ramp} is no rate"), "give units per second above zero");
         }
+    }
+}
+
+/// Validates the keys of an action that describe the method of a Python driver.
+fn check_method(findings: &mut Findings, device: &super::DeviceSpec, action: &ActionSpec) {
+    if device.driver != DriverKind::Python && (action.timeout.is_some() || !action.parameters.is_empty()) {
+        findings.error(&["action"], "only the actions of Python drivers have a timeout or parameters".into(), "remove these keys");
+    }
+    if let Some(timeout) = action.timeout.filter(|timeout| timeout.is_zero() || *timeout > ACTION_TIMEOUT_MAX) {
+        findings.error(&["action", "timeout"], format!("{timeout:?} is not between 1ms and 24h"), "choose a time in that range");
+    }
+    let valid: BTreeSet<&String> = action.parameters.iter().filter(|name| (1..=PARAMETERS_MAX).contains(&name.len())).collect();
+    if valid.len() != action.parameters.len() || valid.len() > PARAMETERS_MAX {
+        let message = format!("an action has at most {PARAMETERS_MAX} parameters, with distinct names of 1 to {PARAMETERS_MAX} bytes");
+        findings.error(&["action", "parameters"], message, "generate the tags with `labkeeper driver tags`");
     }
 }
 

@@ -92,22 +92,40 @@ fn reserved_alarm_prefixes_are_not_segment_names() {
 }
 
 #[test]
+fn action_timeout_and_parameters_need_a_python_driver_and_valid_values() {
+    let method_errors = |seconds, names: &[&str]| {
+        let parameters = names.iter().map(|&name| name.to_owned()).collect();
+        let action = ActionSpec { timeout: Some(std::time::Duration::from_secs(seconds)), parameters, ..ActionSpec::default() };
+        heater_errors(|tag| tag.action = Some(action.clone()))
+    };
+    assert_eq!(method_errors(5, &["a", "b"]), ["action"]);
+    assert_eq!(method_errors(0, &[]), ["action", "action.timeout"]);
+    assert_eq!(method_errors(5, &["a", "a"]), ["action", "action.parameters"]);
+}
+
+#[test]
 fn action_probe_must_be_a_separate_counter_tag() {
-    let probe_errors = |probe: &str| heater_errors(|tag| tag.action = Some(ActionSpec { probe: Some(name(probe)), within: None }));
+    let probe_errors = |probe: &str| {
+        heater_errors(|tag| tag.action = Some(ActionSpec { probe: Some(name(probe)), within: None, ..ActionSpec::default() }))
+    };
     assert_eq!(heater_errors(|tag| tag.action = Some(ActionSpec::default())), NO_ERRORS);
     assert_eq!(probe_errors("count"), NO_ERRORS);
     assert_eq!(probe_errors("t"), ["action.probe"], "not an integer");
-    let within_errors =
-        |probe, s| heater_errors(|tag| tag.action = Some(ActionSpec { probe, within: Some(std::time::Duration::from_secs(s)) }));
+    let within_errors = |probe, s| {
+        heater_errors(|tag| {
+            tag.action = Some(ActionSpec { probe, within: Some(std::time::Duration::from_secs(s)), ..ActionSpec::default() })
+        })
+    };
     assert_eq!(within_errors(None, 1), ["action.within"], "without a probe");
     assert_eq!(within_errors(Some(name("missing")), 601), ["action.probe", "action.within"]);
     assert_eq!(probe_errors("missing"), ["action.probe"]);
     let by_itself = heater_errors(|tag| {
-        (tag.value_type, tag.action) = (ValueType::U32, Some(ActionSpec { probe: Some(name("heater")), within: None }))
+        (tag.value_type, tag.action) =
+            (ValueType::U32, Some(ActionSpec { probe: Some(name("heater")), within: None, ..ActionSpec::default() }))
     });
     assert_eq!(by_itself, ["action.probe"], "the written tag cannot show that the action was performed");
     let mut scaled = site();
-    change_heater(&mut scaled, |tag| tag.action = Some(ActionSpec { probe: Some(name("count")), within: None }));
+    change_heater(&mut scaled, |tag| tag.action = Some(ActionSpec { probe: Some(name("count")), within: None, ..ActionSpec::default() }));
     scaled.devices.get_mut("chiller-1").and_then(|device| device.tags.get_mut("count")).expect("the counter").scale = 0.1;
     assert_eq!(errors(&scaled), ["tags.heater.action.probe"], "a scaled tag does not count in steps of one");
     assert_eq!(heater_errors(|tag| (tag.action, tag.ramp_per_s) = (Some(ActionSpec::default()), Some(1.0))), ["action"]);

@@ -10,7 +10,7 @@
 use crate::commands::setpoint::{CommandRefusal, is_same_value};
 use crate::commands::{CommandPhase, DEADLINE_AHEAD_MAX};
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{CommandKind, TagCommand};
+use crate::state::{ActionCall, CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
 use crate::{Machine, RequestOrigin};
 use labkeeper_model::site::{SiteSpec, ValueType};
@@ -21,6 +21,10 @@ use std::sync::Arc;
 /// Maximum number of outstanding actions for one device. At 50 ms per action including its commit, that is a second and a half of work.
 /// With a longer queue, a user could not foresee what the device will do.
 pub const ACTIONS_MAX: usize = 32;
+
+/// Maximum size of an action's arguments, and of its result, as JSON. It holds about 200 numbers. Every node stores both for a day, so
+/// larger data belongs in an array tag or a file.
+pub const ACTION_JSON_BYTES_MAX: usize = 4_096;
 
 /// A client's request to execute an action.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,6 +37,8 @@ pub struct ActionRequest {
     pub value: Option<Value>,
     /// The owner never starts the action after this time.
     pub deadline: Timestamp,
+    /// The named arguments as a JSON object; empty for none.
+    pub arguments: String,
 }
 
 impl Machine {
@@ -50,10 +56,13 @@ impl Machine {
         if let Some(Value::Text(value)) = &request.value {
             text::check_len("the value", value, VALUE_LEN_MAX)?;
         }
+        text::check_len("the JSON of the arguments", &request.arguments, ACTION_JSON_BYTES_MAX)?;
         let requested = request.value.clone().unwrap_or_else(|| self.default_action_value(&request.tag));
         if let Some(existing) = self.commands.get(&request.id) {
-            let is_same =
-                existing.kind == CommandKind::Action && existing.tag == request.tag && is_same_value(&existing.requested, &requested);
+            let is_same = existing.kind == CommandKind::Action
+                && existing.tag == request.tag
+                && is_same_value(&existing.requested, &requested)
+                && existing.call.arguments == request.arguments;
             let conflict_message = || format!("command {} was the {} of {}", request.id, existing.kind.as_str(), existing.tag);
             return if is_same {
                 Ok(Reply::Command(Arc::clone(existing)))
@@ -67,6 +76,7 @@ impl Machine {
         self.commands.insert(Arc::clone(&record), if record.error.is_none() { CommandPhase::Outstanding } else { CommandPhase::Ended });
         effects.push(Effect::CommandChanged { id: record.id });
         let detail = match &record.error {
+            None if !record.call.arguments.is_empty() => format!("run with {}", record.call.arguments),
             None => format!("run with {}", text::value(&record.requested)),
             Some((_, message)) => message.clone(),
         };
@@ -81,6 +91,15 @@ impl Machine {
         let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, format!("the site has no tag {tag}")))?;
         if spec.action.is_none() {
             return Err(rejected(ErrorCode::TagIsNoAction, format!("{tag} is not declared as an action")));
+        }
+        if !request.arguments.is_empty() {
+            if spec.action.as_ref().is_some_and(|action| action.parameters.is_empty()) {
+                return Err(rejected(ErrorCode::BadRequest, format!("{tag} takes no named arguments")));
+            }
+            // A user who confirms or countersigns a selection sees only its value.
+            if spec.select.is_some() {
+                return Err(rejected(ErrorCode::BadRequest, format!("{tag} needs a selection, which cannot cover named arguments")));
+            }
         }
         let accepted = self.admit_write((tag, spec), requested, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
         self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
@@ -129,6 +148,7 @@ impl Machine {
             ramp_per_s: None,
             probe_before: None,
             dispatched_epoch: None,
+            call: ActionCall { arguments: request.arguments, ..ActionCall::default() },
         })
     }
 

@@ -1,10 +1,12 @@
 //! Cancels a command that has not been started. This never needs a control lock, so it works even for a user who may not write the tag at
 //! present.
+//!
+//! A running action that has its own timeout is only asked to stop. Its owner reports the outcome, because the action may end first.
 
 use crate::Machine;
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::CommandKind;
+use crate::state::{CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
 use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode};
 
@@ -24,6 +26,15 @@ impl Machine {
             // Cancelling twice succeeds, so that a retry is harmless.
             return Ok(Reply::Command(record));
         }
+        if self.is_stoppable(&record) {
+            if record.call.stop_requested_by.is_none() {
+                self.commands.update_call(id, |call| call.stop_requested_by = Some(actor.to_owned()));
+                effects.push(Effect::CommandChanged { id: *id });
+                let detail = format!("asked {id} to stop");
+                self.write_audit(AuditEvent { actor, action: record.kind.as_str(), target: record.tag.as_str(), detail, reason });
+            }
+            return self.commands.get(id).map(|record| Reply::Command(std::sync::Arc::clone(record))).ok_or_else(unknown);
+        }
         // An owner may write a setpoint before it reports the write. For an action, it reports before it writes.
         let was_owned = self.stored_ownership(record.tag.segment()).epoch > Epoch(0);
         let is_certainly_unsent = record.kind == CommandKind::Action || !was_owned;
@@ -36,5 +47,11 @@ impl Machine {
         let detail = format!("cancelled {id}");
         self.write_audit(AuditEvent { actor, action: CommandKind::as_str(record.kind), target: record.tag.as_str(), detail, reason });
         self.commands.get(id).map(|record| Reply::Command(std::sync::Arc::clone(record))).ok_or_else(unknown)
+    }
+
+    /// Returns whether a command is a running action with its own timeout. Such actions exist only from feature level 3 on.
+    fn is_stoppable(&self, record: &TagCommand) -> bool {
+        let timeout = self.site.tag(&record.tag).and_then(|(_, spec)| spec.action.as_ref()?.timeout);
+        record.kind == CommandKind::Action && record.state() == CommandState::Dispatched && timeout.is_some()
     }
 }

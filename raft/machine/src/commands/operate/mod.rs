@@ -13,7 +13,7 @@ mod cancel;
 mod ramp;
 mod select;
 
-pub use action::{ACTIONS_MAX, ActionRequest};
+pub use action::{ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest};
 pub use ramp::{Ramp, RampOp, RampProgress, RampState};
 pub use select::{Selection, SelectionRequest};
 

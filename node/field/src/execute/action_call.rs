@@ -1,0 +1,158 @@
+//! Calls the method of a Python driver for an action, and runs a long action step by step.
+//!
+//! ```text
+//!   start ──► yielded ── resume ──► yielded ── resume ──► returned
+//!                └── stop request, timeout, handover, interlock or error ──► stop: the method's cleanup runs
+//! ```
+//!
+//! Each step is a separate request to the bus, with its own lease check and write guard. The lease therefore need not outlast the action,
+//! and the bus polls the device between the steps. Only the owner that started an action resumes it, so no step is ever repeated.
+
+use super::action_runner::has_committed_intent;
+use super::runner::{Runner, failure_event, may_execute};
+use labkeeper_drivers::driver::{ActionReply, ActionStep, Delivery, NotSentReason, WriteError};
+use labkeeper_host::clock;
+use labkeeper_machine::{CommandReport, FeatureLevel, Machine};
+use labkeeper_model::site::DriverKind;
+use labkeeper_model::{CommandState, Value};
+use labkeeper_ownership::action::{ActionJob, CallEnd, Next};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The shortest time between two progress reports. Each report is an entry in every node's log.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+/// How long a step waits for a device that is in backoff. It equals the longest pause between two connection attempts of a bus.
+const STEP_RETRY_MAX: Duration = Duration::from_secs(10);
+/// The delay before a step that was not sent is tried again. The bus has its own backoff.
+const STEP_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+impl Runner {
+    pub(super) fn is_python_device(&self) -> bool {
+        self.segment.site.tag(&self.record.tag).is_some_and(|(device, _)| device.driver == DriverKind::Python)
+    }
+
+    /// Runs the action's method to its end, and returns the job's next step.
+    pub(super) async fn call_method(&self, action: &mut ActionJob) -> Next {
+        let value = action.wanted().clone();
+        if let Some(user) = self.stop_requested_by() {
+            return action.handle_call_end(CallEnd::Stopped(user), clock::now());
+        }
+        if let Some(blocked) = self.interlock_event(&value) {
+            return action.handle(blocked, clock::now());
+        }
+        let started = Instant::now();
+        match self.send_step(&value, ActionStep::Start(self.record.call.arguments.clone())).await {
+            Ok(reply) => {
+                let end = self.run_remaining_steps(&value, reply, started).await;
+                action.handle_call_end(end, clock::now())
+            }
+            Err(error) => action.handle(failure_event(error), clock::now()),
+        }
+    }
+
+    async fn run_remaining_steps(&self, value: &Value, mut reply: ActionReply, started: Instant) -> CallEnd {
+        let (mut reported, mut next_report_at) = (String::new(), started);
+        let end = loop {
+            let progress = match reply {
+                ActionReply::Yielded(progress) => progress,
+                ActionReply::Returned(result) => return CallEnd::Returned(self.storable(result)),
+                ActionReply::Interrupted(reason) => return CallEnd::Interrupted(reason),
+            };
+            if progress != reported && Instant::now() >= next_report_at {
+                self.report_progress(progress.clone()).await;
+                (reported, next_report_at) = (progress, Instant::now() + PROGRESS_EVERY);
+            }
+            if let Some(end) = self.reason_to_stop(started.elapsed()) {
+                break end;
+            }
+            reply = match self.send_step_with_retry(value, ActionStep::Resume).await {
+                Ok(reply) => reply,
+                Err(error) => break CallEnd::Interrupted(format!("a step failed: {error}")),
+            };
+        };
+        let cleanup_error = match self.send_step_with_retry(value, ActionStep::Stop).await {
+            Ok(ActionReply::Returned(_) | ActionReply::Yielded(_)) => return end,
+            Ok(ActionReply::Interrupted(reason)) => reason,
+            Err(error) => error.to_string(),
+        };
+        let cause = if let CallEnd::Interrupted(reason) = end { reason } else { "a user stopped it".to_owned() };
+        CallEnd::Interrupted(format!("{cause}; its cleanup may be incomplete: {cleanup_error}"))
+    }
+
+    /// Returns how the action ends if it must not run another step.
+    fn reason_to_stop(&self, elapsed: Duration) -> Option<CallEnd> {
+        if let Some(user) = self.stop_requested_by() {
+            return Some(CallEnd::Stopped(user));
+        }
+        let (device, tag) = self.segment.site.tag(&self.record.tag)?;
+        let timeout = tag.action.as_ref().and_then(|action| action.timeout).unwrap_or(device.timeout);
+        if elapsed >= timeout {
+            return Some(CallEnd::Interrupted(format!("it was stopped after its timeout of {timeout:?}")));
+        }
+        (!self.should_continue()).then(|| CallEnd::Interrupted("it was stopped because its segment was handed over".to_owned()))
+    }
+
+    fn stop_requested_by(&self) -> Option<String> {
+        self.segment.context.cluster.read(|machine| machine.command(&self.record.id)?.call.stop_requested_by.clone())
+    }
+
+    /// Returns a result or a progress text, or an empty text if the site's feature level cannot store it.
+    fn storable(&self, output: String) -> String {
+        if output.is_empty() || self.segment.context.cluster.read(Machine::feature_level) >= FeatureLevel::Three {
+            return output;
+        }
+        tracing::warn!(tag = %self.record.tag, "the output of an action was dropped, because storing it needs feature level 3");
+        String::new()
+    }
+
+    async fn report_progress(&self, progress: String) {
+        let (id, epoch, output) = (self.record.id, self.segment.epoch, self.storable(progress));
+        if !output.is_empty() {
+            let report =
+                CommandReport { id, epoch, state: CommandState::Dispatched, time: clock::now(), error: None, probe_before: None, output };
+            // The queue is closed only while the node is stopping, which also ends this task.
+            let _ = self.report(report).await;
+        }
+    }
+
+    /// Sends a step, and tries again for as long as the bus has certainly not passed it to the driver.
+    async fn send_step_with_retry(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
+        let until = Instant::now() + STEP_RETRY_MAX;
+        loop {
+            let outcome = self.send_step(value, step.clone()).await;
+            let is_unsent = matches!(outcome, Err(WriteError::NotSent(NotSentReason::Busy | NotSentReason::Driver(_))));
+            if !is_unsent || Instant::now() >= until || !self.should_continue() {
+                return outcome;
+            }
+            sleep(STEP_RETRY_DELAY).await;
+        }
+    }
+
+    async fn send_step(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
+        let guard = self.step_guard(value.clone(), &step);
+        let receipt = self.handle.write_step(&self.device, &self.tag, value.clone(), Some(step), guard).await?;
+        // The runtime of version 0.2 only confirms an action.
+        Ok(if let Delivery::Step(reply) = receipt.delivery { reply } else { ActionReply::Returned(String::new()) })
+    }
+
+    /// Returns the write guard of a step. The bus calls it before the step, and before each send over the node's link.
+    ///
+    /// The command's deadline limits only the start of the action. An interlock does not block the cleanup, which typically stops a motion.
+    fn step_guard(&self, value: Value, step: &ActionStep) -> Box<dyn Fn() -> Result<(), String> + Send> {
+        let (segment, record, epoch) = (Arc::clone(&self.segment), Arc::clone(&self.record), self.segment.epoch);
+        if *step == ActionStep::Stop {
+            return Box::new(move || {
+                let is_owned = may_execute(&segment, &record, |_, record| has_committed_intent(record, epoch));
+                if is_owned { Ok(()) } else { Err("this node is not allowed to execute the command".to_owned()) }
+            });
+        }
+        let guard = self.write_guard(None, value, move |_, record| has_committed_intent(record, epoch));
+        let has_started = AtomicBool::new(*step == ActionStep::Resume);
+        Box::new(move || {
+            let is_late = !has_started.swap(true, Ordering::Relaxed) && clock::now() >= record.deadline;
+            if is_late { Err("the deadline has passed".to_owned()) } else { guard() }
+        })
+    }
+}
