@@ -47,7 +47,7 @@ enum TreeAction {
 /// Arguments of the actions on a task.
 #[derive(Debug, clap::Args)]
 struct ActionArgs {
-    /// Node and task path, such as lab-a/segments/cryo
+    /// Node and task path, such as lab-a/ownership/segments/cryo
     #[arg(value_name = "NODE/PATH")]
     target: String,
     /// Reason, for the audit log
@@ -146,7 +146,7 @@ fn split_target(target: &str) -> Result<(&str, &str), CliError> {
     match target.split_once('/') {
         Some((node, path)) if !node.is_empty() && !path.is_empty() => Ok((node, path)),
         _ => {
-            let remedy = "use a path such as lab-a/segments/cryo; `labkeeper tree lab-a` lists the tasks";
+            let remedy = "use a path such as lab-a/ownership/segments/cryo; `labkeeper tree lab-a` lists the tasks";
             Err(CliError::usage(ErrorCode::BadRequest, format!("{target:?} is not NODE/PATH"), remedy))
         }
     }
