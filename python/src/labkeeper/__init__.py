@@ -7,6 +7,7 @@
 `labkeeper.driver` is for writing instrument drivers.
 """
 
+from ._follow import Batch, Sample
 from ._sync import Control, Lab, connect
 from .errors import (
     BadQuality,
@@ -32,6 +33,7 @@ __version__ = "0.3.0"
 __all__ = [
     "Alarm",
     "BadQuality",
+    "Batch",
     "Cancelled",
     "ClockWarning",
     "Control",
@@ -51,6 +53,7 @@ __all__ = [
     "Reading",
     "Readings",
     "Rejected",
+    "Sample",
     "Setpoint",
     "StillGoing",
     "Superseded",

@@ -123,6 +123,11 @@ class Nodes:
         self._status_times: dict[str, float] = {}
         self._next_quorum_check: dict[str, float] = {}
 
+    @property
+    def site_id(self) -> str:
+        """The id of the site. It is known once `site_time` has returned."""
+        return self._site
+
     def site_time(self, until: float) -> Plan[float]:
         """Returns the site time, and queries a node first if it is not known."""
         if not self.clock.is_known:

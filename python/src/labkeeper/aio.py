@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _commands, _control, _history, _measure, _tags
+from . import _alarms, _commands, _control, _follow, _history, _measure, _tags
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._session import Session
 from ._settings import BACKLOG_BYTES_MAX, NODE_NAME, address
@@ -107,6 +107,10 @@ def _loop(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Conca
     return with_signature_of(plan, method)
 
 
+def _batches(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], AsyncGenerator[_follow.Batch, None]]:
+    return cast("Callable[Concatenate[Lab, P], AsyncGenerator[_follow.Batch, None]]", _loop(plan))
+
+
 class Lab(Shell[_Connection]):
     """An asyncio client with the arguments of `labkeeper.connect`. It contacts a node at `async with`, `await` or the first call."""
 
@@ -125,6 +129,7 @@ class Lab(Shell[_Connection]):
     ask_for_control = _call(_control.ask_for_control)
     history = _call(_history.history)
     export = _call(_history.export)
+    follow = _batches(_follow.follow)
     _wait_on = _call(_commands.wait_on)
     _steer = _call(_commands.steer)
     _handle = _call(_alarms.handle)
