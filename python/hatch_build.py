@@ -1,4 +1,4 @@
-"""Compiles the protobuf descriptors into the package at build time. Run it by hand after changing a .proto file."""
+"""Compiles the protobuf descriptors into the package at build time, and copies the demo lab. Run it by hand after changing either."""
 
 from pathlib import Path
 from typing import Any
@@ -23,11 +23,16 @@ def compile_descriptors() -> None:
         raise RuntimeError("protoc failed to compile the .proto files: see its messages above")
 
 
+def copy_demo() -> None:
+    (HERE / "src/labkeeper/testing/demo.toml").write_bytes((HERE.parent / "deploy/demo/site.toml").read_bytes())
+
+
 class Hook(BuildHookInterface):  # type: ignore[type-arg]
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if (HERE / "PKG-INFO").exists():
             return  # A source distribution already contains the descriptors, and has the licences where hatchling finds them.
         compile_descriptors()
+        copy_demo()
         for licence in HERE.parent.glob("LICENSE-*"):
             if self.target_name == "sdist":
                 build_data["force_include"][str(licence)] = licence.name
@@ -37,3 +42,4 @@ class Hook(BuildHookInterface):  # type: ignore[type-arg]
 
 if __name__ == "__main__":
     compile_descriptors()
+    copy_demo()

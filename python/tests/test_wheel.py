@@ -43,8 +43,8 @@ def install_and_connect(site, directory, *requirements):
 @pytest.fixture
 def checkout(tmp_path):
     """Copies the package's files as a fresh clone has them, without generated files."""
-    ignored = shutil.ignore_patterns(".*", "__pycache__", "dist", "descriptors.bin")
-    for folder in ("python", "proto/labkeeper"):
+    ignored = shutil.ignore_patterns(".*", "__pycache__", "dist", "descriptors.bin", "demo.toml")
+    for folder in ("python", "proto/labkeeper", "deploy/demo"):
         shutil.copytree(ROOT / folder, tmp_path / "checkout" / folder, ignore=ignored)
     for file in (*ROOT.glob("LICENSE-*"), ROOT / ".gitignore"):
         shutil.copy(file, tmp_path / "checkout")

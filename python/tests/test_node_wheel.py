@@ -1,0 +1,86 @@
+"""Both wheels in an empty environment outside the checkout, which is not activated. No Rust is on the PATH.
+
+`make test` packs the debug program. `make wheel-test` sets $LABKEEPER_WHEELS to the wheels of `make wheel`.
+"""
+
+import json
+import os
+import runpy
+import subprocess
+import sys
+import time
+import tomllib
+import venv
+import zipfile
+from pathlib import Path
+
+import pytest
+from harness import PROGRAM, ROOT, free_port, http, is_listening, until
+from test_wheel import run
+
+import labkeeper
+
+PACKER = runpy.run_path(str(ROOT / "scripts/package/node_wheel.py"))
+VERSION = labkeeper.__version__
+
+
+@pytest.fixture
+def wheels(tmp_path):
+    if built := os.environ.get("LABKEEPER_WHEELS"):
+        return ROOT / built
+    (tmp_path / "sbom.json").write_text("{}")
+    PACKER["pack"](Path(PROGRAM), tmp_path / "sbom.json", tmp_path / "dist", zipfile.ZIP_STORED)
+    run(sys.executable, "-m", "hatchling", "build", "-d", tmp_path / "dist", "-t", "wheel", cwd=ROOT / "python")
+    return tmp_path / "dist"
+
+
+@pytest.mark.timeout(600)
+def test_wheels_lead_to_a_measured_value(wheels, tmp_path):
+    [node_wheel] = wheels.glob(f"labkeeper_node-{VERSION}-py3-none-manylinux_2_*.whl")
+    names = {name.rpartition("/")[2] for name in zipfile.ZipFile(node_wheel).namelist()}
+    assert {"LICENSE-MIT", "LICENSE-APACHE", "labkeeper.cdx.json"} <= names
+    began = time.monotonic()
+    venv.create(tmp_path / "empty", symlinks=True)
+    python, program = tmp_path / "empty/bin/python", tmp_path / "empty/bin/labkeeper"
+    wheel = f"{wheels}/labkeeper-{VERSION}-py3-none-any.whl[node]"
+    env = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    run(sys.executable, "-m", "pip", "--python", python, "install", "--no-compile", "--find-links", wheels, wheel, cwd=tmp_path, env=env)
+    options = {"cwd": tmp_path, "env": {"PATH": str(tmp_path / "nothing"), "HOME": str(tmp_path)}}
+    assert json.loads(run(program, "--version", "--json", **options))["version"] == VERSION
+    run(program, "driver", "new", "oven", **options)
+    assert (tmp_path / "oven/oven.py").exists()
+
+    port = next(base for base in iter(free_port, None) if not any(is_listening(base + offset) for offset in range(80, 108)))
+    with subprocess.Popen([program, "demo", "--nodes", "1", "--base-port", str(port)], stdin=subprocess.DEVNULL, **options) as demo:
+        try:
+            script = f"import labkeeper; print(labkeeper.connect('127.0.0.1:{port}', timeout=60).get('furnace/psu-1/voltage').quality)"
+
+            def is_good():
+                assert demo.poll() is None
+                return subprocess.run([python, "-c", script], capture_output=True, text=True, **options).stdout == "good\n"
+
+            until(is_good, "the demo has a value")
+            print(f"from an empty venv to a measured value: {time.monotonic() - began:.1f} s")
+            response, page = http(port + 80, "GET", "/")
+            assert response.status == 200 and b"<script" in page
+        finally:
+            demo.terminate()
+    plugins = "from importlib.metadata import entry_points; print(*(point.value for point in entry_points(group='pytest11')))"
+    assert "labkeeper._pytest_site" in run(python, "-c", plugins, **options)
+    found = "from labkeeper.testing import _site; assert _site.DEMO.exists(); print(_site.find_program())"
+    assert run(python, "-c", found, **options).startswith(str(tmp_path / "empty"))
+
+
+def test_extra_pins_the_version_of_the_package():
+    extras = tomllib.loads((ROOT / "python/pyproject.toml").read_text())["project"]["optional-dependencies"]
+    assert extras["node"] == [f"labkeeper-node=={VERSION}"]
+
+
+def test_tag_names_the_newest_glibc_symbol_and_other_libraries_are_refused():
+    platform_tag = PACKER["platform_tag"]
+    headers = "NEEDED libc.so.6\nNEEDED ld-linux-aarch64.so.1\n GLIBC_2.9\n GLIBC_2.34\n GLIBC_2.2.5\n"
+    assert platform_tag(headers, "aarch64-unknown-linux-gnu") == "manylinux_2_34_aarch64"
+    with pytest.raises(SystemExit, match=r"libssl\.so\.3"):
+        platform_tag(headers + "NEEDED libssl.so.3", "x86_64-unknown-linux-gnu")
+    with pytest.raises(SystemExit, match="musl"):
+        platform_tag("", "x86_64-unknown-linux-musl")
