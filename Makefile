@@ -25,7 +25,7 @@ SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time. Three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
 
-.PHONY: help demo clean-demo package package-test package-again ui ui-shots test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-faults python-bench wheel browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
+.PHONY: help demo clean-demo package package-test package-again ui ui-shots test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-queues python-faults python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 23
@@ -117,7 +117,7 @@ python: build ## check the Python package: ruff, mypy, pytest against real nodes
 	@$(STEP) "Python: ruff" $(IN_PYTHON) -m ruff check
 	@$(STEP) "Python: mypy" $(IN_PYTHON) -m mypy
 	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy ../benches/measure
-	@$(STEP) "Python: mypy on the packaging scripts" $(IN_PYTHON) -m mypy ../scripts/package/sbom.py
+	@$(STEP) "Python: mypy on the packaging scripts" $(IN_PYTHON) -m mypy ../scripts/package/sbom.py ../scripts/package/node_wheel.py
 	@$(STEP) "Python: tests, with PySide6" env QT_API=pyside6 $(IN_PYTHON) -m pytest
 	@$(STEP) "Python: widgets with PyQt6" env QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py
 
@@ -125,6 +125,12 @@ python-airflow: build ## test the Airflow example, in its own virtual environmen
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 	@$(STEP) "Airflow" scripts/setup-python.sh target/airflow python/tests/requirements-airflow.txt
 	@$(STEP) "Airflow DAG" $(IN_PYTHON) -m pytest tests/airflow_example.py
+
+python-queues: build ## test the Redis, RabbitMQ, Kafka, Ray and Dash examples, in their own virtual environment
+	@$(STEP) "Redis and RabbitMQ" scripts/setup-server.sh redis-server redis-server rabbitmq-server rabbitmq-server
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "clients" scripts/setup-python.sh target/queues python/tests/requirements-queues.txt
+	@$(STEP) "examples" env -C python PYTHONPATH=$(CURDIR)/python/src ../target/queues/bin/python -m pytest tests/queue_examples.py
 
 python-faults python-bench: export LABKEEPER_BIN := $(CURDIR)/target/release/labkeeper
 python-faults: ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=docs/reference/benchmarks.md
@@ -145,8 +151,16 @@ python-bench: ## benchmark the Python client against grpcio, and driver faults: 
 	@$(STEP) "client" $(IN_PYTHON) tests/bench_client.py $(if $(WRITE),--write $(abspath $(WRITE)))
 	@$(STEP) "drivers" $(IN_PYTHON) tests/bench_drivers.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
-wheel: ## build the Python package into python/dist
+wheel: ui ## build the Python package and the wheel with the program into python/dist
+	@$(STEP) "release build" cargo build --release --features require-ui -p labkeeper
+	@rm -f python/dist/labkeeper*.whl
+	@python3 scripts/package/sbom.py $$(target/release/labkeeper --version | cut -d' ' -f2) >target/labkeeper.cdx.json
+	@$(STEP) "wheel of the program" python3 scripts/package/node_wheel.py target/release/labkeeper target/labkeeper.cdx.json python/dist
 	@$(STEP) "wheel" python3 -m pip wheel --no-deps --wheel-dir python/dist ./python
+
+wheel-test: wheel ## install both wheels in an empty virtual environment, and get a value from the demo
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "wheels" env LABKEEPER_WHEELS=python/dist $(IN_PYTHON) -m pytest -s tests/test_node_wheel.py
 
 browser: build ## test every page's appearance and all operator workflows in a browser, while nodes are killed and frozen
 	@$(STEP) "screenshot comparison" npm --prefix tests/browser run look-alike
