@@ -5,15 +5,12 @@ import os
 import signal
 import socket
 import subprocess
-from datetime import UTC, datetime, timedelta
-from types import SimpleNamespace
 
 import pytest
 from harness import PROGRAM, Site, until
 from rigging import HEAD, RIG, good, hosted, recorder, running, seen, site_toml, state_of, tool
 
 import labkeeper
-from labkeeper.program import Program
 
 
 @pytest.fixture(scope="module")
@@ -252,15 +249,15 @@ def test_cleanup_that_fails_or_takes_too_long_raises_an_alarm(start, instrument,
     until(lambda: [alarm for alarm in lab.alarms() if "steps/failed" in alarm.name], "the alarm is raised")
 
 
-def test_a_cleanup_whose_process_dies_is_resumed_and_reported(start, instrument):
+def test_a_cleanup_whose_process_dies_is_resumed(start, instrument):
     lab = start_tidy_program(start, instrument, {"pause": True})
     lab.set("hall/steps/running", False, wait="verified")
     good(lab, "hall/steps/step", lambda step: step.startswith("waiting"))
-    os.kill(good(lab, "hall/steps/pid"), signal.SIGKILL)
-    good(lab, "hall/steps/step", lambda step: "cleanup may be incomplete" in step)
+    os.kill(pid := good(lab, "hall/steps/pid"), signal.SIGKILL)
+    good(lab, "hall/steps/pid", lambda new: new != pid)
+    good(lab, "hall/steps/step", lambda step: step.startswith("waiting"))
     instrument.twin.level = b"5"
-    good(lab, "hall/valve/level", lambda level: level == 0)
-    assert (good(lab, "hall/steps/state"), operations(instrument)) == ("failed", ["LEVEL", "LEVEL"])
+    assert (stop(lab), float(instrument.twin.level), operations(instrument)) == ("stopped", 0, ["LEVEL", "LEVEL"])
 
 
 def test_no_failover_alarm_is_active_until_a_second_node_has_the_driver(env, tmp_path):
@@ -299,16 +296,3 @@ def test_program_authenticates_with_its_token_even_after_a_rekey(instrument, env
         with labkeeper.connect(site.endpoints) as lab:
             lab.set("hall/valve/level", 4, wait="verified")
             good(lab, "hall/sums/doubled", lambda doubled: doubled == 8)
-
-
-@pytest.mark.parametrize(("hours", "ending"), [(23, "done"), (25, "failed"), (None, "failed")])
-def test_run_older_than_the_command_retention_is_not_resumed(hours, ending):
-    def command(id):
-        if hours is None:
-            raise labkeeper.Rejected("unknown", "LAB3014")
-        return SimpleNamespace(steps={"committed": datetime.now(UTC) - timedelta(hours=hours)})
-
-    program, runs = Program(), []
-    lab = SimpleNamespace(command=command, read=lambda _: SimpleNamespace(setpoint=SimpleNamespace(command_id="1")))
-    vars(program).update(running=True, progress="running 1", run=runs.append, _lab=lab, _hello=SimpleNamespace(device="hall/steps"))
-    assert (program._run_if_requested()[0], bool(runs)) == (ending, ending == "done")

@@ -2,89 +2,34 @@
 
 from __future__ import annotations
 
-import ast
 import contextlib
-import inspect
-import linecache
 import math
 import tempfile
 import threading
 import time
 import uuid
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
-from functools import cache, partial
-from typing import Any, TypeVar
+from functools import partial
+from typing import Any, ParamSpec, Protocol, TypeVar, cast, overload
 
-from ._commands import UNKNOWN_COMMAND
+from ._journal import POLL_EVERY_S, STALE_WRITER, ProgramLab, retry, truncate
+from ._run import Failed, Run
 from ._sync import Lab
-from ._time import Duration, seconds
-from .driver._class import Driver, Kept, Value, members, tag
+from ._time import Duration
+from .driver._class import Driver, Kept, Tag, Value, members, tag
 from .driver._port import ConfigError
-from .errors import InDoubt, LabError, Rejected, StillGoing, Superseded, Unreachable
-from .types import Outcome
+from .errors import LabError, Rejected, Superseded, Unreachable
 
 __all__ = ["Computed", "Failed", "Kept", "Program"]
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
-# The polling interval for conditions. It is a fifth of a device's default polling interval.
-POLL_EVERY_S = 0.1
-# Limits the write rate of a `Kept` tag, because each change adds three entries to every node's log.
+# Limits the write rate of a `Kept` tag, because each change adds four entries to every node's log.
 KEEP_EVERY_S = 1.0
-# How long the site retains a command, unless 100,000 newer commands evict it.
-COMMAND_RETENTION = timedelta(days=1)
+# The length that a text tag can hold.
+_TEXT_BYTES_MAX = 250
 _REVISION_CONFLICT = "LAB3007"
-
-
-class Failed(Exception):
-    """Ends a run and raises the program's alarm, like a failed command or a timeout."""
-
-
-class _Stopped(BaseException):
-    """`running` was set to false. It derives from `BaseException`, so that `except Exception` does not catch it."""
-
-
-class _CleanupTimeout(BaseException):
-    """The cleanup after a stop has taken too long. Like `_Stopped`, it is not caught by `except Exception`."""
-
-
-@cache
-def _finally_lines(file: str) -> frozenset[int]:
-    """The numbers of the lines of a source file that are inside `finally` blocks."""
-    try:
-        nodes = ast.walk(ast.parse("".join(linecache.getlines(file))))
-    except SyntaxError:
-        return frozenset()
-    blocks = [node.finalbody for node in nodes if isinstance(node, ast.Try | ast.TryStar) and node.finalbody]
-    return frozenset(line for block in blocks for line in range(block[0].lineno, (block[-1].end_lineno or 0) + 1))
-
-
-def _is_in_cleanup() -> bool:
-    """Whether the call comes from a `finally` block or an `__exit__` method. Raising `_Stopped` there would skip the remaining cleanup."""
-    frame = inspect.currentframe()
-    while frame and frame.f_code is not Program._run_if_requested.__code__:
-        if frame.f_code.co_name == "__exit__" or frame.f_lineno in _finally_lines(frame.f_code.co_filename):
-            return True
-        frame = frame.f_back
-    return False
-
-
-def _truncate(text: str) -> str:
-    """Truncates a text to the length that a tag can hold."""
-    return text.encode(errors="replace")[:250].decode(errors="ignore")
-
-
-def _retry(call: Callable[[], T], pause: Callable[[float], None] = time.sleep) -> T:
-    """Retries an idempotent call until it has an outcome."""
-    while True:
-        try:
-            return call()
-        except (InDoubt, StillGoing):
-            pause(POLL_EVERY_S)
-        except Unreachable as error:
-            # This ends the process but not the run, like the same error in a getter.
-            raise RuntimeError(f"the program cannot reach its own node: {error}") from None
 
 
 class Computed(Driver):
@@ -115,32 +60,60 @@ class Computed(Driver):
     def _tag_path(self, name: str) -> str:
         return f"{self._hello.device}/{name}"
 
-    def _connect(self, **more: Any) -> Lab:
+    def _connect(self, **more: Any) -> ProgramLab:
         hello = self._hello
         with tempfile.NamedTemporaryFile("w") as ca:
             print(hello.authority, file=ca, flush=True)
-            return Lab(hello.endpoint, actor=f"program {hello.device}"[:100], token=hello.token, ca=hello.authority and ca.name, **more)
+            actor = f"program {hello.device}"[:100]
+            return ProgramLab(hello.endpoint, actor=actor, token=hello.token, ca=hello.authority and ca.name, **more)
 
     def _store_kept(self, name: str, value: Value) -> None:
         raise RuntimeError(f"{name} is stored by the site, and can be assigned only in a program's run()")
 
 
+class _StepMethod(Protocol):
+    @overload
+    def __call__(self) -> str: ...
+    @overload
+    def __call__(self, name: str, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T: ...
+
+
+class _StepTag(Tag[str]):
+    """The tag `step`. Without arguments it is a getter like any other. With a name and a function, it executes a step."""
+
+    def __get__(self, program: Any, owner: type) -> _StepMethod:
+        getter = super().__get__(program, owner)
+
+        def step(*arguments: Any, **keywords: Any) -> Any:
+            """Calls `function` and stores its JSON result: `self.step(name, function, ...)`. A replay returns the stored result."""
+            if not arguments and not keywords:
+                return getter()
+            if len(arguments) < 2 or not callable(arguments[1]):
+                raise TypeError('step() takes a name and a function, such as self.step("R", lambda: float(lab.measure(tag)))')
+            return program._current_run().step(str(arguments[0]), partial(arguments[1], *arguments[2:], **keywords))
+
+        return cast(_StepMethod, step)
+
+
 class Program(Computed):
-    """A procedure. Setting its tag `running` to true starts a run. After a crash or a takeover, `run` is called again from the start."""
+    """A procedure. Setting its tag `running` to true starts a run.
+
+    After a crash or a takeover, `run` is called again from the start. Each `once`, `step`, `until` and `sleep` that has finished then
+    returns at once, with the result in the run's journal.
+    """
 
     running = Kept(False, description="True starts a run, false stops it")
     progress = Kept("", description="The program's checkpoint of its last run")
     cleanup_timeout: Duration = "1min"
     """How long a run may still wait after a stop. The default is enough to switch off and verify a few devices."""
-    _cleanup_deadline: float | None = None
-    _is_stop_raised = False
-    _step = ""
+    resume_after_code_change: bool = False
+    """Whether this code may continue a run that other code has started. Otherwise such a run is cleaned up, and fails."""
+    _active_run: Run | None = None
     _checkpoint_error = ""
-    _is_replaying = False
     _worker: threading.Thread | None = None
 
     def run(self, lab: Lab) -> None:
-        """The procedure. It must send commands through `once`, in the same order each time, and wait through `until`."""
+        """The procedure. It must send commands through `once`, measure through `step`, and wait through `until` and `sleep`."""
         raise NotImplementedError(f"{type(self).__name__} has no run(self, lab); for computed tags only, derive from Computed")
 
     @tag
@@ -148,111 +121,85 @@ class Program(Computed):
         """State of the last run: idle, running, done, stopped or failed"""
         return self._read_checkpoint()[0] or "idle"
 
-    @tag
-    def step(self) -> str:
+    def _describe_step(self) -> str:
         """The current step, or the reason for the failure"""
-        return _truncate(self._checkpoint_error or self._read_checkpoint()[2] or self._step)
+        run = self._active_run
+        activity = f"{'(the run journal is full) ' if run.journal.is_full else ''}{run.activity}" if run else ""
+        return truncate(self._checkpoint_error or self._read_checkpoint()[2] or activity, _TEXT_BYTES_MAX)
+
+    step = _StepTag(_describe_step, {})
 
     @tag(alarms=[{"name": "run", "type": "equals", "value": True, "priority": "high", "guidance": "Read the program's tag step."}])
     def failed(self) -> bool:
         """Whether the last run has failed, or the checkpoint cannot be stored"""
         return bool(self._checkpoint_error) or self.state() == "failed"
 
-    def once(self, name: str, deed: Callable[..., Outcome], /, *arguments: Any, **keywords: Any) -> Outcome:
+    def once(self, name: str, deed: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T:
         """Calls `lab.set` or `lab.run` once per run, even across restarts. A replay returns the outcome of the first call."""
-        if name in self._names:
-            raise Failed(f"two steps are named {name!r}; in a loop, include the iteration in the name")
-        self._names.add(name)
-        self._step, key = name, f"{self._hello.device}/{self._read_checkpoint()[1]}/{name}"
-        call: Callable[..., Outcome] = partial(deed, *arguments, **keywords)
-        if self._is_replaying and self._command(key=key) is not None:
-            wait_parameter = inspect.signature(deed).parameters.get("wait")
-            call = partial(self._lab.command, wait=keywords.get("wait", wait_parameter.default if wait_parameter else "written"))
-        else:
-            self._check_stop()
-            if self._is_replaying:
-                self._check_retained()
-                self._is_replaying = False
-        try:
-            return _retry(partial(call, key=key, check=True), self.sleep)
-        except LabError as error:
-            if keywords.get("check", True) or error.command is None:
-                raise
-            return error.command
+        return cast(T, self._current_run().once(str(name), deed, arguments, keywords))
 
     def until(self, tag: str, holds: Callable[[Any], object] = bool, *, timeout: Duration | None = None) -> Any:
-        """Waits for a good reading for which `holds` is true, and returns its value. The timeout restarts in each new process."""
-        self._step, end = f"waiting for {tag}", time.monotonic() + (math.inf if timeout is None else seconds(timeout))
-        while not ((reading := _retry(partial(self._lab.read, tag), self.sleep)).is_good and holds(reading.value)):
-            if time.monotonic() >= end:
-                raise TimeoutError(f"after {timeout}, {reading}")
-            self.sleep(POLL_EVERY_S)
-        return reading.value
+        """Waits for a good reading for which `holds` is true, and returns its value. A replay keeps that value, and the first deadline."""
+        return self._current_run().until(tag, holds, timeout)
 
     def sleep(self, duration: Duration) -> None:
-        """Waits for `duration`, unless the run is stopped. The wait restarts in each new process."""
-        end = time.monotonic() + seconds(duration)
-        while True:
-            self._check_stop()
-            if (left := end - time.monotonic()) <= 0:
-                return
-            if self._cleanup_deadline is not None and time.monotonic() >= self._cleanup_deadline:
-                raise _CleanupTimeout(f"{self._step}: still waiting after its cleanup_timeout of {self.cleanup_timeout}")
-            time.sleep(min(left, POLL_EVERY_S))
-
-    def _check_stop(self) -> None:
-        """Raises `_Stopped` once after a stop request, but never inside cleanup code. Later steps are the cleanup, and are executed."""
-        if self._cleanup_deadline is None:
-            if self.running:
-                return
-            self._cleanup_deadline = time.monotonic() + seconds(self.cleanup_timeout)
-        if not self._is_stop_raised and not _is_in_cleanup():
-            self._is_stop_raised = True
-            raise _Stopped
+        """Waits for `duration`, unless the run is stopped. After a restart, the wait ends at its original time."""
+        self._current_run().sleep(duration)
 
     def open(self) -> None:
         if not self._worker:
-            super().open()
-            self._lab = self._connect()
-            self._stored_at: dict[str, float] = {}
-            self._worker = threading.Thread(target=self._work, name="run", daemon=True)
-            self._worker.start()
+            self._attach(threading.Thread(target=self._work, name="run", daemon=True)).start()
+
+    def _attach(self, worker: threading.Thread) -> threading.Thread:
+        """Connects to the node, and makes `worker` the thread that executes runs."""
+        super().open()
+        self._lab = self._connect()
+        self._lab.on_command = cast(ProgramLab, self.lab).on_command = self._on_command
+        self._stored_at: dict[str, float] = {}
+        self._worker = worker
+        return worker
+
+    def _current_run(self) -> Run:
+        if self._active_run is None:
+            raise RuntimeError("once, step, until and sleep can be called only during a run")
+        return self._active_run
+
+    def _on_command(self) -> None:
+        if run := self._active_run:
+            run.sent_command()
+
+    def _on_kept_read(self, name: str) -> None:
+        if run := self._active_run:
+            run.read_kept(name)
 
     def _read_checkpoint(self) -> list[str]:
         """Returns the checkpoint's fields: the state, the id of the command that set `running`, and a message."""
         return [*self.progress.split(" ", 2), "", ""][:3]
 
+    def _store_checkpoint(self, state: str, run: str, message: str = "") -> None:
+        self.progress = truncate(f"{state} {run} {message}".strip(), _TEXT_BYTES_MAX)
+
     def _store_kept(self, name: str, value: Value) -> None:
         """Stores a kept tag as a setpoint. The attribute changes when the node writes the setpoint back to this process."""
         if threading.current_thread() is not self._worker:
             super()._store_kept(name, value)
-        time.sleep(max(0, self._stored_at.get(name, -math.inf) + KEEP_EVERY_S - time.monotonic()))
-        self._stored_at[name] = time.monotonic()
+        if (run := self._active_run) and name not in ("progress", "running"):
+            run.assign_kept(name, value, partial(self._set_throttled, name, value))
+        else:
+            self._set_throttled(name, value)
+
+    def _set_throttled(self, name: str, value: Value) -> None:
+        while (left := self._stored_at.get(name, -math.inf) + KEEP_EVERY_S - self._lab._monotonic()) > 0:
+            self._lab._pause(left)
+        self._stored_at[name] = self._lab._monotonic()
         self._set(name, value)
 
     def _set(self, name: str, value: Value, **more: Any) -> None:
         with contextlib.suppress(Superseded):
-            _retry(partial(self._lab.set, self._tag_path(name), value, wait="written", key=str(uuid.uuid4()), **more))
+            retry(partial(self._lab.set, self._tag_path(name), value, wait="written", key=str(uuid.uuid4()), **more))
 
     def _read_setpoint(self, name: str = "running") -> Any:
-        return _retry(partial(self._lab.read, self._tag_path(name))).setpoint
-
-    def _command(self, **query: Any) -> Outcome | None:
-        try:
-            return _retry(partial(self._lab.command, **query))
-        except Rejected as error:
-            if error.code != UNKNOWN_COMMAND:
-                raise
-            return None
-
-    def _check_retained(self) -> None:
-        """Fails the run if the site may have dropped its commands.
-
-        The site drops the oldest commands first. While it retains the checkpoint of the run's start, it retains every step.
-        """
-        began = self._command(id=self._read_setpoint("progress").command_id)
-        if began is None or datetime.now(UTC) - min(began.steps.values()) > COMMAND_RETENTION:
-            raise Failed("the run is too old to be resumed: the site may have dropped the record of its completed steps")
+        return retry(partial(self._lab.read, self._tag_path(name))).setpoint
 
     def _work(self) -> None:
         """Reconciles the `running` setpoint with the checkpoint.
@@ -264,53 +211,36 @@ class Program(Computed):
             try:
                 ending = ending or self._run_if_requested()
                 if ending:
-                    # A start request that was repeated during the run counts as fulfilled. One that followed a stop does not.
-                    request = self._read_setpoint() if ending[0] != "stopped" else None
-                    self.progress = _truncate(
-                        f"{ending[0]} {request.command_id if request else self._read_checkpoint()[1]} {ending[1]}".strip()
-                    )
-                    ending, self._step = None, ""
+                    self._store_ending(*ending)
+                    ending = None
                     continue
                 self._checkpoint_error = ""
             except LabError as error:
-                self._checkpoint_error = "" if error.code == _REVISION_CONFLICT else f"its own tags cannot be set: {error}"
+                is_conflict = error.code in (_REVISION_CONFLICT, STALE_WRITER)
+                self._checkpoint_error = "" if is_conflict else f"its own tags cannot be set: {error}"
                 time.sleep(KEEP_EVERY_S)
             time.sleep(POLL_EVERY_S)
 
+    def _store_ending(self, state: str, message: str) -> None:
+        # A start request that was repeated during the run counts as fulfilled. One that followed a stop does not.
+        request = self._read_setpoint() if state != "stopped" else None
+        self._store_checkpoint(state, request.command_id if request else self._read_checkpoint()[1], message)
+        self._active_run = None
+
     def _run_if_requested(self) -> tuple[str, str] | None:
         """Resumes an interrupted run, or starts a requested one. Returns its final state and message, or `None` if there was no run."""
-        state, run, _ = self._read_checkpoint()
-        if state != "running":
+        state, run_id, _ = self._read_checkpoint()
+        is_resumed = state == "running"
+        if not is_resumed:
             if not (self.running and (request := self._read_setpoint()) and request.value):
                 return None
-            if request.command_id == run or request.state in ("expired", "cancelled", "failed"):
+            if request.command_id == run_id or request.state in ("expired", "cancelled", "failed"):
                 self._set("running", False, if_revision=request.revision)
                 return None
-            self.progress = f"running {request.command_id}"
-        self._names: set[str] = set()
-        self._checkpoint_error, self._is_replaying = "", state == "running"
-        self._cleanup_deadline, self._is_stop_raised = None, False
-        ending = "stopped", ""
-        try:
-            if self._is_replaying:
-                self._check_retained()
-                if not self.running:
-                    # The replay ends at its first wait, which may come before the `try` that the last process had reached.
-                    # The failure is stored first, so that a program that crashes in every replay can still be stopped.
-                    ending = "failed", "it was stopped during a restart or takeover, so its cleanup may be incomplete; check its devices"
-                    self.progress = f"failed {run} {ending[1]}"
-                    self._cleanup_deadline = time.monotonic() + seconds(self.cleanup_timeout)
-            else:
-                self._check_stop()
-            self.run(self._lab)
-        except _Stopped:
-            pass
-        except _CleanupTimeout as error:
-            return "failed", f"the cleanup after the stop is incomplete: {error}"
-        except Exception as error:
-            if self._cleanup_deadline is not None:
-                return "failed", f"the cleanup after the stop is incomplete: {self._step}: {error}"
-            if not isinstance(error, LabError | TimeoutError | Failed):
-                raise
-            return "failed", f"{self._step}: {error}" if self._step else str(error)
-        return ("done", "") if self._cleanup_deadline is None else ending
+            run_id = request.command_id
+        # The journal is opened before the checkpoint is stored. A resumed run without a journal has therefore never had one.
+        run = Run(self, self._lab, run_id, is_resumed=is_resumed)
+        if not is_resumed:
+            self._store_checkpoint("running", run_id)
+        self._checkpoint_error, self._active_run = "", run
+        return run.execute()

@@ -29,7 +29,10 @@ def new(args: argparse.Namespace) -> None:
 
 
 def _bench(args: argparse.Namespace) -> Bench:
-    return Bench(args.dir, args.class_name, link=args.link, settings=dict(args.set), timeout=args.timeout)
+    bench = Bench(args.dir, args.class_name, link=args.link, settings=dict(args.set), timeout=args.timeout)
+    if is_program(bench.cls):
+        raise ConfigError(f"{bench.cls.__name__} is a program; test it with run_program, or in `labkeeper demo`")
+    return bench
 
 
 def run(args: argparse.Namespace) -> None:

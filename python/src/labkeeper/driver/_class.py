@@ -133,6 +133,8 @@ class Kept(Member, Generic[T]):
         self.default = default
 
     def __get__(self, program: object, owner: type) -> T:
+        if on_read := getattr(program, "_on_kept_read", None):
+            on_read(self.name)
         return typing.cast(T, self._typed(vars(program).get(self.name, self.default))) if program else self.default
 
     def __set__(self, program: Any, value: T) -> None:

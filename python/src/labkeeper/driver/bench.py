@@ -16,9 +16,11 @@ from ._code import Code, is_program
 from ._link import DeviceError
 from ._port import PROTOCOL, ConfigError, failure, to_exception
 from ._process import Process
+from ._program_bench import ProgramReport, ReplayMismatch, run_program
+from ._simulation import Simulation, Write
 from ._twin import TwinServer, hang_up, host_port
 
-__all__ = ["Bench", "Crashed"]
+__all__ = ["Bench", "Crashed", "ProgramReport", "ReplayMismatch", "Simulation", "Write", "run_program"]
 
 # A node's time limits for the process start and for open(), and its grace period after each deadline.
 START_S, OPEN_S, GRACE_S = 30.0, 10.0, 1.0
@@ -35,6 +37,8 @@ class Bench:
     driver's error (`TimeoutError`, `OSError` or `DeviceError`), or `Crashed`.
     """
 
+    run_program = staticmethod(run_program)
+
     def __init__(
         self,
         folder: str | Path = ".",
@@ -50,7 +54,8 @@ class Bench:
         self.longest_silence = 0.0
         """The longest gap between messages of the process, in seconds. It is up to 0.5 s more than the longest hold of the GIL."""
         if is_program(self.cls):
-            raise ConfigError(f"{self.cls.__name__} is a program, which needs a site; try it in `labkeeper demo`")
+            # A program has no instrument. Its bench offers only `run_program`.
+            link, settings = "own", None
         if link != "own" and not link.startswith("tcp://"):
             raise ConfigError(f"{link!r} is not a valid link for a bench; use tcp://HOST:PORT or own")
         self._server = TwinServer(self.cls) if "{twin}" in f"{link}{settings}" else None
@@ -124,6 +129,8 @@ class Bench:
         """Starts the process and calls `open()`, if that is not done yet. Every other call does this first."""
         if self._is_open:
             return
+        if is_program(self.cls):
+            raise ConfigError(f"{self.cls.__name__} is a program; test it with run_program, or in `labkeeper demo`")
         if self._process:
             self._call(OPEN_S, close=True)
         else:

@@ -1,0 +1,199 @@
+"""Reads and writes the journal of one run of a program, which the site stores in its replicated state (`RunService`)."""
+
+from __future__ import annotations
+
+import json
+import os
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, NoReturn, TypeVar
+
+from ._core import Call
+from ._sync import Lab
+from ._wire import Message
+from .errors import InDoubt, Rejected, StillGoing, Unreachable
+
+T = TypeVar("T")
+
+# The polling interval for conditions. It is a fifth of a device's default polling interval.
+POLL_EVERY_S = 0.1
+# The site's limits for the texts of a journal, in bytes.
+NAME_BYTES_MAX, MESSAGE_BYTES_MAX, RESULT_BYTES_MAX = 500, 2_000, 16 << 10
+STALE_WRITER = "LAB3070"
+# A node of version 0.2 does not know the service, and a site below feature level 3 rejects a journal.
+_UNKNOWN_CALL, _LEVEL_NEEDED = "LAB5001", "LAB4015"
+# A wait of more than 100 years has no meaningful deadline, and must still fit into 64 bits.
+_WAIT_MS_MAX = 100 * 365 * 86_400_000
+
+
+class ProgramLab(Lab):
+    """A program's client. It also provides the program's clock, so that the bench can replace both."""
+
+    on_command: Callable[[], None] | None = None
+    """Called before a setpoint or an action is sent."""
+
+    def _monotonic(self) -> float:
+        return self._session.nodes.clock.monotonic()
+
+    def _pause(self, seconds: float) -> None:
+        """Waits for `seconds`, or for less. The caller checks for a stop, and calls again."""
+        time.sleep(min(seconds, POLL_EVERY_S))
+
+    def _pause_between_polls(self, seconds_max: float) -> None:
+        self._pause(seconds_max)
+
+    def _request(self, step: Call) -> tuple[list[bytes], float | None]:
+        if self.on_command and step.method in ("CommandService/SetSetpoint", "CommandService/RunAction"):
+            self.on_command()
+        return self._exchange(step)
+
+    def _exchange(self, step: Call) -> tuple[list[bytes], float | None]:
+        return super()._request(step)
+
+
+def exit_process(reason: str) -> NoReturn:
+    """Ends the process, but not the run, which the next process resumes. An exception would execute the run's cleanup on its way."""
+    error = RuntimeError(reason)
+    # The runtime's hook reports the error to the node, and does not return.
+    threading.excepthook(threading.ExceptHookArgs((RuntimeError, error, None, threading.current_thread())))
+    raise error
+
+
+def retry(call: Callable[[], T], pause: Callable[[float], None] = time.sleep) -> T:
+    """Retries an idempotent call until it has an outcome."""
+    while True:
+        try:
+            return call()
+        except (InDoubt, StillGoing):
+            pause(POLL_EVERY_S)
+        except Unreachable as error:
+            exit_process(f"the program cannot reach its own node: {error}")
+
+
+def truncate(text: str, bytes_max: int) -> str:
+    return text.encode(errors="replace")[:bytes_max].decode(errors="ignore")
+
+
+@dataclass(eq=False)
+class Step:
+    """One step of a run, as in `RunStep`. `started` and `deadline` are times of this process's monotonic clock."""
+
+    kind: str
+    name: str
+    state: str = "running"
+    result: str = ""
+    replay: dict[str, Any] = field(default_factory=dict)
+    repeats: int = 0
+    wait: float | None = None
+    number: int = -1
+    started: float = 0.0
+    deadline: float | None = None
+
+    @property
+    def is_finished(self) -> bool:
+        return self.state in ("done", "failed")
+
+
+class Journal:
+    """The journal of one run. If the site cannot store one, it is empty and ignores what is written."""
+
+    def __init__(self, lab: ProgramLab, device: str, run: str, code: str, *, is_resumed: bool) -> None:
+        """Makes this process the journal's only writer, and reads the steps of earlier processes."""
+        self._lab, self._lock = lab, threading.RLock()
+        self._deferred: Step | None = None
+        self.steps: list[Step] = []
+        """The steps of earlier processes."""
+        self.code = code
+        """The code with which the run started."""
+        self.ending: tuple[str, str] | None = None
+        """The final state and message, if an earlier process has ended the run."""
+        self.last: Step | None = None
+        """The step that this process added last."""
+        self.is_stored = self.is_full = False
+        self.written_at = lab._monotonic()
+        try:
+            stored = self._read(device=device, limit=1, linearizable=True).run
+            if is_resumed and stored.id != run:
+                return  # The run started before the site had journals.
+            self._identity = {"device": device, "run": run, "attempt": stored.attempt + 1, "writer": os.urandom(8).hex()}
+            site_time_ns = self._append(code=code).time_unix_ns
+        except Rejected as error:
+            if error.code not in (_UNKNOWN_CALL, _LEVEL_NEEDED):
+                raise
+            return
+        self.is_stored = True
+        if stored.id == run:
+            self._load(device, offset=lab._monotonic() - site_time_ns / 1e9)
+        self._count = len(self.steps)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the journal has every step of the run."""
+        return self.is_stored and not self.is_full
+
+    def write(self, step: Step, *, defer: bool = False) -> None:
+        """Stores a new or changed step. With `defer`, it is stored only before the next step, so a crash may lose it."""
+        with self._lock:
+            if not self.is_complete:
+                return
+            if self._deferred and self._deferred.number != step.number:
+                self._flush()
+            if step.number < 0:
+                step.number, self._count, self.last = self._count, self._count + 1, step
+            self._deferred = step
+            if not defer:
+                self._flush()
+
+    def count(self) -> int:
+        """Returns the number of the next step."""
+        return self._count if self.is_stored else 0
+
+    def end(self, state: str, message: str, traceback: str = "") -> None:
+        with self._lock:
+            if self.is_stored:
+                self._flush()
+                # The end of a traceback has the innermost frames and the error.
+                tail = traceback.encode(errors="replace")[-RESULT_BYTES_MAX:].decode(errors="ignore")
+                self._append_or_exit(end={"state": state, "message": truncate(message, MESSAGE_BYTES_MAX), "traceback": tail})
+
+    def _flush(self) -> None:
+        step, self._deferred = self._deferred, None
+        if step:
+            fields = {name: getattr(step, name) for name in ("number", "kind", "name", "state", "result", "repeats")}
+            wait_ms = None if step.wait is None else min(round(step.wait * 1e3), _WAIT_MS_MAX)
+            self._append_or_exit(step=fields | {"replay": json.dumps(step.replay, separators=(",", ":")), "wait_ms": wait_ms})
+
+    def _append_or_exit(self, **fields: Any) -> None:
+        try:
+            self._append(**fields)
+        except Rejected as error:
+            exit_process(f"the program cannot write its run journal: {error}")
+
+    def _append(self, **fields: Any) -> Message:
+        session = self._lab._session
+        fields |= self._identity | {"actor": session.actor}
+        response = retry(lambda: self._lab._execute(session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)))
+        self.is_full, self.written_at = response.full, self._lab._monotonic()
+        return response
+
+    def _read(self, **fields: Any) -> Message:
+        plan = partial(self._lab._session.call, "RunService/GetRun", **fields)
+        return retry(lambda: self._lab._execute(plan()))
+
+    def _load(self, device: str, offset: float) -> None:
+        """Reads all steps. `offset` converts the site time to the monotonic clock."""
+        while True:
+            page = self._read(device=device, linearizable=True, **{"from": len(self.steps)})
+            for stored in page.run.steps:
+                step = Step(stored.kind, stored.name, stored.state, stored.result, json.loads(stored.replay or "{}"), stored.repeats)
+                step.number, step.started = stored.number, stored.started_unix_ns / 1e9 + offset
+                if stored.HasField("deadline_unix_ns"):
+                    step.wait, step.deadline = stored.wait_ms / 1e3, stored.deadline_unix_ns / 1e9 + offset
+                self.steps.append(step)
+            if len(self.steps) >= page.step_count:
+                break
+        self.code, self.is_full = page.run.code, page.run.full
+        self.ending = (page.run.end.state, page.run.end.message) if page.run.HasField("end") else None

@@ -1,0 +1,388 @@
+"""The replay of programs, on the bench's simulated site and clock. test_program_site.py has the tests with real nodes."""
+
+import json
+import math
+import random
+from dataclasses import replace
+
+import numpy
+import pytest
+
+import labkeeper
+from labkeeper._results import decode_error, encode_error, encode_result
+from labkeeper._wire import pb
+from labkeeper.driver._program_bench import _Scenario, _Trial
+from labkeeper.driver.bench import ReplayMismatch, run_program
+from labkeeper.program import Failed, Kept, Program
+
+TARGET, TEMPERATURE, RESISTANCE = "furnace/oven/target", "furnace/oven/temperature", "hall/dmm/resistance"
+HOUR = 3_600
+
+
+class Anneal(Program):
+    def run(self, lab):
+        try:
+            for t in (200, 400, 600):
+                self.once(f"heat {t}", lab.set, TARGET, t, wait="verified")
+                self.until(TEMPERATURE, lambda x, t=t: abs(x - t) < 2)
+                self.sleep("1d")
+                resistance = self.step(f"R at {t}", lambda: float(lab.measure(RESISTANCE)))
+                self.once(f"log {t}", lab.run, "hall/logger/note", resistance)
+        finally:
+            self.once("off", lab.set, TARGET, 20)
+
+
+def program(run, **attributes):
+    return type("Procedure", (Program,), {"run": run, **attributes})
+
+
+def trial(cls, *kills, **scenario):
+    """Returns a run that is killed at the first kill point that contains each of the texts, in their order."""
+    pending = list(kills)
+
+    def is_killed(points):
+        return bool(pending and all(part in points[-1] for part in pending[0].split("*")) and pending.pop(0))
+
+    result = _Trial(replace(_Scenario(cls, {}, {}, {}, time_limit=30 * 24 * HOUR), **scenario), is_killed)
+    result.pending = pending
+    return result
+
+
+def resumed(cls, *kills, during_downtime=lambda _: None, **scenario):
+    run = trial(cls, *kills, **scenario)
+    run_process = run._run_process
+    run._run_process = lambda: run_process() or during_downtime(run)
+    report = run.run()
+    assert not run.pending, f"the run has no such kill point among {run.kill_points}"
+    return report
+
+
+def timeline(report):
+    return [(round(write.time), write.value) for write in report.writes]
+
+
+def values(report):
+    return [write.value for write in report.writes]
+
+
+def stop(run):
+    run.site.set_own_tag("running", False)
+
+
+def test_anneal_of_three_days_is_the_same_when_it_is_killed_at_each_step():
+    def temperature(simulation):
+        target = simulation.last_write(TARGET)
+        return target.value - (50 if simulation.time - target.time < 20 else 0)
+
+    tags = {TEMPERATURE: temperature, RESISTANCE: lambda simulation: simulation.value(TARGET) / 100}
+    report = run_program(Anneal, kill_at="each step", tags=tags)
+    assert (report.state, values(report)) == ("done", [200, 2, 400, 4, 600, 6, 20])
+    assert report.duration == pytest.approx(3 * (24 * HOUR + 20), abs=3)
+    assert len(report.kills) == 16 * 4 + 3
+
+
+def test_bench_needs_no_model_of_the_devices():
+    assert values(run_program(Anneal, kill_at="each step")) == [200, 0, 400, 0, 600, 0, 20]
+
+
+def test_sleep_ends_at_its_original_time_after_several_takeovers():
+    report = resumed(Anneal, "middle of step 2", "middle of*sleep", "middle of*sleep", downtime=HOUR)
+    assert [time for time, value in timeline(report) if value] == [0, 24 * HOUR, 48 * HOUR, 72 * HOUR]
+
+
+def test_until_keeps_its_value_and_its_timeout():
+    def run(self, lab):
+        first = self.until(TEMPERATURE, lambda x: x >= 0)
+        try:
+            self.until(TEMPERATURE, lambda x: x < 0, timeout="1h")
+        except TimeoutError:
+            self.once("late", lab.set, TARGET, first)
+
+    tags = {TEMPERATURE: lambda simulation: simulation.time + 7}
+    assert timeline(resumed(program(run), "start of step 1", tags=tags, downtime=1_000)) == [(HOUR, 7)]
+    assert timeline(resumed(program(run), "after step 1", tags=tags, downtime=1_000)) == [(HOUR + 1_000, 7)]
+
+
+def test_step_is_executed_once_and_its_result_and_exception_are_replayed():
+    calls, seen = [], []
+
+    def run(self, lab):
+        class Leak(OSError):
+            pass
+
+        def leak():
+            calls.append("leak")
+            raise Leak(5, "wet")
+
+        seen.append(self.step("read", lambda scale: calls.append("read") or (numpy.float32(scale), numpy.arange(2), math.inf), scale=1.5))
+        try:
+            self.step("check", leak)
+        except Leak as error:
+            seen.append(error.args)
+        outcome = self.once("set", lab.set, TARGET, 3)
+        seen.append((outcome, dict(outcome.steps), self.step()))
+        self.sleep("1h")
+
+    assert resumed(program(run), "middle").state == "done"
+    assert (calls, seen[:2], seen[2][2], seen[3:]) == (["read", "leak"], [[1.5, [0, 1], math.inf], (5, "wet")], "set", seen[:3])
+
+
+def test_steps_inside_a_step_are_replayed():
+    def point(self, lab, level):
+        self.once(f"set {level}", lab.set, TARGET, level)
+        self.sleep("1h")
+
+    def run(self, lab):
+        for level in (1, 2):
+            self.step(f"point {level}", point, self, lab, level)
+            self.sleep("2h")
+
+    assert run_program(program(run), kill_at="each step").duration == 6 * HOUR
+
+
+@pytest.mark.parametrize(("result", "error"), [(object(), "cannot be stored as JSON"), ("x" * 20_000, "more than 16384")])
+def test_result_that_cannot_be_stored_fails_the_run(result, error):
+    report = run_program(program(lambda self, lab: self.step("big", lambda: result)))
+    assert (report.state, report.message.startswith("big: "), error in report.message) == ("failed", True, True)
+
+
+def test_bug_runs_the_cleanup_and_fails_with_its_traceback():
+    def run(self, lab):
+        try:
+            self.once("on", lab.set, TARGET, 5)
+            self.sleep("1h")
+            {}["sample"]
+        finally:
+            self.once("off", lab.set, TARGET, 0)
+
+    report = run_program(program(run), kill_at="each step")
+    assert (report.state, report.message, values(report)) == ("failed", "KeyError: 'sample'", [5, 0])
+    assert '{}["sample"]' in report.traceback
+
+
+def test_run_does_not_go_on_after_an_interrupted_cleanup_even_if_the_error_is_gone():
+    errors = [OSError("disk full")]
+
+    def run(self, lab):
+        try:
+            self.once("on", lab.set, TARGET, 5)
+            if errors:
+                raise errors.pop()
+            self.once("higher", lab.set, TARGET, 9)
+        finally:
+            self.once("off", lab.set, TARGET, 0)
+
+    report = resumed(program(run), "after*'off'")
+    assert (report.state, values(report), "disk full" in report.message) == ("failed", [5, 0], True)
+
+
+class Nested(Program):
+    def run(self, lab):
+        self.sleep("1h")
+        self.once("on", lab.set, TARGET, 5)
+        try:
+            self.sleep("1h")
+        finally:
+            self.once("lower", lab.set, TARGET, 2)
+            self.sleep("30s")
+            self.once("off", lab.set, TARGET, 0)
+        self.once("after", lab.set, TARGET, 9)
+
+
+def test_stop_runs_the_cleanup_wherever_the_process_is_killed():
+    report = run_program(Nested, kill_at="each step", stop_after="90min")
+    assert (report.state, timeline(report)) == ("stopped", [(HOUR, 5), (5_400, 2), (5_430, 0)])
+
+
+@pytest.mark.parametrize("kill", ["middle of step 2", "end of*'on'"])
+def test_stop_during_a_takeover_runs_the_cleanup(kill):
+    report = resumed(Nested, kill, during_downtime=stop)
+    assert (report.state, values(report)) == ("stopped", [5, 2, 0])
+
+
+def test_stop_is_reported_if_the_replay_does_not_reach_the_cleanup():
+    def run(self, lab):
+        while lab.get(TEMPERATURE).value > 0:
+            self.sleep("1min")
+        try:
+            self.once("on", lab.set, TARGET, 5)
+            self.sleep("1h")
+        finally:
+            self.once("off", lab.set, TARGET, 0)
+
+    report = resumed(program(run), "middle", during_downtime=stop)
+    assert (report.state, "cleanup may be incomplete" in report.message) == ("failed", True)
+
+
+def test_program_that_dies_in_every_cleanup_can_be_stopped():
+    report = resumed(Nested, "middle of step 2", "before*'lower'", "before*'lower'", during_downtime=stop)
+    assert (report.state, values(report), "cleanup may be incomplete" in report.message) == ("failed", [5, 2, 0], True)
+
+
+@pytest.mark.parametrize(("may_resume", "state", "writes"), [(False, "failed", [5, 2, 0]), (True, "done", [5, 2, 0, 9])])
+def test_changed_code_is_detected(may_resume, state, writes):
+    def change_code(run):
+        run.scenario = replace(run.scenario, cls=type("Edited", (Nested,), {"resume_after_code_change": may_resume}))
+        runs.append(run)
+
+    runs = []
+    report = resumed(Nested, "middle of step 2", during_downtime=change_code)
+    change = "the code has changed from bench Nested to bench Edited"
+    assert (report.state, values(report), change in report.message) == (state, writes, not may_resume)
+    assert [json.loads(step.result) for step in runs[0].site.run.steps if step.kind == "resume"] == [change]
+
+
+def test_command_that_the_site_may_have_dropped_is_not_sent_again():
+    report = resumed(Anneal, "end of*'log 200'", downtime=25 * HOUR)
+    assert (report.state, values(report), "check the device" in report.message) == ("failed", [200, 0, 20], True)
+
+
+def test_polling_loop_takes_one_step_and_does_not_disturb_the_replay():
+    def run(self, lab):
+        for level in (1, 2):
+            self.once(f"set {level}", lab.set, TARGET, level)
+            while lab.get(TEMPERATURE).value < level:
+                self.sleep(1)
+            self.sleep("1h")
+
+    tags = {TEMPERATURE: lambda simulation: sum(simulation.time - write.time >= 50 for write in simulation.writes)}
+    assert run_program(program(run), kill_at="each step", tags=tags).duration == 2 * (HOUR + 50)
+    polled = trial(program(run), tags=tags)
+    polled.run()
+    assert [step.repeats for step in polled.site.run.steps] == [0, 49, 0] * 2
+
+
+def test_fast_polling_loop_is_journaled_once_a_second():
+    run = trial(program(lambda self, lab: [self.sleep(0.01) for _ in range(1_000)]))
+    appends, append = [], run.site.AppendRun
+    run.site.AppendRun = lambda request: appends.append(request) or append(request)
+    assert (round(run.run().duration), len(appends) <= 13, run.site.run.steps[0].repeats) == (10, True, 999)
+
+
+def phases(self, lab):
+    if self.count < 1:
+        self.once("heat", lab.set, TARGET, 400)
+        self.until(TEMPERATURE, lambda x: x == 400)
+        self.sleep("1h")
+        self.count = 1
+    self.sleep("2h")
+    self.once("cool", lab.set, TARGET, 20)
+    self.sleep("3h")
+
+
+def counted(self, lab):
+    while self.count < 3:
+        self.sleep("2h")
+        self.once(f"set {self.count}", lab.set, TARGET, self.count)
+        self.count += 1
+
+
+def counted_from_a_local(self, lab):
+    first = self.count
+    self.once("start", lab.set, TARGET, 1)
+    for number in range(first, 3):
+        self.sleep("2h")
+        self.count = number + 1
+
+
+def written_only(self, lab):
+    for number in range(1, 7):
+        self.once(f"set {number}", lab.set, TARGET, number)
+        self.count = number
+        self.sleep("1h")
+
+
+@pytest.mark.parametrize("run", [phases, counted, written_only])
+def test_programs_that_use_kept_tags_are_resumed(run):
+    assert run_program(program(run, count=Kept(0)), kill_at="each step").duration == pytest.approx(6 * HOUR)
+
+
+def test_loop_that_starts_at_a_kept_tag_skips_no_dwell():
+    report = resumed(program(counted_from_a_local, count=Kept(0)), "middle of step 5")
+    assert report.duration == pytest.approx(6 * HOUR)
+
+
+def test_commands_outside_once_are_repeated_with_their_waits_and_the_bench_reports_it():
+    def run(self, lab):
+        for level in (1, 2, 3):
+            lab.set(TARGET, level)
+            self.until(TEMPERATURE, lambda x, level=level: x == level)
+            self.sleep("1h")
+
+    report = resumed(program(run), "middle of step 3", downtime=0)
+    assert timeline(report) == [(0, 1), (HOUR, 2), (5_400, 1), (9_000, 2), (12_600, 3)]
+    with pytest.raises(ReplayMismatch, match=r"killed before step 0 \(until .*write 2 is furnace/oven/target = 1 instead of .* = 2"):
+        run_program(program(run), kill_at="each step")
+
+
+def test_bench_reports_a_dwell_that_depends_on_a_live_reading():
+    def run(self, lab):
+        is_cold = lab.get(TEMPERATURE).value < 100
+        self.once("heat", lab.set, TARGET, 400)
+        self.sleep("2h" if is_cold else "1h")
+
+    with pytest.raises(ReplayMismatch, match="the time before the end is 3605 s instead of 7200 s"):
+        run_program(program(run), kill_at="each step")
+
+
+def test_bench_reports_a_wait_that_never_ends():
+    with pytest.raises(TimeoutError, match=f"waiting for {TEMPERATURE}"):
+        run_program(Anneal, tags={TEMPERATURE: 21})
+
+
+@pytest.mark.parametrize("refusal", [("AppendRun", "LAB4015"), ("GetRun", "LAB5001"), "full"])
+@pytest.mark.parametrize(("hours", "state", "writes"), [(20, "done", [5, 2, 0, 9]), (25, "failed", [5])])
+def test_without_a_journal_a_run_is_resumed_while_its_commands_are_retained(refusal, hours, state, writes):
+    def refuse(_):
+        raise labkeeper.Rejected("refused", refusal[1])
+
+    def append_to_full_journal(request):
+        request.ClearField("step")
+        response = append(request)
+        response.full = run.site.run.full = True
+        return response
+
+    def die_once(self, lab):
+        def sleep(duration):
+            if run.site.simulation.writes and not run.kill_points:
+                lab._check_alive("here")
+            Program.sleep(self, duration)
+
+        self.sleep = sleep
+        Nested.run(self, lab)
+
+    run = trial(program(die_once), "here", downtime=hours * HOUR)
+    append, run.passes = run.site.AppendRun, lambda point: point != "here" or bool(run.kill_points.append(point))
+    setattr(run.site, *(("AppendRun", append_to_full_journal) if refusal == "full" else (refusal[0], refuse)))
+    report = run.run()
+    assert (report.state, values(report), "too old" in report.message) == (state, writes, state == "failed")
+
+
+def test_run_that_the_site_has_ended_is_not_resumed():
+    report = resumed(Nested, "middle", during_downtime=lambda run: run.site.run.end.CopyFrom(pb.RunEnd(state="failed", message="restored")))
+    assert (report.state, report.message, report.writes) == ("failed", "restored", [])
+
+
+def test_duplicate_and_long_names():
+    def run(self, lab):
+        for name in ("é" * 400 + "a", "é" * 400 + "b", "c", "c"):
+            self.once(name, lab.run, TARGET, name[-1])
+
+    report = run_program(program(run), kill_at="each step")
+    assert (values(report), "two steps are named 'c'" in report.message) == (["a", "b", "c"], True)
+
+
+def test_results_and_errors_survive_the_journal():
+    rng = random.Random(38)
+
+    def value(depth):
+        scalars = [None, rng.random() < 0.5, rng.randrange(-(2**70), 2**70), rng.uniform(-1e300, 1e300), chr(rng.randrange(0xD000)) * 3]
+        return rng.choice([*scalars, [value(depth - 1) for _ in range(2)], {"k": value(depth - 1)}] if depth else scalars)
+
+    for _ in range(300):
+        result = value(3)
+        assert json.loads(encode_result(result)) == result
+        error = rng.choice([KeyError, Failed, TimeoutError, labkeeper.VerifyFailed])(str(result))
+        error.got = result
+        copy = decode_error(json.loads(json.dumps(encode_error(error))))
+        assert (type(copy), str(copy), copy.got) == (type(error), str(error), result)
