@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import subprocess
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from harness import PROGRAM, Site, until

@@ -131,6 +131,7 @@ class Run:
                 failure = failure or _CLEANUP_IN_DOUBT
                 journal.end("failed", failure)
                 self._program._store_checkpoint("failed", self._id, failure)
+                self._replay.has_repeated_a_command = False
             self._cleanup_deadline = self._lab._monotonic() + seconds(self._program.cleanup_timeout)
         return failure
 
