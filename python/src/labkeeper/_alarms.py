@@ -34,5 +34,6 @@ def _alarm(session: Session, status: Message) -> Alarm:
         unit=status.unit,
         text=status.text,
         guidance=status.action,
+        chattering=status.chattering,
         _via=session.via,
     )

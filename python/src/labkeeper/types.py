@@ -237,6 +237,7 @@ class Alarm:
     text: str
     guidance: str
     _via: Via = field(repr=False, compare=False)
+    chattering: bool = field(default=False, repr=False)
 
     def acknowledge(self, comment: str = "") -> Any:
         """Acknowledges this occurrence. The call is rejected if there is a newer one."""

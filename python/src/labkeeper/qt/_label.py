@@ -1,4 +1,4 @@
-"""A plain-text label for messages from the site. By default, Qt would interpret a device's "<b>" as markup."""
+"""Texts for values, and a plain-text label to show them. By default, Qt would interpret a device's "<b>" as markup."""
 
 import html
 
@@ -6,9 +6,10 @@ from qtpy.QtCore import Qt
 from qtpy.QtWidgets import QLabel, QWidget
 
 from ..errors import LabError
+from ..types import Reading, Value
 
-# Both colours are legible on light and dark backgrounds.
-GREY, RED = "#808080", "#d93a3a"
+# These colours are legible on light and dark backgrounds.
+GREY, RED, GREEN = "#808080", "#d93a3a", "#1f8f4e"
 
 
 class MessageLabel(QLabel):
@@ -33,3 +34,18 @@ class MessageLabel(QLabel):
 
 def as_tip(text: str) -> str:
     return text and f'<p style="white-space: pre-wrap">{html.escape(text)}</p>'
+
+
+def value_text(reading: Reading, value: Value | None, spec: str) -> str:
+    """Returns the tag's label for a value, or else the value. `spec` is the format of a float."""
+    if isinstance(value, int) and value in reading.labels:
+        return reading.labels[value]
+    if isinstance(value, bool):
+        return "on" if value else "off"
+    return "" if value is None else format(value, spec) if isinstance(value, float) else str(value)
+
+
+def state_name(reading: Reading | None, is_on: bool, on_text: str, off_text: str) -> str:
+    """Names one of two states by the widget's own text, or else by the tag's label."""
+    label = reading.labels.get(is_on, "") if reading is not None else ""
+    return on_text or label or "on" if is_on else off_text or label or "off"

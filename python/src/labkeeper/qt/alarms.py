@@ -6,22 +6,33 @@ from qtpy.QtGui import QColor
 from qtpy.QtWidgets import QGridLayout, QHeaderView, QLineEdit, QPushButton, QTreeWidget, QTreeWidgetItem, QWidget
 
 from ..types import Alarm
-from ._label import GREY, RED, MessageLabel, as_tip
-from .feed import Feed
+from ._designer import FeedOrParent, feed_and_parent, qt_property
+from ._label import GREY, MessageLabel, as_tip
 
 # The polling interval is half a second, because an operator expects to see an alarm within one second.
 POLL_EVERY_MS = 500
+# The background and text colour of each priority. The priority is also written out, so no information depends on colour vision.
+COLOURS = {"critical": ("#c62828", "white"), "high": ("#f07c1e", "black"), "medium": ("#f2c230", "black"), "low": ("#6fb1e8", "black")}
+# The opacity, out of 255, of the row of an alarm that needs an acknowledgement. Text stays legible in light and dark themes.
+ROW_ALPHA = 45
+_SILENCED = {"shelved": "shelved", "suppressed": "suppressed", "out_of_service": "out of service"}
 
 
 class AlarmList(QWidget):
-    """Lists the alarms whose name begins with `prefix`, most urgent first. Unacknowledged ones are bold. Grey while no node responds."""
+    """Lists the alarms whose name begins with `prefix`, most urgent first. The list is disabled while no node responds.
 
-    def __init__(self, feed: Feed, prefix: str = "", parent: QWidget | None = None) -> None:
+    An active alarm has the colour of its priority. An unacknowledged alarm is bold.
+    """
+
+    prefix: str = qt_property(str, "prefix")
+
+    def __init__(self, feed: FeedOrParent = None, prefix: str = "", parent: QWidget | None = None) -> None:
+        feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
         self._feed, self._prefix = feed, prefix
         self.alarms: list[Alarm] = []
         self.table, self.comment, self.button, self.status = QTreeWidget(), QLineEdit(), QPushButton("Acknowledge"), MessageLabel()
-        self.table.setHeaderLabels(["Priority", "Alarm", "State", "Since", "What to do"])
+        self.table.setHeaderLabels(["Priority", "Alarm", "State", "Since", "Message", "What to do"])
         self.table.setRootIsDecorated(False)
         self.table.setUniformRowHeights(True)
         self.table.header().setSectionResizeMode(QHeaderView.ResizeMode.ResizeToContents)
@@ -29,15 +40,19 @@ class AlarmList(QWidget):
         self.table.itemSelectionChanged.connect(self._enable)
         self.comment.setPlaceholderText("Comment")
         self.button.clicked.connect(self._acknowledge)
+        self.reset_button = QPushButton("Reset")
+        self.reset_button.clicked.connect(self._reset)
         self.status.setWordWrap(True)
         self.status.say("connecting", GREY)
         grid = QGridLayout(self)
         grid.setContentsMargins(0, 0, 0, 0)
-        grid.addWidget(self.table, 0, 0, 1, 2)
+        grid.addWidget(self.table, 0, 0, 1, 3)
         grid.addWidget(self.comment, 1, 0)
         grid.addWidget(self.button, 1, 1)
-        grid.addWidget(self.status, 2, 0, 1, 2)
+        grid.addWidget(self.reset_button, 1, 2)
+        grid.addWidget(self.status, 2, 0, 1, 3)
         self._enable()
+        feed.troubleChanged.connect(self._connection_changed)
         feed.poll(self, POLL_EVERY_MS, feed.lab.alarms, self._show)
 
     def _selected(self) -> Alarm | None:
@@ -46,6 +61,12 @@ class AlarmList(QWidget):
     def _enable(self) -> None:
         alarm = self._selected()
         self.button.setEnabled(self.table.isEnabled() and alarm is not None and not alarm.acknowledged)
+        self.reset_button.setEnabled(self.table.isEnabled() and alarm is not None and alarm.state == "latched")
+
+    def _connection_changed(self, trouble: str) -> None:
+        """Marks the list as outdated at once. The query in progress fails only after the lab's timeout."""
+        if trouble:
+            self._show(ConnectionError(trouble))
 
     def _show(self, result: list[Alarm] | Exception) -> None:
         if isinstance(result, Exception):
@@ -64,17 +85,8 @@ class AlarmList(QWidget):
         self.table.clear()
         self.alarms = alarms
         for alarm in alarms:
-            since = f"{alarm.raised.astimezone():%Y-%m-%d %H:%M:%S}" if alarm.raised else ""
-            row = QTreeWidgetItem(
-                self.table, [alarm.priority, alarm.name, alarm.state.replace("_", " "), since, alarm.guidance or alarm.text]
-            )
-            font = row.font(0)
-            font.setBold(not alarm.acknowledged)
-            for column in range(row.columnCount()):
-                row.setFont(column, font)
-                row.setToolTip(column, as_tip(alarm.text))
-            if alarm.active and alarm.priority in ("critical", "high"):
-                row.setForeground(0, QColor(RED))
+            row = _row(alarm)
+            self.table.addTopLevelItem(row)
             if selected and (selected.name, selected.occurrence) == (alarm.name, alarm.occurrence):
                 self.table.setCurrentItem(row)
         self.table.verticalScrollBar().setValue(scrolled)
@@ -83,10 +95,61 @@ class AlarmList(QWidget):
     def _acknowledge(self) -> None:
         alarm, comment = self._selected(), self.comment.text()
         if alarm:
-            self._feed.do(self, lambda: alarm.acknowledge(comment), self._acknowledged)
+            self._feed.do(self, lambda: alarm.acknowledge(comment), self._done)
 
-    def _acknowledged(self, result: Alarm | Exception) -> None:
+    def _reset(self) -> None:
+        alarm, comment = self._selected(), self.comment.text()
+        if alarm:
+            self._feed.do(self, lambda: alarm.reset(comment), self._done)
+
+    def _done(self, result: Alarm | Exception) -> None:
         if isinstance(result, Exception):
             self.status.complain(result)
         else:
             self.comment.clear()
+            self.status.say("")
+
+
+def message(alarm: Alarm) -> str:
+    """Describes the alarm's cause. The site's text is in the present tense, also after the condition has ended."""
+    value = f"{alarm.value:.5g}" if isinstance(alarm.value, float) else "" if alarm.value is None else str(alarm.value).lower()
+    text = alarm.text or (value and f"{value} {alarm.unit}".rstrip())
+    return text if alarm.active else f"Ended: {alarm.text}" if alarm.text else "Ended"
+
+
+def advice(alarm: Alarm) -> str:
+    """Returns what the operator should do. The configured guidance applies only while the condition is active."""
+    if alarm.state in _SILENCED:
+        return f"Nothing while the alarm is {_SILENCED[alarm.state]}."
+    if alarm.state == "latched_unacknowledged":
+        return "Acknowledge the alarm, then reset it."
+    if alarm.state == "latched":
+        return "Reset the alarm."
+    if not alarm.active:
+        return "Acknowledge the alarm."
+    if alarm.chattering:
+        return f"{alarm.guidance} The condition keeps changing, and may have ended.".lstrip()
+    return alarm.guidance or ("Find the cause." if alarm.acknowledged else "Find the cause, and acknowledge the alarm.")
+
+
+def _row(alarm: Alarm) -> QTreeWidgetItem:
+    since = f"{alarm.raised.astimezone():%Y-%m-%d %H:%M:%S}" if alarm.raised else ""
+    row = QTreeWidgetItem([alarm.priority, alarm.name, alarm.state.replace("_", " "), since, message(alarm), advice(alarm)])
+    is_silenced = alarm.state in _SILENCED
+    colours = COLOURS.get(alarm.priority) if alarm.active and not is_silenced else None
+    font = row.font(0)
+    font.setBold(not alarm.acknowledged and not is_silenced)
+    for column in range(row.columnCount()):
+        if column <= 2:
+            row.setFont(column, font)
+        row.setToolTip(column, as_tip(f"{message(alarm)}\n{advice(alarm)}"))
+        if colours is None:
+            row.setForeground(column, QColor(GREY))
+        elif column == 0:
+            row.setBackground(column, QColor(colours[0]))
+            row.setForeground(column, QColor(colours[1]))
+        elif not alarm.acknowledged:
+            tint = QColor(colours[0])
+            tint.setAlpha(ROW_ALPHA)
+            row.setBackground(column, tint)
+    return row

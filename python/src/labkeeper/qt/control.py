@@ -6,10 +6,12 @@ from contextlib import ExitStack
 
 from qtpy.QtWidgets import QHBoxLayout, QPushButton, QWidget
 
+from .._control import scope_of
+from .._sync import Control
 from ..errors import LabError
 from ..types import Holder
+from ._designer import FeedOrParent, feed_and_parent, qt_property
 from ._label import GREY, RED, MessageLabel
-from .feed import Feed
 
 # A user who requests control waits half a minute anyway, so one more second does not matter.
 POLL_EVERY_MS = 1_000
@@ -22,10 +24,14 @@ _LOCK_HELD = "LAB3040"
 class ControlButton(QWidget):
     """The control lock of a scope, for all widgets of the feed's lab. `status` shows its holder, a request for it, or how it was lost."""
 
-    def __init__(self, feed: Feed, scope: str, reason: str = "", parent: QWidget | None = None) -> None:
+    scope: str = qt_property(str, "scope")
+    reason: str = qt_property(str, "reason")
+
+    def __init__(self, feed: FeedOrParent = None, scope: str = "", reason: str = "", parent: QWidget | None = None) -> None:
+        feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
         self._feed, self._reason = feed, reason
-        self._control = feed.lab.control(scope, reason=reason, hold=HOLD_S)
+        self._control: Control | None = None
         self._exit_stack = exit_stack = ExitStack()
         self._next_action, self._has_error = TAKE, False
         self.button, self.status = QPushButton(TAKE), MessageLabel()
@@ -35,10 +41,18 @@ class ControlButton(QWidget):
         row.setContentsMargins(0, 0, 0, 0)
         row.addWidget(self.button)
         row.addWidget(self.status, 1)
+        self._set_scope(scope)
         feed.poll(self, POLL_EVERY_MS, feed.lab.holders, self._show)
         # Otherwise the lock would be renewed for a closed window.
         feed.closing.connect(lambda: exit_stack.close())
         self.destroyed.connect(lambda: feed.ask(feed, exit_stack.close, lambda _: None))
+
+    def _set_scope(self, scope: str) -> None:
+        if self._next_action == GIVE:
+            raise RuntimeError(f"the scope cannot change while this button holds the control lock of {self._scope}")
+        self._scope = scope and scope_of(scope)
+        self.button.setEnabled(bool(scope))
+        self.status.say("" if scope else "no scope", GREY)
 
     def _clicked(self) -> None:
         operations = {TAKE: self._take, GIVE: self._release, ASK: self._request}
@@ -46,7 +60,7 @@ class ControlButton(QWidget):
         self._feed.do(self, operations[self._next_action], self._done)
 
     def _take(self) -> tuple[str, str]:
-        self._exit_stack.enter_context(self._control)
+        self._control = self._exit_stack.enter_context(self._feed.lab.control(self._scope, reason=self._reason, hold=HOLD_S))
         return GIVE, "you have control"
 
     def _release(self) -> tuple[str, str]:
@@ -54,14 +68,14 @@ class ControlButton(QWidget):
         return TAKE, ""
 
     def _request(self) -> tuple[str, str]:
-        self._feed.lab.ask_for_control(self._control.scope, reason=self._reason)
+        self._feed.lab.ask_for_control(self._scope, reason=self._reason)
         return TAKE, "asked for control"
 
     def _done(self, result: tuple[str, str] | Exception) -> None:
         self._has_error = isinstance(result, Exception)
         if isinstance(result, Exception):
             self.status.complain(result)
-            if result is self._control.lost:
+            if self._control and result is self._control.lost:
                 self._next_action = TAKE
             elif isinstance(result, LabError) and result.code == _LOCK_HELD:
                 self._next_action = ASK
@@ -74,19 +88,19 @@ class ControlButton(QWidget):
     def _show(self, result: list[Holder] | Exception) -> None:
         if not self.button.isEnabled():
             return
-        if self._next_action == GIVE and (lost := self._control.lost):
+        if self._next_action == GIVE and self._control and (lost := self._control.lost):
             self.button.setEnabled(False)
             self._feed.ask(self, self._exit_stack.close, lambda _: self._done(lost))
         elif isinstance(result, Exception):
             self._has_error = False
             self.status.say("disconnected", GREY, str(result))
-        elif self._next_action == GIVE:
+        elif self._next_action == GIVE and self._control:
             requester = self._control.asked_by
             self.status.say(f"{requester} asks for control" if requester else "you have control", RED if requester else "")
         elif self._next_action == ASK and not result:
             self._done((TAKE, ""))
         elif not self._has_error:
-            self.status.say(next((_describe(holder) for holder in result if holder.scope == self._control.scope), ""))
+            self.status.say(next((_describe(holder) for holder in result if holder.scope == self._scope), ""))
 
 
 def _describe(holder: Holder) -> str:

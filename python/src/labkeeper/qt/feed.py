@@ -17,7 +17,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 from typing import Any
-from weakref import WeakMethod
+from weakref import WeakMethod, WeakSet
 
 from qtpy.compat import isalive
 from qtpy.QtCore import QCoreApplication, QObject, QTimer, Signal
@@ -67,6 +67,15 @@ class Feed(QObject):
         application.aboutToQuit.connect(self.close)
         stopped = self._reader.stopped
         self.destroyed.connect(lambda: stopped.set())
+        _feeds.add(self)
+
+    @staticmethod
+    def default() -> Feed:
+        """Returns the feed for widgets that were created without one. That is the only open feed, or else a new one for `Lab()`."""
+        feeds = [feed for feed in _feeds if not feed._reader.stopped.is_set()]
+        if len(feeds) > 1:
+            raise RuntimeError("several feeds are open, so a widget could operate the wrong site: pass a feed to each widget")
+        return feeds[0] if feeds else Feed(Lab(), parent=QCoreApplication.instance())
 
     def subscribe(self, tag: str, show: Callable[[str], object], *, hidden: bool = False) -> None:
         """Calls a widget's method with the tag whenever the tag is updated, while the widget exists and is visible (or also `hidden`)."""
@@ -85,6 +94,8 @@ class Feed(QObject):
 
     def problem(self, tag: str) -> str:
         """Returns a short reason why a tag has no good value, or an empty string if it has one."""
+        if not tag:
+            return "no tag"
         reading = self.reading(tag)
         if reading is not None:
             return reading.quality.partition(":")[2].replace("_", " ")
@@ -131,6 +142,14 @@ class Feed(QObject):
         self.closing.emit()
         self._show({}, "closed")
 
+    def _resubscribe(self, old: str, new: str, show: Callable[[str], object]) -> None:
+        """Moves a subscription to another tag. An empty name means no tag."""
+        previous = next((subscriber for subscriber in self._subscribers.get(old, ()) if subscriber.show() == show), None)
+        if new:
+            self.subscribe(new, show)
+        if previous:
+            self._forget(previous)
+
     def _submit(self, pool: ThreadPoolExecutor, owner: QObject, work: Callable[[], object], done: Done) -> None:
         if not self._reader.stopped.is_set():
             pool.submit(work).add_done_callback(lambda future: self._results.append((owner, done, future)))
@@ -150,6 +169,8 @@ class Feed(QObject):
         for tag in self._subscribers if has_changed else updates:
             self._due.update(self._subscribers.get(tag, ()))
         for subscriber in list(self._due):
+            if subscriber not in self._due:
+                continue  # An earlier callback has ended this subscription.
             show = subscriber.show()
             if show is None or not isalive(show.__self__):
                 self._forget(subscriber)
@@ -167,6 +188,9 @@ class Feed(QObject):
             self._latest.pop(subscriber.tag, None)
             # This forces a restart of the watch, which a widget needs if it subscribes to the tag again before the next tick.
             self._reader.selectors -= {subscriber.tag}
+
+
+_feeds: WeakSet[Feed] = WeakSet()
 
 
 class _Subscriber:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import html
 import math
 import time
 from collections import deque
@@ -12,13 +11,13 @@ from typing import Any
 import numpy as np
 import pyqtgraph
 from qtpy.QtCore import QTimer
-from qtpy.QtWidgets import QVBoxLayout, QWidget
+from qtpy.QtWidgets import QWidget
 
 from .._time import Duration, seconds
 from ..frames import Array, columns
 from ..tables import History
-from ._label import MessageLabel
-from .feed import Feed
+from ._designer import FeedOrParent, qt_property
+from ._plot import Plot, drawable
 
 # One row per pixel of a wide window.
 POINTS = 2_000
@@ -30,42 +29,50 @@ RELOAD_EVERY_S = 60.0
 RELOAD_SOON_S = 5.0
 # The limit of live samples per tag if the history is unavailable. It covers five minutes at the feed's highest rate.
 LIVE_MAX = 6_000
-# The Okabe-Ito palette, which is distinguishable with any type of colour vision.
-COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9")
 
 
-class Trend(QWidget):
+class Trend(Plot, QWidget):
     """Plots the last `span` of some tags. Lines break at bad values and gaps, and gaps are shaded. `plot` is the pyqtgraph widget."""
 
-    def __init__(self, feed: Feed, tags: str | Iterable[str], span: Duration = "10min", parent: QWidget | None = None) -> None:
-        super().__init__(parent)
-        self._feed, self._span = feed, seconds(span)
-        self.plot: Any = pyqtgraph.PlotWidget(axisItems={"bottom": pyqtgraph.DateAxisItem()}, background=self.palette().base().color())
-        self.plot.showGrid(x=True, y=True, alpha=0.15)
+    tags: str = qt_property(str, "tags")
+    span: str = qt_property(str, "span")
+
+    def __init__(
+        self,
+        feed: FeedOrParent = None,
+        tags: str | Iterable[str] = (),
+        span: Duration = "10min",
+        parent: QWidget | None = None,
+        *,
+        log: bool = False,
+    ) -> None:
+        super().__init__(feed, log, parent, pyqtgraph.DateAxisItem())
         self.plot.setMouseEnabled(x=False)
-        text_colour = self.palette().text().color()
-        self._legend = self.plot.addLegend(offset=(4, 4), labelTextColor=text_colour, verSpacing=-6)
-        for axis in ("left", "bottom"):
-            self.plot.getAxis(axis).setTextPen(text_colour)
-        names = dict.fromkeys([tags] if isinstance(tags, str) else tags)
-        self.curves = {tag: self.plot.plot(name=tag, pen=COLOURS[n % len(COLOURS)], connect="finite") for n, tag in enumerate(names)}
+        self.curves: dict[str, Any] = {}
         self.shades: list[Any] = []
-        self.status = MessageLabel()
-        self.status.setWordWrap(True)
-        self.status.hide()
-        self._history: dict[str, Array] = {tag: np.empty((0, 2)) for tag in names}
-        self._live: dict[str, deque[tuple[float, float]]] = {tag: deque(maxlen=LIVE_MAX) for tag in names}
-        self._reload_at = 0.0
-        column = QVBoxLayout(self)
-        column.setContentsMargins(0, 0, 0, 0)
-        column.addWidget(self.plot)
-        column.addWidget(self.status)
-        for tag in names:
-            feed.subscribe(tag, self._add, hidden=True)
-        feed.troubleChanged.connect(self._reload_soon)
+        self._history: dict[str, Array] = {}
+        self._live: dict[str, deque[tuple[float, float]]] = {}
+        self._set_span(span)
+        self._set_tags(tags)
+        self._feed.troubleChanged.connect(self._reload_soon)
         timer = QTimer(self)
         timer.timeout.connect(self._draw)
         timer.start(DRAW_EVERY_MS)
+
+    def _set_span(self, span: Duration) -> None:
+        self._span_s, self._span, self._reload_at = seconds(span), str(span), 0.0
+
+    def _set_tags(self, tags: str | Iterable[str]) -> None:
+        """A string may name several tags, separated by spaces or commas."""
+        names = dict.fromkeys(tags.replace(",", " ").split() if isinstance(tags, str) else tags)
+        for tag in self.curves:
+            self._feed._resubscribe(tag, "", self._add)
+        self.curves = self._replace_curves(names)
+        self._history = {tag: np.empty((0, 2)) for tag in names}
+        self._live = {tag: deque(maxlen=LIVE_MAX) for tag in names}
+        self._tags, self._reload_at = " ".join(names), 0.0
+        for tag in names:
+            self._feed.subscribe(tag, self._add, hidden=True)
 
     def _add(self, tag: str) -> None:
         reading, live = self._feed.reading(tag), self._live[tag]
@@ -78,25 +85,29 @@ class Trend(QWidget):
         self._reload_at = min(self._reload_at, time.monotonic() + RELOAD_SOON_S)
 
     def _draw(self) -> None:
-        if not self.isVisible():
+        if not self.isVisible() or not self.curves:
             return
-        lab = self._feed.lab
+        lab, tags, span_s = self._feed.lab, list(self.curves), self._span_s
         if time.monotonic() >= self._reload_at:
             self._reload_at = math.inf
-            self._feed.ask(self, lambda: lab.history(list(self.curves), f"-{self._span:f}s", points=POINTS), self._loaded)
+            self._feed.ask(self, lambda: lab.history(tags, f"-{span_s:f}s", points=POINTS), lambda result: self._loaded(tags, result))
         now = lab.now().timestamp()
-        self.plot.setXRange(now - self._span, now, padding=0)
+        self.plot.setXRange(now - span_s, now, padding=0)
+        omitted = set()
         for tag, curve in self.curves.items():
             points = np.concatenate([self._history[tag], np.array(self._live[tag]).reshape(-1, 2)])
+            if len(points) and not self._feed.problem(tag):
+                points = np.vstack([points, (max(now, points[-1, 0]), points[-1, 1])])
+            values, has_omitted = drawable(points[:, 1], self._log)
+            if has_omitted:
+                omitted.add(tag)
             # The curve is drawn as steps, because the history has a sample only where the value changed.
-            curve.setData(np.repeat(points[:, 0], 2)[1:], np.repeat(points[:, 1], 2)[:-1], connect="finite")
-            reading = self._feed.reading(tag)
-            note = self._feed.problem(tag) or (reading.unit if reading is not None else "")
-            label, name = self._legend.getLabel(curve), html.escape(f"{tag} ({note})" if note else tag)
-            if label.text != name:
-                label.setText(name)
+            curve.setData(np.repeat(points[:, 0], 2)[1:], np.repeat(values, 2)[:-1], connect="finite")
+        self._show_legend(omitted)
 
-    def _loaded(self, history: History | Exception) -> None:
+    def _loaded(self, tags: list[str], history: History | Exception) -> None:
+        if tags != list(self.curves):
+            return
         self.status.setVisible(isinstance(history, Exception))
         self._reload_at = time.monotonic() + RELOAD_EVERY_S
         if isinstance(history, Exception):

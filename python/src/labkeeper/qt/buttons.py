@@ -1,0 +1,193 @@
+"""Controls that send a command with one click: a switch, a choice of labels, and a button for an action."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from qtpy.QtGui import QAction
+from qtpy.QtWidgets import QApplication, QHBoxLayout, QMenu, QPushButton, QWidget
+
+from ..types import Outcome, Reading, Value
+from ._command import CommandWidget, state_text
+from ._designer import FeedOrParent, qt_property
+from ._label import GREEN, GREY, state_name, value_text
+
+_SWITCH_STYLE = """
+QPushButton {{ border: 1px solid palette(mid); background: palette(base); color: {grey}; padding: 3px 4px; min-width: 3em }}
+QPushButton:focus {{ border-color: palette(highlight) }}
+QPushButton:checked {{ {checked} }}
+"""
+_ON_STYLE, _OFF_STYLE = (f"background: {colour}; color: white" for colour in (GREEN, "#5b6470"))
+_STALE_STYLE = "background: palette(window); border-style: dashed"
+
+
+class _StateControl(CommandWidget):
+    """A control that shows the device's reading, and never the value that was only requested."""
+
+    def _idle_status(self, reading: Reading) -> tuple[str, str]:
+        setpoint = reading.setpoint
+        if setpoint and setpoint.state == "verified":
+            # The device may have changed the value by itself since.
+            return "" if setpoint.value == reading.value else f"last set to {self._describe(reading, setpoint.value)}", GREY
+        return super()._idle_status(reading)
+
+
+class Switch(_StateControl):
+    """Switches a tag off and on. There is one button for each state, so a click has the same meaning whatever the tag reads."""
+
+    on_text: str = qt_property(str, "on_text")
+    off_text: str = qt_property(str, "off_text")
+
+    def __init__(
+        self,
+        feed: FeedOrParent = None,
+        tag: str = "",
+        reason: str = "",
+        parent: QWidget | None = None,
+        *,
+        on_text: str = "",
+        off_text: str = "",
+        confirm: bool = False,
+    ) -> None:
+        super().__init__(feed, reason, confirm, parent)
+        self._on_text, self._off_text = on_text, off_text
+        self.off_button, self.on_button = QPushButton(), QPushButton()
+        pair = QWidget()
+        row = QHBoxLayout(pair)
+        row.setContentsMargins(0, 0, 0, 0)
+        row.setSpacing(0)
+        for button in (self.off_button, self.on_button):
+            button.setCheckable(True)
+            button.setAutoDefault(False)
+            row.addWidget(button)
+        self.off_button.clicked.connect(self._switch_off)
+        self.on_button.clicked.connect(self._switch_on)
+        self._add_control(pair)
+        self._set_tag(tag)
+
+    def _switch_off(self) -> None:
+        self._switch(False)
+
+    def _switch_on(self) -> None:
+        self._switch(True)
+
+    def _switch(self, is_on: bool) -> None:
+        if (reading := self._reading_or_error()) is not None:
+            self._send(is_on if reading.type == "bool" else int(is_on))
+
+    def _describe(self, reading: Reading | None, value: Value | None) -> str:
+        return state_name(reading, bool(value), self._on_text, self._off_text)
+
+    def _show_control(self, reading: Reading | None) -> None:
+        state = None if reading is None or reading.value is None else bool(reading.value)
+        for button, value, style in ((self.off_button, False, _OFF_STYLE), (self.on_button, True, _ON_STYLE)):
+            button.setText(_literal(self._describe(reading, value)))
+            button.setChecked(state == value)
+            sheet = _SWITCH_STYLE.format(grey=GREY, checked=style if reading is not None and reading.is_good else _STALE_STYLE)
+            if sheet != button.styleSheet():
+                button.setStyleSheet(sheet)
+
+
+class Choice(_StateControl):
+    """Sets a tag to one of its labels. It is a button with a menu, because the mouse wheel would operate a combo box by accident."""
+
+    def __init__(
+        self, feed: FeedOrParent = None, tag: str = "", reason: str = "", parent: QWidget | None = None, *, confirm: bool = False
+    ) -> None:
+        super().__init__(feed, reason, confirm, parent)
+        self._labels: Mapping[int, str] = {}
+        self.button, self.menu = QPushButton(), QMenu(self)
+        self.button.setMenu(self.menu)
+        self.button.setAutoDefault(False)
+        self.menu.triggered.connect(self._chosen)
+        self._add_control(self.button)
+        self._set_tag(tag)
+
+    def _chosen(self, action: QAction) -> None:
+        if (reading := self._reading_or_error()) is not None:
+            code = int(action.data())
+            self._send(bool(code) if reading.type == "bool" else code)
+
+    def _idle_status(self, reading: Reading) -> tuple[str, str]:
+        return super()._idle_status(reading) if reading.labels else ("the tag has no labels", GREY)
+
+    def _show_control(self, reading: Reading | None) -> None:
+        labels = reading.labels if reading is not None else {}
+        if labels != self._labels:
+            self._labels = labels
+            self.menu.clear()
+            for code, label in sorted(labels.items()):
+                action = QAction(_literal(label), self.menu)
+                # The code is stored as text, because a QVariant may truncate a 64-bit integer.
+                action.setData(str(code))
+                self.menu.addAction(action)
+        self.button.setEnabled(bool(labels))
+        self.button.setText(_literal(value_text(reading, reading.value, ".5g")) if reading is not None else "")
+        sheet = "" if reading is not None and reading.is_good else f"QPushButton {{ color: {GREY} }}"
+        if sheet != self.button.styleSheet():
+            self.button.setStyleSheet(sheet)
+
+
+class ActionButton(CommandWidget):
+    """Runs an action with `value` or the named `arguments`. The button is disabled until the action ends."""
+
+    text: str = qt_property(str, "text")
+
+    def __init__(
+        self,
+        feed: FeedOrParent = None,
+        tag: str = "",
+        text: str = "",
+        reason: str = "",
+        parent: QWidget | None = None,
+        *,
+        value: Value | None = None,
+        arguments: Mapping[str, Any] | None = None,
+        confirm: bool = False,
+    ) -> None:
+        super().__init__(feed, reason, confirm, parent)
+        self._text, self.value, self.arguments = text, value, arguments
+        self._last_state = ""
+        self._clicked_at = -math.inf
+        self.button = QPushButton()
+        self.button.setAutoDefault(False)
+        self.button.clicked.connect(self._run)
+        self.finished.connect(self._finished)
+        self._add_control(self.button)
+        self._set_tag(tag)
+
+    def _run(self) -> None:
+        # A fast action ends between the two clicks of a double click.
+        previous, self._clicked_at = self._clicked_at, time.monotonic()
+        if self._clicked_at - previous > QApplication.doubleClickInterval() / 1e3:
+            self._last_state = ""
+            self._send(self.value)
+
+    def _finished(self, outcome: Outcome) -> None:
+        self._last_state = "done" if outcome else state_text(outcome.state)
+        self._show()
+
+    def _command(self, tag: str, value: Value | None, unit: str, key: str | None) -> Outcome:
+        named: dict[str, Any] = {"arguments": self.arguments} if self.arguments else {}
+        return self._feed.lab.run(tag, value, wait="committed", reason=self._reason, key=key, **named)
+
+    def _question(self, reading: Reading, value: Value | None) -> str:
+        return f"Run {reading.tag}?" if value is None else f"Run {reading.tag} with {self._describe(reading, value)}?"
+
+    def _is_behind(self, reading: Reading) -> bool:
+        return False  # An action has no setpoint.
+
+    def _idle_status(self, reading: Reading) -> tuple[str, str]:
+        return self._last_state, ""
+
+    def _show_control(self, reading: Reading | None) -> None:
+        self.button.setText(_literal(self._text or self._tag.rpartition("/")[2].replace("_", " ").capitalize()))
+        self.button.setEnabled(not self._progress)
+
+
+def _literal(text: str) -> str:
+    """Escapes the character that marks a keyboard shortcut in the text of a button."""
+    return text.replace("&", "&&")
