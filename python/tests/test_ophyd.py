@@ -2,16 +2,21 @@
 
 import asyncio
 import math
+import threading
 
+import bluesky.plan_stubs as bps
 import bluesky.plans as bp
 import pytest
 from bluesky import RunEngine
+from bluesky.utils import FailedStatus, RunEngineInterrupted
+from harness import until
 from ophyd_async.core import NotConnectedError, init_devices, wait_for_value
 
 import labkeeper.aio
 from labkeeper.ophyd import Detector, action, signal_r, signal_rw, signal_w
 
 LEVEL = "furnace/rack/level"
+MAGNET = "cryo/magnet-1/current_setpoint"
 
 
 def test_scan_emits_correct_events_when_its_node_is_killed(three):
@@ -62,5 +67,55 @@ def test_signals_reject_mismatched_tags_and_report_bad_quality(site):
         assert (await level.read())["level"]["alarm_severity"] == -1
         with pytest.raises(labkeeper.BadQuality):
             await level.get_value(cached=False)
+
+    asyncio.run(main())
+
+
+def interrupt_ramp(lab, engine, plan):
+    """Runs a plan, and pauses it as soon as the magnet has moved."""
+    start = lab.read(MAGNET).value
+
+    def pause_when_moving():
+        until(lambda: lab.read(MAGNET).value > start + 0.1, "the magnet moves")
+        engine.request_pause()
+
+    pauser = threading.Thread(target=pause_when_moving)
+    pauser.start()
+    with pytest.raises(RunEngineInterrupted):
+        engine(plan)
+    pauser.join()
+
+
+@pytest.mark.parametrize("ending", ["abort", "stop", "resume"])
+def test_pausing_a_plan_stops_its_ramp_and_only_resuming_continues_it(site, lab, ending):
+    engine, start = RunEngine(), lab.read(MAGNET).value
+    target = start + (3 if ending == "resume" else 50)
+    with init_devices(timeout=60):
+        magnet = signal_rw(labkeeper.aio.connect(site.endpoints, timeout=60), float, MAGNET)
+    interrupt_ramp(lab, engine, bps.mv(magnet, target))
+    paused = lab.read(MAGNET)
+    assert paused.ramp.state == "stopped" and start < paused.setpoint.value < target
+    getattr(engine, ending)()
+    assert lab.read(MAGNET).setpoint.value == (target if ending == "resume" else paused.setpoint.value)
+
+
+def test_failed_plan_stops_its_own_ramp_but_not_that_of_another_client(site, lab):
+    engine = RunEngine()
+    with init_devices(timeout=60):
+        magnet = signal_w(labkeeper.aio.connect(site.endpoints, timeout=60), float, MAGNET, timeout=0.001)
+    with pytest.raises(FailedStatus):
+        engine(bps.mv(magnet, -100))
+    assert lab.read(MAGNET).ramp.state == "stopped"
+
+    async def main():
+        async with init_devices(timeout=60):
+            signal = signal_w(labkeeper.aio.connect(site.endpoints, timeout=60), float, MAGNET)
+        with pytest.raises(TimeoutError):
+            await signal.set(-99, timeout=0.001)
+        await asyncio.to_thread(until, lambda: lab.read(MAGNET).setpoint.value == -99, "the setpoint is committed")
+        other = lab.set(MAGNET, 100)
+        await signal.stop()
+        assert lab.command(other.id).state in ("committed", "dispatched")
+        lab.ramp(MAGNET).stop()
 
     asyncio.run(main())

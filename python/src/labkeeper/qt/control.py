@@ -30,7 +30,7 @@ class ControlButton(QWidget):
     def __init__(self, feed: FeedOrParent = None, scope: str = "", reason: str = "", parent: QWidget | None = None) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
-        self._feed, self._reason = feed, reason
+        self._feed, self._scope, self._reason = feed, "", reason
         self._control: Control | None = None
         self._exit_stack = exit_stack = ExitStack()
         self._next_action, self._has_error = TAKE, False

@@ -1,0 +1,130 @@
+"""The ophyd-async backends for scalar tags and for actions."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import math
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from bluesky.protocols import Location
+from bluesky.protocols import Reading as BlueskyReading
+from event_model import DataKey
+from ophyd_async.core import CommandBackend, NotConnectedError, SignalBackend, SignalMetadata, make_datakey
+
+from ..aio import Lab
+from ..errors import LabError
+from ..types import Reading
+from ._monitor import Listener, monitor_of
+from ._move import UNLIMITED, Move
+
+V = TypeVar("V", bound=bool | int | float | str)
+
+
+async def _find(lab: Lab, tag: str, timeout: float, *, wrong_access: str) -> Reading:
+    try:
+        reading = await asyncio.wait_for(lab.read(tag), timeout)
+    except (LabError, TimeoutError) as error:
+        raise NotConnectedError(f"labkeeper://{tag}: {str(error) or 'no node responds'}") from None
+    if reading.access == wrong_access:
+        raise NotConnectedError(f"labkeeper://{tag} is {wrong_access}-only")
+    return reading
+
+
+def _types_of(reading: Reading) -> tuple[type, ...]:
+    if reading.type == "bool":
+        return (bool,)
+    if reading.type.startswith(("string", "text")):
+        return (str,)
+    # A scaled register has an integer type, but float values.
+    return (float,) if reading.type.startswith("f") or isinstance(reading.value, float) else (int, float)
+
+
+class TagBackend(SignalBackend[V]):
+    """Reads one tag, and writes the same or another tag. `alarm_severity` is 0 for a good sample, 1 if uncertain and -1 if bad."""
+
+    def __init__(self, lab: Lab, datatype: type[V], read: str = "", write: str = "") -> None:
+        super().__init__(datatype)
+        self._lab, self._monitor, self._read, self._write = lab, monitor_of(lab), read, write
+        self._type: Any = datatype
+        self._listener: Listener | None = None
+        self._move: Move | None = None
+
+    def source(self, name: str, read: bool) -> str:
+        return f"labkeeper://{self._read or self._write if read else self._write or self._read}"
+
+    async def connect(self, timeout: float) -> None:
+        for tag, wrong_access in ((self._read, "write"), (self._write, "read")):
+            if tag and self._type not in (allowed_types := _types_of(await _find(self._lab, tag, timeout, wrong_access=wrong_access))):
+                raise TypeError(f"labkeeper://{tag} has values of {allowed_types[0].__name__}, not of {self._type.__name__}")
+
+    async def put(self, value: V | None) -> None:
+        # Bluesky plans pass numpy.float64 regardless of the signal's type. But 2.5 must not become 2, and "off" must not become true.
+        if value is None or self._type(value) != value:
+            raise ValueError(f"{value!r} is not a valid {self._type.__name__} for {self._write}")
+        self._move = Move(self._lab, self._write, self._type(value))
+        done = await self._move.wait()
+        if self._read and done:
+            # A staged signal is read from the monitor's cache.
+            await self._monitor.wait_for_sample(self._read, lambda time: time >= done)
+
+    async def stop(self, success: bool) -> None:
+        """Stops the latest `put`, if the site is still executing it."""
+        if self._move:
+            await self._move.stop(success)
+
+    async def get_datakey(self, source: str) -> DataKey:
+        reading = await self._lab.read(self._read or self._write)
+        metadata = SignalMetadata(units=reading.unit) if reading.unit else SignalMetadata()
+        if self._write and (limits := (await self._lab.read(self._write)).limits):
+            metadata["limits"] = {"control": {"low": limits[0], "high": limits[1]}}
+        return make_datakey(self._type, self._type(), source, metadata)
+
+    async def get_reading(self) -> BlueskyReading[V]:
+        return self._converted(await self._lab.read(self._read))
+
+    async def get_value(self) -> V:
+        value: V = self._type((await self._lab.read(self._read)).checked())
+        return value
+
+    async def get_location(self) -> Location[V]:
+        setpoint, readback = await asyncio.gather(self.get_setpoint(), self.get_value())
+        return Location(setpoint=setpoint, readback=readback)
+
+    async def get_setpoint(self) -> V:
+        """ophyd-async 0.21 calls this method, and later versions call `get_location`."""
+        setpoint = (await self._lab.read(self._write or self._read)).setpoint
+        value: V = self._type(setpoint.value) if setpoint else await self.get_value()
+        return value
+
+    def set_callback(self, callback: Callable[[BlueskyReading[V]], None] | None) -> None:
+        if self._listener:
+            self._monitor.remove(self._read, self._listener)
+            self._listener = None
+        if callback:
+            self._listener = lambda reading: callback(self._converted(reading))
+            self._monitor.add(self._read, self._listener)
+
+    def _converted(self, reading: Reading) -> BlueskyReading[V]:
+        value = math.nan if reading.is_bad and self._type is float else reading.value
+        return {
+            "value": self._type() if value is None else self._type(value),
+            "timestamp": (reading.time or self._lab.now()).timestamp(),
+            "alarm_severity": -1 if reading.is_bad else int(not reading.is_good),
+        }
+
+
+class ActionBackend(CommandBackend[[], None]):
+    def __init__(self, lab: Lab, tag: str) -> None:
+        super().__init__(inspect.Signature([], return_annotation=None))
+        self._lab, self._tag = lab, tag
+
+    def source(self, name: str) -> str:
+        return f"labkeeper://{self._tag}"
+
+    async def connect(self, timeout: float) -> None:
+        await _find(self._lab, self._tag, timeout, wrong_access="read")
+
+    async def execute(self) -> None:
+        await self._lab.run(self._tag, wait="verified", timeout=UNLIMITED)

@@ -1,0 +1,75 @@
+"""One setpoint of a signal, from its commit until it is verified or stopped."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import datetime
+
+from ..aio import Lab
+from ..errors import Cancelled, LabError, Rejected, StillGoing
+from ..types import Outcome, Value
+
+# The signal's own timeout ends a wait, so the client's timeout must not.
+UNLIMITED = "7d"
+REASON = "stopped by Bluesky"
+_PENDING = ("committed", "dispatched")
+_NO_RAMP, _UNKNOWN_COMMAND = "LAB3026", "LAB3014"
+_TOO_LATE_TO_CANCEL = ("LAB3019", "LAB3024")
+
+
+class Move:
+    def __init__(self, lab: Lab, tag: str, value: Value) -> None:
+        self._lab, self._tag = lab, tag
+        # The commit is a task of its own, so that `stop` learns the command's id even if `wait` has timed out or was cancelled.
+        self._commit = asyncio.create_task(lab.set(tag, value, check=False))
+        self._has_ended = self._is_stop_planned = False
+
+    async def wait(self) -> datetime | None:
+        """Returns the site time at which the setpoint was verified, or `None` after a planned stop."""
+        committed = (await asyncio.shield(self._commit)).check()
+        outcome: Outcome = await committed.wait(UNLIMITED, check=False)
+        self._has_ended = outcome.state not in _PENDING
+        if self._is_stop_planned and isinstance(outcome.error, Cancelled):
+            # An error would fail a paused plan when it resumes. The RunEngine repeats the move from its last checkpoint.
+            return None
+        return outcome.check().steps[outcome.state]
+
+    async def stop(self, is_planned: bool) -> None:
+        """Stops the ramp, or cancels a setpoint that has not been written. It does nothing once another command has replaced this one."""
+        if self._has_ended:
+            return
+        self._is_stop_planned = is_planned
+        try:
+            await self._stop_command(await asyncio.shield(self._commit))
+        except LabError as error:
+            error.add_note(f"{self._tag} may still be moving. Stop it with `labkeeper ramp stop {self._tag}`.")
+            raise
+        self._has_ended = True
+
+    async def _stop_command(self, committed: Outcome) -> None:
+        if committed.state in ("rejected", "unsent"):
+            return
+        try:
+            if (await self._lab.command(committed.id)).state not in _PENDING:
+                return
+        except Rejected as error:
+            if error.code == _UNKNOWN_COMMAND:
+                return
+            raise
+        try:
+            await self._lab.ramp(self._tag).stop(REASON)
+        except Rejected as error:
+            if error.code != _NO_RAMP:
+                raise
+            await self._cancel(committed)
+        # The owner may be writing one more step.
+        outcome = await self._lab.command(committed.id, wait="written")
+        if isinstance(outcome.error, StillGoing):
+            raise outcome.error
+
+    async def _cancel(self, committed: Outcome) -> None:
+        try:
+            await committed.cancel(REASON)
+        except Rejected as error:
+            if error.code not in _TOO_LATE_TO_CANCEL:
+                raise
