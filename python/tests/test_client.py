@@ -200,6 +200,7 @@ def test_slow_watchers_get_the_newest_value_and_no_backlog(site, lab, monkeypatc
     asyncio.run(main())
 
 
+@pytest.mark.filterwarnings("ignore::labkeeper.NoMatchWarning")
 def test_empty_watch_stays_alive_and_columns_follow_config_changes(site, lab):
     quiet, updates = lab.watch("furnace/rack/a*", idle=True), lab.watch("furnace/rack/*", idle=True)
     next(updates)
@@ -248,7 +249,9 @@ def test_history_and_export_contain_the_measured_values(lab, tmp_path):
     with pytest.raises(FileExistsError, match="overwrite=True"):
         for _ in range(2):
             lab.export(LEVEL, "2026-01-01", tmp_path / "twice", end=rows.time.max())
-    for empty in (lab.history("cryo/none*/*"), lab.get("cryo/none*/*")):
+    with pytest.warns(labkeeper.NoMatchWarning):
+        empty_results = lab.history("cryo/none*/*"), lab.get("cryo/none*/*")
+    for empty in empty_results:
         assert len(empty.to_pandas()) == len(empty.to_polars()) == 0
 
 

@@ -1,13 +1,18 @@
 """Readings and tables as values, without a site: comparison, formatting, HTML and wide tables."""
 
 import pickle
+import random
 from dataclasses import replace
 
 import numpy as np
 import pint
 import pytest
+from test_core import TAG, history_response
 
 import labkeeper
+from labkeeper.types import AlarmTable
+
+GOOD, BAD = 1, 6
 
 
 def reading(value, type="f64", **more):
@@ -53,3 +58,56 @@ def test_format_applies_to_the_value():
     assert (f"{reading(1.234):.2f}", f"{reading(255):#x}", f"{reading(1.5)}") == ("1.23", "0xff", "s/d/t = 1.5 V")
     with pytest.raises(labkeeper.BadQuality):
         format(reading(1.0, quality="bad:timeout"), ".2f")
+
+
+def test_html_escapes_text_from_devices_and_users():
+    text = "<img src=x>"
+    one = reading(text, unit=text, why=text)
+    alarm = labkeeper.Alarm("s/d/t/a", "unacknowledged", "high", 1, True, False, "", None, text, "", text, text, None)
+    metadata = {name: value for name, value in vars(one).items() if name not in ("tag", "value", "quality", "time")}
+    many = labkeeper.Readings({f"s/d/t{n}": (1, 0, 5, 1, text) for n in range(99)}, {f"s/d/t{n}": metadata for n in range(99)})
+    for shown in (one, many, alarm, AlarmTable([alarm]), history((0, 9), run([1], [1], unit=text))):
+        html = shown._repr_html_()
+        assert "&lt;img src=x&gt;" in html and "<img" not in html
+    assert many._repr_html_().count("<tr>") == 61 and "the first 60 of 99" in many._repr_html_()
+
+
+def run(times, values, qualities=None, gaps=(), **more):
+    gaps = [{"from_unix_ms": start, "to_unix_ms": end} for start, end in gaps]
+    return history_response(times, values, qualities or [GOOD] * len(times), gaps=gaps, **more).tags[0]
+
+
+def history(span_ms, *runs):
+    return pickle.loads(pickle.dumps(labkeeper.History(runs, span_ms=span_ms)))
+
+
+def test_wide_holds_values_but_not_across_gaps_or_bad_samples():
+    for seed in range(200):
+        rng = random.Random(seed)
+        times, edges = sorted(rng.sample(range(-5, 60), rng.randrange(12))), sorted(rng.sample(range(60), 2 * rng.randrange(3)))
+        qualities, gaps = [rng.choice([GOOD, GOOD, BAD]) for _ in times], list(zip(edges[::2], edges[1::2], strict=True))
+        cut, every = rng.randint(0, len(times)), rng.randint(1, 4)
+        runs = run(times[:cut], times[:cut], qualities[:cut], gaps), run(times[cut:], times[cut:], qualities[cut:])
+        frame = history((1, 60), *runs).wide(f"{every}ms")
+        assert list(frame.index.astype("int64")) == list(range(every, 60, every)), seed
+        for now, cell in zip(frame.index.astype("int64"), frame[TAG], strict=True):
+            last = max((time for time in times if time <= now), default=None)
+            is_held = last is not None and qualities[times.index(last)] == GOOD and not any(a <= now and last < b for a, b in gaps)
+            # The node reports no samples inside a gap, so the time after such a sample is not specified.
+            if not any(last is not None and a < last < b <= now for a, b in gaps):
+                assert cell == last if is_held else np.isnan(cell), (seed, now)
+
+
+def test_wide_has_a_column_for_each_tag_with_its_text_and_unit():
+    note = run([0, 2], [np.nan] * 2, [GOOD, BAD], text={0: "a", 1: "a"})
+    note.tag = "s/d/note"
+    frame = history((0, 3), run([1], [5], unit="K"), note).wide("1ms")
+    assert frame.fillna({TAG: -1, note.tag: "-"}).to_dict("list") == {TAG: [-1, 5, 5], note.tag: ["a", "a", "-"]}
+    assert (frame.attrs["units"][TAG], str(frame.index.tz)) == ("K", "UTC") and history((0, 3)).wide(1).shape == (1, 0)
+    for past, every, pattern in (
+        (history((0, 3), run([1], [5], unit="K"), run([2], [5], unit="mK")), 1, "changed from 'K' to 'mK'"),
+        (history((0, 10**12), note), "1ms", "choose a longer interval"),
+        (history((0, 3), note), 0, "at least one"),
+    ):
+        with pytest.raises(ValueError, match=pattern):
+            past.wide(every)

@@ -31,11 +31,18 @@ try:
     lab.set("a/b/c", 1, wiat="verified")  # type: ignore[call-arg]
 except labkeeper.StillGoing as error:
     error.command.wait(60)
+psu = lab["a/b"]
+assert_type(psu.level.set(1, wait="verified"), labkeeper.Outcome)
+assert_type(psu.level.until(near=1, within=0.1), labkeeper.Reading)
+assert_type(lab.get(psu), labkeeper.Readings)
+psu.level.set(1, wait="verifeid")  # type: ignore[arg-type]
+psu.acquire(0.5, averages=10)
 
 
 async def main(lab: labkeeper.aio.Lab) -> None:
     assert_type((await lab.get("a/b/c")).unit, str)
     assert_type(await lab.get(["a/b/c"]), labkeeper.Readings)
+    assert_type(await (await lab["a/b"]).level.set(1), labkeeper.Outcome)
 """
 
 

@@ -7,8 +7,9 @@
 `labkeeper.driver` is for writing instrument drivers.
 """
 
+from ._devices import Device, Tag
 from ._follow import Batch, Sample
-from ._sync import Control, Lab, connect
+from ._sync import Control, Lab, Subscription, connect
 from .errors import (
     BadQuality,
     Cancelled,
@@ -18,6 +19,7 @@ from .errors import (
     Expired,
     InDoubt,
     LabError,
+    NoMatchWarning,
     OutcomeUnknown,
     Rejected,
     StillGoing,
@@ -38,6 +40,7 @@ __all__ = [
     "ClockWarning",
     "Control",
     "ControlLost",
+    "Device",
     "DeviceFailed",
     "Expired",
     "Gap",
@@ -46,6 +49,7 @@ __all__ = [
     "InDoubt",
     "Lab",
     "LabError",
+    "NoMatchWarning",
     "Outcome",
     "OutcomeUnknown",
     "Ramp",
@@ -56,7 +60,9 @@ __all__ = [
     "Sample",
     "Setpoint",
     "StillGoing",
+    "Subscription",
     "Superseded",
+    "Tag",
     "Unreachable",
     "Update",
     "Value",

@@ -6,12 +6,13 @@ from ._core import Plan
 from ._session import Session
 from ._time import Duration, from_ns, seconds
 from ._wire import Message, from_value
-from .types import Alarm
+from .types import Alarm, AlarmTable
 
 
 def alarms(session: Session, *, all: bool = False) -> Plan[list[Alarm]]:
     """Returns the alarms that are not normal, most urgent first. With `all`, it includes normal alarms."""
-    return [_alarm(session, status) for status in (yield from session.read_local("AlarmService/ListAlarms", all=all)).alarms]
+    response = yield from session.read_local("AlarmService/ListAlarms", all=all)
+    return AlarmTable(_alarm(session, status) for status in response.alarms)
 
 
 def handle(session: Session, /, method: str, alarm: str, duration: Duration | None = None, **fields: Any) -> Plan[Alarm]:

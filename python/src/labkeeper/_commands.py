@@ -57,8 +57,9 @@ def set(
     The node rejects a `unit` that differs from the tag's. A pint quantity is converted. With `if_revision`, the command is rejected unless
     the setpoint has that revision. `key` is an idempotency key: all calls with the same key, from any process, take effect once.
 
-    The command never starts after `expires` (default: the lab's timeout). The call waits for at most `timeout` (default: 7 s longer). With
-    `check=False`, an error is returned in the `Outcome` instead of being raised.
+    The command never starts after `expires` (default: the lab's timeout). The call waits for at most `timeout`. By default, it
+    waits until 7 s after `expires` or after the expected end of a ramp, whichever is later. With `check=False`, an error is returned in the
+    `Outcome` instead of being raised.
     """
     fields = {"tag": tag, "unit": unit, "reason": reason, "ramp_per_s": ramp_per_s, "expected_revision": if_revision}
     if value is None:
@@ -106,7 +107,7 @@ def command(
         raise TypeError("pass either the command's id or its key")
     until, level = session.until(timeout), _level(wait)
     response = yield from session.nodes.call("CommandService/GetCommand", {"id": id or make_id(key), "wait": level}, until)
-    outcome = yield from _follow(session, response.command, wait, until)
+    outcome = yield from _follow(session, response.command, wait, until, follows_ramp=timeout is None)
     return outcome.check() if check else outcome
 
 
@@ -114,6 +115,7 @@ def wait_on(session: Session, known: Outcome, wait: Wait, timeout: Duration | No
     """Like `command`, but a failed or rejected status query never turns a known outcome into "nothing was written"."""
     try:
         outcome = yield from command(session, known.id, wait=wait, timeout=timeout)
+        outcome = _as_replayed(outcome) if known.replayed else outcome
     except (Unreachable, Rejected) as failure:
         if failure.code == UNKNOWN_COMMAND and isinstance(known.error, InDoubt):
             raise
@@ -166,7 +168,9 @@ def _submit(
         response = yield from session.nodes.call(f"CommandService/{method}", fields, send_deadline, waits=waits, is_write=True)
         if response.command.error.code in _WITHOUT_CONTROL:
             yield from _control.check_lock(session, tag)
-        return (yield from _follow(session, response.command, wait, until))
+        outcome = yield from _follow(session, response.command, wait, until, follows_ramp=timeout is None)
+        # The site stores the deadline of the first request with this id, and all retries of this call have the same deadline.
+        return outcome if response.command.deadline_unix_ms in (0, fields["deadline_unix_ms"]) else _as_replayed(outcome)
     except LabError as error:
         if isinstance(error, InDoubt):
             error.remedy = f"Call lab.command({id!r}) for its outcome once the site is reachable."
@@ -174,13 +178,34 @@ def _submit(
         state = "in_doubt" if isinstance(error, InDoubt) else "unsent" if isinstance(error, Unreachable) else "rejected"
         error.command = Outcome(id, tag, value, state, error=error.with_traceback(None), _via=session.via)
         return error.command
-    except KeyboardInterrupt as interrupt:
-        interrupt.add_note(f"The command to {tag} may still be executed: call lab.command({id!r}) for its outcome.")
+    except BaseException as interrupt:
+        _explain_interrupt(interrupt, tag, id, may_ramp=method == "SetSetpoint")
         raise
 
 
-def _follow(session: Session, status: Message, wait: Wait, until: float) -> Plan[Outcome]:
-    """Polls a committed command until it reaches the requested state or the timeout expires."""
+def _explain_interrupt(interrupt: BaseException, tag: str, id: str, *, may_ramp: bool) -> None:
+    """Adds notes to a `KeyboardInterrupt` or to asyncio's `CancelledError`, because these end only the wait and not the command."""
+    if isinstance(interrupt, Exception | GeneratorExit) or any(id in note for note in getattr(interrupt, "__notes__", ())):
+        return
+    interrupt.add_note(f"The command to {tag} may still be executed: call lab.command({id!r}) for its outcome.")
+    if may_ramp:
+        call = f"{'' if isinstance(interrupt, KeyboardInterrupt) else 'await '}lab.ramp({str(tag)!r}).stop()"
+        interrupt.add_note(f"A ramp continues. To stop it, run this line, or `labkeeper ramp stop {tag}` in a shell:\n    {call}")
+
+
+def _as_replayed(outcome: Outcome) -> Outcome:
+    replayed = replace(outcome, replayed=True)
+    if replayed.error is not None:
+        replayed.error.command = replayed
+    return replayed
+
+
+def _follow(session: Session, status: Message, wait: Wait, until: float, *, follows_ramp: bool) -> Plan[Outcome]:
+    """Polls a committed command until it reaches the requested state or the timeout expires.
+
+    With `follows_ramp`, the timeout is extended to the expected end of the command's ramp. The node's estimate counts down to zero even if
+    the device stalls, and is absent while the ramp is paused, so the wait always ends.
+    """
     nodes, is_verifiable, detail = session.nodes, False, ""
     try:
         while not _has_reached(status, wait):
@@ -188,6 +213,8 @@ def _follow(session: Session, status: Message, wait: Wait, until: float) -> Plan
                 is_verifiable = yield from _is_verifiable(session, status)
                 if not is_verifiable:
                     return _outcome(session, status)
+            if follows_ramp and status.ramp.time_to_target_s > 0:
+                until = max(until, session.until(status.ramp.time_to_target_s + GRACE_S))
             wait_ms = min(WAIT_MS, int((until - nodes.clock.monotonic()) * 1e3))
             if wait_ms <= 0:
                 break
@@ -200,6 +227,11 @@ def _follow(session: Session, status: Message, wait: Wait, until: float) -> Plan
     except (Unreachable, Rejected) as error:
         # Raising either error would wrongly tell the caller that nothing was written.
         detail = f": {error.message}"
+    except BaseException as interrupt:
+        # A command has no ramp until the owner starts it.
+        is_starting = enum_name("CommandKind", status.kind) != "action" and enum_name("CommandState", status.state) == "committed"
+        _explain_interrupt(interrupt, status.tag, status.id, may_ramp=status.HasField("ramp") or is_starting)
+        raise
     return _outcome(session, status, _wait_timed_out(status.tag, enum_name("CommandState", status.state), wait, detail))
 
 

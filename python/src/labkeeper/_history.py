@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _wire
 from ._core import OpenStream, Plan, read_stream
+from ._hints import warn_of_unmatched_globs
 from ._session import Session
 from ._tags import Tags, selectors
 from ._time import When, from_ms, unix_ms
@@ -50,10 +51,14 @@ def history(
                 rows += len(tag_history.quality)
             if progress:
                 progress(rows)
-        return History(tag_histories)
+        return History(tag_histories, span_ms=span_ms)
 
     query = yield from _build_query(session, tags, start, end)
-    return (yield from _collect(session, _QUERY, query | {"points_max": points}, gather))
+    now_ms = round(session.nodes.clock.now() * 1e3)
+    span_ms = query["from_unix_ms"], min(query["to_unix_ms"] or now_ms, now_ms)
+    result = yield from _collect(session, _QUERY, query | {"points_max": points}, gather)
+    warn_of_unmatched_globs(query["selectors"], result.tags)
+    return result
 
 
 def export(

@@ -94,6 +94,9 @@ def _token() -> str:
 
 
 def _validate_token(token: str) -> str:
+    if isinstance(token, os.PathLike) or (not token.strip().startswith("lk_") and ("/" in token or os.path.isfile(token))):
+        # The message omits the argument, because it may be a secret after all.
+        raise ValueError("the token looks like a file name: pass token=Path(FILE).read_text(), or set LABKEEPER_TOKEN_FILE to the file")
     if not re.fullmatch(r"[!-~]*", token.strip()):
         raise ValueError("the token contains spaces or other invalid characters: pass only the string that begins with lk_")
     return token.strip()

@@ -13,6 +13,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from ._core import Clock, Nodes
 from ._session import Session
 from ._settings import IDLE_CONNECTIONS_MAX, IDLE_MAX_S, Endpoints, File, Settings
+from ._subscription import SubscriptionState
 from ._time import Duration, from_ns
 from ._web import GrpcWebCodec, TransportError
 from .types import Ramp
@@ -48,6 +49,8 @@ class Shell(Generic[C]):
         # The pool is keyed by process, so a forked child never uses its parent's connections. It needs no lock, because `list.pop` and
         # `list.append` are atomic.
         self._idle: dict[tuple[int, str], list[tuple[C, float]]] = {}
+        # The active subscriptions. This reference also keeps their asyncio tasks from being garbage-collected.
+        self._subscriptions: set[SubscriptionState] = set()
         weakref.finalize(self, _close_all, self._idle)
 
     @property
@@ -64,8 +67,13 @@ class Shell(Generic[C]):
         return Ramp(tag, self._session.via)
 
     def close(self) -> None:
-        """Closes the idle connections. A later call opens a new one."""
+        """Cancels the subscriptions of `on`, and closes the idle connections. A later call opens a new connection."""
+        for subscription in self._subscriptions.copy():
+            subscription.cancel()
         _close_all(self._idle)
+
+    # A lab has items, but it is not a sequence.
+    __iter__ = None
 
     def __repr__(self) -> str:
         return f"<Lab at {','.join(self.endpoints)}>"
@@ -95,15 +103,19 @@ class Shell(Generic[C]):
             connection.close()
 
 
-def with_signature_of(plan: Callable[..., Any], method: F) -> F:
-    """Gives a method the name, docstring and signature of its plan, for `help()` and completion."""
-    method.__name__, method.__qualname__, method.__doc__ = plan.__name__, f"Lab.{plan.__name__}", plan.__doc__
+def with_signature_of(plan: Callable[..., Any], method: F, *, owner: str = "Lab", bound_parameters: int = 1) -> F:
+    """Gives a method the name, docstring and signature of its plan, for `help()` and completion.
+
+    `self` replaces the first `bound_parameters` parameters of the plan.
+    """
+    method.__name__, method.__qualname__, method.__doc__ = plan.__name__, f"{owner}.{plan.__name__}", plan.__doc__
     signature = inspect.signature(plan)
-    session, *parameters = signature.parameters.values()
+    parameters = list(signature.parameters.values())
     # The annotation is a string such as "Plan[Outcome]". A plan that emits items returns None, which is not its method's result.
     result = str(signature.return_annotation).removeprefix("Plan[").removesuffix("]")
     method.__dict__["__signature__"] = inspect.Signature(
-        [inspect.Parameter("self", session.kind), *parameters], return_annotation=signature.empty if result == "None" else result
+        [inspect.Parameter("self", parameters[0].kind), *parameters[bound_parameters:]],
+        return_annotation=signature.empty if result == "None" else result,
     )
     return method
 

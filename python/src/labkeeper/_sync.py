@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import inspect
 import socket
 import threading
 import time
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _commands, _control, _follow, _history, _measure, _tags
+from . import _alarms, _commands, _control, _devices, _follow, _history, _measure, _tags, _until
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
+from ._hints import with_suggestion
 from ._session import Session
 from ._settings import BACKLOG_BYTES_MAX, NODE_NAME, Endpoints, File, Settings, address
 from ._shell import TIMEOUT_DEFAULT_S, Shell, with_signature_of
-from ._time import Duration
+from ._subscription import SubscriptionState
+from ._time import Duration, seconds
 from ._web import GrpcWebCodec, TransportError
+from .errors import LabError
 from .tables import Update
+from .types import Reading
 
 if TYPE_CHECKING:
     from . import _typing
@@ -81,14 +87,19 @@ class _Connection:
 
 def _call(plan: Callable[Concatenate[Session, P], Plan[T]]) -> Callable[Concatenate[Lab, P], T]:
     def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return lab._execute(plan(lab._session, *args, **kwargs))
+        try:
+            return lab._execute(with_suggestion(lab._session, plan(lab._session, *args, **kwargs)))
+        except KeyboardInterrupt as interrupt:
+            # The client's own frames would push the notes, which say how to stop a ramp, far away from the user's line.
+            interrupt.__traceback__ = None
+            raise
 
     return with_signature_of(plan, method)
 
 
 def _loop(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], Generator[Update, None, None]]:
     def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> Generator[Update, None, None]:
-        return lab._run_plan(plan(lab._session, *args, **kwargs))
+        return lab._run_plan(with_suggestion(lab._session, plan(lab._session, *args, **kwargs)))
 
     return with_signature_of(plan, method)
 
@@ -105,6 +116,7 @@ class Lab(Shell[_Connection]):
     read = _call(_tags.read)
     read_all = _call(_tags.read_all)
     watch = _loop(_tags.watch)
+    until = _call(_until.until)
     set = _call(_commands.set)
     run = _call(_commands.run)
     select = _call(_commands.select)
@@ -126,6 +138,24 @@ class Lab(Shell[_Connection]):
         If this program dies, the lock expires after `hold`.
         """
         return Control(self._session, scope, reason, hold)
+
+    def on(self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10) -> Subscription:
+        """Calls `callback(reading)` in a background thread: once for each tag, and then whenever a value or a quality changes.
+
+        An exception in the callback is logged, and the subscription continues. `hz` limits the calls per tag and second, as for `watch`.
+        """
+        if not callable(callback) or inspect.iscoroutinefunction(callback):
+            raise TypeError(f"the callback must be a plain function, not {callback!r}; for an async function, use labkeeper.aio")
+        globs = _tags.selectors(tags)
+        updates = self.watch(globs, hz=hz, idle=True)
+        return Subscription(self, globs, callback, next(updates), updates)
+
+    def __getitem__(self, device: str) -> _devices.Device:
+        """Returns the device "SEGMENT/DEVICE", whose attributes are its tags."""
+        return cast(_devices.Device, self._execute(with_suggestion(self._session, _devices.find(self._session, device, is_async=False))))
+
+    def _ipython_key_completions_(self) -> list[str]:
+        return names_for_completion(self)
 
     def __enter__(self) -> Self:
         return self
@@ -201,6 +231,52 @@ class Control(_control.ControlLock):
     def _renew_loop(self) -> None:
         while not self._stopped.wait(self._renew_every) and self.lost is None:
             self._session.via.lab._execute(self._try_renew())
+
+
+class Subscription(SubscriptionState):
+    """The handle that `Lab.on` returns. As a context manager, it is cancelled at the end of the block."""
+
+    def __init__(
+        self, lab: Lab, tags: list[str], callback: Callable[[Reading], object], first: Update, updates: Generator[Update, None, None]
+    ) -> None:
+        super().__init__(tags, lab._subscriptions)
+        self._callback, self._ended = callback, threading.Event()
+        threading.Thread(target=self._run, args=(first, updates), name=f"subscription to {tags[0]}", daemon=True).start()
+
+    def cancel(self) -> None:
+        """Ends the subscription. A call of the callback that has begun is not interrupted."""
+        super().cancel()
+        self._ended.set()
+
+    def wait(self, timeout: Duration | None = None) -> bool:
+        """Waits until the subscription is cancelled, and returns false after `timeout`. If an error has ended it, raises that error."""
+        self._ended.wait(None if timeout is None else seconds(timeout))
+        return self._check_end()
+
+    def _run(self, update: Update, updates: Generator[Update, None, None]) -> None:
+        try:
+            with closing(updates):
+                while self.is_active:
+                    self._deliver(self._changes(update))
+                    update = next(updates)
+        except BaseException as error:
+            self._deliver(self._fail(error))
+        finally:
+            self.cancel()
+
+    def _deliver(self, readings: Iterable[Reading]) -> None:
+        for reading in readings:
+            with self._calling_back(reading):
+                self._callback(reading)
+
+
+def names_for_completion(client: Shell[Any]) -> list[str]:
+    """Returns the names of all devices and tags. Completion cannot await, so this uses a blocking connection for either client."""
+    blocking = Lab.__new__(Lab)
+    blocking._settings, blocking._idle, blocking._subscriptions = client._settings, {}, set()
+    with blocking, suppress(LabError):
+        return blocking._execute(_devices.names(client._session))
+    return []
 
 
 def connect(

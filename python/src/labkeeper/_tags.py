@@ -11,6 +11,7 @@ from typing import Any
 
 from . import _wire
 from ._core import BACKOFF_S, Emit, OpenStream, Plan, Sleep, read_stream
+from ._hints import warn_of_unmatched_globs
 from ._session import Session
 from ._web import Refusal, TransportError
 from ._wire import Message, enum_name, from_value
@@ -197,6 +198,7 @@ def _check_named_tags_exist(globs: list[str], found: Readings) -> None:
     for tag in globs:
         if tag not in found and not is_glob(tag):
             raise _unknown_tag_error(tag)
+    warn_of_unmatched_globs(globs, found)
 
 
 def _unknown_tag_error(tag: str) -> Rejected:

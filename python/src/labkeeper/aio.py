@@ -7,23 +7,30 @@ async with labkeeper.aio.connect() as lab:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+import inspect
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _commands, _control, _follow, _history, _measure, _tags
+from . import _alarms, _commands, _control, _devices, _follow, _history, _measure, _tags, _until
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
+from ._devices import AsyncDevice as Device
+from ._devices import AsyncTag as Tag
+from ._hints import with_suggestion
 from ._session import Session
 from ._settings import BACKLOG_BYTES_MAX, NODE_NAME, address
 from ._shell import Shell, with_signature_of
-from ._time import Duration
+from ._subscription import SubscriptionState
+from ._sync import names_for_completion
+from ._time import Duration, seconds
 from ._web import GrpcWebCodec, TransportError
 from .tables import Update
+from .types import Reading
 
 if TYPE_CHECKING:
     from . import _typing
 
-__all__ = ["Control", "Lab", "connect"]
+__all__ = ["Control", "Device", "Lab", "Subscription", "Tag", "connect"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -95,14 +102,14 @@ class _Connection(asyncio.Protocol):
 
 def _call(plan: Callable[Concatenate[Session, P], Plan[T]]) -> Callable[Concatenate[Lab, P], Coroutine[Any, Any, T]]:
     async def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await lab._execute(plan(lab._session, *args, **kwargs))
+        return await lab._execute(with_suggestion(lab._session, plan(lab._session, *args, **kwargs)))
 
     return with_signature_of(plan, method)
 
 
 def _loop(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], AsyncGenerator[Update, None]]:
     def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[Update, None]:
-        return lab._run_plan(plan(lab._session, *args, **kwargs))
+        return lab._run_plan(with_suggestion(lab._session, plan(lab._session, *args, **kwargs)))
 
     return with_signature_of(plan, method)
 
@@ -119,6 +126,7 @@ class Lab(Shell[_Connection]):
     read = _call(_tags.read)
     read_all = _call(_tags.read_all)
     watch = _loop(_tags.watch)
+    until = _call(_until.until)
     set = _call(_commands.set)
     run = _call(_commands.run)
     select = _call(_commands.select)
@@ -138,6 +146,21 @@ class Lab(Shell[_Connection]):
         """Like `labkeeper.Lab.control`, but for `async with`."""
         return Control(self._session, scope, reason, hold)
 
+    async def on(self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10) -> Subscription:
+        """Like `labkeeper.Lab.on`, but a task calls the callback, which may be an async function."""
+        if not callable(callback):
+            raise TypeError(f"the callback must be a function, not {callback!r}")
+        globs = _tags.selectors(tags)
+        updates = self.watch(globs, hz=hz, idle=True)
+        return Subscription(self, globs, callback, await anext(updates), updates)
+
+    async def __getitem__(self, device: str) -> Device:
+        """Returns the device "SEGMENT/DEVICE", whose attributes are its tags: `psu = await lab["furnace/psu-1"]`."""
+        return cast(Device, await self._execute(with_suggestion(self._session, _devices.find(self._session, device, is_async=True))))
+
+    def _ipython_key_completions_(self) -> list[str]:
+        return names_for_completion(self)
+
     def __await__(self) -> Generator[Any, None, Self]:
         return self.__aenter__().__await__()
 
@@ -156,7 +179,7 @@ class Lab(Shell[_Connection]):
         """Runs a plan. Yields the items that it emits, and finally its return value."""
         stream: _Connection | None = None
         result: Any = None
-        failure: Exception | None = None
+        failure: BaseException | None = None
         try:
             while True:
                 step = plan.send(result) if failure is None else plan.throw(failure)
@@ -175,7 +198,7 @@ class Lab(Shell[_Connection]):
                         await asyncio.sleep(step.seconds)
                     else:
                         yield step.item
-                except Exception as error:
+                except (Exception, asyncio.CancelledError) as error:
                     failure = error
         except StopIteration as end:
             yield end.value
@@ -224,6 +247,47 @@ class Control(_control.ControlLock):
         while self.lost is None:
             await asyncio.sleep(self._renew_every)
             await self._session.via.lab._execute(self._try_renew())
+
+
+class Subscription(SubscriptionState):
+    """The handle that `Lab.on` returns. As a context manager, it is cancelled at the end of the block."""
+
+    def __init__(
+        self, lab: Lab, tags: list[str], callback: Callable[[Reading], object], first: Update, updates: AsyncGenerator[Update, None]
+    ) -> None:
+        super().__init__(tags, lab._subscriptions)
+        self._callback, self._is_calling_back = callback, False
+        self._task = asyncio.create_task(self._run(first, updates), name=f"subscription to {tags[0]}")
+        # This also covers a task that is cancelled before it has started, as when its event loop ends.
+        self._task.add_done_callback(lambda _: self.cancel())
+
+    def cancel(self) -> None:
+        """Ends the subscription. A call of the callback that has begun is not interrupted."""
+        super().cancel()
+        if not self._is_calling_back:
+            self._task.cancel()
+
+    async def wait(self, timeout: Duration | None = None) -> bool:
+        """Waits until the subscription is cancelled, and returns false after `timeout`. If an error has ended it, raises that error."""
+        await asyncio.wait([self._task], timeout=None if timeout is None else seconds(timeout))
+        return self._check_end()
+
+    async def _run(self, update: Update, updates: AsyncGenerator[Update, None]) -> None:
+        try:
+            async with aclosing(updates):
+                await self._deliver(self._changes(update))
+                while self.is_active:
+                    await self._deliver(self._changes(await anext(updates)))
+        except Exception as error:
+            await self._deliver(self._fail(error))
+
+    async def _deliver(self, readings: Iterable[Reading]) -> None:
+        self._is_calling_back = True
+        for reading in readings:
+            with self._calling_back(reading):
+                if inspect.isawaitable(result := self._callback(reading)):
+                    await result
+        self._is_calling_back = False
 
 
 connect = Lab

@@ -86,5 +86,9 @@ class BadQuality(LabError, ValueError):
     """A reading without a reliable value was used as a number or a boolean."""
 
 
+class NoMatchWarning(UserWarning):
+    """A glob matches no tag."""
+
+
 class ClockWarning(UserWarning):
     """The local clock differs from the site time."""

@@ -29,6 +29,8 @@ _QUALITIES = list(dict.fromkeys(_NAMES))
 _CODES = bytes(_QUALITIES.index(name) for name in _NAMES)
 _IS_BAD = bytes(name.startswith("bad") for name in _NAMES)
 _CELL = np.dtype([("time", "i8"), ("value", "f8"), ("kind", "u1"), ("quality", "u1"), ("text", "O")])
+# A wide table of this many cells takes 1.6 GB. That is a month of 75 tags at one row per second.
+WIDE_CELLS_MAX = 200_000_000
 
 
 def to_pandas(table: Readings | History) -> Any:
@@ -62,6 +64,50 @@ def to_polars(table: Readings | History) -> Any:
     import polars
 
     return polars.from_arrow(to_arrow(table))
+
+
+def to_wide(history: History, every_ms: int) -> Any:
+    import pandas as pd
+
+    if history._span_ms is None:
+        raise ValueError("this history does not know its period: query it again with lab.history")
+    start_ms, end_ms = history._span_ms
+    times = range(-(-start_ms // every_ms) * every_ms, end_ms, every_ms)
+    if len(times) * max(len(history.tags), 1) > WIDE_CELLS_MAX:
+        size = f"{len(times):,} rows of {len(history.tags)} tags are more than {WIDE_CELLS_MAX:,} cells"
+        raise ValueError(f"{size}: choose a longer interval, a shorter period or fewer tags")
+    grid = np.arange(times.start, times.stop, times.step, dtype="i8")
+    by_tag = {tag: list(group) for tag, group in groupby(history._tag_histories, attrgetter("tag"))}
+    index = pd.DatetimeIndex(grid, dtype=pd.DatetimeTZDtype("ms", "UTC"), name="time")
+    frame = pd.DataFrame({tag: _held_values(tag_histories, grid) for tag, tag_histories in by_tag.items()}, index=index, copy=False)
+    frame.attrs["units"] = {tag: _single_unit(tag_histories) for tag, tag_histories in by_tag.items()}
+    return frame
+
+
+def _held_values(tag_histories: list[Message], grid: Array) -> Array:
+    """Returns one tag's latest value at each time of the grid."""
+    has_text = any(tag_history.text for tag_history in tag_histories)
+    # The first row stands for the time before the first sample. `_pieces` adds a row at the start of each gap, which ends the held value.
+    pieces = [_gap(np.iinfo("i8").min), *(rows for _, rows in _pieces(tag_histories, ["text"] if has_text else []))]
+    time, value, quality = (np.concatenate([rows[name] for rows in pieces]) for name in ("time", "value", "quality"))
+    if has_text:
+        text = np.concatenate([rows["text"] for rows in pieces])
+        is_string = np.isnan(value) & np.array([each is not None for each in text])
+        value = np.where(is_string, text, value) if is_string.any() else value
+    value[_lookup(quality.tobytes(), _IS_BAD, bool)] = np.nan
+    held: Array = value[np.searchsorted(time, grid, "right") - 1]
+    # The row of an interval can begin inside a gap.
+    for gap in (gap for tag_history in tag_histories for gap in tag_history.gaps):
+        held[slice(*np.searchsorted(grid, (gap.from_unix_ms, gap.to_unix_ms)))] = np.nan
+    return held
+
+
+def _single_unit(tag_histories: list[Message]) -> str:
+    units: list[str] = list(dict.fromkeys(tag_history.unit for tag_history in tag_histories if tag_history.quality))
+    if len(units) > 1:
+        change = f"the unit of {tag_histories[0].tag} changed from {units[0]!r} to {units[1]!r}"
+        raise ValueError(f"{change}, and a column has one unit: query the periods separately, or use to_pandas()")
+    return units[0] if units else str(tag_histories[-1].unit)
 
 
 def columns(table: Readings | History) -> dict[str, Any]:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import importlib
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from . import _wire
-from ._time import from_ms, from_ns
-from .types import Reading, Value
+from . import _html, _wire
+from ._time import Duration, from_ms, from_ns, seconds
+from .types import Reading, Value, readings_html
 
 if TYPE_CHECKING:
     import pandas
@@ -51,12 +52,13 @@ class _Table:
         return frame
 
     @staticmethod
-    def _frames(extra: str, *packages: str) -> Any:
+    def _frames(extra: str, *packages: str, method: str = "") -> Any:
         try:
             for package in (*packages, "numpy"):
                 importlib.import_module(package)
         except ModuleNotFoundError as error:
-            raise ModuleNotFoundError(f"to_{extra}() needs {error.name}: pip install 'labkeeper[{extra}]'", name=error.name) from None
+            message = f"{method or f'to_{extra}'}() needs {error.name}: pip install 'labkeeper[{extra}]'"
+            raise ModuleNotFoundError(message, name=error.name) from None
         return importlib.import_module(".frames", __package__)
 
 
@@ -88,6 +90,12 @@ class Readings(_Table, Mapping[str, Reading]):
     def __repr__(self) -> str:
         lines = [f"\n  {self[tag]}" for tag in list(self)[:50]]
         return f"<{type(self).__name__} of {len(self)} tags{''.join(lines)}{' ...' if len(lines) < len(self) else ''}>"
+
+    def _repr_html_(self) -> str:
+        return readings_html(self.values(), len(self))
+
+    def _ipython_key_completions_(self) -> list[str]:
+        return list(self)
 
 
 class Update(Readings):
@@ -123,8 +131,8 @@ class History(_Table):
     value is their mean, and there are `min` and `max` columns.
     """
 
-    def __init__(self, stretches: Sequence[_wire.Message]) -> None:
-        self._tag_histories = stretches
+    def __init__(self, stretches: Sequence[_wire.Message], *, span_ms: tuple[int, int] | None = None) -> None:
+        self._tag_histories, self._span_ms = stretches, span_ms
         self.tags: tuple[str, ...] = tuple(dict.fromkeys(tag_history.tag for tag_history in self._tag_histories))
         self.gaps = tuple(
             Gap(
@@ -138,6 +146,26 @@ class History(_Table):
             for gap in tag_history.gaps
         )
 
+    def wide(self, every: Duration) -> pandas.DataFrame:
+        """Returns a pandas frame with one column per tag, and one row at each multiple of `every` in the queried period.
+
+        A cell has the tag's latest value at that time. It is NaN from a bad sample or the start of a gap until the next usable sample.
+        `frame.attrs["units"]` maps each tag to its unit.
+        """
+        every_ms = seconds(every) * 1e3
+        if every_ms < 0.5 or abs(every_ms - round(every_ms)) > 1e-6:
+            raise ValueError(f"every={every!r}: expected a whole number of milliseconds, and at least one")
+        return self._frames("pandas", "pandas", method="wide").to_wide(self, round(every_ms))
+
+    def _repr_html_(self) -> str:
+        rows: Counter[str] = Counter()
+        for tag_history in self._tag_histories:
+            rows[tag_history.tag] += len(tag_history.quality)
+        units, gaps = {one.tag: one.unit for one in self._tag_histories}, Counter(gap.tag for gap in self.gaps)
+        period = " to ".join(f"{from_ms(time):%Y-%m-%d %H:%M:%S}" for time in self._span_ms or ())
+        cells = ((tag, units[tag], rows[tag], gaps[tag]) for tag in self.tags)
+        return _html.table(("tag", "unit", "rows", "gaps"), cells, len(self.tags), f"History from {period} UTC" if period else "History")
+
     def __len__(self) -> int:
         return sum(len(tag_history.quality) for tag_history in self._tag_histories)
 
@@ -145,11 +173,11 @@ class History(_Table):
         return f"<History of {len(self.tags)} tags: {len(self)} rows, {len(self.gaps)} gaps>"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _unpickled, ([tag_history.SerializeToString() for tag_history in self._tag_histories],)
+        return _unpickled, ([tag_history.SerializeToString() for tag_history in self._tag_histories], self._span_ms)
 
 
-def _unpickled(tag_histories: list[bytes]) -> History:
-    return History([_wire.pb.TagHistory.FromString(tag_history) for tag_history in tag_histories])
+def _unpickled(tag_histories: list[bytes], span_ms: tuple[int, int] | None = None) -> History:
+    return History([_wire.pb.TagHistory.FromString(tag_history) for tag_history in tag_histories], span_ms=span_ms)
 
 
 def _value(number: float, kind: int, text: str | None) -> Value | None:

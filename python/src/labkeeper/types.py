@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import numbers
 import struct
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from typing import Any, Literal
 
+from . import _html
 from ._time import Duration
 from ._wire import Value as Value
 from .errors import BadQuality, LabError
@@ -161,13 +162,27 @@ class Reading:
         return value == other
 
     def __str__(self) -> str:
-        shown = self.label or (f"{self.value:.7g}" if isinstance(self.value, float) else self.value)
-        return f"{self.tag} = {shown} {self.unit}".rstrip() + ("" if self.is_good else f" ({self.quality})")
+        return f"{self.tag} = {self._shown()} {self.unit}".rstrip() + ("" if self.is_good else f" ({self.quality})")
+
+    def _repr_html_(self) -> str:
+        return readings_html([self], 1)
+
+    def _shown(self) -> object:
+        return self.label or (f"{self.value:.7g}" if isinstance(self.value, float) else self.value)
+
+
+def readings_html(readings: Iterable[Reading], count: int) -> str:
+    rows = ((one.tag, one._shown(), one.unit, f"{one.quality} ({one.why})" if one.why else one.quality, one.time) for one in readings)
+    return _html.table(("tag", "value", "unit", "quality", "time"), rows, count)
 
 
 @dataclass(frozen=True)
 class Outcome:
-    """The status of a setpoint or an action. It is truthy if it has no `error`."""
+    """The status of a setpoint or an action. It is truthy if it has no `error`.
+
+    `replayed` is true if an earlier call had used the same `key`. This call then sent nothing to the device, and the status is that of the
+    earlier command. The device may have another value by now.
+    """
 
     id: str
     tag: str
@@ -181,6 +196,7 @@ class Outcome:
     steps: Mapping[str, datetime] = field(default_factory=dict, repr=False, hash=False)
     ramp: RampStatus | None = field(default=None, repr=False)
     _via: Via = field(default=Via(), repr=False, compare=False)
+    replayed: bool = field(default=False, compare=False, kw_only=True)
 
     def __bool__(self) -> bool:
         return self.error is None
@@ -255,6 +271,17 @@ class Alarm:
 
     def comment(self, text: str) -> Any:
         return self._via.lab._handle("CommentAlarm", self.name, reason=text)
+
+    def _repr_html_(self) -> str:
+        return AlarmTable([self])._repr_html_()
+
+
+class AlarmTable(list[Alarm]):
+    """A list of alarms that a notebook shows as a table."""
+
+    def _repr_html_(self) -> str:
+        rows = ((one.name, one.state, one.priority, one.raised, one.value, one.unit, one.text, one.guidance) for one in self)
+        return _html.table(("alarm", "state", "priority", "raised", "value", "unit", "text", "guidance"), rows, len(self))
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,143 @@
+"""The plan that waits until a tag's value meets a condition. It runs a watch, and reads the updates that the watch emits."""
+
+from __future__ import annotations
+
+import math
+import numbers
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+from . import _tags
+from ._core import Emit, OpenStream, Plan, ReadStream
+from ._session import Session
+from ._time import Duration, seconds
+from ._web import Refusal, TransportError
+from .types import Reading
+
+# The highest rate of a watch, so that a short excursion is seen.
+_HZ = 50
+
+
+def until(
+    session: Session,
+    tag: str,
+    holds: Callable[[Any], object] | None = None,
+    *,
+    near: float | None = None,
+    within: float | None = None,
+    above: float | None = None,
+    below: float | None = None,
+    lasting: Duration = 0,
+    timeout: Duration | None = None,
+    progress: Callable[[Reading], object] | None = None,
+) -> Plan[Reading]:
+    """Waits until a tag's value has met all given conditions for the duration `lasting`, and returns the reading at that time.
+
+    The conditions are `holds(value)`, `near` with `within` (inclusive), `above` and `below` (exclusive). Without any, the value must be
+    true. Only readings of good quality count. Any other quality, and any interruption of the connection, restarts `lasting`.
+
+    Raises `TimeoutError` after `timeout`, and waits without a limit by default. `progress` is called with each new reading.
+    """
+    if not isinstance(tag, str) or _tags.is_glob(tag):
+        raise ValueError(f"until waits for one tag, not for {tag!r}")
+    condition, clock = Condition(holds, near, within, above, below), session.nodes.clock.monotonic
+    hold = HoldTimer(seconds(lasting))
+    deadline = math.inf if timeout is None else session.until(timeout)
+    if timeout is not None and seconds(lasting) > seconds(timeout):
+        raise ValueError(f"lasting={lasting!r} is longer than timeout={timeout!r}, so the wait could never succeed")
+    reading: Reading | None = None
+    is_met = False
+    with closing(_tags.watch(session, tag, hz=_HZ, idle=True)) as watch:
+        step = next(watch)
+        # The first reading is always evaluated, even with a timeout of zero.
+        while reading is None or clock() < deadline:
+            if isinstance(step, Emit):
+                if tag in step.item.removed:
+                    raise _tags._unknown_tag_error(tag)
+                if tag in step.item:
+                    reading = step.item[tag]
+                    is_met = condition.is_met_by(reading)
+                    if progress:
+                        progress(reading)
+                if reading is not None and hold.update(is_met, clock()):
+                    return reading
+                step = next(watch)
+                continue
+            if isinstance(step, OpenStream):
+                hold.restart()
+            is_last_read = isinstance(step, ReadStream) and reading is not None and deadline - clock() < step.timeout
+            try:
+                # A timeout of zero would make the socket non-blocking.
+                result = yield ReadStream(max(deadline - clock(), 1e-3)) if is_last_read else step
+            except (TransportError, Refusal) as error:
+                if reading is not None and clock() >= deadline:
+                    break
+                step = watch.throw(error)
+            else:
+                step = watch.send(result)
+    duration = f" for {seconds(lasting):g} s" if seconds(lasting) else ""
+    raise TimeoutError(f"waited {seconds(timeout or 0):g} s for a value {condition}{duration}; the last reading is {reading}")
+
+
+class Condition:
+    """The conditions of one wait."""
+
+    def __init__(
+        self, holds: Callable[[Any], object] | None, near: float | None, within: float | None, above: float | None, below: float | None
+    ) -> None:
+        given = {"near": near, "within": within, "above": above, "below": below}
+        self._limits = {name: limit for name, limit in given.items() if limit is not None}
+        if holds is not None and not callable(holds):
+            raise TypeError(f"the condition must be a function, such as `lambda value: value == {holds!r}`; or use near=, above= or below=")
+        for name, limit in self._limits.items():
+            if not isinstance(limit, numbers.Real) or math.isnan(limit):
+                raise TypeError(f"{name}={limit!r}: expected a plain number in the tag's unit")
+        if (near is None) != (within is None) or (within is not None and within < 0):
+            raise ValueError("near and within belong together, and within cannot be negative: for example, near=4.2, within=0.05")
+        if above is not None and below is not None and above >= below:
+            raise ValueError(f"no value is both above {above} and below {below}; to wait for either, pass a function")
+        self._holds, self._near, self._within, self._above, self._below = holds, near, within or 0, above, below
+
+    def is_met_by(self, reading: Reading) -> bool:
+        if reading.access == "write":
+            raise ValueError(f"{reading.tag} is write-only, so it has no value to wait for")
+        value: Any = reading.value
+        if not reading.is_good or value is None:
+            return False
+        if self._limits and isinstance(value, str):
+            raise TypeError(f"{reading.tag} is not a number: pass a function instead of {', '.join(self._limits)}")
+        if self._holds is None and not self._limits:
+            return bool(value) and value == value  # NaN is not equal to itself.
+        return bool(
+            (self._near is None or self._near - self._within <= value <= self._near + self._within)
+            and (self._above is None or value > self._above)
+            and (self._below is None or value < self._below)
+            and (self._holds is None or self._holds(value))
+        )
+
+    def __str__(self) -> str:
+        parts = [f"{name} {limit}" for name, limit in self._limits.items()] + ["that meets the condition"] * (self._holds is not None)
+        return ", ".join(parts) or "that is true"
+
+
+class HoldTimer:
+    """Measures for how long a condition has been observed without an interruption."""
+
+    def __init__(self, lasting_s: float) -> None:
+        self._lasting_s = lasting_s
+        self._since: float | None = None
+        self._last_update = -math.inf
+
+    def restart(self) -> None:
+        self._since = None
+
+    def update(self, is_met: bool, now: float) -> bool:
+        """Records an update from the node, and returns whether the condition has lasted long enough."""
+        # After a longer pause, the client itself was stalled. The watch then delivers only the newest value, which can hide an excursion.
+        if not is_met or now - self._last_update > _tags.READ_TIMEOUT_S:
+            self.restart()
+        self._last_update = now
+        if is_met and self._since is None:
+            self._since = now
+        return self._since is not None and now - self._since >= self._lasting_s
