@@ -24,8 +24,11 @@ def run_page(page, site, monkeypatch, directory):
     ("page", "printed"),
     [
         ("python/README.md", rf"{WATER} = [\d.]+ degC"),
-        ("docs/start/python.md", rf"{WATER} = [\d.]+ degC\nverified"),
-        ("docs/guides/python.md", r"degC good.*\nverified\n.*cooldown 42.*bad:gap.*Update of 1 tags"),
+        ("docs/start/python.md", "".join(f"furnace/psu-1/voltage = {volts} V\n" for volts in range(1, 6)) + rf"{WATER} = [\d.]+ degC"),
+        (
+            "docs/guides/python.md",
+            r"^1.00 V at .*\n2.00 V at .*\n3.00 V at .*degC good.*\nverified\n.*cooldown 42.*bad:gap.*Update of 1 tags",
+        ),
         ("docs/guides/bluesky.md", r"3\.000 \| +3\.000"),
         ("docs/guides/python-processing.md", WATER),
     ],

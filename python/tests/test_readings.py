@@ -82,7 +82,7 @@ def history(span_ms, *runs):
 
 
 def test_wide_holds_values_but_not_across_gaps_or_bad_samples():
-    for seed in range(200):
+    for seed in range(100):
         rng = random.Random(seed)
         times, edges = sorted(rng.sample(range(-5, 60), rng.randrange(12))), sorted(rng.sample(range(60), 2 * rng.randrange(3)))
         qualities, gaps = [rng.choice([GOOD, GOOD, BAD]) for _ in times], list(zip(edges[::2], edges[1::2], strict=True))

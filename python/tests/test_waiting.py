@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 from harness import DEADLINE_S, until
@@ -15,6 +16,7 @@ from test_core import FROZEN, REVOKED, TAG, FakeSite, command_status
 import labkeeper
 import labkeeper.aio
 from labkeeper import _commands, _tags, _until
+from labkeeper._run import Run
 from labkeeper._web import TransportError
 from labkeeper._wire import pb, to_value
 
@@ -41,7 +43,7 @@ def wait(*script, holds=None, **conditions):
         ({"near": 4, "within": 1}, 3),
         ({"below": 0}, -1),
         ({"above": 3, "below": 9}, 5),
-        ({"holds": lambda value: value % 2 == 1, "above": 3}, 5),
+        ({"holds": lambda value: value % 3 == 2, "above": 3}, 5),
     ],
 )
 def test_until_returns_the_first_reading_that_meets_all_conditions(conditions, expected):
@@ -183,6 +185,12 @@ def test_set_waits_for_the_expected_end_of_its_ramp():
     outcome = limited.set(wait="verified", timeout=5, check=False)
     assert isinstance(outcome.error, labkeeper.StillGoing) and limited.time < 6
     assert limited.run(_commands.wait_on(limited.session, outcome, "verified", None, check=True)).state == "verified"
+
+
+def test_a_program_still_checks_for_a_stop_during_a_long_ramp():
+    site, checks = ramping_site(100, 101), []
+    run = SimpleNamespace(_lab=SimpleNamespace(_session=site.session), _pause=lambda _: checks.append(site.time))
+    assert Run._send(run, lambda: site.set(wait="verified"), check=True) and checks[0] < 20 and site.session.follows_ramps
 
 
 @pytest.mark.parametrize(

@@ -29,7 +29,7 @@ class TagName(str):
     @classmethod
     def _of(cls, lab: Any, reading: Message) -> Self:
         tag = cls(reading.tag)
-        tag._lab, tag._parameters = lab, tuple(getattr(reading, "parameters", ()))
+        tag._lab, tag._parameters = lab, tuple(reading.parameters)
         return tag
 
     @property

@@ -166,12 +166,16 @@ class Run:
         )
 
     def _send(self, call: Callable[[], object], *, check: bool) -> object:
+        # The run checks for a stop between two waits, so one wait must not last for a whole ramp.
+        self._lab._session.follows_ramps = False
         try:
             return retry(call, self._pause)
         except LabError as error:
             if check or error.command is None:
                 raise
             return error.command
+        finally:
+            self._lab._session.follows_ramps = True
 
     def step(self, name: str, function: Callable[[], object]) -> Any:
         step = self._named("step", name)
