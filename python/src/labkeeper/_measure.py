@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from . import _tags, _wire
-from ._core import OpenStream, Plan, read_stream
+from . import _arrays, _tags, _wire
+from ._core import BACKOFF_S, OpenStream, Plan, Sleep, read_stream
 from ._session import Session
 from ._time import Duration
 from ._web import Refusal, TransportError
@@ -24,14 +24,21 @@ def measure(session: Session, tags: _tags.Tags, *, timeout: Duration | None = No
 
     Every value is from a read that began after this call, except that a tag which its device pushes has the last pushed value. If a device
     fails, its readings have a bad quality and no value. The call waits through a takeover for at most `timeout` (default: the lab's
-    timeout), and then raises `Unreachable`.
+    timeout), and then raises `Unreachable`. The value of an array tag is a NumPy array.
     """
     globs, until = _tags.selectors(tags), session.until(timeout)
-    found: dict[str, Message] = {}
-    for first in range(0, len(globs), _tags.SELECTORS_MAX):
-        response = yield from _request(session, globs[first : first + _tags.SELECTORS_MAX], until)
-        found.update((reading.tag, reading) for reading in response.tags)
+    while True:
+        found: dict[str, Message] = {}
+        for first in range(0, len(globs), _tags.SELECTORS_MAX):
+            response = yield from _request(session, globs[first : first + _tags.SELECTORS_MAX], until)
+            found.update((reading.tag, reading) for reading in response.tags)
+        if (arrays := (yield from _arrays.fetch_measured(session, found, until))) is not None:
+            break
+        if session.nodes.clock.monotonic() > until:
+            raise Unreachable("a measured array was lost in a takeover", _OWNER_UNREACHABLE, "Run `labkeeper cluster status --why`.")
+        yield Sleep(BACKOFF_S)
     readings = _tags.to_readings(globs, found)
+    readings._arrays = arrays
     return readings[tags] if isinstance(tags, str) and not _tags.is_glob(tags) else readings
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Generator, Iterable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _commands, _control, _devices, _follow, _history, _measure, _tags, _until
+from . import _alarms, _arrays, _commands, _control, _devices, _follow, _history, _measure, _tags, _until
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._hints import with_suggestion
 from ._session import Session
@@ -113,6 +113,7 @@ class Lab(Shell[_Connection]):
 
     get = cast("_typing.Get", _call(_tags.get))
     measure = cast("_typing.Measure", _call(_measure.measure))
+    array = _call(_arrays.array)
     read = _call(_tags.read)
     read_all = _call(_tags.read_all)
     watch = _loop(_tags.watch)

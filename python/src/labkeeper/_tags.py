@@ -239,4 +239,6 @@ def _metadata(reading: Message) -> dict[str, Any]:
         "description": reading.description,
         "labels": dict(reading.labels) if reading.labels else {},
         "ramp": ramp_of(reading),
+        "is_array": reading.is_array,
+        "x": reading.x,
     }

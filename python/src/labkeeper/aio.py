@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iter
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _commands, _control, _devices, _follow, _history, _measure, _tags, _until
+from . import _alarms, _arrays, _commands, _control, _devices, _follow, _history, _measure, _tags, _until
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._devices import AsyncDevice as Device
 from ._devices import AsyncTag as Tag
@@ -123,6 +123,7 @@ class Lab(Shell[_Connection]):
 
     get = cast("_typing.AsyncGet", _call(_tags.get))
     measure = cast("_typing.AsyncMeasure", _call(_measure.measure))
+    array = _call(_arrays.array)
     read = _call(_tags.read)
     read_all = _call(_tags.read_all)
     watch = _loop(_tags.watch)

@@ -65,6 +65,9 @@ class _Table:
 class Readings(_Table, Mapping[str, Reading]):
     """A mapping from tag to `Reading`."""
 
+    # The arrays that replace the summaries of array tags. A data frame has the summaries.
+    _arrays: Mapping[str, Any] = {}
+
     def __init__(self, cells: dict[str, RawSample], about: Mapping[str, dict[str, Any]]) -> None:
         self._cells, self._metadata = cells, about
         # The same samples in their wire format, if they arrived in one message. This is the fast path to a data frame.
@@ -76,7 +79,8 @@ class Readings(_Table, Mapping[str, Reading]):
     def __getitem__(self, tag: str) -> Reading:
         time_ns, number, kind, quality, text = self._cells[tag]
         time = from_ns(time_ns) if time_ns else None
-        return Reading(tag, _value(number, kind, text), quality=quality_name(quality), time=time, **self._metadata[tag])
+        value = self._arrays[tag] if tag in self._arrays else _value(number, kind, text)
+        return Reading(tag, value, quality=quality_name(quality), time=time, **self._metadata[tag])
 
     def __contains__(self, tag: object) -> bool:
         return tag in self._cells

@@ -7,12 +7,15 @@ import struct
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, fields
 from datetime import datetime
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from . import _html
 from ._time import Duration
 from ._wire import Value as Value
 from .errors import BadQuality, LabError
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
 
 Wait = Literal["committed", "written", "verified"]
 # The states that a node reports. A state from a later version of the node is "unspecified".
@@ -37,7 +40,9 @@ _F32_MAX = 3.4028234e38
 
 def _is_same(left: Any, right: Any) -> bool:
     """Compares two fields as a tuple would, so that a reading with NaN equals itself."""
-    return left is right or bool(left == right)
+    if hasattr(left, "shape") and hasattr(right, "shape"):
+        return bool((left.dtype, left.shape, left.tobytes()) == (right.dtype, right.shape, right.tobytes()))
+    return left is right or (hasattr(left, "shape") == hasattr(right, "shape") and bool(left == right))
 
 
 class Via:
@@ -101,6 +106,10 @@ class Reading:
     description: str = field(repr=False)
     labels: Mapping[int, str] = field(repr=False, hash=False)
     ramp: RampStatus | None = field(repr=False)
+    is_array: bool = field(default=False, repr=False)
+    """Whether the tag is an array. `value` is then a NumPy array from `measure` and `array`, and a short summary from other calls."""
+    x: str = field(default="", repr=False)
+    """The array tag that holds the x values of this array; empty if there is none."""
 
     @property
     def is_good(self) -> bool:
@@ -121,6 +130,14 @@ class Reading:
             why = f" ({self.why})" if self.why else ""
             raise BadQuality(f"{self.tag} is {self.quality}{why}", remedy="Check .quality first; .value is the last good value.")
         return self.value
+
+    def to_numpy(self) -> NDArray[Any]:
+        """Returns the array of a reading from `lab.measure` or `lab.array`. Raises `BadQuality` if its quality is bad."""
+        value: Any = self.checked()
+        if not hasattr(value, "shape"):
+            remedy = "fetch it with lab.measure() or lab.array()"
+            raise TypeError(f"this reading of {self.tag} has only a summary; {remedy}" if self.is_array else f"{self.tag} is not an array")
+        return cast("NDArray[Any]", value)
 
     def __float__(self) -> float:
         return float(self.checked())
@@ -168,6 +185,8 @@ class Reading:
         return readings_html([self], 1)
 
     def _shown(self) -> object:
+        if self.is_array and hasattr(array := cast(Any, self.value), "shape"):
+            return f"{array.dtype}[{'x'.join(map(str, array.shape))}]"
         return self.label or (f"{self.value:.7g}" if isinstance(self.value, float) else self.value)
 
 

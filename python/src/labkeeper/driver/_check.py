@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from .._time import seconds
+from ._array import describe
 from ._class import Action, members, setters
 from ._link import DeviceError
 from ._site_file import tags
@@ -32,21 +33,27 @@ def _readable(bench: Bench) -> list[str]:
 
 def _formatted(bench: Bench, name: str) -> str:
     value = bench.read(name)
-    return "no value" if value is None else f"{value!r} {members(bench.cls)[name].keys.get('unit', '')}".strip()
+    if value is None:
+        return "no value"
+    member = members(bench.cls)[name]
+    return f"{repr(value) if member.element is None else describe(value)} {member.keys.get('unit', '')}".strip()
 
 
 def watch(bench: Bench, count: int | None) -> None:
-    """Prints all tags twice per second. On a terminal, the table is updated in place."""
-    names = _readable(bench)
+    """Prints all tags twice per second. On a terminal, the table is updated in place. A tag with `poll=None` is read only once."""
+    names, texts = _readable(bench), dict[str, str]()
     for refresh in itertools.islice(itertools.count(), count):
         time.sleep(POLL_S if refresh else 0)
         rows = []
         for name in names:
             try:
-                text = _formatted(bench, name)
+                if members(bench.cls)[name].keys.get("poll", True):
+                    texts[name] = _formatted(bench, name)
+                elif not refresh:
+                    texts[name] = f"{_formatted(bench, name)} (read once)"
             except (OSError, DeviceError) as error:
-                text = f"bad: {error}"
-            rows.append(f"{name:{max(map(len, names))}}  {text}")
+                texts[name] = f"bad: {error}"
+            rows.append(f"{name:{max(map(len, names))}}  {texts[name]}")
         print(f"\x1b[{len(rows)}F\x1b[J" if refresh and sys.stdout.isatty() else "", "\n".join(rows), sep="", flush=True)
 
 
@@ -58,11 +65,24 @@ def _check_open(bench: Bench) -> str:
 
 def _check_getter(bench: Bench, name: str) -> str:
     bench.open()
-    allowed, began = min(bench.timeout, seconds(members(bench.cls)[name].keys.get("poll", bench.timeout))), time.monotonic()
+    allowed, began = min(bench.timeout, seconds(members(bench.cls)[name].keys.get("poll") or bench.timeout)), time.monotonic()
     text = _formatted(bench, name)
     if (took := time.monotonic() - began) > allowed:
         raise CheckFailed(f"it took {took:.2f} s of {allowed:g} s; raise its poll or the timeout")
     return f"{text} in {took * 1000:.1f} ms"
+
+
+def _check_x(bench: Bench, name: str, x: str) -> str:
+    if any(getattr(members(bench.cls).get(each), "element", None) is None for each in (name, x)):
+        raise CheckFailed(f"{name} and its x, {x}, must both be array tags of the class")
+    rows, x_values = bench.read(name), bench.read(x)
+    if rows is None or x_values is None:
+        return "no value to compare"
+    while len(rows) and hasattr(rows[0], "__len__"):
+        rows = rows[0]
+    if len(rows) != len(x_values):
+        raise CheckFailed(f"{name} has {len(rows)} points, but {x} has {len(x_values)}")
+    return f"{x} has the same {len(rows)} points"
 
 
 def _check_setter(bench: Bench, name: str) -> str:
@@ -117,6 +137,8 @@ def _list_checks(bench: Bench, may_write: bool, is_own: bool) -> Iterator[tuple[
     yield "open", partial(_check_open, bench)
     for name in _readable(bench):
         yield f"read {name}", partial(_check_getter, bench, name)
+        if x := members(bench.cls)[name].keys.get("x"):
+            yield f"x of {name}", partial(_check_x, bench, name, x)
     for name in setters(bench.cls):
         yield f"set {name}", partial(_check_setter, bench, name) if bench.twin or may_write else "pass --write to write its value back"
     for name, member in members(bench.cls).items():

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import inspect
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar, Unpack, overload
 
+from ._array import element_of
 from ._keys import ActionKeys, TagKeys, check_keys
 from ._link import DeviceError, Link
 
@@ -32,6 +33,9 @@ class Twin:
 
 class Member:
     """A class member that becomes a tag of the device. `keys` are the tag's keys in site.toml."""
+
+    element: str | None = None
+    """The element type of an array tag, or "" if it may vary. None for other tags."""
 
     def __init__(self, kind: type, keys: dict[str, Any], doc: str | None = None) -> None:
         self._enum = kind if _is_enum(kind) else None
@@ -75,8 +79,15 @@ def _annotated_type(method: Callable[..., object], name: str) -> type:
     kinds = [kind for kind in typing.get_args(hint) if kind is not type(None)] if type(None) in typing.get_args(hint) else [hint]
     if len(kinds) != 1 or not (kinds[0] in TYPES or _is_enum(kinds[0])):
         subject = "the return type" if name == "return" else name
-        raise TypeError(f"{method.__qualname__}: annotate {subject} as bool, int, float, str or an IntEnum")
+        arrays = ", or as an array such as NDArray[np.uint16] or list[float]" if name == "return" else ""
+        raise TypeError(f"{method.__qualname__}: annotate {subject} as bool, int, float, str or an IntEnum{arrays}")
     return typing.cast(type, kinds[0])
+
+
+def _without_none(hint: object) -> object:
+    """Returns `X` for `X | None`, and any other annotation unchanged."""
+    others = [kind for kind in typing.get_args(hint) if kind is not type(None)]
+    return others[0] if len(others) == 1 and type(None) in typing.get_args(hint) else hint
 
 
 def _reject_async(method: Method) -> Method:
@@ -89,7 +100,9 @@ class Tag(Member, Generic[T]):
     """A getter, created by `tag`. The driver's other methods can call it like any method."""
 
     def __init__(self, getter: Callable[[Any], T], keys: dict[str, Any]) -> None:
-        super().__init__(_annotated_type(getter, "return"), keys, getter.__doc__)
+        hint = _without_none(typing.get_type_hints(getter).get("return"))
+        self.element, self.is_list = element_of(hint), typing.get_origin(hint) in (list, Sequence)
+        super().__init__(_annotated_type(getter, "return") if self.element is None else str, keys, getter.__doc__)
         self._getter = _reject_async(getter)
 
     def __get__(self, driver: object, owner: type) -> Callable[[], T]:
@@ -97,6 +110,8 @@ class Tag(Member, Generic[T]):
 
     def write(self, setter: Method) -> Method:
         """Decorates a method as this tag's setter."""
+        if self.element is not None:
+            raise TypeError(f"{setter.__qualname__}: an array tag is read-only")
         if setter.__name__ == self._getter.__name__:
             raise TypeError(f"{setter.__qualname__} would hide its getter; name it write_{setter.__name__}")
         vars(_reject_async(setter))["writes"] = self._getter.__name__
@@ -149,7 +164,9 @@ def tag(getter: Any = None, /, **keys: Any) -> Any:
     """Decorates a method as the getter of a tag. Its return annotation is the tag's type. It returns None while there is no value.
 
     `keys` are the tag's keys in site.toml, such as `unit` and `poll`. `limits` and `valid` may be pairs. `tolerance` is the largest allowed
-    difference between the readback and the setpoint.
+    difference between the readback and the setpoint. With `poll=None`, the tag is read only by `lab.measure`.
+
+    A getter that returns `NDArray[...]`, `np.ndarray` or `list[float]` is an array tag. `x` names the array tag with its x values.
     """
     return Tag(getter, keys) if getter else partial(Tag, keys=keys)
 

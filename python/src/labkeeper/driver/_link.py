@@ -6,6 +6,10 @@ from typing import Any
 
 # A longer response without a terminator is an error. A trace of 50,000 numbers as text still fits.
 LINE_BYTES_MAX = 1 << 20
+# The size limit of an array tag.
+ARRAY_BYTES_MAX = 32 << 20
+# The longest text before a binary block. Oscilloscopes repeat the command there.
+BLOCK_HEADER_BYTES_MAX = 64
 
 
 class DeviceError(Exception):
@@ -27,6 +31,30 @@ class Link:
         """Discards unread input, sends a line, and returns the response line."""
         self._send_afresh(self._encoded(line))
         return self.line()
+
+    def ask_block(self, line: str, *, terminated: bool = True) -> bytes:
+        """Like `ask`, for a response that is an IEEE 488.2 definite-length block. Returns its data, for `numpy.frombuffer(data, ">i2")`.
+
+        Pass `terminated=False` if the instrument sends no terminator after the block.
+        """
+        self._send_afresh(self._encoded(line))
+        end, header = self.receive_end.encode(self.encoding), b""
+        while not header.endswith(b"#"):
+            if len(header) >= BLOCK_HEADER_BYTES_MAX or (end and header.endswith(end)):
+                raise OSError(f"the response to {line!r} is {header!r}, which is not a binary block; select a binary format")
+            header += self.receive(1)
+        digit_count = self.receive(1)
+        length = self.receive(int(digit_count)) if digit_count.isdigit() else b""
+        if not length.isdigit() or int(length) > ARRAY_BYTES_MAX:
+            problem = f"the response to {line!r} starts with {header + digit_count + length!r}"
+            raise OSError(f"{problem}, which is not a definite-length block of at most {ARRAY_BYTES_MAX >> 20} MiB")
+        try:
+            data = self.receive(int(length))
+        except TimeoutError:
+            raise TimeoutError(f"only {len(self._input_buffer)} of {int(length)} bytes arrived; increase the device's timeout") from None
+        if terminated and (rest := self.line()):
+            raise OSError(f"the block for {line!r} is followed by {rest[:60]!r} instead of {end!r}")
+        return data
 
     def tell(self, line: str) -> None:
         """Sends a line."""

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from .._wire import from_value, pb, to_value
+from ._array import to_parts
 from ._class import Action, Driver, Kept, Pushed, Tag, Value, members, setters
 from ._code import Code, is_program
 from ._errors import is_visa_error, refused_values
@@ -153,6 +154,10 @@ class Runtime:
                     return {"hello": self._hello(request.hello)}
                 case "describe":
                     return {"description": self._description()}
+                case "read" if (element := self._members[request.read].element) is not None:
+                    if (array := getattr(self._driver, request.read)()) is not None:
+                        for part in to_parts(request.read, array, element):
+                            self.send(array_part=part)
                 case "read":
                     member, attribute = self._members[request.read], getattr(self._driver, request.read)
                     return {"done": to_wire(member.plain(attribute if isinstance(member, Kept) else attribute()))}

@@ -23,6 +23,12 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
     tables = {}
     for name, member in members(cls).items():
         keys = {"type": TYPES[member.kind], **member.keys}
+        if member.element is not None:
+            keys["type"] = f"array({member.element})" if member.element else "array"
+        if keys.get("poll", "") is None:
+            keys["poll"] = False
+        if keys.get("record") == "on_request":  # Every reading is recorded by default, including one that was requested.
+            del keys["record"]
         for key in ("limits", "valid"):
             if isinstance(keys.get(key), tuple | list):
                 keys[key] = dict(zip(("min", "max"), keys[key], strict=True))

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any, Self
 
 from .._wire import from_value, pb, to_value
-from ._class import Action, Pushed, Value, members, setters
+from ._array import from_parts
+from ._class import Action, Pushed, Tag, Value, members, setters
 from ._code import Code, is_program
 from ._link import DeviceError
 from ._port import PROTOCOL, ConfigError, failure, to_exception
@@ -69,6 +70,7 @@ class Bench:
         self._stream: socket.socket | None = None
         self._is_open = False
         self._pushed: dict[str, Value | None] = {}
+        self._array_parts: list[Any] = []
         self._push_condition = threading.Condition()
 
     def __enter__(self) -> Self:
@@ -87,6 +89,9 @@ class Bench:
     def read(self, tag: str) -> Any:
         """Returns the getter's result. For a pushed tag, returns the newest value, and waits for the first one."""
         self._require(tag, "tag", [name for name, member in members(self.cls).items() if not isinstance(member, Action)])
+        if isinstance(member := members(self.cls)[tag], Tag) and member.element is not None:
+            self._call(self.timeout, read=tag)
+            return from_parts(self._array_parts, as_lists=member.is_list) if self._array_parts else None
         if not isinstance(members(self.cls)[tag], Pushed):
             return from_value(self._call(self.timeout, read=tag).done)
         self._call(self.timeout, describe=True)  # Raises if the pushing thread has crashed.
@@ -179,8 +184,10 @@ class Bench:
     def _call(self, seconds: float, **request: Any) -> Any:
         assert self._process
         deadline = time.monotonic() + seconds
+        self._array_parts = []
         while True:
-            self._process.send(pb.ToDriver(**request))
+            if request:
+                self._process.send(pb.ToDriver(**request))
             try:
                 message = self._responses.get(timeout=max(0, deadline + GRACE_S - time.monotonic()))
             except queue.Empty:
@@ -188,6 +195,9 @@ class Bench:
             match message.WhichOneof("kind"):
                 case "send" | "receive":
                     request = self._do_link_io(message, min(self.timeout, deadline - time.monotonic()))
+                case "array_part":
+                    self._array_parts.append(message.array_part)
+                    request = {}
                 case "ended":
                     self.kill()
                     raise Crashed(message.ended)

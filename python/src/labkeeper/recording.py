@@ -1,0 +1,123 @@
+"""Records arrays to Parquet files with list columns. It needs `pip install 'labkeeper[arrow]'`."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+from .types import Reading, Value
+
+try:
+    import pyarrow
+    import pyarrow.parquet
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError(f"labkeeper.recording needs {error.name}: pip install 'labkeeper[arrow]'", name=error.name) from None
+
+__all__ = ["ArrayRecorder"]
+
+# A file is written when the arrays that wait for it reach this size, which is twice the size of the largest array.
+FILE_BYTES_MAX = 64 << 20
+_COLUMNS = ("tag", "time", "unit", "quality", "x", "shape", "values")
+
+
+class _Row(NamedTuple):
+    reading: Reading
+    array: Any
+    columns: dict[str, Value]
+
+
+class ArrayRecorder:
+    """Writes arrays to `DIRECTORY/SEGMENT/DEVICE/TAG/*.parquet`, with one row for each array.
+
+    A file gets its name only when it is complete and on disk, and it is never changed. A crash therefore loses only the rows that wait for
+    their file. With the default of one row per file, no row waits after `add` has returned. Use it from one thread.
+    """
+
+    def __init__(self, directory: str | os.PathLike[str], *, rows_per_file: int = 1) -> None:
+        if rows_per_file < 1:
+            raise ValueError(f"rows_per_file={rows_per_file!r}: expected at least 1")
+        self.directory, self._rows_per_file = Path(directory), rows_per_file
+        self.directory.mkdir(parents=True, exist_ok=True)
+        self._waiting: dict[str, list[_Row]] = {}
+        self._last_added: dict[str, object] = {}
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.flush()
+
+    def add(self, reading: Reading, /, **columns: Value) -> None:
+        """Adds an array from `lab.measure` or `lab.array`. `columns` are further values of its row, such as a temperature.
+
+        An exact repetition of the tag's previous row is skipped. Raises `BadQuality` if the reading is bad.
+        """
+        if reserved := sorted(columns.keys() & _COLUMNS):
+            raise ValueError(f"the recorder writes the column {reserved[0]} itself; choose another name")
+        for name, value in columns.items():
+            if not isinstance(value.item() if hasattr(value, "item") else value, Value):
+                raise TypeError(f"the column {name} must be a bool, a number or a str, not {type(value).__name__}; use float(reading)")
+        row, tag = _Row(reading, reading.to_numpy().copy(), columns), reading.tag
+        if self._last_added.get(tag) != (reading.time, columns):
+            if self._waiting.get(tag) and _schema_key(self._waiting[tag][0]) != _schema_key(row):
+                self._write(tag)
+            self._waiting.setdefault(tag, []).append(row)
+            self._last_added[tag] = reading.time, columns
+        rows = self._waiting.get(tag, [])
+        if len(rows) >= self._rows_per_file or sum(row.array.nbytes for row in rows) >= FILE_BYTES_MAX:
+            self._write(tag)
+
+    def flush(self) -> None:
+        """Writes all rows that wait for their file. The end of a `with` block calls it."""
+        for tag in list(self._waiting):
+            self._write(tag)
+
+    def _write(self, tag: str) -> None:
+        """Writes the waiting rows of a tag. If that fails, they keep waiting."""
+        rows, folder = self._waiting[tag], self.directory / tag
+        folder.mkdir(parents=True, exist_ok=True)
+        # The random part keeps two recorders from replacing each other's files.
+        name = f"{rows[0].reading.time:%Y%m%dT%H%M%S.%fZ}-{os.urandom(4).hex()}"
+        # Readers of Parquet folders skip names that start with a dot.
+        temporary = folder / f".{name}.tmp"
+        try:
+            with temporary.open("wb") as file:
+                pyarrow.parquet.write_table(_to_table(rows), file, compression="zstd")
+                file.flush()
+                os.fsync(file.fileno())
+            temporary.rename(folder / f"{name}.parquet")
+        finally:
+            temporary.unlink(missing_ok=True)
+        del self._waiting[tag]
+        for changed in (folder, *folder.parents[: tag.count("/") + 1]):
+            _sync_directory(changed)
+
+
+def _schema_key(row: _Row) -> object:
+    return row.array.dtype, {name: type(value) for name, value in row.columns.items()}
+
+
+def _to_table(rows: list[_Row]) -> Any:
+    readings = [row.reading for row in rows]
+    element = pyarrow.from_numpy_dtype(rows[0].array.dtype)
+    table = {
+        "tag": [reading.tag for reading in readings],
+        "time": pyarrow.array([reading.time for reading in readings], pyarrow.timestamp("us", "UTC")),
+        "unit": [reading.unit for reading in readings],
+        "quality": [reading.quality for reading in readings],
+        "x": [reading.x for reading in readings],
+        "shape": pyarrow.array([row.array.shape for row in rows], pyarrow.list_(pyarrow.uint32())),
+        "values": pyarrow.array([row.array.ravel() for row in rows], pyarrow.list_(element)),
+    }
+    return pyarrow.table(table | {name: [row.columns[name] for row in rows] for name in rows[0].columns})
+
+
+def _sync_directory(path: Path) -> None:
+    if sys.platform != "win32":
+        descriptor = os.open(path, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
