@@ -27,6 +27,7 @@ inputs:
       - labkeeper.v1.AlarmService
       - labkeeper.v1.ApplySiteRequest
       - labkeeper.v1.ApplySiteResponse
+      - labkeeper.v1.ArrayOptions
       - labkeeper.v1.AuditService
       - labkeeper.v1.CheckHistoryRequest
       - labkeeper.v1.CheckHistoryResponse

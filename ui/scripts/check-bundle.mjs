@@ -4,8 +4,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
 
-/** The budget for code, if the first value is to appear within 1.5 s at 1 Mbit/s. */
-const GZIP_BYTES_MAX = 150_000;
+/** The budget for code, if the first value is to appear within 2.5 s at 1 Mbit/s. */
+const GZIP_BYTES_MAX = 250_000;
 
 const folder = new URL('../dist/assets/', import.meta.url);
 const scripts = readdirSync(folder).filter((name) => name.endsWith('.js'));

@@ -30,7 +30,7 @@ import {
 import { type Error as SiteError, ErrorSchema } from '../gen/labkeeper/v1/error_pb.js';
 import { QueryHistoryResponseSchema } from '../gen/labkeeper/v1/history_pb.js';
 import { GetSiteResponseSchema } from '../gen/labkeeper/v1/site_pb.js';
-import { GetTagsResponseSchema } from '../gen/labkeeper/v1/tag_pb.js';
+import { GetTagsResponseSchema, MeasureTagsRequestSchema, MeasureTagsResponseSchema } from '../gen/labkeeper/v1/tag_pb.js';
 import {
   ControlChildRequestSchema,
   ControlChildResponseSchema,
@@ -38,6 +38,7 @@ import {
   GetTreeResponseSchema,
 } from '../gen/labkeeper/v1/tree_pb.js';
 import { COMMIT_MS_MAX } from '../command/flow';
+import { decodeArray } from '../data/array';
 import type { Span } from '../data/series';
 import { inferSite } from '../data/inferred-site';
 import { AuthApi } from './auth';
@@ -61,6 +62,8 @@ const SPAN_PER_TIMEOUT_MS = 10_000;
 const HISTORY_MS_MAX = 9_000;
 /** Timeout for a CSV export, which has up to ten tags. */
 const CSV_MS_MAX = 10 * HISTORY_MS_MAX;
+/** How long a device may take for a requested reading, in ms. It is the longest wait that a node accepts. */
+const MEASURE_MS_MAX = 60_000;
 /** Length of the list of recent commands. */
 export const RECENT_MAX = 50;
 
@@ -160,6 +163,19 @@ export class Client {
   getTags = async (selectors: readonly string[]) => {
     const params = new URLSearchParams(selectors.map((selector) => ['selector', selector]));
     return (await this.get(GetTagsResponseSchema, `api/v1/tags?${params}`)).tags;
+  };
+
+  /** Has the devices read these tags, and returns their readings. */
+  measure = async (selectors: string[]) => {
+    const request = { selectors, waitMsMax: MEASURE_MS_MAX };
+    const options = { waitMs: MEASURE_MS_MAX, noRetry: true };
+    return (await this.post(MeasureTagsRequestSchema, MeasureTagsResponseSchema, 'api/v1/tags/measure', request, options)).tags;
+  };
+
+  /** Returns the latest array of an array tag, or undefined if its owner has none. */
+  getArray = async (tag: string) => {
+    const call: Call = { method: 'GET', path: `api/v1/array?${new URLSearchParams({ tag })}`, waitMs: FORWARD_MS, isBinary: true };
+    return decodeArray((await callAny(this.caller, call)) as ArrayBuffer);
   };
 
   /** Returns a tag's history in at most `points` rows, or slightly more raw samples. */

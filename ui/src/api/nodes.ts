@@ -44,6 +44,8 @@ export interface Call {
   token?: string;
   /** Return the body as text instead of parsed JSON. */
   isText?: boolean;
+  /** Return the body as an `ArrayBuffer`. */
+  isBinary?: boolean;
 }
 
 /** A node counts as dead if its response is this late, in ms: five round trips of a slow network (200 ms). */
@@ -52,6 +54,8 @@ export const ANSWER_MS_MAX = 1_000;
  * Timeout for the body of a response that has started, in ms: 2 MB (10,000 tags) at 1 Mbit/s. A slow link must not look like a dead node.
  */
 const BODY_MS_MAX = 20_000;
+/** The same timeout for an array: 32 MiB at 5 Mbit/s. */
+const BINARY_MS_MAX = 60_000;
 
 /** The routes that the remote view serves. In that view, any other GET is not sent and returns an empty response. */
 const REMOTE_ROUTES = /^api\/v1\/(access\/me|tags|alarms|cluster)(\?|$)/;
@@ -83,7 +87,11 @@ export async function callAny({ fetch, urls, access }: Caller, call: Call): Prom
   throw lastRefusal ?? new Unreachable(tried);
 }
 
-async function callOne(fetch: Caller['fetch'], url: string, { method, path, body, token, isText, waitMs = 0 }: Call): Promise<unknown> {
+async function callOne(
+  fetch: Caller['fetch'],
+  url: string,
+  { method, path, body, token, isText, isBinary, waitMs = 0 }: Call,
+): Promise<unknown> {
   const abort = new AbortController();
   const abortAfter = (ms: number) => setTimeout(() => abort.abort(), ms);
   let timer = abortAfter(waitMs + ANSWER_MS_MAX);
@@ -96,7 +104,8 @@ async function callOne(fetch: Caller['fetch'], url: string, { method, path, body
     });
     clearTimeout(timer);
     // A CSV export can have any length.
-    if (!isText) timer = abortAfter(BODY_MS_MAX);
+    if (!isText) timer = abortAfter(isBinary ? BINARY_MS_MAX : BODY_MS_MAX);
+    if (isBinary && response.ok) return await response.arrayBuffer();
     const text = await response.text();
     if (!response.ok) throw new Refusal(response.status, tryParseJson(text));
     return isText ? text : JSON.parse(text);

@@ -5,6 +5,7 @@
   import { isAnnunciated } from '../../data/alarms';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import ArrayPlot from '../parts/ArrayPlot.svelte';
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
   import Trend from '../parts/Trend.svelte';
@@ -91,8 +92,17 @@
       {#if shown}
         {@const title = describeTag(shown.tag, page.config.site).displayName}
         <div class="past">
-          <Panel title="{title} history" subtitle={shown.description.toLowerCase() === title.toLowerCase() ? '' : shown.description}>
-            <Trend {page} tag={shownTag} unit={shown.unit} writable={hasSetpoint(page.config.tagOf(shownTag))} tall />
+          <Panel
+            title={shown.isArray ? title : `${title} history`}
+            subtitle={shown.description.toLowerCase() === title.toLowerCase() ? '' : shown.description}
+          >
+            {#if shown.isArray}<ArrayPlot {page} tag={shownTag} />{:else}<Trend
+                {page}
+                tag={shownTag}
+                unit={shown.unit}
+                writable={hasSetpoint(page.config.tagOf(shownTag))}
+                tall
+              />{/if}
           </Panel>
         </div>
       {/if}

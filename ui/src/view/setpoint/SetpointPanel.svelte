@@ -6,6 +6,7 @@
   import { numberOf } from '../../data/store';
   import { describeTag } from '../../format/alarm';
   import { formatUnit } from '../../format/number';
+  import ArrayPlot from '../parts/ArrayPlot.svelte';
   import Indicator from '../parts/Indicator.svelte';
   import type { AppState } from '../../state/page.svelte';
   import { describeFencing } from '../../format/fencing';
@@ -54,7 +55,7 @@
       {:else}
         {#if reading.description && reading.description !== describeTag(tag).displayName}<p class="quiet">{reading.description}</p>{/if}
         <p class="now {shown.trust}">
-          <span class="big" data-testid="chosen-value">{shown.value}</span>
+          <span class="big" class:summary={reading.isArray} data-testid="chosen-value">{shown.value}</span>
           <span class="quiet">{shown.unit}</span>
           {#if shown.glyph}<span class="mark {shown.trust}" aria-hidden="true">{shown.glyph}</span>{/if}
           <span class="quiet aside">{shown.quality} · {shown.age}</span>
@@ -90,7 +91,12 @@
       {/if}
     {/snippet}
     {#snippet below()}
-      {#if reading && !page.access.isRemote}<Trend {page} {tag} unit={reading.unit} writable={hasSetpoint(page.config.tagOf(tag))} />{/if}
+      {#if reading?.isArray}<ArrayPlot {page} {tag} />{:else if reading && !page.access.isRemote}<Trend
+          {page}
+          {tag}
+          unit={reading.unit}
+          writable={hasSetpoint(page.config.tagOf(tag))}
+        />{/if}
     {/snippet}
   </Operate>
 </div>
@@ -127,6 +133,9 @@
     font-size: 24px;
     font-weight: 600;
     line-height: 1.3;
+  }
+  .summary {
+    font-size: inherit;
   }
   .stale .big,
   .uncertain .big {
