@@ -82,7 +82,7 @@ def test_invalid_driver_class_is_rejected_at_definition():
         (lambda: tag(lambda self: 1), "annotate the return type"),
         (lambda: tag(waits), "remove async"),
         (lambda: tag(level).write(level), "name it write_level"),
-        (lambda: action(lambda self, a, b: None), "one value at most"),
+        (lambda: action(lambda self, a, b: None), "annotate a as"),
         (lambda: type("Shutter", (Driver,), {"open": action(lambda self: None)}), "another name"),
         (lambda: Pushed(bool).plain("0"), "declared as bool"),
         (lambda: Pushed(int).plain(1.5), "declared as int"),

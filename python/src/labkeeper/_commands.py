@@ -6,12 +6,15 @@ status. A node that has already dropped the id rejects the command as expired. A
 
 from __future__ import annotations
 
+import json
 import re
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Literal, cast
 
 from . import _control, _tags, errors
 from ._core import Plan
+from ._json import encode
 from ._session import Session, make_id
 from ._time import Duration, from_ns, seconds
 from ._wire import Message, Value, enum_name, from_value, to_value
@@ -34,6 +37,7 @@ _ERRORS: dict[str, type[LabError]] = {
     "unknown": errors.OutcomeUnknown,
 }
 _EXPIRED, UNKNOWN_COMMAND = "LAB3008", "LAB3014"
+_BAD_REQUEST = "LAB5001"
 _WITHOUT_CONTROL = ("LAB3040", "LAB3041")
 
 
@@ -73,6 +77,7 @@ def run(
     tag: str,
     value: Any = None,
     *,
+    arguments: Mapping[str, object] | None = None,
     wait: Wait = "written",
     reason: str = "",
     key: str | None = None,
@@ -80,8 +85,17 @@ def run(
     timeout: Duration | None = None,
     check: bool = True,
 ) -> Plan[Outcome]:
-    """Runs an action at most once. The arguments are the same as for `set`."""
-    outcome = yield from _submit(session, "RunAction", {"tag": tag, "reason": reason}, value, make_id(key), wait, expires, timeout)
+    """Runs an action at most once. The keywords are the same as for `set`.
+
+    An action of a Python driver takes named `arguments`, up to 4,096 bytes as JSON, and its return value is the outcome's `result`. The
+    same `key` gives the same result. By default, the call also waits for the action's own timeout.
+    """
+    fields = {"tag": tag, "reason": reason}
+    if arguments is not None:
+        if value is not None or not isinstance(arguments, Mapping):
+            raise TypeError(f"{tag}: pass either a value, or a dict as arguments")
+        fields["arguments_json"] = encode(arguments, f"the arguments of {tag}")
+    outcome = yield from _submit(session, "RunAction", fields, value, make_id(key), wait, expires, timeout)
     return outcome.check() if check else outcome
 
 
@@ -130,7 +144,7 @@ def wait_on(session: Session, known: Outcome, wait: Wait, timeout: Duration | No
 
 
 def cancel(session: Session, id: str, *, reason: str = "") -> Plan[Outcome]:
-    """Cancels a command that has not started."""
+    """Cancels a command that has not started. A running action with its own timeout is asked to stop; wait for its outcome."""
     return _outcome(session, (yield from session.mutate("CommandService/CancelCommand", id=id, reason=reason)).command)
 
 
@@ -160,6 +174,10 @@ def _submit(
             unit = fields.get("unit") or (yield from _tags.read(session, tag)).unit
             value = _magnitude(value, tag, unit)
             fields |= {"unit": unit} if "unit" in fields else {}
+        # A node of version 0.2 would run the action without its arguments. Such a node lists no parameters.
+        if "arguments_json" in fields and not (yield from _tags.read(session, tag)).parameters and fields.pop("arguments_json") != "{}":
+            remedy = "Pass a plain value, or generate the tags of the Python driver with `labkeeper driver tags`."
+            raise Rejected(f"{tag} takes no named arguments", _BAD_REQUEST, remedy)
         fields |= {"id": id, "value": None if value is None else to_value(value), "actor": session.actor}
         yield from _control.check_lock(session, tag)
         now = yield from session.nodes.site_time(send_deadline)
@@ -168,6 +186,7 @@ def _submit(
         response = yield from session.nodes.call(f"CommandService/{method}", fields, send_deadline, waits=waits, is_write=True)
         if response.command.error.code in _WITHOUT_CONTROL:
             yield from _control.check_lock(session, tag)
+        until += response.command.action_timeout_ms / 1e3 if timeout is None else 0
         outcome = yield from _follow(session, response.command, wait, until, follows_ramp=timeout is None)
         # The site stores the deadline of the first request with this id, and all retries of this call have the same deadline.
         return outcome if response.command.deadline_unix_ms in (0, fields["deadline_unix_ms"]) else _as_replayed(outcome)
@@ -280,6 +299,9 @@ def _outcome(session: Session, status: Message, error: LabError | None = None) -
         steps,
         _tags.ramp_of(status),
         session.via,
+        arguments=json.loads(status.arguments_json or "{}"),
+        result=json.loads(status.result_json or "null"),
+        progress=status.progress,
     )
     if error is not None:
         error.command = outcome

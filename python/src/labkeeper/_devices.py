@@ -144,7 +144,7 @@ class _AsyncAction(AsyncTag):
 
 
 def _result(outcome: Outcome) -> Any:
-    return getattr(outcome, "result", None)
+    return outcome.result
 
 
 TagType = TypeVar("TagType", bound=TagName)

@@ -241,4 +241,5 @@ def _metadata(reading: Message) -> dict[str, Any]:
         "ramp": ramp_of(reading),
         "is_array": reading.is_array,
         "x": reading.x,
+        "parameters": tuple(reading.parameters),
     }

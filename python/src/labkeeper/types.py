@@ -110,6 +110,8 @@ class Reading:
     """Whether the tag is an array. `value` is then a NumPy array from `measure` and `array`, and a short summary from other calls."""
     x: str = field(default="", repr=False)
     """The array tag that holds the x values of this array; empty if there is none."""
+    parameters: tuple[str, ...] = field(default=(), repr=False, kw_only=True)
+    """The names of an action's parameters, in order."""
 
     @property
     def is_good(self) -> bool:
@@ -216,6 +218,12 @@ class Outcome:
     ramp: RampStatus | None = field(default=None, repr=False)
     _via: Via = field(default=Via(), repr=False, compare=False)
     replayed: bool = field(default=False, compare=False, kw_only=True)
+    arguments: Mapping[str, Any] = field(default_factory=dict, repr=False, hash=False)
+    """The named arguments of an action."""
+    result: Any = field(default=None, repr=False, hash=False)
+    """The value that an action returned, decoded from JSON. A dataclass arrives as a dict."""
+    progress: str = field(default="", repr=False)
+    """The latest progress report of a long action."""
 
     def __bool__(self) -> bool:
         return self.error is None
@@ -231,7 +239,7 @@ class Outcome:
         return self._via.lab._wait_on(self, until, timeout, check)
 
     def cancel(self, reason: str = "") -> Any:
-        """Cancels the command if it has not started, and returns the new `Outcome`."""
+        """Cancels the command if it has not started, or asks a long action to stop, and returns the new `Outcome`."""
         return self._via.lab.cancel(self.id, reason=reason)
 
 

@@ -145,7 +145,7 @@ def _list_checks(bench: Bench, may_write: bool, is_own: bool) -> Iterator[tuple[
         if isinstance(member, Action):
             yield (
                 f"run {name}",
-                partial(_check_action, bench, name) if bench.twin and not member.takes_value else "needs a twin and no argument",
+                partial(_check_action, bench, name) if bench.twin and not member.parameters.names else "needs a twin and no argument",
             )
     yield "process killed", partial(_check_recovery, bench, bench.kill)
     yield "instrument hung", partial(_check_recovery, bench, bench.silence) if bench.twin else "it needs a twin"

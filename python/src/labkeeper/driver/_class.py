@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import typing
 from collections.abc import Callable, Sequence
@@ -9,6 +10,7 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar, Unpack, overload
 
+from ._arguments import Parameters
 from ._array import element_of
 from ._keys import ActionKeys, TagKeys, check_keys
 from ._link import DeviceError, Link
@@ -122,11 +124,17 @@ class Action(Member):
     """An operation that must not be repeated, created by `action`."""
 
     def __init__(self, method: Callable[..., object], keys: dict[str, Any]) -> None:
-        arguments = list(inspect.signature(method).parameters)[1:]
-        if len(arguments) > 1:
-            raise TypeError(f"{method.__qualname__}: an action takes one value at most")
-        super().__init__(_annotated_type(method, arguments[0]) if arguments else bool, keys, method.__doc__)
-        self.takes_value = bool(arguments)
+        self.parameters = Parameters(method)
+        value_type = None
+        if len(self.parameters.names) == 1:
+            with contextlib.suppress(TypeError):
+                value_type = _annotated_type(method, self.parameters.names[0])
+        super().__init__(value_type or bool, keys, method.__doc__)
+        self.takes_value = value_type is not None
+        """Whether its only parameter is the value of its tag, to which the tag's limits and labels apply."""
+        self.declares_result = method.__annotations__.get("return") not in (None, "None")
+        if inspect.isgeneratorfunction(method) and "timeout" not in keys:
+            raise TypeError(f'{method.__qualname__} has steps, so it needs a time limit, such as @action(timeout="2min")')
         self._method = _reject_async(method)
 
     def __get__(self, driver: object, owner: type) -> Callable[..., object]:
@@ -178,9 +186,52 @@ def action(**keys: Unpack[ActionKeys]) -> Callable[[Callable[..., object]], Acti
 def action(method: Any = None, /, **keys: Any) -> Any:
     """Decorates a method as an action, which is called at most once per command.
 
+    The method may take named arguments and return a result, each up to 4,096 bytes as JSON. `timeout`, such as "2min", replaces the
+    device's timeout for this method. If the method is a generator, getters run at each `yield`, the yielded value is its progress, and a
+    user can stop it there.
+
     `probe` names a tag that counts the executions. `within`, such as "5s", is the longest time until that tag shows an execution.
     """
     return Action(method, keys) if method else partial(Action, keys=keys)
+
+
+def on(tag: str) -> Callable[[Method], Method]:
+    """Decorates a method that receives a `Reading` for each change of "segment/device/tag", or of the tags of a glob.
+
+    The method also receives the current reading when the process starts. It never runs at the same time as another method.
+    """
+    if not isinstance(tag, str) or (tag.count("/") != 2 and "**" not in tag):
+        raise TypeError(f'@on needs the full path of a tag, like @on("cryo/stage/temperature"), not {tag!r}')
+
+    def subscribe(method: Method) -> Method:
+        if not inspect.isfunction(method) or inspect.isgeneratorfunction(method) or len(inspect.signature(method).parameters) != 2:
+            raise TypeError(f"@on({tag!r}) needs a plain method that takes one reading")
+        vars(_reject_async(method)).setdefault("subscriptions", []).append(tag)
+        return method
+
+    return subscribe
+
+
+def _subscription_failed(driver: Any) -> bool:
+    """Whether changes of tags do not reach the driver's @on methods"""
+    return bool(driver._subscription_error())
+
+
+def _subscription_error(driver: Any) -> str:
+    """Why changes of tags do not reach the driver's @on methods"""
+    return str(driver._subscription_error())
+
+
+def _add_subscription_tags(cls: type) -> None:
+    guidance = "Read the device's tag subscription_error."
+    alarm = {"name": "failed", "type": "equals", "value": True, "priority": "high", "guidance": guidance}
+    for name, member in (
+        ("subscription_failed", Tag(_subscription_failed, {"alarms": [alarm]})),
+        ("subscription_error", Tag(_subscription_error, {})),
+    ):
+        if not hasattr(cls, name):
+            member.__set_name__(cls, name)
+            setattr(cls, name, member)
 
 
 class Driver:
@@ -218,6 +269,8 @@ class Driver:
             inherited = [vars(base)[name] for base in cls.__mro__[1:] if name in vars(base)]
             if isinstance(value, Member) and inherited and not isinstance(inherited[0], Member):
                 raise TypeError(f"{cls.__name__}.{name} would hide an inherited attribute; give the tag another name")
+        if handlers(cls):
+            _add_subscription_tags(cls)
 
 
 def _attributes(cls: type) -> list[tuple[str, object]]:
@@ -233,3 +286,9 @@ def setters(cls: type[Driver]) -> dict[str, str]:
     """Returns the name of the setter for each writable tag. For a `Kept` tag, that is the tag's own name."""
     methods = {vars(value)["writes"]: name for name, value in _attributes(cls) if inspect.isfunction(value) and "writes" in vars(value)}
     return methods | {name: name for name, member in members(cls).items() if isinstance(member, Kept)}
+
+
+def handlers(cls: type[Driver]) -> list[tuple[str, str]]:
+    """Returns the name of each `@on` method with each tag or glob that it subscribes to."""
+    methods = {name: vars(value) for name, value in _attributes(cls) if inspect.isfunction(value) and "subscriptions" in vars(value)}
+    return [(name, tag) for name, attributes in methods.items() for tag in attributes["subscriptions"]]

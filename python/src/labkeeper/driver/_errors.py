@@ -1,6 +1,7 @@
 """Translates the exceptions of instrument libraries into those of a link, so that they do not count as bugs of the driver."""
 
 import contextlib
+import dis
 import traceback
 from collections.abc import Iterator
 
@@ -23,10 +24,12 @@ def is_visa_timeout(error: BaseException) -> bool:
 
 @contextlib.contextmanager
 def refused_values(link: Link) -> Iterator[None]:
-    """Handles a setter's `ValueError`, with which PyMeasure and QCoDeS refuse a value.
+    """Handles the `ValueError` of a setter or an action, with which PyMeasure and QCoDeS refuse a value.
 
-    If the link has sent nothing, the command fails with the error's text. If the driver uses no link, the setter may have sent something,
-    so the error is reported like a broken connection. After a send, it remains a bug.
+    If the link has sent nothing, the command fails with the error's text. After a send, it remains a bug.
+
+    If the driver uses no link, its sends are invisible. A `raise` statement then counts as a refusal. An error from a built-in function,
+    such as `float` with a garbled response, may have followed a send, so it is reported like a broken connection.
     """
     sends = link._sends
     try:
@@ -34,4 +37,12 @@ def refused_values(link: Link) -> Iterator[None]:
     except ValueError as error:
         if link._sends != sends:
             raise
-        raise (OSError if type(link) is Link else DeviceError)(str(error) or type(error).__name__) from error
+        is_refusal = type(link) is not Link or _is_from_raise_statement(error)
+        raise (DeviceError if is_refusal else OSError)(str(error) or type(error).__name__) from error
+
+
+def _is_from_raise_statement(error: BaseException) -> bool:
+    entry = error.__traceback__
+    while entry and entry.tb_next:
+        entry = entry.tb_next
+    return entry is not None and dis.opname[entry.tb_frame.f_code.co_code[entry.tb_lasti]] == "RAISE_VARARGS"

@@ -21,10 +21,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from .._wire import from_value, pb, to_value
+from ._actions import Actions
 from ._array import to_parts
 from ._class import Action, Driver, Kept, Pushed, Tag, Value, members, setters
 from ._code import Code, is_program
 from ._errors import is_visa_error, refused_values
+from ._events import Events
 from ._link import DeviceError, Link
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
 from ._pushes import Pushes
@@ -76,6 +78,8 @@ class Runtime:
         self._port, self._folder = port, folder
         self._driver = Driver()
         self._is_open = False
+        self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event)
+        self._has_new_event = False
         self._pushes, self._push_condition = Pushes(), threading.Condition()
         self._timer: KillTimer | None = None
         self._until, self._timer_lock = 0, threading.Lock()
@@ -139,12 +143,24 @@ class Runtime:
             self._pushes.add(name, value)
             self._push_condition.notify()
 
+    def _announce_event(self) -> None:
+        with self._push_condition:
+            self._has_new_event = True
+            self._push_condition.notify()
+
     def _send_pushes(self) -> None:
         while True:
             with self._push_condition:
-                self._push_condition.wait_for(self._pushes.is_ready, ALIVE_EVERY_S)
+                self._push_condition.wait_for(lambda: self._has_new_event or self._pushes.is_ready(), ALIVE_EVERY_S)
+                self._has_new_event = False
                 samples, dropped = self._pushes.take()
-            self.send(push={"samples": [{"tag": name, "value": to_wire(value)} for name, value in samples], "dropped": dropped})
+            self.send(
+                push={
+                    "samples": [{"tag": name, "value": to_wire(value)} for name, value in samples],
+                    "dropped": dropped,
+                    "has_event": self._events.is_waiting(),
+                }
+            )
 
     def _handle(self, request: Any) -> dict[str, Any]:
         expected: tuple[type[Exception], ...] = (OSError, DeviceError, ConfigError, *self._driver.expected)
@@ -163,10 +179,20 @@ class Runtime:
                     return {"done": to_wire(member.plain(attribute if isinstance(member, Kept) else attribute()))}
                 case "write" | "run" as kind:
                     self._write(getattr(request, kind), request.begin_by)
+                case "action":
+                    return {"action": self._action_step(request.action, request.begin_by)}
+                case "subscribe":
+                    self._events.subscribe(request.subscribe, vars(self._driver)["_hello"])
+                case "change":
+                    return {"done": to_wire(self._events.simulate(request.change.tag, from_value(request.change.value)))}
+                case "handle_event":
+                    _check_not_late(request.begin_by)
+                    self._events.handle_next()
                 case "open":
                     self._arm()
                     self._driver.open()
                     self._is_open = True
+                    self._actions.stop()  # An action that an error has interrupted can run its cleanup only over an open link.
                 case "close":
                     was_open, self._is_open = self._is_open, False
                     with contextlib.suppress(*expected):
@@ -197,35 +223,57 @@ class Runtime:
         self._members, self._setters = members(cls), setters(cls)
         self._driver = cls(**settings)
         vars(self._driver).update(_push=self._push, _hello=hello)
+        self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event)
+        vars(self._driver).update(_subscription_error=self._events.problem)
         if hello.link == "tcp":
             self._driver.link = NodeLink(self, hello.timeout_ms)
         return PROTOCOL
 
-    def _description(self) -> dict[str, list[str]]:
+    def _description(self) -> dict[str, Any]:
         def named(*kinds: type) -> list[str]:
             return [name for name, member in self._members.items() if isinstance(member, kinds)]
 
-        return {"read": named(Tag, Kept), "pushed": named(Pushed), "written": list(self._setters), "run": named(Action)}
+        return {
+            "read": named(Tag, Kept),
+            "pushed": named(Pushed),
+            "written": list(self._setters),
+            "run": named(Action),
+            "runs_steps": True,
+            "subscribes": bool(self._events.subscriptions),
+        }
 
-    def _write(self, write: Any, begin_by: int) -> None:
+    def _value(self, write: Any) -> Any:
         member = self._members[write.tag]
         try:
-            value = member._typed(member.plain(from_value(write.value)))
+            return member._typed(member.plain(from_value(write.value)))
         except TypeError:
             raise DeviceError(f"{write.tag} takes {member.kind.__name__}; update its type with `labkeeper driver tags`") from None
-        if begin_by and time.clock_gettime_ns(time.CLOCK_BOOTTIME) >= begin_by:
-            raise DeviceError("the command reached the driver's process too late, and was not started")
+
+    def _write(self, write: Any, begin_by: int) -> None:
+        member, value = self._members[write.tag], self._value(write)
+        _check_not_late(begin_by)
         if isinstance(member, Kept):
             vars(self._driver)[write.tag] = value
-        elif not isinstance(member, Action):
+        elif isinstance(member, Action):
+            self._actions.run_to_end(member, member.plain(value))
+        else:
             with refused_values(self._driver.link):
                 getattr(self._driver, self._setters[write.tag])(value)
-        elif member.takes_value:
-            getattr(self._driver, write.tag)(value)
-        elif value:
-            getattr(self._driver, write.tag)()
-        else:
-            raise DeviceError(f"{write.tag} takes no value; run it without one")
+
+    def _action_step(self, request: Any, begin_by: int) -> dict[str, str]:
+        _check_not_late(begin_by)
+        if request.step != request.START:
+            return self._actions.resume() if request.step == request.RESUME else self._actions.stop()
+        member = self._members[request.write.tag]
+        assert isinstance(member, Action)
+        # With named arguments, the value is only the default that the node has filled in.
+        value = None if request.arguments else member.plain(self._value(request.write))
+        return self._actions.start(member, value, request.arguments)
+
+
+def _check_not_late(begin_by: int) -> None:
+    if begin_by and time.clock_gettime_ns(time.CLOCK_BOOTTIME) >= begin_by:
+        raise DeviceError("the command reached the driver's process too late, and was not started")
 
 
 def take_port() -> Port:

@@ -35,8 +35,11 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
         if "tolerance" in keys:
             keys["verify"] = {"readback": name, "tolerance": keys.pop("tolerance")}
         if isinstance(member, Action):
-            probe_keys = {key: keys.pop(key) for key in ("probe", "within") if key in keys}
-            keys |= {"access": "w", "action": probe_keys or True}
+            action_keys: Keys = {key: keys.pop(key) for key in ("probe", "within", "timeout") if key in keys}
+            # A selection and a safe value cover only the tag's value, and a node cannot map a named argument to a bool value.
+            if member.parameters.names and not (member.takes_value and member.kind is bool and keys.keys() & {"select", "safe"}):
+                action_keys["parameters"] = member.parameters.names
+            keys |= {"access": "w", "action": action_keys or True}
         elif isinstance(member, Pushed):
             keys["pushed"] = True
         elif name in setters(cls):
@@ -99,6 +102,8 @@ def update_site(text: str, name: str, device: Keys, class_tags: dict[str, Keys])
         if isinstance(before := old.get("action"), dict) and "within" in before and isinstance(keys.get("action"), dict):
             # A `within` time that the user added to the site file is preserved, unless the class specifies one.
             keys["action"].setdefault("within", before["within"])
+        if isinstance(before, dict) and "timeout" in before and (action := keys.get("action")):
+            keys["action"] = {"timeout": before["timeout"], **(action if isinstance(action, dict) else {})}
         preserved = {key: old[key] for key in keys if key in old and key not in CLASS_KEYS and old[key] != keys[key]}
         notes += [f"{tag}.{key} stays {_value(value)}; the class has {_value(keys[key])}" for key, value in preserved.items()]
         change(["devices", name, "tags", tag], keys | preserved | {key: None for key in ("pushed", "action") if key not in keys})

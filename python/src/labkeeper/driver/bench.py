@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import queue
 import socket
 import threading
 import time
+from collections.abc import Generator, Mapping
 from pathlib import Path
 from typing import Any, Self
 
+from .._json import encode
+from .._time import seconds
 from .._wire import from_value, pb, to_value
 from ._array import from_parts
 from ._class import Action, Pushed, Tag, Value, members, setters
@@ -105,10 +109,55 @@ class Bench:
         self._require(tag, "setter for", list(setters(self.cls)))
         self._call(self.timeout, write={"tag": tag, "value": to_value(value)})
 
-    def run(self, tag: str, value: Value = True) -> None:
-        """Calls an action."""
-        self._require(tag, "action", [name for name, member in members(self.cls).items() if isinstance(member, Action)])
-        self._call(self.timeout, run={"tag": tag, "value": to_value(value)})
+    def run(self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None) -> Any:
+        """Runs an action to its end, and returns its result."""
+        steps = self.steps(tag, value, arguments=arguments)
+        while True:
+            try:
+                next(steps)
+            except StopIteration as end:
+                return end.value
+
+    def steps(self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None) -> Generator[str, None, Any]:
+        """Runs an action step by step, and yields its progress. Closing the generator stops the action.
+
+        An action that ends without a result, or exceeds its timeout, raises `OSError`. In a site, its outcome would be unknown.
+        """
+        actions = {name: member for name, member in members(self.cls).items() if isinstance(member, Action)}
+        self._require(tag, "action", list(actions))
+        action, text = actions[tag], "" if arguments is None else encode(arguments, "the arguments")
+        if text and action.kind is not bool:
+            # Like a node, pass the argument as the value of the tag.
+            named, only = json.loads(text), action.parameters.names[0]
+            is_value = list(named) == [only] and type(named[only]) in (int, float, str)
+            value, text = (named[only], "") if is_value else (value, text)
+        end = time.monotonic() + seconds(action.keys.get("timeout", self.timeout))
+
+        def step(name: str) -> Any:
+            request = {"write": {"tag": tag, "value": to_value(value)}, "arguments": text, "step": name}
+            return self._call(max(end - time.monotonic(), 0 if name == "START" else self.timeout), action=request).action
+
+        reply = step("START")
+        while reply.HasField("yielded"):
+            try:
+                yield reply.yielded
+                if time.monotonic() >= end:
+                    raise TimeoutError(f"{tag} was stopped after its timeout of {action.keys.get('timeout', self.timeout)}")
+            except (GeneratorExit, TimeoutError):
+                if self._process:
+                    step("STOP")
+                raise
+            reply = step("RESUME")
+        if reply.HasField("interrupted"):
+            raise OSError(reply.interrupted)
+        return json.loads(reply.returned or "null")
+
+    def deliver(self, tag: str, value: Value | None) -> None:
+        """Calls the `@on` methods of "segment/device/tag" with a reading of this value. With None, the reading is bad."""
+        self.open()
+        change = {"tag": tag, "value": None if value is None else to_value(value)}
+        for _ in range(self._call(self.timeout, change=change).done.integer):
+            self._call(self.timeout, handle_event=True)
 
     def kill(self) -> None:
         """Kills the process, like an expired lease does. The twin keeps its state."""

@@ -96,9 +96,9 @@ impl Machine {
             if spec.action.as_ref().is_some_and(|action| action.parameters.is_empty()) {
                 return Err(rejected(ErrorCode::BadRequest, format!("{tag} takes no named arguments")));
             }
-            // A user who confirms or countersigns a selection sees only its value.
-            if spec.select.is_some() {
-                return Err(rejected(ErrorCode::BadRequest, format!("{tag} needs a selection, which cannot cover named arguments")));
+            // A selection covers only the value. The safe value bypasses interlocks and control locks, and arguments must not do that.
+            if spec.select.is_some() || spec.safe.is_some() {
+                return Err(rejected(ErrorCode::BadRequest, format!("{tag} has `select` or `safe`, so it takes no named arguments")));
             }
         }
         let accepted = self.admit_write((tag, spec), requested, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
