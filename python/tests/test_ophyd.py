@@ -119,3 +119,15 @@ def test_failed_plan_stops_its_own_ramp_but_not_that_of_another_client(site, lab
         lab.ramp(MAGNET).stop()
 
     asyncio.run(main())
+
+
+def test_signals_accept_tag_objects(site, lab):
+    level = lab["furnace/rack"].level
+
+    async def main():
+        signal = signal_rw(labkeeper.aio.connect(site.endpoints, timeout=60), float, level, write=level, name="level")
+        await signal.connect(timeout=60)
+        await signal.set(4)
+        assert await signal.get_value() == 4 and signal.source == f"labkeeper://{LEVEL}"
+
+    asyncio.run(main())

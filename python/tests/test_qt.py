@@ -15,7 +15,7 @@ from qtpy.QtWidgets import QApplication, QMessageBox, QPushButton
 from test_examples import run_page
 
 import labkeeper
-from labkeeper.qt import AlarmList, ControlButton, Feed, SetpointField, Trend, ValueLabel
+from labkeeper.qt import AlarmList, ControlButton, Feed, Lamp, SetpointField, Trend, ValueLabel
 from labkeeper.qt.values import parse
 
 LEVEL, LEAK = "furnace/rack/level", "furnace/rack/leak"
@@ -196,3 +196,11 @@ def test_docs_example_screen_shows_a_value(site, feed, monkeypatch, tmp_path):
     names = run_page("docs/guides/qt.md", site, monkeypatch, tmp_path)
     wait_for_text(names["window"].findChild(ValueLabel), "degC")
     names["feed"].close()
+
+
+def test_widgets_accept_tag_objects(feed, lab):
+    rack = lab["furnace/rack"]
+    rack.level.set(12, wait="verified")
+    others = [SetpointField(feed, rack.level), Lamp(feed, rack.leak), Trend(feed, [rack.level]), Trend(feed, rack.level)]
+    label, *_ = map(shown, [ValueLabel(feed, rack.level), *others])
+    wait_for_text(label, "12 V")

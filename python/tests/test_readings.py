@@ -43,6 +43,7 @@ def test_comparison_that_has_no_right_result_raises():
         (reading(4), "4", TypeError, "type f64"),
         (reading("4", "string(16)"), 4, TypeError, "type string"),
         (reading(1, labels={1: "busy"}), "bsuy", TypeError, "its labels are 'busy'"),
+        (reading("u16[3]", is_array=True), np.zeros(3), TypeError, "only a summary"),
         (reading(4), pint.Quantity(4, "V"), TypeError, "convert it to V"),
     ):
         with pytest.raises(error, match=pattern):

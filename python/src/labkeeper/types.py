@@ -158,6 +158,8 @@ class Reading:
             return all(_is_same(getattr(self, each.name), getattr(other, each.name)) for each in fields(self) if each.compare)
         if hasattr(other, "m_as"):
             raise TypeError(f"{self.tag} cannot be compared with a quantity: convert it to {self.unit or 'a number'} with m_as()")
+        if self.is_array and other is not None and not isinstance(other, str):
+            return self.to_numpy() == other
         if getattr(other, "shape", None) == ():
             other = other.item()
         if isinstance(other, str | numbers.Number):

@@ -54,7 +54,7 @@ def signal_rw(lab: Lab, datatype: type[V], tag: str, write: str = "", name: str 
 
     A set completes when the write is verified and the signal has a sample from that time or later.
     """
-    return StoppableSignalRW(TagBackend(lab, datatype, tag, write or tag), timeout=timeout, name=name)
+    return StoppableSignalRW(TagBackend(lab, datatype, tag, str(write) or tag), timeout=timeout, name=name)
 
 
 def signal_w(lab: Lab, datatype: type[V], tag: str, name: str = "", timeout: float = TIMEOUT_S) -> StoppableSignalW[V]:

@@ -46,7 +46,7 @@ class TagBackend(SignalBackend[V]):
 
     def __init__(self, lab: Lab, datatype: type[V], read: str = "", write: str = "") -> None:
         super().__init__(datatype)
-        self._lab, self._monitor, self._read, self._write = lab, monitor_of(lab), read, write
+        self._lab, self._monitor, self._read, self._write = lab, monitor_of(lab), str(read), str(write)
         self._type: Any = datatype
         self._listener: Listener | None = None
         self._move: Move | None = None

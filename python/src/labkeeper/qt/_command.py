@@ -93,6 +93,7 @@ class CommandWidget(QWidget):
             self._row.insertWidget(self._row.count() - 1, widget)
 
     def _set_tag(self, tag: str) -> None:
+        tag = str(tag)  # A tag object has no truth value.
         self._feed._resubscribe(self._tag, tag, self._show)
         self._abandon_command()
         self._tag, self._error, self._revision_min = tag, None, 0

@@ -94,7 +94,7 @@ class Feed(QObject):
 
     def problem(self, tag: str) -> str:
         """Returns a short reason why a tag has no good value, or an empty string if it has one."""
-        if not tag:
+        if tag == "":
             return "no tag"
         reading = self.reading(tag)
         if reading is not None:

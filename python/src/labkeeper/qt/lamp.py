@@ -56,6 +56,7 @@ class Lamp(QWidget):
         self._off_colour = _checked_colour(colour)
 
     def _set_tag(self, tag: str) -> None:
+        tag = str(tag)  # A tag object has no truth value.
         self._feed._resubscribe(self._tag, tag, self._show)
         self._tag = tag
         self.setAccessibleName(tag)

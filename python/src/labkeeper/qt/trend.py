@@ -64,7 +64,7 @@ class Trend(Plot, QWidget):
 
     def _set_tags(self, tags: str | Iterable[str]) -> None:
         """A string may name several tags, separated by spaces or commas."""
-        names = dict.fromkeys(tags.replace(",", " ").split() if isinstance(tags, str) else tags)
+        names = dict.fromkeys(tags.replace(",", " ").split() if isinstance(tags, str) else map(str, tags))
         for tag in self.curves:
             self._feed._resubscribe(tag, "", self._add)
         self.curves = self._replace_curves(names)

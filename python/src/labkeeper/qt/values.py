@@ -35,6 +35,7 @@ class ValueLabel(MessageLabel):
         self._show(self._tag)
 
     def _set_tag(self, tag: str) -> None:
+        tag = str(tag)  # A tag object has no truth value.
         self._feed._resubscribe(self._tag, tag, self._show)
         self._tag = tag
         self.setAccessibleName(tag)
