@@ -1,20 +1,22 @@
-"""`labkeeper driver`, or `python -m labkeeper.driver`. The exit status is 0 on success, 1 if the driver failed, and 2 for invalid input."""
+"""`labkeeper driver`, or `python -m labkeeper.driver`. The exit status is 0 on success, 2 for invalid input, and otherwise 1."""
 
 from __future__ import annotations
 
 import argparse
 import codecs
 import contextlib
+import json
 import logging
 import shutil
 import sys
+import tempfile
 import threading
 import tomllib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from .._time import seconds
-from . import _check, _install, _new, _site_file
+from . import _check, _deploy, _install, _lock, _new, _remote, _site_file, _wrap
 from ._class import Value
 from ._code import Code, is_program
 from ._host import Host
@@ -26,6 +28,21 @@ from .bench import Bench, Crashed
 def new(args: argparse.Namespace) -> None:
     """Create a directory with a driver class, its twin (simulator) and tests"""
     print(*_new.new(args.dir, args.class_name), f"next: labkeeper driver run {args.dir} --sim", sep="\n")
+
+
+def wrap(args: argparse.Namespace) -> None:
+    """Create a directory with a driver for an instrument class of PyMeasure or QCoDeS"""
+    report = _wrap.wrap(args.source, args.dir, args.class_name, args.tags, args.read, dict(args.arg), args.link)
+    print(*report, f"next: labkeeper driver run {args.dir} --link {args.link or 'tcp://HOST:PORT'}", sep="\n")
+
+
+def _warn_about_left_out_files(code: Code) -> None:
+    if names := code.left_out():
+        print(f"warning: not installed with the driver: {', '.join(names)}; {_data_remedy(names)}", file=sys.stderr)
+
+
+def _data_remedy(names: list[str]) -> str:
+    return f"if the driver reads it, add to pyproject.toml: [tool.labkeeper] data = {json.dumps(names, ensure_ascii=False)}"
 
 
 def _bench(args: argparse.Namespace) -> Bench:
@@ -43,20 +60,21 @@ def run(args: argparse.Namespace) -> None:
 
 def check(args: argparse.Namespace) -> None:
     """Test the driver: read every tag, verify setters, and recover from a killed process, a hung instrument and a cut link"""
+    _warn_about_left_out_files(Code(args.dir))
     with _bench(args) as bench:
         sys.exit(not _check.check(bench, may_write=args.write, is_own=args.link == "own"))
 
 
-def tags(args: argparse.Namespace) -> None:
-    """Write the device, its digest and its tags into a site file"""
-    code, raw = Code(args.dir), args.site.read_bytes()
+def _with_device(args: argparse.Namespace, code: Code, raw: bytes) -> tuple[bytes, list[str]]:
+    """Returns the content of a site file with the device and its tags, and a report."""
+    name = args.site or "the site"
     encoding = "utf-8-sig" if raw.startswith(codecs.BOM_UTF8) else "utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8"
     try:
         text = raw.decode(encoding)
         site = tomllib.loads(text)
         old = dict(site.get("devices", {}).get(args.device, {}))
     except (ValueError, AttributeError, TypeError) as error:
-        raise ConfigError(f"{args.site}: {error}; see `labkeeper site check`") from None
+        raise ConfigError(f"{name}: {error}; see `labkeeper site check`") from None
     if old.get("driver", "python") != "python":
         raise ConfigError(f"{args.device} has the driver {old['driver']}; choose another --device")
     cls = code.load(args.class_name or old.get("class"))
@@ -70,21 +88,75 @@ def tags(args: argparse.Namespace) -> None:
         "settings": old.get("settings", {}) | dict(args.set) or None,
     }
     if missing := [f"--{key}" for key in ("segment", "link") if not device[key]]:
-        raise ConfigError(f"{args.site} has no device {args.device} yet; give {' and '.join(missing)}")
+        raise ConfigError(f"{name} has no device {args.device} yet; give {' and '.join(missing)}")
     if device["segment"] not in (segments := site.get("segments", {})):
-        raise ConfigError(f"{args.site} has no segment {device['segment']}; add it, or choose one of: {', '.join(segments)}")
+        raise ConfigError(f"{name} has no segment {device['segment']}; add it, or choose one of: {', '.join(segments)}")
     text, notes = _site_file.update_site(text, args.device, device, tables := _site_file.tags(cls))
-    file = args.site.resolve()
+    summary = f"{name}: {args.device} is {cls.__name__} of {code.title} ({device['digest']}), with {len(tables)} tags"
+    return text.encode(encoding), [*notes, summary]
+
+
+@contextlib.contextmanager
+def _new_version(file: Path, content: bytes) -> Iterator[Path]:
+    """Yields a temporary file with the content. It is beside `file`, so that it has the same relative paths and can replace it."""
     temporary = file.with_name(f".{file.name}.new")
-    shutil.copy(file, temporary)
-    temporary.write_bytes(text.encode(encoding))
-    temporary.replace(file)
-    print(*notes, f"{args.site}: {args.device} is {cls.__name__} of {code.title} ({device['digest']}), with {len(tables)} tags", sep="\n")
+    try:
+        shutil.copy(file, temporary)
+        temporary.write_bytes(content)
+        yield temporary
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def _update_file(args: argparse.Namespace, code: Code, file: Path) -> None:
+    content, report = _with_device(args, code, file.read_bytes())
+    with _new_version(file, content) as temporary:
+        temporary.replace(file)
+    print(*report, sep="\n", flush=True)
+
+
+def tags(args: argparse.Namespace) -> None:
+    """Write the device, its digest and its tags into a site file"""
+    _update_file(args, Code(args.dir), args.site.resolve())
+
+
+def deploy(args: argparse.Namespace) -> None:
+    """Lock the dependencies, install the driver on every node over SSH, and apply its device to the site"""
+    code = Code(args.dir)
+    args.device = args.device or code.module
+    if needed := [name for name in code.left_out() if code.mentions(name)]:
+        raise ConfigError(f"the code mentions {', '.join(needed)}, which would not be installed; move it away, or {_data_remedy(needed)}")
+    _warn_about_left_out_files(code)
+    client = {"--endpoint": args.endpoint, "--timeout": args.timeout, "--as": args.actor}
+    cli = _deploy.Cli([args.program, *(f"{option}={value}" for option, value in client.items() if value)])
+    targets = _deploy.destinations(cli.nodes(), dict(args.ssh), args.skip)
+    _lock.lock(code, args.wheels, upgrade=args.upgrade)
+    digest = code.digest()
+    with tempfile.TemporaryDirectory() as scratch:
+        file = args.site.resolve() if args.site else Path(scratch, "site.toml")
+        if not args.site:
+            cli.save_site(file)
+        # Find mistakes in the device before the installation, which can take minutes.
+        with _new_version(file, _with_device(args, code, file.read_bytes())[0]) as planned:
+            cli.run("site", "plan", planned)
+        options = _remote.Options(args.python, args.into, args.sudo, args.again, args.ssh_config)
+        _deploy.install_everywhere(code, targets, options, args.wheels)
+        if code.digest() != digest:
+            raise ConfigError(f"{code.folder} changed during the installation; run this again")
+        _deploy.await_reports(cli, list(targets), digest)
+        print(", ".join(f"{name} has it" for name in targets), flush=True)
+        # The user's file may have other changes, so they are confirmed. The active configuration may have changed, so it is fetched again.
+        flags = ["--yes"] * args.yes if args.site else ["--yes", f"--base-version={cli.save_site(file)}"]
+        _update_file(args, code, file)
+        cli.run("site", "apply", file, *flags, f"--reason={args.reason or f'deploy {code.title}'}", capture=False)
+    if not args.site:
+        print("if you keep a site.toml, update it with `labkeeper driver tags`, or pass it with --site next time")
 
 
 def install(args: argparse.Namespace) -> None:
     """Install the driver's environment on this host, where the node finds it"""
     code = Code(args.dir)
+    _warn_about_left_out_files(code)
     print(f"{code.title} is in {_install.install(code, args.into, args.wheels, again=args.again)}")
 
 
@@ -113,27 +185,74 @@ def _setting(text: str) -> tuple[str, Value]:
     return key, value
 
 
+def _names(text: str) -> list[str]:
+    return [name.strip() for name in text.split(",") if name.strip()]
+
+
+def _node_destination(text: str) -> tuple[str, str]:
+    node, _, destination = text.partition("=")
+    if not node or not destination:
+        raise argparse.ArgumentTypeError(f"{text!r} is not NODE=USER@HOST")
+    return node, destination
+
+
 def _count(text: str) -> int:
     if not text.isdecimal():
         raise argparse.ArgumentTypeError(f"{text!r} is not a count")
     return int(text)
 
 
+def _add_wrap_options(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("--tags", type=_names, action="extend", default=[], metavar="A,B", help="the tags, writable if the class can set them")
+    add("--read", type=_names, action="extend", default=[], metavar="A,B", help="read-only tags (default without --tags: all)")
+    add("--arg", type=_setting, action="append", default=[], metavar="NAME=VALUE", help="a further argument of the class's constructor")
+    add("--link", default="", help="tcp://HOST:PORT; run the class's constructor against the real instrument instead of a stand-in")
+
+
+def _add_deploy_options(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("--device", metavar="NAME", help="default: the name of the driver's module")
+    add("--site", type=Path, metavar="FILE", help="update and apply this file instead of the active configuration")
+    add("--yes", action="store_true", help="apply the file of --site without confirmation")
+    add("--reason", help="for the audit log")
+    add("--upgrade", action="store_true", help="lock the newest versions of the dependencies")
+    add(
+        "--ssh",
+        type=_node_destination,
+        action="append",
+        default=[],
+        metavar="NODE=USER@HOST",
+        help="default: the host of the node's address",
+    )
+    add("--ssh-config", type=Path, metavar="FILE", help="default: ~/.ssh/config")
+    add("--sudo", action="store_true", help="install as root, with `sudo -n`")
+    add("--python", metavar="PATH", help="the Python on the nodes' hosts (default: python3; on this host, the Python of this command)")
+    add("--into", metavar="DIR", help="the nodes' [drivers] dir (default: LABKEEPER_DRIVERS there, or /opt/labkeeper/drivers)")
+    add("--skip", action="append", default=[], metavar="NODE", help="leave out a node, which then cannot own the segment")
+    add("--endpoint", metavar="HOST:PORT", help="as for other commands")
+    add("--timeout", metavar="DURATION", help="as for other commands")
+    add("--as", dest="actor", metavar="NAME", help="as for other commands")
+    add("--program", default="labkeeper", help=argparse.SUPPRESS)
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="labkeeper driver", description="Create, test, configure and install Python drivers")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     parsers: dict[Callable[..., None], argparse.ArgumentParser] = {}
-    for command in (new, run, check, tags, install, host, twin):
+    for command in (new, wrap, run, check, deploy, tags, install, host, twin):
         parsers[command] = commands.add_parser(command.__name__, help=command.__doc__, description=command.__doc__)
         parsers[command].set_defaults(command=command)
+        if command is wrap:
+            parsers[command].add_argument("source", metavar="LIBRARY:MODULE.CLASS", help="such as pymeasure:keithley.Keithley2400")
         parsers[command].add_argument(
-            "dir", metavar="DIR", type=Path, nargs=None if command is new else "?", default=".", help="the driver's directory"
+            "dir", metavar="DIR", type=Path, nargs=None if command in (new, wrap) else "?", default=".", help="the driver's directory"
         )
         if command is not install:
             parsers[command].add_argument(
                 "--class", dest="class_name", metavar="NAME", help="the driver class; required if there are several"
             )
-    for command in (run, check, tags, host):
+    for command in (run, check, deploy, tags, host):
         parsers[command].add_argument(
             "--set", type=_setting, action="append", default=[], metavar="NAME=VALUE", help="an argument of __init__"
         )
@@ -148,11 +267,15 @@ def _parser() -> argparse.ArgumentParser:
     parsers[check].add_argument("--write", action="store_true", help="test a real instrument's setters by writing back each current value")
     parsers[tags].add_argument("--site", type=Path, default="site.toml", metavar="FILE", help="default: site.toml")
     parsers[tags].add_argument("--device", required=True, metavar="NAME")
-    parsers[tags].add_argument("--segment", metavar="NAME", help="required for a new device")
-    parsers[tags].add_argument("--link", help="tcp://HOST:PORT, host://HOST:PORT or own; required for a new device")
+    for command in (deploy, tags):
+        parsers[command].add_argument("--segment", metavar="NAME", help="required for a new device")
+        parsers[command].add_argument("--link", help="tcp://HOST:PORT, host://HOST:PORT or own; required for a new device")
     parsers[install].add_argument("--into", type=Path, default=_install.default_dir(), metavar="DIR", help="default: %(default)s")
-    parsers[install].add_argument("--wheels", type=Path, metavar="DIR", help="install packages from this directory instead of an index")
-    parsers[install].add_argument("--again", action="store_true", help="reinstall, for example after an upgrade of Python or labkeeper")
+    for command in (deploy, install):
+        parsers[command].add_argument("--wheels", type=Path, metavar="DIR", help="install packages from this directory instead of an index")
+        parsers[command].add_argument("--again", action="store_true", help="reinstall, for example after an upgrade of Python or labkeeper")
+    _add_wrap_options(parsers[wrap])
+    _add_deploy_options(parsers[deploy])
     parsers[host].add_argument("--state", type=Path, required=True, metavar="FILE", help="the file that stores the newest epoch")
     return parser
 
@@ -163,9 +286,12 @@ def main() -> None:
         args.command(args)
     except KeyboardInterrupt:
         sys.exit(130)
-    except (ConfigError, OSError, Crashed) as error:
+    except (ConfigError, OSError, Crashed, _deploy.DeployFailed) as error:
         print(f"labkeeper driver {args.command.__name__}: {error}", file=sys.stderr)
-        sys.exit(1 if isinstance(error, Crashed) else 2)
+        sys.exit(1 if isinstance(error, Crashed | _deploy.DeployFailed) else 2)
+    except ModuleNotFoundError as error:
+        print(f"labkeeper driver {args.command.__name__}: {error}; install the driver's dependencies for {sys.executable}", file=sys.stderr)
+        sys.exit(2)
 
 
 if __name__ == "__main__":

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import importlib
+import os
 import re
 import sys
 import tomllib
+from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
 from ._class import Driver, members
 from ._port import ConfigError
 
 LOCK = "requirements.txt"
+_NOT_DATA = re.compile(r"(?i)\.|__pycache__|test_|readme|licen[cs]e|(conftest\.py|tests|site\.toml|uv\.lock|.*\.egg-info)$")
 
 
 def is_program(cls: type[Driver]) -> bool:
@@ -19,27 +23,62 @@ def is_program(cls: type[Driver]) -> bool:
     return any(base.__module__ == "labkeeper.program" for base in cls.__mro__)
 
 
+def _texts(file: Path, table: Any, key: str) -> list[str]:
+    for part in key.split("."):
+        table = table.get(part, {}) if isinstance(table, dict) else None
+    if table != {} and not (isinstance(table, list) and all(isinstance(item, str) for item in table)):
+        raise ConfigError(f'{file}: {key} is not a list of strings; write it like ["a", "b"]')
+    return list(table)
+
+
 class Code:
     def __init__(self, folder: Path) -> None:
         self.folder = folder.resolve()
         file = folder / "pyproject.toml"
         try:
-            project = tomllib.loads(file.read_text("utf-8-sig"))["project"]
+            settings = tomllib.loads(file.read_text("utf-8-sig"))
+            project = settings["project"]
             self.title = f"{project['name']} {project['version']}"
             self.module = re.sub(r"\W", "_", project["name"])
         except OSError as error:
             raise ConfigError(f"{file}: {error.strerror}; pass a directory that `labkeeper driver new` created") from None
         except (ValueError, KeyError, TypeError) as error:
             raise ConfigError(f"{file}: {error}; it needs [project] with name and version") from None
+        self.dependencies = _texts(file, project, "dependencies")
+        self._data = _texts(file, settings, "tool.labkeeper.data")
         if not (folder / f"{self.module}.py").is_file() and not (folder / self.module / "__init__.py").is_file():
             raise ConfigError(f"{folder} has neither {self.module}.py nor {self.module}/__init__.py; name the module after the project")
 
     def files(self) -> list[str]:
-        """Returns pyproject.toml, the lock file, the top-level modules except tests, and all files of the package."""
+        """Returns pyproject.toml, the lock file, the top-level modules except tests, all files of the package, and the data files."""
         modules = [file for file in self.folder.glob("*.py") if not file.name.startswith(("test_", "conftest."))]
         found = [self.folder / "pyproject.toml", self.folder / LOCK, *modules, *(self.folder / self.module).rglob("*")]
-        relative = [file.relative_to(self.folder) for file in found if file.is_file()]
-        return sorted(file.as_posix() for file in relative if not any(part.startswith((".", "__pycache__")) for part in file.parts))
+        return sorted(self._visible(found).union(*map(self._data_files, self._data)))
+
+    def _visible(self, files: Iterable[Path]) -> set[str]:
+        """Returns the relative paths of the files that are neither hidden nor reached through `..`."""
+        relative = [file.relative_to(self.folder) for file in files if file.is_file()]
+        return {file.as_posix() for file in relative if not any(part.startswith((".", "__pycache__")) for part in file.parts)}
+
+    def _data_files(self, pattern: str) -> set[str]:
+        try:
+            matches = list(self.folder.glob(pattern)) if Path(pattern).parts and ".." not in Path(pattern).parts else []
+        except (ValueError, NotImplementedError):  # The pattern is invalid or absolute.
+            matches = []
+        if names := self._visible(file for match in matches for file in (match, *match.rglob("*"))):
+            return names
+        raise ConfigError(f"tool.labkeeper.data: {pattern!r} matches no file in {self.folder}; name a file inside it that is not hidden")
+
+    def left_out(self) -> list[str]:
+        """Returns the files and directories beside the module that are not installed, except the usual parts of a project."""
+        installed = {name.partition("/")[0] for name in self.files()}
+        others = [file for file in self.folder.iterdir() if file.name not in installed and not os.path.isfile(file / "pyvenv.cfg")]
+        return sorted(file.name for file in others if not _NOT_DATA.match(file.name))
+
+    def mentions(self, name: str) -> bool:
+        """Returns whether a string in the code is this file name, or a path that contains it."""
+        pattern = re.compile(b"[\"'/]" + re.escape(os.fsencode(name)) + b"[\"'/]")
+        return any(pattern.search((self.folder / file).read_bytes()) for file in self.files() if file.endswith(".py"))
 
     def digest(self) -> str:
         """Returns a digest that is the same on every host, even if git has converted text files to Windows line endings."""

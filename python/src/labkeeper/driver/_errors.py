@@ -23,6 +23,21 @@ def is_visa_timeout(error: BaseException) -> bool:
 
 
 @contextlib.contextmanager
+def link_failure_as_cause(link: Link) -> Iterator[None]:
+    """Reports an exception that follows an error of the link as that error.
+
+    QCoDeS ignores a timeout of `*IDN?`, and its constructors then fail with an unrelated exception. That is not a bug of the driver.
+    """
+    link._failure = None
+    try:
+        yield
+    except Exception as error:
+        if link._failure is None or isinstance(error, OSError | DeviceError):
+            raise
+        raise link._failure from error
+
+
+@contextlib.contextmanager
 def refused_values(link: Link) -> Iterator[None]:
     """Handles the `ValueError` of a setter or an action, with which PyMeasure and QCoDeS refuse a value.
 
@@ -37,8 +52,10 @@ def refused_values(link: Link) -> Iterator[None]:
     except ValueError as error:
         if link._sends != sends:
             raise
+        # QCoDeS appends its context to the exception's arguments.
+        text = "; ".join(error.args) if all(isinstance(part, str) for part in error.args) else str(error)
         is_refusal = type(link) is not Link or _is_from_raise_statement(error)
-        raise (DeviceError if is_refusal else OSError)(str(error) or type(error).__name__) from error
+        raise (DeviceError if is_refusal else OSError)(text or type(error).__name__) from error
 
 
 def _is_from_raise_statement(error: BaseException) -> bool:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from pyvisa.resources import MessageBasedResource
 
 # A longer response without a terminator is an error. A trace of 50,000 numbers as text still fits.
 LINE_BYTES_MAX = 1 << 20
@@ -22,14 +25,17 @@ class Link:
     send_end = "\n"
     receive_end = "\n"
     encoding = "latin-1"
+    _is_input_stale = False
     _sends = 0  # Counts the attempts to send, so that the runtime knows whether a failed setter can have changed the instrument.
+    _failure: Exception | None = None  # The last error of the node's link, which a library may have caught.
 
     def __init__(self) -> None:
         self._input_buffer = bytearray()
 
     def ask(self, line: str) -> str:
         """Discards unread input, sends a line, and returns the response line."""
-        self._send_afresh(self._encoded(line))
+        self._discard_input()
+        self.tell(line)
         return self.line()
 
     def ask_block(self, line: str, *, terminated: bool = True) -> bytes:
@@ -37,7 +43,8 @@ class Link:
 
         Pass `terminated=False` if the instrument sends no terminator after the block.
         """
-        self._send_afresh(self._encoded(line))
+        self._discard_input()
+        self.tell(line)
         end, header = self.receive_end.encode(self.encoding), b""
         while not header.endswith(b"#"):
             if len(header) >= BLOCK_HEADER_BYTES_MAX or (end and header.endswith(end)):
@@ -72,8 +79,9 @@ class Link:
 
     def send(self, data: bytes) -> None:
         """Sends bytes in one write."""
+        afresh, self._is_input_stale = self._is_input_stale, False
         self._sends += 1
-        self._send(bytes(data), afresh=False)
+        self._send(bytes(data), afresh=afresh)
 
     def receive(self, count: int | None = None) -> bytes:
         """Returns exactly `count` bytes. Without `count`, returns the bytes that arrive next."""
@@ -89,15 +97,20 @@ class Link:
 
         return LinkAdapter(self)
 
+    def visa(self, **options: Any) -> MessageBasedResource:
+        """Returns a PyVISA resource over this link. `options` are its attributes, such as `read_termination`, as in `open_resource`."""
+        from ._visa import open_resource
+
+        return open_resource(self, options)
+
     def close(self) -> None:
         """Discards unread input, and closes the connection if the driver owns it."""
         self._input_buffer.clear()
 
-    def _send_afresh(self, data: bytes) -> None:
-        """Discards unread input, and sends bytes."""
+    def _discard_input(self) -> None:
+        """Discards the input that has arrived, and all input that arrives before the next send."""
         self._input_buffer.clear()
-        self._sends += 1
-        self._send(data, afresh=True)
+        self._is_input_stale = True
 
     def _fill_buffer(self) -> None:
         try:
@@ -118,6 +131,10 @@ class Link:
 
     def _send(self, data: bytes, *, afresh: bool) -> None:
         self._receive()
+
+    def _receive_within(self, timeout_ms: int) -> bytes:
+        """Receives with another timeout, if the link supports that."""
+        return self._receive()
 
     def _receive(self) -> bytes:
         raise RuntimeError('there is no link: configure link = "tcp://HOST:PORT", or set self.link in open(); __init__ cannot use it')

@@ -1,5 +1,6 @@
 """`driver new`: creates a directory with a driver class, its twin and passing tests."""
 
+import json
 import keyword
 import re
 import sys
@@ -89,12 +90,14 @@ def test_silent_instrument_causes_a_timeout(bench):
 """
 
 _LOCK = f"""\
-# The driver's dependencies other than labkeeper, with hashes. List them under dependencies in pyproject.toml, then:
+# The driver's dependencies other than labkeeper, with hashes. List them under dependencies in pyproject.toml.
+# `labkeeper driver deploy` then fills this file. Before `labkeeper driver install`, fill it with:
 #   uv pip compile --generate-hashes pyproject.toml -o {LOCK}
 """
 
 
-def new(folder: Path, class_name: str | None) -> list[Path]:
+def names(folder: Path, class_name: str | None) -> tuple[str, str]:
+    """Returns the names of the module and the class of a new driver."""
     name = folder.resolve().name
     module = name.replace("-", "_")
     is_taken = keyword.iskeyword(module) or module in {*sys.stdlib_module_names, "labkeeper", "conftest"} or module.startswith("test_")
@@ -103,15 +106,20 @@ def new(folder: Path, class_name: str | None) -> list[Path]:
     class_name = class_name or module.title().replace("_", "")
     if not re.fullmatch(r"[A-Z][A-Za-z0-9_]*", class_name) or class_name in ("Driver", "Twin", "DeviceError", *keyword.kwlist):
         raise ConfigError(f"{class_name!r} cannot be the name of its class; choose one like --class Furnace")
-    files = {
-        folder / "pyproject.toml": f'[project]\nname = "{name}"\nversion = "0.1.0"\ndependencies = []\n',
-        folder / LOCK: _LOCK,
-        folder / f"{module}.py": _MODULE.replace("Furnace", class_name),
-        folder / f"test_{module}.py": _TESTS,
-    }
+    return module, class_name
+
+
+def write_project(folder: Path, dependencies: list[str], modules: dict[str, str]) -> list[Path]:
+    project = f'[project]\nname = "{folder.resolve().name}"\nversion = "0.1.0"\ndependencies = {json.dumps(dependencies)}\n'
+    files = {folder / name: text for name, text in {"pyproject.toml": project, LOCK: _LOCK, **modules}.items()}
     if existing := [file for file in files if file.exists()]:
         raise ConfigError(f"{existing[0]} already exists; choose another directory")
     folder.mkdir(parents=True, exist_ok=True)
     for file, text in files.items():
         file.write_text(text, "utf-8")
     return list(files)
+
+
+def new(folder: Path, class_name: str | None) -> list[Path]:
+    module, class_name = names(folder, class_name)
+    return write_project(folder, [], {f"{module}.py": _MODULE.replace("Furnace", class_name), f"test_{module}.py": _TESTS})

@@ -13,6 +13,11 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
     def __init__(self, link: Link) -> None:
         super().__init__()
         self._link = link
+        # Some instruments use the PyVISA resource of their adapter directly.
+        self.connection = link.visa()
+
+    def flush_read_buffer(self) -> None:
+        self._link._discard_input()
 
     def _write(self, command: str, **_: Any) -> None:
         self._link.tell(command.rstrip("\r\n"))

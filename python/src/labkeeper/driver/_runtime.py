@@ -25,7 +25,7 @@ from ._actions import Actions
 from ._array import to_parts
 from ._class import Action, Driver, Kept, Pushed, Tag, Value, members, setters
 from ._code import Code, is_program
-from ._errors import is_visa_error, refused_values
+from ._errors import is_visa_error, link_failure_as_cause, refused_values
 from ._events import Events
 from ._link import DeviceError, Link
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
@@ -62,13 +62,17 @@ class NodeLink(Link):
     def _receive(self) -> bytes:
         return self._exchange(receive=self._timeout_ms)
 
+    def _receive_within(self, timeout_ms: int) -> bytes:
+        return self._exchange(receive=timeout_ms)
+
     def _exchange(self, **fields: Any) -> bytes:
         if threading.current_thread() is not threading.main_thread():
             raise RuntimeError("the node's link can be used only in the driver's methods, not in other threads")
         self._runtime.send(**fields)
         response = self._runtime.inbox.get()
         if response.HasField("failure"):
-            raise to_exception(response.failure)
+            self._failure = to_exception(response.failure)
+            raise self._failure
         return bytes(response.received)
 
 
@@ -190,7 +194,8 @@ class Runtime:
                     self._events.handle_next()
                 case "open":
                     self._arm()
-                    self._driver.open()
+                    with link_failure_as_cause(self._driver.link):
+                        self._driver.open()
                     self._is_open = True
                     self._actions.stop()  # An action that an error has interrupted can run its cleanup only over an open link.
                 case "close":

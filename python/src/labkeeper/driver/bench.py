@@ -243,7 +243,8 @@ class Bench:
                 message = pb.FromDriver(ended=f"it hung for {seconds + GRACE_S:g} s")
             match message.WhichOneof("kind"):
                 case "send" | "receive":
-                    request = self._do_link_io(message, min(self.timeout, deadline - time.monotonic()))
+                    wait = message.receive / 1000 if message.HasField("receive") else self.timeout
+                    request = self._do_link_io(message, min(wait, deadline - time.monotonic()))
                 case "array_part":
                     self._array_parts.append(message.array_part)
                     request = {}

@@ -1,0 +1,118 @@
+"""`driver deploy`: installs a driver on every node, and then applies its device to the site.
+
+The site is changed last, so a failure leaves it as it was, and the command can be repeated. All requests to the site go through the
+`labkeeper` program, which has the user's credentials and parses site.toml.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
+from typing import Any
+
+from . import _remote
+from ._code import Code
+from ._keys import suggestion
+from ._port import ConfigError
+
+# A node looks for new drivers every second. This leaves time for an election on a busy host.
+REPORT_S = 20.0
+# The interval of the reminder of which nodes are still installing.
+PROGRESS_S = 10.0
+
+
+class DeployFailed(Exception):
+    """A node or the site has refused the deployment."""
+
+
+class Cli:
+    """Runs the `labkeeper` program. Its errors go to standard error."""
+
+    def __init__(self, words: list[str]) -> None:
+        self._words = words
+
+    def run(self, *arguments: str | Path, capture: bool = True) -> str:
+        try:
+            result = subprocess.run([*self._words, *arguments], stdout=subprocess.PIPE if capture else None, encoding="utf-8", check=False)
+        except OSError as error:
+            raise ConfigError(f"{self._words[0]}: {error.strerror}; run this as `labkeeper driver deploy`") from None
+        if result.returncode:
+            raise DeployFailed(f"{result.stdout or ''}`labkeeper {arguments[0]} {arguments[1]}` has failed; see above")
+        return result.stdout
+
+    def nodes(self) -> dict[str, Any]:
+        return {node["name"]: node for node in json.loads(self.run("cluster", "status", "--why", "--json"))["nodes"]}
+
+    def save_site(self, file: Path) -> str:
+        """Writes the active configuration to a file, and returns its version."""
+        text = self.run("site", "show")
+        if not (version := re.match(r"# version (\d+)", text)):
+            raise ConfigError("the site has no configuration yet; apply one with a segment, or pass --site FILE")
+        file.write_text(text, "utf-8")
+        return version[1]
+
+
+def destinations(nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]) -> dict[str, str | None]:
+    """Returns the SSH destination of each node, or None for a node on this host."""
+    for name in (*ssh, *skip):
+        if name not in nodes:
+            raise ConfigError(f"the site has no node {name}; {suggestion(name, nodes)}")
+    found: dict[str, str | None] = {}
+    for name, node in nodes.items():
+        if name in skip:
+            continue
+        if "drivers" not in node:
+            raise ConfigError("the responding node is too old to list its drivers; upgrade it, or use `driver install` and `driver tags`")
+        if node["role"] == "unreachable":
+            raise DeployFailed(f"{name} is unreachable, so it cannot confirm the driver; start it, or pass --skip {name}")
+        host = node["grpc"].rpartition(":")[0].strip("[]")
+        found[name] = ssh.get(name) or (None if _remote.is_this_host(host) else host)
+    if not found:
+        raise ConfigError("there is no node to install on; check --skip and `labkeeper cluster status`")
+    return found
+
+
+def install_everywhere(code: Code, targets: dict[str, str | None], options: _remote.Options, wheels: Path | None) -> None:
+    """Installs on all hosts at the same time, once on each."""
+    hosts = {", ".join(name for name in targets if targets[name] == host): host for host in dict.fromkeys(targets.values())}
+    commands = {names: _remote.command(host, options) for names, host in hosts.items()}
+    printing = threading.Lock()
+
+    def printer(names: str) -> Callable[[str], None]:
+        def show(line: str) -> None:
+            with printing:
+                print(f"{names}: {line}", flush=True)
+
+        return show
+
+    with tempfile.TemporaryDirectory() as scratch, ThreadPoolExecutor(len(hosts) or 1) as pool:
+        _remote.write_archive(archive := Path(scratch, "driver.tar.gz"), code, wheels)
+        for names, host in hosts.items():
+            printer(names)(f"installing {code.title} " + (f"through ssh {host}" if host else "on this host"))
+        running = {names: pool.submit(_remote.run, words, archive, printer(names)) for names, words in commands.items()}
+        while wait(running.values(), PROGRESS_S).not_done:
+            printer(", ".join(names for names, future in running.items() if not future.done()))("still installing")
+    if failures := [f"{names}: {reason}" for names, future in running.items() if (reason := future.result())]:
+        raise DeployFailed("\n  ".join(["the site was not changed; correct this and repeat the command, or pass --skip NODE", *failures]))
+
+
+def await_reports(cli: Cli, names: list[str], digest: str) -> None:
+    """Waits until each node has reported the code to the site. That proves that it is in the directory that the node uses."""
+    deadline = time.monotonic() + REPORT_S
+    while True:
+        nodes = cli.nodes()
+        if not (missing := [name for name in names if digest not in nodes.get(name, {}).get("drivers", ())]):
+            return
+        if time.monotonic() > deadline:
+            raise DeployFailed(
+                f"the site was not changed: {', '.join(missing)} did not find the installed code within {REPORT_S:g} s; "
+                "pass the node's [drivers] dir with --into"
+            )
+        time.sleep(0.3)

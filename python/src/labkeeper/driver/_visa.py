@@ -1,0 +1,95 @@
+"""A PyVISA backend over a link. PyVISA's own resource class builds queries, ASCII values and binary values on its `read` and `write`."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any
+
+from pyvisa import ResourceManager, VisaIOError
+from pyvisa.constants import VI_TMO_INFINITE, InterfaceType, ResourceAttribute, StatusCode
+from pyvisa.highlevel import VisaLibraryBase
+from pyvisa.resources import MessageBasedResource, TCPIPSocket
+from pyvisa.typing import VISARMSession, VISASession
+
+from ._link import Link
+
+RESOURCE_NAME = "TCPIP0::labkeeper::0::SOCKET"
+# PyVISA keeps one backend object for each path, so each resource gets a path of its own.
+_numbers = itertools.count(1)
+
+
+class LinkLibrary(VisaLibraryBase):
+    """The backend of one resource. It behaves like a raw TCP socket: there is no status byte, trigger, lock or event."""
+
+    link: Link
+
+    def _init(self) -> None:
+        self._attributes: dict[Any, Any] = {
+            ResourceAttribute.resource_name: RESOURCE_NAME,
+            ResourceAttribute.resource_class: "SOCKET",
+            ResourceAttribute.interface_type: InterfaceType.tcpip,
+            ResourceAttribute.interface_number: 0,
+            ResourceAttribute.timeout_value: VI_TMO_INFINITE,
+        }
+
+    def open_default_resource_manager(self) -> tuple[VISARMSession, StatusCode]:
+        return VISARMSession(1), StatusCode.success
+
+    def open(self, *_: Any, **__: Any) -> tuple[VISASession, StatusCode]:
+        return VISASession(2), StatusCode.success
+
+    def write(self, session: VISASession, data: bytes) -> tuple[int, StatusCode]:
+        try:
+            self.link.send(data)
+        except TimeoutError as error:
+            raise VisaIOError(StatusCode.error_timeout) from error
+        return len(data), self.handle_return_value(session, StatusCode.success)
+
+    def read(self, session: VISASession, count: int) -> tuple[bytes, StatusCode]:
+        """Reads up to the termination character, or else `count` bytes."""
+        buffer, timeout_ms = self.link._input_buffer, self._attributes[ResourceAttribute.timeout_value]
+        end = self._attributes[ResourceAttribute.termchar] if self._attributes[ResourceAttribute.termchar_enabled] else None
+        while (at := -1 if end is None else buffer.find(end, 0, count)) < 0 and len(buffer) < count:
+            try:
+                buffer += self.link._receive() if timeout_ms == VI_TMO_INFINITE else self.link._receive_within(timeout_ms)
+            except TimeoutError as error:
+                raise VisaIOError(StatusCode.error_timeout) from error
+        status = StatusCode.success_max_count_read if at < 0 else StatusCode.success_termination_character_read
+        return self.link.receive(count if at < 0 else at + 1), self.handle_return_value(session, status)
+
+    def clear(self, session: VISASession) -> StatusCode:
+        self.link._discard_input()
+        return StatusCode.success
+
+    def flush(self, session: VISASession, mask: Any) -> StatusCode:
+        return self.clear(session)
+
+    def get_attribute(self, session: Any, attribute: Any) -> tuple[Any, StatusCode]:
+        if attribute not in self._attributes:
+            raise VisaIOError(StatusCode.error_nonsupported_attribute)
+        return self._attributes[attribute], StatusCode.success
+
+    def set_attribute(self, session: VISASession, attribute: Any, attribute_state: Any) -> StatusCode:
+        self._attributes[attribute] = attribute_state
+        return StatusCode.success
+
+    def close(self, *_: Any, **__: Any) -> StatusCode:
+        """Leaves the link open. A library may close a resource during garbage collection, when another resource already uses the link."""
+        return StatusCode.success
+
+    disable_event = discard_events = close
+
+    def _unsupported(self, *_: Any, **__: Any) -> Any:
+        raise VisaIOError(StatusCode.error_nonsupported_operation)
+
+    read_stb = assert_trigger = lock = unlock = enable_event = wait_on_event = _unsupported
+
+
+def open_resource(link: Link, options: dict[str, Any]) -> MessageBasedResource:
+    library = LinkLibrary(f"labkeeper-{next(_numbers)}")
+    assert isinstance(library, LinkLibrary)
+    library.link = link
+    defaults: dict[str, Any] = {"read_termination": link.receive_end, "write_termination": link.send_end, "encoding": link.encoding}
+    resource = ResourceManager(library).open_resource(RESOURCE_NAME, resource_pyclass=TCPIPSocket, **(defaults | options))
+    assert isinstance(resource, MessageBasedResource)
+    return resource

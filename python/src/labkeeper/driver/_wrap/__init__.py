@@ -1,0 +1,175 @@
+"""`driver wrap`: writes an ordinary driver for an instrument class of PyMeasure or QCoDeS.
+
+`_pymeasure` and `_qcodes` describe an instance of the class, which is connected to a stand-in. `_source` turns the description into code.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import importlib.metadata
+import inspect
+import io
+import json
+import logging
+import pkgutil
+import re
+import sys
+import time
+import warnings
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from .._class import Value
+from .._keys import suggestion
+from .._new import names, write_project
+from .._port import ConfigError
+from ..bench import OPEN_S
+from . import _source
+from ._model import Library, Quantity, Unsupported
+from ._stand_in import StandIn, TooSlow
+
+# The package of each library that contains its instrument classes.
+PACKAGES = {"pymeasure": "pymeasure.instruments", "qcodes": "qcodes.instrument_drivers"}
+
+
+def wrap(
+    source: str, folder: Path, class_name: str | None, writable: list[str], read_only: list[str], arguments: dict[str, Value], link: str
+) -> list[str]:
+    """Creates the driver's directory, and returns a report for the user. Without any names, all quantities become read-only tags."""
+    module, class_name = names(folder, class_name)
+    with _quiet():
+        library, path, cls = _find_class(source)
+        instrument, stand_in = _construct(library, cls, arguments, link)
+        startup, opening = stand_in.commands(), library.opening(instrument, arguments)
+        try:
+            quantities, notes = _select(library, instrument, stand_in, writable, read_only)
+        finally:
+            stand_in.restart_clock()
+            with contextlib.suppress(Exception, TooSlow):
+                library.close(instrument)
+    if module in (library.NAME, path.partition(".")[0], "pyvisa"):
+        raise ConfigError(f"{module!r} would hide the package of that name; choose another directory")
+    name = source.rpartition(":")[2].rpartition(".")[2]
+    code = _source.driver(class_name, library, f"{path}.{name}", opening, startup, quantities)
+    requirements = dict.fromkeys(_requirement(package) for package in (library.NAME, path.partition(".")[0]))
+    write_project(folder, [requirement for requirement in requirements if requirement], {f"{module}.py": code})
+    if startup:
+        notes.append(f"warning: at every takeover, {name} sends {', '.join(map(repr, startup))}; check that this changes no output")
+    if not link and library.DEPENDS_ON_RESPONSES:
+        notes.append("the limits and choices are those of a simulated instrument; pass --link to get those of your model and its options")
+    if any(quantity.is_writable and quantity.kind is float for quantity in quantities):
+        notes.append("set the tolerance of each writable number to the instrument's resolution")
+    settable = ", ".join(quantity.name for quantity in quantities if quantity.is_writable)
+    return [*notes, f"{folder / module}.py has {len(quantities)} tags; writable: {settable or 'none (name them with --tags)'}"]
+
+
+@contextlib.contextmanager
+def _quiet() -> Iterator[None]:
+    """Hides the output of instrument classes, which report the stand-in's responses as if they came from an instrument."""
+    logging.disable()
+    try:
+        with warnings.catch_warnings(action="ignore"), contextlib.redirect_stdout(io.StringIO()):
+            yield
+    finally:
+        logging.disable(logging.NOTSET)
+
+
+def _find_class(source: str) -> tuple[Library, str, type]:
+    """Returns the library's description, the path of the module, and the class."""
+    prefix, _, dotted = source.partition(":")
+    path, _, name = dotted.rpartition(".")
+    if prefix not in PACKAGES or not all(part.isidentifier() for part in (*path.split("."), name)):
+        raise ConfigError(
+            f"{source!r} is not LIBRARY:MODULE.CLASS; write it like pymeasure:keithley.Keithley2400 or qcodes:Keithley.Keithley2400"
+        )
+    try:
+        library: Library = importlib.import_module(f"{__name__}._{prefix}")
+        makers = [module.name for module in pkgutil.iter_modules(importlib.import_module(PACKAGES[prefix]).__path__)]
+    except ImportError as error:
+        raise ConfigError(f"{error}; run `{Path(sys.executable).name} -m pip install {prefix}`") from None
+    maker = path.partition(".")[0]
+    path = f"{PACKAGES[prefix]}.{path}" if maker in makers else path
+    try:
+        module = importlib.import_module(path)
+    except Exception as error:
+        if isinstance(error, ModuleNotFoundError) and error.name == maker:
+            raise ConfigError(f"{prefix} has no module {maker}; {suggestion(maker, makers)}") from None
+        raise ConfigError(f"{path} cannot be imported: {error}; check the name, and install the packages that it needs") from None
+    classes = {key: value for key, value in vars(module).items() if inspect.isclass(value) and issubclass(value, library.BASE)}
+    if name in classes:
+        return library, path, classes[name]
+    if hasattr(module, name) or not classes:
+        raise ConfigError(
+            f"{path} has no {library.BASE.__name__} named {name}, so it cannot use a link; write a driver with `labkeeper driver new`"
+        )
+    raise ConfigError(f"{path} has no class {name}; {suggestion(name, classes)}")
+
+
+def _construct(library: Library, cls: type, arguments: dict[str, Value], link: str) -> tuple[Any, StandIn]:
+    """Creates an instance. Without a link, it tries the responses that a constructor is likely to accept."""
+    try:
+        inspect.signature(cls.__init__).bind(None, *library.POSITIONAL, **arguments)  # type: ignore[misc]
+    except TypeError as error:
+        raise ConfigError(f"{cls.__name__}: {error}; pass each further argument of its constructor as --arg NAME=VALUE") from None
+    errors: list[BaseException] = []
+    deadline = time.monotonic() + OPEN_S
+    for stand_in in [StandIn.connected(link)] if link else StandIn.guesses(cls):
+        try:
+            return library.construct(cls, stand_in, arguments), stand_in
+        except (Exception, TooSlow) as error:
+            errors.append(error)
+            if isinstance(error, TooSlow) or not stand_in.has_responded or time.monotonic() > deadline:
+                break
+        finally:
+            stand_in.disconnect()
+    reason = f"{cls.__name__} cannot be created: {type(errors[0]).__name__}: {' '.join(str(errors[0]).split())[:300]}"
+    if link:
+        raise ConfigError(f"{reason}; check that the instrument is at {link}")
+    if stand_in.has_responded:
+        raise ConfigError(f"{reason}; it needs the real instrument's responses, so pass --link tcp://HOST:PORT")
+    raise ConfigError(f"{reason}; it does not work over a link, so write a driver with `labkeeper driver new`")
+
+
+def _select(
+    library: Library, instrument: Any, stand_in: StandIn, writable: list[str], read_only: list[str]
+) -> tuple[list[Quantity], list[str]]:
+    """Returns the quantities that become tags, and notes about the others."""
+    found = {path.replace(".", "_").replace("[", "_").replace("]", ""): (path, member) for path, member in library.members(instrument)}
+    named = list(dict.fromkeys([*writable, *read_only]))
+    quantities, notes, measuring = [], [], []
+    for name in named or [name for name, (path, _) in found.items() if path.rpartition(".")[2] not in library.GENERIC]:
+        if name not in found:
+            raise ConfigError(f"{type(instrument).__name__} has no {name}; {suggestion(name, found)}")
+        stand_in.take_messages()
+        try:
+            quantity = library.describe(name, *found[name], stand_in)
+        except Unsupported as reason:
+            if named:
+                raise ConfigError(f"{name} cannot be a tag: {reason}; leave it out, and add a method for it to the driver") from None
+            notes.append(f"left out {name}: {reason}")
+            continue
+        quantity.is_writable = quantity.has_setter and name in writable and name not in read_only
+        quantities.append(quantity)
+        # In SCPI, this query also configures the instrument.
+        measuring += [name] if any(re.match(r"(?i):?MEAS", message) for message in stand_in.take_messages()) else []
+    if not quantities:
+        raise ConfigError(f"{type(instrument).__name__} has no readable number, flag or text; write a driver with `labkeeper driver new`")
+    if not named:
+        notes.append("every tag is polled, and a query that the instrument does not know makes all tags bad; delete the unneeded tags")
+    if measuring:
+        notes.append(f"warning: polling {', '.join(measuring)} sends MEASure, which can change settings or enable an output")
+    return quantities, notes
+
+
+def _requirement(package: str) -> str | None:
+    """Returns a requirement for the installed version of a package, because the generated code describes that version."""
+    for name in [package] if package in PACKAGES else importlib.metadata.packages_distributions().get(package, ()):
+        distribution = importlib.metadata.distribution(name)
+        origin = json.loads(distribution.read_text("direct_url.json") or "{}")
+        if origin.get("vcs_info", {}).get("vcs") == "git":
+            subdirectory = f"#subdirectory={origin['subdirectory']}" if "subdirectory" in origin else ""
+            return f"{name} @ git+{origin['url']}@{origin['vcs_info']['commit_id']}{subdirectory}"
+        return f"{name}=={distribution.version}"
+    return None

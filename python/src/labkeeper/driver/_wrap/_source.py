@@ -1,0 +1,118 @@
+"""Generates the source code of a driver from the description of an instrument class. It does no I/O."""
+
+from __future__ import annotations
+
+import keyword
+import math
+import re
+import textwrap
+
+from .._class import Driver, Value
+from ._model import Library, Quantity
+
+WIDTH = 120
+# The limit of site.toml for a name, less the room for a suffix.
+NAME_CHARS_MAX = 56
+# A longer list of accepted values is not worth a comment.
+CHOICES_SHOWN_MAX = 20
+# A method with one of these names would hide a member of `Driver`, or a name that the class body uses.
+_RESERVED = {*dir(Driver), *keyword.kwlist, "instrument", "tag", "bool", "int", "float", "str", "dict", "enumerate"}
+
+
+def literal(value: object) -> str:
+    """Returns the Python literal of a value, with double quotes where possible."""
+    if isinstance(value, tuple):
+        return f"({', '.join(map(literal, value))}{',' if len(value) == 1 else ''})"
+    if isinstance(value, float) and not math.isfinite(value):
+        return f'float("{value}")'
+    text = repr(value)
+    return f'"{text[1:-1]}"' if isinstance(value, str) and '"' not in value else text
+
+
+def keywords(arguments: dict[str, Value]) -> str:
+    return "".join(f", {name}={literal(value)}" for name, value in arguments.items())
+
+
+def _comment(text: str) -> list[str]:
+    return textwrap.wrap(text, WIDTH - 8, initial_indent="# ", subsequent_indent="# ")
+
+
+def _docstring(text: str) -> list[str]:
+    text = re.sub(r":\w+:`~?\.?([^`]*)`", r"\1", text).replace("\\", "").replace('"', "'").replace("`", "")
+    text = textwrap.shorten("".join(char if char.isprintable() else " " for char in text), WIDTH - 14, placeholder=" ...")
+    return [f'"""{text}"""'] if text else []
+
+
+def _indented(lines: list[str]) -> list[str]:
+    return [f"    {line}" if line else "" for line in lines]
+
+
+def _tag_keys(quantity: Quantity, labels: str) -> list[str]:
+    keys = [f"unit={literal(quantity.unit)}"] if quantity.unit and quantity.kind in (int, float) else []
+    if quantity.has_labels:
+        keys.append(f"labels=dict(enumerate({labels}))")
+    if quantity.is_writable and quantity.limits:
+        keys.append(f"limits={literal(quantity.limits)}")
+        if quantity.kind is float and not quantity.choices:
+            # Most classes send six significant digits.
+            keys.append(f"tolerance={1e-5 * max(map(abs, quantity.limits)):.1g}")
+    if quantity.has_setter and not quantity.is_writable:
+        keys.append('poll="10s"')  # A setting rarely changes.
+    return keys
+
+
+def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> list[str]:
+    assert quantity.kind
+    kind = "int" if quantity.has_labels else quantity.kind.__name__
+    keys, value = _tag_keys(quantity, labels), library.GET.format(path=quantity.path)
+    getter = [*_docstring(quantity.description), f"return {labels}.index({value})" if quantity.has_labels else f"return {kind}({value})"]
+    lines = ["", f"@tag({', '.join(keys)})" if keys else "@tag", f"def {name}(self) -> {kind}:", *_indented(getter)]
+    if not quantity.is_writable:
+        return lines
+    setter = []
+    if quantity.has_labels:
+        setter += [f"if not 0 <= value < len({labels}):", '    raise DeviceError(f"{value} has no label")']
+    elif 0 < len(quantity.choices) <= CHOICES_SHOWN_MAX:
+        setter += _comment(f"The class accepts {', '.join(map(literal, quantity.choices))}.")
+    if kind == "str":
+        setter += ['if ";" in value or not value.isprintable():', '    raise DeviceError(f"{value!r} would start another command")']
+    setter.append(library.SET.format(path=quantity.path, value=f"{labels}[value]" if quantity.has_labels else "value"))
+    return [*lines, "", f"@{name}.write", f"def write_{name}(self, value: {kind}) -> None:", *_indented(setter)]
+
+
+def driver(class_name: str, library: Library, wrapped: str, opening: list[str], startup: list[str], quantities: list[Quantity]) -> str:
+    """Returns the module. `wrapped` is the full name of the instrument class, and `startup` has the commands of its constructor."""
+    module, _, imported = wrapped.rpartition(".")
+    alias = "Instrument" if imported == class_name else imported
+    warning = _comment(f"The constructor sends {', '.join(map(literal, startup))}. This runs at every takeover.") if startup else []
+    body = [
+        "# The class raises these for a response that it cannot parse. They cause a bad sample instead of a restart.",
+        "expected = (ValueError, LookupError, TypeError)",
+        "",
+        "def open(self) -> None:",
+        *_indented([*warning, *(line.replace("= CLASS(", f"= {alias}(", 1) for line in opening)]),
+        *(["", "def close(self) -> None:", *_indented(library.CLOSE)] if library.CLOSE else []),
+    ]
+    constants, taken = [], {name.lower() for name in _RESERVED}
+    for quantity in quantities:
+        name = re.sub(r"[^A-Za-z0-9_]", "_", quantity.name)[-NAME_CHARS_MAX:].lstrip("_0123456789") or "value"
+        while {name.lower(), f"write_{name}".lower()} & taken:
+            name += "_"
+        taken |= {name.lower(), f"write_{name}".lower()}
+        quantity.name, labels = name, f"{name.upper()}_LABELS"
+        constants += [f"{labels} = {literal(quantity.choices)}"] if quantity.has_labels else []
+        body += _methods(quantity, name, labels, library)
+    raises = any("raise DeviceError" in line for line in body)
+    lines = [
+        f'"""A driver for {wrapped}. `labkeeper driver wrap` wrote the first version; edit it as you like."""',
+        "",
+        f"from {module} import {imported}" + (f" as {alias}" if alias != imported else ""),
+        "",
+        f"from labkeeper.driver import {'DeviceError, ' if raises else ''}Driver, tag",
+        *(["", *constants] if constants else []),
+        "",
+        "",
+        f"class {class_name}(Driver):",
+        *_indented(body),
+    ]
+    return "\n".join(lines) + "\n"
