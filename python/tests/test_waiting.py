@@ -25,13 +25,18 @@ GOOD, STALE, TIMEOUT = 1, 2, 6
 HEARTBEAT, RESET = [pb.WatchTagsResponse()], TransportError("reset")
 
 
-def sample(value, quality=GOOD):
-    return [pb.WatchTagsResponse(readings=[{"tag": TAG, "sample": {"value": to_value(value), "quality": quality}}])]
+def sample(value, quality=GOOD, time_s=0):
+    raw = {"value": to_value(value), "quality": quality, "time_unix_ns": time_s * 10**9}
+    return [pb.WatchTagsResponse(readings=[{"tag": TAG, "sample": raw}])]
 
 
-def wait(*script, holds=None, **conditions):
+def polled(messages):
+    return pb.GetTagsResponse(tags=messages[0].readings)
+
+
+def wait(*script, initial=None, holds=None, **conditions):
     """Returns the result of `until` and the simulated time that it took. Each message of the script takes 0.1 s."""
-    site = FakeSite(*script)
+    site = FakeSite(polled(initial or script[0]), *script)
     return site.run(_until.until(site.session, TAG, holds, **conditions)), site.time
 
 
@@ -64,13 +69,17 @@ def test_lasting_restarts_after_any_interruption(interruption):
     assert wait(*script, above=1, lasting=1)[0].value == 7
 
 
+def test_until_ignores_a_watched_value_from_before_a_verified_setpoint():
+    assert wait(sample(0, time_s=1), sample(5, time_s=2), sample(-1, time_s=3), initial=sample(5, time_s=2), below=1)[0] == -1
+
+
 def test_lasting_restarts_after_the_client_was_stalled():
     hold = _until.HoldTimer(3)
     assert [hold.update(True, now) for now in (0, 1, 9, 10, 11, 12)] == [False] * 5 + [True]
 
 
 def test_until_keeps_its_timeout_while_no_node_responds():
-    site = FakeSite(sample(5), FROZEN)
+    site = FakeSite(polled(sample(5)), sample(5), FROZEN)
     with pytest.raises(TimeoutError, match="bad:disconnected"):
         site.run(_until.until(site.session, TAG, above=1, lasting=2, timeout=8))
     assert 8 <= site.time < 8.1
@@ -122,7 +131,7 @@ def test_on_delivers_changes_and_survives_a_failing_callback(lab, caplog):
             lab.set(COUNT, value)
             assert seen.get(timeout=DEADLINE_S) == value
         assert subscription.is_active and not subscription.wait(0) and isinstance(subscription.error, ZeroDivisionError)
-    assert [record.exc_info[0] for record in caplog.records] == [ZeroDivisionError]
+    assert [record.exc_info[0] for record in caplog.records] == [ZeroDivisionError] and f"{COUNT} = 0;" in caplog.text
     with lab.on(COUNT, lambda reading: seen.put(-reading.value)) as other:
         assert seen.get(timeout=DEADLINE_S) == -2
         lab.set(COUNT, 3)

@@ -48,6 +48,8 @@ def until(
         raise ValueError(f"lasting={lasting!r} is longer than timeout={timeout!r}, so the wait could never succeed")
     reading: Reading | None = None
     is_met = False
+    # Unlike the first update of a watch, this reading is never older than a verified setpoint.
+    initial = yield from _tags.read(session, tag)
     with closing(_tags.watch(session, tag, hz=_HZ, idle=True)) as watch:
         step = next(watch)
         # The first reading is always evaluated, even with a timeout of zero.
@@ -56,7 +58,7 @@ def until(
                 if tag in step.item.removed:
                     raise _tags._unknown_tag_error(tag)
                 if tag in step.item:
-                    reading = step.item[tag]
+                    reading = initial if _precedes(step.item[tag], initial) else step.item[tag]
                     is_met = condition.is_met_by(reading)
                     if progress:
                         progress(reading)
@@ -78,6 +80,11 @@ def until(
                 step = watch.send(result)
     duration = f" for {seconds(lasting):g} s" if seconds(lasting) else ""
     raise TimeoutError(f"waited {seconds(timeout or 0):g} s for a value {condition}{duration}; the last reading is {reading}")
+
+
+def _precedes(reading: Reading, other: Reading) -> bool:
+    """Whether a good reading is older than another one. The times of different owners are not comparable."""
+    return reading.is_good and reading.owner == other.owner and bool(reading.time and other.time and reading.time < other.time)
 
 
 class Condition:
