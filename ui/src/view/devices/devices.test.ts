@@ -27,6 +27,11 @@ describe('the devices', () => {
       ['vacuum/stand-1', 'No answer', undefined],
     ]);
   });
+  it('ignore tags that are read on request, unless they have no others', () => {
+    const withRequests = readings.map((reading, id) => ({ ...reading, onRequest: id < 2 }));
+    const devices = devicesOf(withRequests, (id) => (id < 2 ? SILENT : GOOD), [], new Map());
+    expect(devices.map(({ health }) => health)).toEqual([GOOD, SILENT]);
+  });
   it('derive their health from their tags', () => {
     expect(healthOf([GOOD, SILENT, GOOD], undefined)).toEqual({ trust: 'uncertain', text: '1 of 3 not good' });
     expect(healthOf([SILENT, SILENT], undefined)).toBe(SILENT);

@@ -35,19 +35,20 @@ export function devicesOf(
   quarantined: ReadonlyMap<string, string>,
 ): Device[] {
   const worst = new Map([...alarms].reverse().flatMap((alarm) => (isAnnunciated(alarm) ? [[deviceOf(alarm.alarm), alarm] as const] : [])));
-  const byPath = new Map<string, { owner: string; tags: Health[] }>();
-  readings.forEach(({ tag, owner }, id) => {
+  const byPath = new Map<string, { owner: string; tags: Health[]; onRequestTags: Health[] }>();
+  readings.forEach(({ tag, owner, onRequest }, id) => {
     const path = deviceOf(tag);
-    const device = byPath.get(path) ?? { owner, tags: [] };
-    device.tags.push(trustOf(id));
+    const device = byPath.get(path) ?? { owner, tags: [], onRequestTags: [] };
+    // A tag that is read on request is usually stale, which says nothing about its device.
+    (onRequest ? device.onRequestTags : device.tags).push(trustOf(id));
     byPath.set(path, device);
   });
   return [...byPath]
     .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([path, { owner, tags }]) => ({
+    .map(([path, { owner, tags, onRequestTags }]) => ({
       path,
       owner,
-      health: healthOf(tags, quarantined.get(path.split('/')[1] ?? '')),
+      health: healthOf(tags.length > 0 ? tags : onRequestTags, quarantined.get(path.split('/')[1] ?? '')),
       alarm: worst.get(path),
     }));
 }
