@@ -16,6 +16,7 @@ inputs:
       - ../proto/labkeeper/v1/history.proto
       - ../proto/labkeeper/v1/interlock.proto
       - ../proto/labkeeper/v1/live.proto
+      - ../proto/labkeeper/v1/run.proto
       - ../proto/labkeeper/v1/site.proto
       - ../proto/labkeeper/v1/tag.proto
       - ../proto/labkeeper/v1/tree.proto
@@ -25,6 +26,8 @@ inputs:
     exclude_types:
       - labkeeper.v1.AccessService
       - labkeeper.v1.AlarmService
+      - labkeeper.v1.AppendRunRequest
+      - labkeeper.v1.AppendRunResponse
       - labkeeper.v1.ApplySiteRequest
       - labkeeper.v1.ApplySiteResponse
       - labkeeper.v1.ArrayOptions
@@ -50,6 +53,7 @@ inputs:
       - labkeeper.v1.GetCommandRequest
       - labkeeper.v1.GetMetricsRequest
       - labkeeper.v1.GetMetricsResponse
+      - labkeeper.v1.GetRunRequest
       - labkeeper.v1.GetSiteRequest
       - labkeeper.v1.GetTagsRequest
       - labkeeper.v1.GetTaskRequest
@@ -103,6 +107,7 @@ inputs:
       - labkeeper.v1.RemoveSecretRequest
       - labkeeper.v1.RenewControlRequest
       - labkeeper.v1.RestoreInterlockRequest
+      - labkeeper.v1.RunService
       - labkeeper.v1.SetAccessRequest
       - labkeeper.v1.SetSecretRequest
       - labkeeper.v1.SiteProblem

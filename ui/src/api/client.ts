@@ -29,6 +29,7 @@ import {
 } from '../gen/labkeeper/v1/command_pb.js';
 import { type Error as SiteError, ErrorSchema } from '../gen/labkeeper/v1/error_pb.js';
 import { QueryHistoryResponseSchema } from '../gen/labkeeper/v1/history_pb.js';
+import { GetRunResponseSchema } from '../gen/labkeeper/v1/run_pb.js';
 import { GetSiteResponseSchema } from '../gen/labkeeper/v1/site_pb.js';
 import { GetTagsResponseSchema, MeasureTagsRequestSchema, MeasureTagsResponseSchema } from '../gen/labkeeper/v1/tag_pb.js';
 import {
@@ -207,6 +208,12 @@ export class Client {
   };
 
   getSite = () => (this.caller.access?.isRemote ? this.getTags([]).then(inferSite) : this.get(GetSiteResponseSchema, 'api/v1/site'));
+
+  /** Returns a program's run with `limit` steps, starting at number `from`. Without `from`, these are the latest steps. */
+  getRun = (device: string, limit: number, from?: number) => {
+    const params = new URLSearchParams({ device, limit: `${limit}`, ...(from !== undefined && { from: `${from}` }) });
+    return this.get(GetRunResponseSchema, `api/v1/runs?${params}`);
+  };
 
   listAlarms = () => this.get(ListAlarmsResponseSchema, 'api/v1/alarms');
 

@@ -14,6 +14,7 @@
   import DeviceAlarm from './DeviceAlarm.svelte';
   import TagControl from './TagControl.svelte';
   import Interlocks from './Interlocks.svelte';
+  import ProgramRun from './ProgramRun.svelte';
   import Readings from './Readings.svelte';
 
   interface Props {
@@ -37,6 +38,7 @@
   );
   const path = $derived(readings[0]?.tag.split('/').slice(0, 2).join('/') ?? device);
   const config = $derived(page.config.site?.devices[name]);
+  const isProgram = $derived(config?.driver === 'python' && ['running', 'progress', 'step'].every((tag) => tag in config.tags));
 
   const { subject } = $derived(page.address.route);
   /** The tag whose history is shown: the selected one, else the first with an alarm, with a normal range, or with a numeric value. */
@@ -89,6 +91,9 @@
         <Readings {page} {readings} chosen={subject} onopen={() => void controls[subject]?.start()} {onclose} bind:this={table} />
         {#each alarms as alarm (alarm.alarm)}<DeviceAlarm {page} {alarm} />{/each}
       </Panel>
+      {#if isProgram && page.replayMs === undefined && !page.access.isRemote}
+        {#key path}<ProgramRun {page} device={path} />{/key}
+      {/if}
       {#if shown}
         {@const title = describeTag(shown.tag, page.config.site).displayName}
         <div class="past">

@@ -1,0 +1,132 @@
+<!-- The current or last run of a program: its state, one page of its steps, and the traceback of a failure. -->
+<script lang="ts">
+  import { formatDate, formatDay, formatSpan } from '../../format/time';
+  import type { RunStep } from '../../gen/labkeeper/v1/run_pb.js';
+  import type { AppState } from '../../state/page.svelte';
+  import { Query } from '../../state/query.svelte';
+  import Panel from '../parts/Panel.svelte';
+  import QueryResult from '../parts/QueryResult.svelte';
+
+  let { page, device }: { page: AppState; device: string } = $props();
+
+  /** Polling interval, in ms. A page of steps is a few kB. */
+  const EVERY_MS = 1_000;
+  /** Number of steps on a page, about one screen. */
+  const PAGE_STEPS = 20;
+
+  /** The page that the user has turned to. Without one, or after a new run has started, the latest steps are shown. */
+  let turned = $state<{ run: string; from: number }>();
+
+  async function fetchData() {
+    const response = await page.client.getRun(device, PAGE_STEPS, turned?.from);
+    return turned && turned.run !== response.run?.id ? page.client.getRun(device, PAGE_STEPS) : response;
+  }
+
+  // svelte-ignore state_referenced_locally (`page` never changes)
+  const query = new Query(fetchData, page.timer, EVERY_MS);
+  $effect(() => {
+    void turned;
+    return query.start();
+  });
+
+  const toMs = (ns: bigint) => Number(ns / 1_000_000n);
+
+  function timing({ startedUnixNs, endedUnixNs, deadlineUnixNs, kind }: RunStep): string {
+    if (kind === 'resume' || kind === 'keep') return '';
+    if (endedUnixNs !== undefined) return formatSpan(toMs(endedUnixNs - startedUnixNs));
+    return deadlineUnixNs === undefined ? '' : `${kind === 'sleep' ? 'until' : 'times out'} ${formatDate(toMs(deadlineUnixNs))}`;
+  }
+</script>
+
+<Panel title="Run" subtitle={query.data?.run ? (query.data.run.end?.state ?? 'running') : ''}>
+  <QueryResult {query} subject="The run">
+    {#snippet children({ run, stepCount })}
+      {#if run}
+        {@const first = run.steps[0]?.number ?? 0}
+        {@const next = first + run.steps.length}
+        <p class="quiet">
+          Started {formatDate(toMs(run.startedUnixNs))}{run.end ? `, ended ${formatDate(toMs(run.end.timeUnixNs))}` : ''}.
+        </p>
+        {#if run.end?.message}<p class="wrong">{run.end.message}</p>{/if}
+        {#if run.full}<p class="wrong">The run journal is full. Later steps are not shown, and a resumed run repeats their waits.</p>{/if}
+        <ol aria-label="Steps">
+          {#each run.steps as step (step.number)}
+            {@const startedMs = toMs(step.startedUnixNs)}
+            <li>
+              <time class="quiet" title={formatDate(startedMs)}>{formatDay(startedMs)}</time>
+              <span>
+                <span class="quiet">{step.kind}</span>
+                {step.name}{step.repeats > 0n ? ` (${step.repeats + 1n} times)` : ''}
+                {#if step.result}<code class="quiet">{step.result}</code>{/if}
+              </span>
+              <span>
+                <span class:failed={step.state === 'failed'} class:moving={step.state === 'running'}>{step.state}</span>
+                <span class="quiet">{timing(step)}</span>
+              </span>
+            </li>
+          {:else}<li class="quiet">No steps.</li>{/each}
+        </ol>
+        {#if run.steps.length < stepCount}
+          <p class="pages">
+            <span class="quiet">Steps {first + 1} to {next} of {stepCount}</span>
+            <button disabled={first === 0} onclick={() => (turned = { run: run.id, from: Math.max(0, first - PAGE_STEPS) })}>Earlier</button
+            >
+            <button disabled={next >= stepCount} onclick={() => (turned = { run: run.id, from: next })}>Later</button>
+            <button disabled={turned?.run !== run.id} onclick={() => (turned = undefined)}>Latest</button>
+          </p>
+        {/if}
+        {#if run.end?.traceback}<pre class="small" aria-label="Traceback">{run.end.traceback}</pre>{/if}
+      {:else}
+        <p class="quiet">No run is recorded. Runs are recorded from feature level 3.</p>
+      {/if}
+    {/snippet}
+  </QueryResult>
+</Panel>
+
+<style>
+  ol {
+    margin: 0;
+    padding: 0;
+    list-style: none;
+  }
+  li {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 0 8px;
+    padding: 2px 0;
+    border-top: 1px solid var(--track);
+  }
+  li > :nth-child(2) {
+    flex: 1 1 12em;
+    min-width: 0;
+    max-height: 6lh;
+    overflow-y: auto;
+  }
+  li,
+  pre,
+  .wrong {
+    overflow-wrap: anywhere;
+  }
+  pre {
+    margin: 0;
+    white-space: pre-wrap;
+  }
+  .pages {
+    display: flex;
+    flex-wrap: wrap;
+    align-items: center;
+    gap: 8px;
+  }
+  .wrong {
+    padding-left: 8px;
+    border-left: 4px solid var(--bad);
+  }
+  .moving {
+    color: var(--setpoint);
+    font-weight: 700;
+  }
+  .failed {
+    color: var(--p1);
+    font-weight: 700;
+  }
+</style>
