@@ -25,7 +25,7 @@ SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time. Three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
 
-.PHONY: help demo clean-demo package package-test package-again ui ui-shots test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-queues python-faults python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
+.PHONY: help demo clean-demo package package-test package-again ui ui-shots test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 23
@@ -131,6 +131,10 @@ python-queues: build ## test the Redis, RabbitMQ, Kafka, Ray and Dash examples, 
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 	@$(STEP) "clients" scripts/setup-python.sh target/queues python/tests/requirements-queues.txt
 	@$(STEP) "examples" env -C python PYTHONPATH=$(CURDIR)/python/src ../target/queues/bin/python -m pytest tests/queue_examples.py
+
+python-programs: build ## kill and freeze the node of a running program at each of its steps
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "anneal" $(IN_PYTHON) -m pytest -s tests/anneal_faults.py
 
 python-faults python-bench: export LABKEEPER_BIN := $(CURDIR)/target/release/labkeeper
 python-faults: ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=docs/reference/benchmarks.md

@@ -1,6 +1,7 @@
 """Drivers and programs under real nodes."""
 
 import contextlib
+import json
 import os
 import signal
 import socket
@@ -8,7 +9,8 @@ import subprocess
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from harness import PROGRAM, Site, until
+from anneal_faults import anneal, anneal_site, assert_same_as_undisturbed, journal
+from harness import PROGRAM, Site, http, until
 from rigging import HEAD, RIG, good, hosted, recorder, running, seen, site_toml, state_of, tool
 
 import labkeeper
@@ -206,6 +208,23 @@ def test_program_resumes_on_another_node_with_its_state(start, instrument):
     assert state_of(pid) == "Z"
     instrument.twin.level = b"60"
     assert (wait_for_final_state(lab), operations(instrument), good(lab, "hall/steps/goal")) == ("done", ["first", "LEVEL", "second"], 20)
+
+
+def test_anneal_survives_a_kill_and_a_freeze_and_a_bug_fails_its_next_run(start, instrument):
+    site, lab = start(anneal_site(instrument), nodes=3)
+    assert_same_as_undisturbed(site, anneal(site, lab, instrument, 0.2, {3: ("kill", 0), 8: ("freeze", 0.1)}), 0.2)
+    run = journal(site)["run"]
+    pages = journal(site, "&from=1&limit=2"), journal(site, "&limit=2")
+    assert [page["run"]["steps"] for page in pages] == [run["steps"][1:3], run["steps"][-2:]]
+    former = {"device": "steps", "run": run["id"], "attempt": int(run["attempt"]) - 1, "writer": run["writer"], "end": {"state": "failed"}}
+    assert b"LAB3070" in http(site.leader().http_port, "POST", "/api/v1/runs/append", json.dumps(former))[1]
+    wait_for_final_state(lab)
+    lab.set("hall/steps/dwell", "a while", wait="verified")
+    lab.set("hall/steps/running", True)
+    assert (wait_for_final_state(lab), [level for _, level in instrument.twin.levels[11:]]) == ("failed", [1, 0])
+    good(lab, "hall/steps/step", lambda step: step.startswith("ValueError: 'a while' is not a duration"))
+    assert "self.sleep(self.dwell)" in journal(site)["run"]["end"]["traceback"]
+    until(lambda: [alarm for alarm in lab.alarms() if "steps/failed" in alarm.name], "the alarm is raised")
 
 
 def start_tidy_program(start, instrument, kept, **settings):

@@ -22,11 +22,11 @@ from labkeeper.driver._port import ConfigError
 from labkeeper.driver._site_file import tags as class_tags
 from labkeeper.driver._site_file import update_site
 
-PAGE = ROOT / "docs/guides/python-drivers.md"
+PAGES = "".join((ROOT / f"docs/guides/python-{name}.md").read_text() for name in ("drivers", "programs"))
 
 
 def example(class_name):
-    return next(block for block in re.findall(r"(?s)```python\n(.*?)```", PAGE.read_text()) if f"class {class_name}(" in block)
+    return next(block for block in re.findall(r"(?s)```python\n(.*?)```", PAGES) if f"class {class_name}(" in block)
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def test_docs_lead_from_driver_new_to_a_polled_instrument_and_a_program(tmp_path
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/labkeeper").symlink_to(PROGRAM)
     env = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers"), "PATH": f"{tmp_path}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    blocks = re.findall(r"(?s)```console\n(.*?)```", PAGE.read_text().replace("127.0.0.1:4001", f"127.0.0.1:{free_port()}"))
+    blocks = re.findall(r"(?s)```console\n(.*?)```", PAGES.replace("127.0.0.1:4001", f"127.0.0.1:{free_port()}"))
 
     def run_console_block(marker):
         for line in re.findall(r"(?m)^\$ (.*)", next(block for block in blocks if marker in block)):

@@ -1,18 +1,22 @@
-"""The replay of programs, on the bench's simulated site and clock. test_program_site.py has the tests with real nodes."""
+"""The replay of programs, on the bench's simulated site and clock. test_driver_site.py and anneal_faults.py have the tests with real nodes."""
 
 import json
 import math
 import random
+import re
 from dataclasses import replace
 
 import numpy
 import pytest
+from harness import ROOT
+from rigging import RIG
 
 import labkeeper
 from labkeeper._results import decode_error, encode_error, encode_result
 from labkeeper._wire import pb
+from labkeeper.driver._port import ConfigError
 from labkeeper.driver._program_bench import _Scenario, _Trial
-from labkeeper.driver.bench import ReplayMismatch, run_program
+from labkeeper.driver.bench import Bench, ReplayMismatch, run_program
 from labkeeper.program import Failed, Kept, Program
 
 TARGET, TEMPERATURE, RESISTANCE = "furnace/oven/target", "furnace/oven/temperature", "hall/dmm/resistance"
@@ -79,6 +83,20 @@ def test_anneal_of_three_days_is_the_same_when_it_is_killed_at_each_step():
     assert (report.state, values(report)) == ("done", [200, 2, 400, 4, 600, 6, 20])
     assert report.duration == pytest.approx(3 * (24 * HOUR + 20), abs=3)
     assert len(report.kills) == 16 * 4 + 3
+
+
+def test_example_of_the_docs_passes():
+    namespace = {}
+    for block in re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/guides/python-programs.md").read_text()):
+        exec(block.replace(">= 600", ">= 5"), namespace)
+    namespace["test_anneal"]()
+
+
+def test_bench_fixture_runs_programs():
+    with Bench(RIG.folder, "Tidy") as bench:
+        assert values(bench.run_program(bench.cls, stop_after="1min")) == [9, 0]
+        with pytest.raises(ConfigError, match="run_program"):
+            bench.read("pid")
 
 
 def test_bench_needs_no_model_of_the_devices():
@@ -192,6 +210,29 @@ class Nested(Program):
 def test_stop_runs_the_cleanup_wherever_the_process_is_killed():
     report = run_program(Nested, kill_at="each step", stop_after="90min")
     assert (report.state, timeline(report)) == ("stopped", [(HOUR, 5), (5_400, 2), (5_430, 0)])
+
+
+def test_stop_interrupts_a_command_that_takes_an_hour():
+    def run(self, lab):
+        try:
+            self.once("ramp", lab.set, TARGET, 9, wait="verified", timeout="1h")
+        finally:
+            self.once("off", lab.set, TARGET, 0)
+
+    def execute_slowly(request, **more):
+        command = execute(request, **more)
+        command.state = "COMMAND_STATE_DISPATCHED" if request.value.integer == 9 else command.state
+        return command
+
+    def wait_for_command(request):
+        slow.advance(0.5)
+        return get_command(request)
+
+    slow = trial(program(run), stop_after=60)
+    execute, get_command = slow.site._execute, slow.site.GetCommand
+    slow.site._execute, slow.site.GetCommand = execute_slowly, wait_for_command
+    report = slow.run()
+    assert (report.state, timeline(report)) == ("stopped", [(0, 9), (60, 0)])
 
 
 @pytest.mark.parametrize("kill", ["middle of step 2", "end of*'on'"])

@@ -17,6 +17,7 @@ from typing import assert_type
 
 import labkeeper
 import labkeeper.aio
+import labkeeper.program
 
 lab = labkeeper.connect()
 one: labkeeper.Reading = lab.get("a/b/c")
@@ -37,6 +38,14 @@ assert_type(psu.level.until(near=1, within=0.1), labkeeper.Reading)
 assert_type(lab.get(psu), labkeeper.Readings)
 psu.level.set(1, wait="verifeid")  # type: ignore[arg-type]
 psu.acquire(0.5, averages=10)
+
+
+class Anneal(labkeeper.program.Program):
+    def run(self, lab: labkeeper.Lab) -> None:
+        assert_type(self.once("on", lab.set, "a/b/c", 1, wait="verified"), labkeeper.Outcome)
+        self.once("on", lab.set, "a/b/c", 1, wiat="verified")  # type: ignore[call-arg]
+        assert_type(self.step("read", lambda: 1.5), float)
+        assert_type(self.step(), str)
 
 
 async def main(lab: labkeeper.aio.Lab) -> None:

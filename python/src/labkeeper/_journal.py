@@ -32,8 +32,8 @@ _WAIT_MS_MAX = 100 * 365 * 86_400_000
 class ProgramLab(Lab):
     """A program's client. It also provides the program's clock, so that the bench can replace both."""
 
-    on_command: Callable[[], None] | None = None
-    """Called before a setpoint or an action is sent."""
+    on_request: Callable[[str], None] | None = None
+    """Called with the name of the method before each request."""
 
     def _monotonic(self) -> float:
         return self._session.nodes.clock.monotonic()
@@ -46,8 +46,8 @@ class ProgramLab(Lab):
         self._pause(seconds_max)
 
     def _request(self, step: Call) -> tuple[list[bytes], float | None]:
-        if self.on_command and step.method in ("CommandService/SetSetpoint", "CommandService/RunAction"):
-            self.on_command()
+        if self.on_request:
+            self.on_request(step.method)
         return self._exchange(step)
 
     def _exchange(self, step: Call) -> tuple[list[bytes], float | None]:
@@ -164,7 +164,8 @@ class Journal:
         if step:
             fields = {name: getattr(step, name) for name in ("number", "kind", "name", "state", "result", "repeats")}
             wait_ms = None if step.wait is None else min(round(step.wait * 1e3), _WAIT_MS_MAX)
-            self._append_or_exit(step=fields | {"replay": json.dumps(step.replay, separators=(",", ":")), "wait_ms": wait_ms})
+            replay = json.dumps(step.replay, separators=(",", ":"), ensure_ascii=False).encode(errors="replace").decode()
+            self._append_or_exit(step=fields | {"replay": replay, "wait_ms": wait_ms})
 
     def _append_or_exit(self, **fields: Any) -> None:
         try:

@@ -86,7 +86,8 @@ def encode_outcome(outcome: Outcome) -> dict[str, Any]:
     fields["error"] = None if outcome.error is None else encode_error(outcome.error)
     # A command that was never sent still has the caller's value, which may be of any type and size.
     fields["value"] = outcome.value if _is_json(outcome.value) else str(outcome.value)[:300]
-    return {name: value for name, value in fields.items() if value is not None or name == "value"}
+    # The other fields are empty by default.
+    return {name: value for name, value in fields.items() if value or name in ("id", "tag", "value", "steps", "result")}
 
 
 def decode_outcome(record: dict[str, Any], via: Via) -> Outcome:

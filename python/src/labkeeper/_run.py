@@ -21,10 +21,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from . import _call_stack
-from ._commands import UNKNOWN_COMMAND
+from ._commands import GRACE_S, UNKNOWN_COMMAND
 from ._journal import NAME_BYTES_MAX, RESULT_BYTES_MAX, Journal, ProgramLab, Step, retry, truncate
 from ._replay import Replay
 from ._results import decode_error, decode_outcome, encode_error, encode_outcome, encode_result
+from ._shell import TIMEOUT_DEFAULT_S
 from ._time import Duration, seconds
 from .errors import LabError, Rejected
 from .types import Outcome, Value
@@ -40,6 +41,8 @@ _SURELY_RETAINED_S = 300.0
 _SHORT_SLEEP_S = 1.0
 # How long a resumed `until` may wait for a good reading after its timeout. A segment is controlled again within this time.
 _FIRST_READING_S = 10.0
+# A stop waits this long for the outcome of a `once`. It is the client's default timeout for a command without a ramp.
+_UNINTERRUPTED_COMMAND_S = TIMEOUT_DEFAULT_S + GRACE_S
 # After this many processes have failed to finish a stop, the run is failed before the next replay, which may crash again.
 _STOP_ATTEMPTS_MAX = 2
 # The attribute of an exception that names the step in which it was raised. The cleanup executes further steps before the run ends.
@@ -84,6 +87,7 @@ class Run:
         # Without a complete journal, only the site's commands show which steps an earlier process has executed.
         self._is_searching_commands = is_resumed and not self.journal.is_complete
         self._cleanup_deadline: float | None = None
+        self._interruptible_from = math.inf
         self._is_stop_raised = self._is_failure_repeated = False
         self.activity = ""
         """The current step, for the tag `step` and for error messages."""
@@ -168,12 +172,15 @@ class Run:
     def _send(self, call: Callable[[], object], *, check: bool) -> object:
         # The run checks for a stop between two waits, so one wait must not last for a whole ramp.
         self._lab._session.follows_ramps = False
+        self._interruptible_from = self._lab._monotonic() + _UNINTERRUPTED_COMMAND_S
         try:
             return retry(call, self._pause)
         except LabError as error:
             if check or error.command is None:
                 raise
             return error.command
+        finally:
+            self._interruptible_from = math.inf
         finally:
             self._lab._session.follows_ramps = True
 
@@ -217,9 +224,14 @@ class Run:
         if threading.current_thread() is self._thread:
             self._replay.read_kept(name)
 
-    def sent_command(self) -> None:
-        if threading.current_thread() is self._thread:
+    def before_request(self, method: str) -> None:
+        """Notes commands for the replay, and lets a stop interrupt a `once` that waits for a ramp or a long action."""
+        if threading.current_thread() is not self._thread:
+            return
+        if method in ("CommandService/SetSetpoint", "CommandService/RunAction"):
             self._replay.has_repeated_a_command = True
+        elif method == "CommandService/GetCommand" and self._lab._monotonic() >= self._interruptible_from:
+            self._check_waiting()
 
     def assign_kept(self, name: str, value: Value, store: Callable[[], None]) -> None:
         """Journals an assignment to a kept tag, and calls `store`. An assignment that a later one has replaced is only replayed locally."""

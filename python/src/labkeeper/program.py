@@ -154,7 +154,7 @@ class Program(Computed):
         """Connects to the node, and makes `worker` the thread that executes runs."""
         super().open()
         self._lab = self._connect()
-        self._lab.on_command = cast(ProgramLab, self.lab).on_command = self._on_command
+        self._lab.on_request = cast(ProgramLab, self.lab).on_request = self._on_request
         self._stored_at: dict[str, float] = {}
         self._worker = worker
         return worker
@@ -164,9 +164,9 @@ class Program(Computed):
             raise RuntimeError("once, step, until and sleep can be called only during a run")
         return self._active_run
 
-    def _on_command(self) -> None:
+    def _on_request(self, method: str) -> None:
         if run := self._active_run:
-            run.sent_command()
+            run.before_request(method)
 
     def _on_kept_read(self, name: str) -> None:
         if run := self._active_run:

@@ -15,7 +15,7 @@ from labkeeper.program import Computed, Kept, Program
 
 class Recorder(Twin):
     def __init__(self):
-        self.level, self.received = b"0", []
+        self.level, self.received, self.levels = b"0", [], []
 
     def answer(self, sent):
         if sent == b"LEVEL?\n":
@@ -23,6 +23,7 @@ class Recorder(Twin):
         self.received.append(sent.decode().strip())
         if sent.startswith(b"LEVEL "):
             self.level = sent.split()[1]
+            self.levels.append((time.monotonic(), float(self.level)))
         return b""
 
 
@@ -180,3 +181,24 @@ class Tidy(Program):
                 self.until("hall/valve/level", lambda level: level < 9)
             self.once("off", lab.set, "hall/valve/level", self.off, wait="verified")
         self.once("after", lab.run, "hall/valve/do", "after")
+
+
+class Anneal(Program):
+    """Holds ten levels. It goes no higher than `limit`, so that a test can inject a fault at a chosen level."""
+
+    dwell = Kept("300ms")
+    limit = Kept(0)
+
+    @tag
+    def pid(self) -> int:
+        return os.getpid()
+
+    def run(self, lab):
+        try:
+            for level in range(1, 11):
+                self.once(f"set {level}", lab.set, "hall/valve/level", level, wait="verified")
+                self.until("hall/valve/level", lambda reading, level=level: reading == level)
+                self.sleep(self.dwell)
+                self.until("hall/steps/limit", lambda limit, level=level: limit > level)
+        finally:
+            self.once("off", lab.set, "hall/valve/level", 0, wait="verified")
