@@ -1,4 +1,4 @@
-"""The replay of programs, on the bench's simulated site and clock. test_driver_site.py and anneal_faults.py have the tests with real nodes."""
+"""The replay of programs, on the bench's simulated site and clock. test_driver_site.py has the tests with real nodes."""
 
 import json
 import math

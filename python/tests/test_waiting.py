@@ -7,7 +7,6 @@ import re
 import signal
 import subprocess
 import sys
-from types import SimpleNamespace
 
 import pytest
 from harness import DEADLINE_S, until
@@ -16,7 +15,6 @@ from test_core import FROZEN, REVOKED, TAG, FakeSite, command_status
 import labkeeper
 import labkeeper.aio
 from labkeeper import _commands, _tags, _until
-from labkeeper._run import Run
 from labkeeper._web import TransportError
 from labkeeper._wire import pb, to_value
 
@@ -194,12 +192,6 @@ def test_set_waits_for_the_expected_end_of_its_ramp():
     outcome = limited.set(wait="verified", timeout=5, check=False)
     assert isinstance(outcome.error, labkeeper.StillGoing) and limited.time < 6
     assert limited.run(_commands.wait_on(limited.session, outcome, "verified", None, check=True)).state == "verified"
-
-
-def test_a_program_still_checks_for_a_stop_during_a_long_ramp():
-    site, checks = ramping_site(100, 101), []
-    run = SimpleNamespace(_lab=SimpleNamespace(_session=site.session), _pause=lambda _: checks.append(site.time))
-    assert Run._send(run, lambda: site.set(wait="verified"), check=True) and checks[0] < 20 and site.session.follows_ramps
 
 
 @pytest.mark.parametrize(

@@ -232,7 +232,7 @@ def _follow(session: Session, status: Message, wait: Wait, until: float, *, foll
                 is_verifiable = yield from _is_verifiable(session, status)
                 if not is_verifiable:
                     return _outcome(session, status)
-            if follows_ramp and session.follows_ramps and status.ramp.time_to_target_s > 0:
+            if follows_ramp and status.ramp.time_to_target_s > 0:
                 until = max(until, session.until(status.ramp.time_to_target_s + GRACE_S))
             wait_ms = min(WAIT_MS, int((until - nodes.clock.monotonic()) * 1e3))
             if wait_ms <= 0:

@@ -98,7 +98,7 @@ class Step:
 
 
 class Journal:
-    """The journal of one run. If the site cannot store one, it is empty and ignores what is written."""
+    """The journal of one run. If the site cannot store one, it is empty and ignores all writes."""
 
     def __init__(self, lab: ProgramLab, device: str, run: str, code: str, *, is_resumed: bool) -> None:
         """Makes this process the journal's only writer, and reads the steps of earlier processes."""

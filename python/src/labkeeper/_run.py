@@ -170,8 +170,6 @@ class Run:
         )
 
     def _send(self, call: Callable[[], object], *, check: bool) -> object:
-        # The run checks for a stop between two waits, so one wait must not last for a whole ramp.
-        self._lab._session.follows_ramps = False
         self._interruptible_from = self._lab._monotonic() + _UNINTERRUPTED_COMMAND_S
         try:
             return retry(call, self._pause)
@@ -181,8 +179,6 @@ class Run:
             return error.command
         finally:
             self._interruptible_from = math.inf
-        finally:
-            self._lab._session.follows_ramps = True
 
     def step(self, name: str, function: Callable[[], object]) -> Any:
         step = self._named("step", name)

@@ -24,8 +24,6 @@ class Session:
         # Control locks and selections belong to one client program of a user.
         self.client = f"python {os.urandom(4).hex()}"
         self.locks: list[ControlLock] = []
-        # Whether a wait without an explicit timeout lasts until the expected end of its ramp.
-        self.follows_ramps = True
 
     def until(self, timeout: Duration | None = None) -> float:
         return self.nodes.clock.monotonic() + (self.timeout if timeout is None else seconds(timeout))
