@@ -66,7 +66,12 @@ class _CleanupTimeout(BaseException):
 
 
 def _describe(error: BaseException) -> str:
-    return str(error) if isinstance(error, LabError | TimeoutError | Failed | _CleanupTimeout) else f"{type(error).__name__}: {error}"
+    try:
+        text = str(error)
+    except Exception:
+        # A restored exception lacks the attributes that JSON cannot hold.
+        text = repr(error.args)
+    return text if isinstance(error, LabError | TimeoutError | Failed | _CleanupTimeout) else f"{type(error).__name__}: {text}"
 
 
 def _journal_name(name: str) -> str:
