@@ -121,6 +121,17 @@ def test_until_keeps_its_value_and_its_timeout():
     assert timeline(resumed(program(run), "after step 1", tags=tags, downtime=1_000)) == [(HOUR + 1_000, 7)]
 
 
+def test_until_whose_timeout_passed_during_the_takeover_waits_for_the_first_reading():
+    def reading(tag):
+        result = good_reading(tag)
+        result["sample"] |= {"quality": "QUALITY_BAD_NOT_YET_READ"} if tag == TEMPERATURE and run.site.simulation.time < 103 else {}
+        return result
+
+    run = trial(program(lambda self, lab: self.until(TEMPERATURE, timeout=60)), "start of", tags={TEMPERATURE: True}, downtime=100)
+    good_reading, run.site._reading = run.site._reading, reading
+    assert run.run().state == "done"
+
+
 def test_step_is_executed_once_and_its_result_and_exception_are_replayed():
     calls, seen = [], []
 
@@ -241,6 +252,11 @@ def test_stop_during_a_takeover_runs_the_cleanup(kill):
     assert (report.state, values(report)) == ("stopped", [5, 2, 0])
 
 
+def test_start_request_does_not_undo_an_interrupted_stop():
+    report = resumed(Nested, "after*'lower'", stop_after=5_400, during_downtime=lambda run: run.site.set_own_tag("running", True))
+    assert (report.state, values(report)) == ("stopped", [5, 2, 0])
+
+
 def test_stop_is_reported_if_the_replay_does_not_reach_the_cleanup():
     def run(self, lab):
         while lab.get(TEMPERATURE).value > 0:
@@ -336,6 +352,22 @@ def written_only(self, lab):
 @pytest.mark.parametrize("run", [phases, counted, written_only])
 def test_programs_that_use_kept_tags_are_resumed(run):
     assert run_program(program(run, count=Kept(0)), kill_at="each step").duration == pytest.approx(6 * HOUR)
+
+
+def nested_steps(self, lab):
+    for number in (1, 2):
+        self.step(f"point {number}", lambda number=number: [self.once(f"set {number}", lab.set, TARGET, number).state, self.sleep("1h")])
+        for _ in range(2):
+            self.sleep("1h")
+
+
+@pytest.mark.parametrize("run", [phases, counted, written_only, nested_steps, Anneal.run, Nested.run])
+def test_many_kills_in_one_run_change_nothing(run):
+    scenario = _Scenario(program(run, count=Kept(0)), {}, {}, {}, downtime=0)
+    expected = _Trial(scenario).run()
+    for seed in range(10):
+        report = _Trial(scenario, lambda _, rng=random.Random(seed): rng.random() < 0.2).run()  # noqa: B008
+        assert (report.state, values(report), report.duration) == ("done", values(expected), pytest.approx(expected.duration, abs=10)), seed
 
 
 def test_loop_that_starts_at_a_kept_tag_skips_no_dwell():

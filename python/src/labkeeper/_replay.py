@@ -25,10 +25,10 @@ class Replay:
         # The next step to consider, and how many of its repetitions have been passed.
         self._position = self._repeats = 0
         self._furthest = -1
-        # An assignment is journaled before it is made, so the last one may not have taken effect.
+        # An assignment is journaled before it is made, so the last ones may not have taken effect.
         assignments = [step for step in steps if step.kind == "keep"]
-        is_latest = assignments and (self.last is None or assignments[-1].number > self.last.number)
-        if is_latest and assignments[-1].result != json.dumps(kept_value(assignments[-1].name)):
+        last_number = self.last.number if self.last else -1
+        while assignments and (latest := assignments[-1]).number > last_number and latest.result != json.dumps(kept_value(latest.name)):
             assignments.pop()
         self._last_assignment = {step.name: step.number for step in assignments}
         self._assigned: set[str] = set()
