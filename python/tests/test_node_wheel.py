@@ -53,7 +53,7 @@ def test_wheels_lead_to_a_measured_value(wheels, tmp_path):
     port = next(base for base in iter(free_port, None) if not any(is_listening(base + offset) for offset in range(80, 108)))
     with subprocess.Popen([program, "demo", "--nodes", "1", "--base-port", str(port)], stdin=subprocess.DEVNULL, **options) as demo:
         try:
-            script = f"import labkeeper; print(labkeeper.connect('127.0.0.1:{port}', timeout=60).get('furnace/psu-1/voltage').quality)"
+            script = f"import labkeeper; print(labkeeper.connect('127.0.0.1:{port}', timeout=60).measure('furnace/psu-1/voltage').quality)"
 
             def is_good():
                 assert demo.poll() is None
