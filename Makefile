@@ -25,7 +25,7 @@ SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time. Three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
 
-.PHONY: help demo clean-demo package package-test package-again ui ui-shots test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
+.PHONY: help demo clean-demo package package-test package-again ui ui-shots test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-qcodes python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 23
@@ -125,6 +125,11 @@ python-airflow: build ## test the Airflow example, in its own virtual environmen
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 	@$(STEP) "Airflow" scripts/setup-python.sh target/airflow python/tests/requirements-airflow.txt
 	@$(STEP) "Airflow DAG" $(IN_PYTHON) -m pytest tests/airflow_example.py
+
+python-qcodes: ## test `driver wrap` with classes of QCoDeS, in its own virtual environment
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "QCoDeS" scripts/setup-python.sh target/qcodes python/tests/requirements-qcodes.txt
+	@$(STEP) "driver wrap" env -C python PYTHONPATH=$(CURDIR)/python/src ../target/qcodes/bin/python -m pytest tests/qcodes_example.py
 
 python-queues: build ## test the Redis, RabbitMQ, Kafka, Ray and Dash examples, in their own virtual environment
 	@$(STEP) "Redis and RabbitMQ" scripts/setup-server.sh redis-server redis-server rabbitmq-server rabbitmq-server

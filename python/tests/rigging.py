@@ -11,6 +11,7 @@ from pathlib import Path
 from harness import PROGRAM, until
 
 from labkeeper._wire import pb
+from labkeeper.driver import Driver, Twin
 from labkeeper.driver._code import Code
 from labkeeper.driver._process import Process
 from labkeeper.driver._site_file import tags, update_site
@@ -127,3 +128,29 @@ def writes_late(has_timer, lease):
         process.kill()
         until(lambda: not instrument._connections, "the instrument has received everything")
         return "late" in instrument.twin.received
+
+
+class SourceMeter(Twin):
+    """The commands of a Keithley 2400 with a load of 1 kOhm, and a binary trace."""
+
+    volts, is_on = 0.0, 0
+
+    def answer(self, sent):
+        match sent.split():
+            case [b":SOURCE:VOLTAGE", value]:
+                self.volts = float(value)
+            case [b"OUTPUT", value]:
+                self.is_on = int(value)
+            case [b":SOURCE:VOLTAGE?"]:
+                return b"%E\n" % self.volts
+            case [b"OUTPUT?"]:
+                return b"%d\n" % self.is_on
+            case [b":MEASURE:CURRENT?"]:
+                return b"%E,%E,1E3,0,0\n" % (self.volts, self.volts / 1000)
+            case [b"CURVE?"]:
+                return b"#13\x01\n\x03\n"
+        return b""
+
+
+def serving(twin):
+    return contextlib.closing(TwinServer(type("Instrument", (Driver,), {"twin": twin})))

@@ -17,6 +17,7 @@ from typing import assert_type
 
 import labkeeper
 import labkeeper.aio
+import labkeeper.driver
 import labkeeper.program
 
 lab = labkeeper.connect()
@@ -38,6 +39,8 @@ assert_type(psu.level.until(near=1, within=0.1), labkeeper.Reading)
 assert_type(lab.get(psu), labkeeper.Readings)
 psu.level.set(1, wait="verifeid")  # type: ignore[arg-type]
 psu.acquire(0.5, averages=10)
+labkeeper.driver.tag(unit="V", limits=(0, 1), tolerance=0.1)
+labkeeper.driver.tag(tolerence=0.1)  # type: ignore[call-overload]
 
 
 class Anneal(labkeeper.program.Program):

@@ -65,7 +65,9 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
     assert quantity.kind
     kind = "int" if quantity.has_labels else quantity.kind.__name__
     keys, value = _tag_keys(quantity, labels), library.GET.format(path=quantity.path)
-    getter = [*_docstring(quantity.description), f"return {labels}.index({value})" if quantity.has_labels else f"return {kind}({value})"]
+    # An instrument may respond with an integer like +1.0E+01, which a class can pass on as text.
+    conversion = f"{labels}.index({value})" if quantity.has_labels else f"round(float({value}))" if kind == "int" else f"{kind}({value})"
+    getter = [*_docstring(quantity.description), f"return {conversion}"]
     lines = ["", f"@tag({', '.join(keys)})" if keys else "@tag", f"def {name}(self) -> {kind}:", *_indented(getter)]
     if not quantity.is_writable:
         return lines

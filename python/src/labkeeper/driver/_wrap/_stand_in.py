@@ -45,7 +45,7 @@ class StandIn(Link):
         """Yields stand-ins for each ending of the class's name that may be the model in the response to `*IDN?`."""
         name = instrument.__name__
         starts = [match.start() for match in re.finditer(r"(?<=[a-z_])[A-Z0-9]|(?<=[A-Z])\d|(?<=[A-Z])[A-Z](?=[A-Z]*\d)", name)]
-        for response, start in itertools.product(("0", "1", "0,0"), [*starts, 0]):
+        for response, start in itertools.product("01", [*starts, 0]):
             yield cls(name[start:], response)
 
     @classmethod
