@@ -94,10 +94,10 @@ def test_get_after_a_verified_setpoint_shows_the_tag_and_its_readback(lab):
 
 def test_failed_device_gives_a_bad_reading_without_a_value(site, lab):
     assert lab.measure("hall/flaky/monitor").is_good
-    site.fault("flaky", {"kind": "exception", "code": 4})
+    site.fault("flaky", "exception:4")
     refused = lab.measure("hall/flaky/monitor")
     assert (refused.quality, refused.value) == ("bad:device_error", None)
-    site.fault("flaky", {"kind": "no_answer"})
+    site.fault("flaky", "no_answer")
     silent, other = lab.measure(["hall/flaky/monitor", MONITOR]).values()
     assert (silent.quality, silent.value, other.quality) == ("bad:timeout", None, "good")
     assert refused.why and silent.why
@@ -159,6 +159,7 @@ def test_sweep_has_no_stale_point_while_nodes_fail(tmp_path):
                 for node in nodes:
                     assert get_at(node) == [("QUALITY_GOOD", value)] * 2, node.name
                 assert good_value(lab.measure(MONITOR)) == value
+            return value
 
         def others(*excluded):
             return [node for node in site.nodes.values() if node not in excluded]
@@ -175,9 +176,9 @@ def test_sweep_has_no_stale_point_while_nodes_fail(tmp_path):
         frozen.freeze()
         reading = lab.measure(MONITOR)
         assert (good_value(reading), reading.owner != frozen.name) == (value, True)
-        sweep(others(frozen))
+        value = sweep(others(frozen))
         frozen.thaw()
-        assert all(quality != "QUALITY_GOOD" or shown > value for quality, shown in get_at(frozen))
+        assert all(quality != "QUALITY_GOOD" or shown == value for quality, shown in get_at(frozen))
         wait_until_good(frozen)
 
         killed, value = site.owner("hall"), set_next()
