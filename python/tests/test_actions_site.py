@@ -81,6 +81,15 @@ def test_limits_of_a_tag_apply_to_its_named_argument(hall):
         hall.lab.run("hall/stage/endless", arguments={"position": 1})
 
 
+def test_action_of_a_device_object_is_called_like_a_method(hall):
+    stage = hall.lab["hall/stage"]
+    assert stage.acquire(0.5, averages=10) == {"low": 5, "high": None} and stage.move(3) == 3
+    for call in (lambda: stage.acquire(1, exposure=2), lambda: stage.acquire(1, 2, "dark", 4), lambda: stage.acquire(1, key="k")):
+        with pytest.raises(TypeError, match=r"takes \(exposure, averages, mode\)"):
+            call()
+    assert [stage.acquire.run(arguments={"exposure": 1}, key="as a method").replayed for _ in range(2)] == [False, True]
+
+
 def test_value_error_before_any_send_fails_only_the_command(hall):
     pid = good(hall.lab, "hall/stage/pid")
     with pytest.raises(labkeeper.DeviceFailed, match="must not be negative"):
