@@ -68,7 +68,7 @@ def test_named_arguments_give_a_result_once_for_each_key(hall):
     assert 'result: {"high":null,"low":6.0}' in hall.site.cli(
         "run", tag, "--arg", "exposure=2", "--arg", "averages=3", "--arg", "mode=dark"
     )
-    assert '{"averages":4,"exposure":0.5}' in hall.site.cli("audit")
+    assert '{"averages":4,"exposure":0.5}' in hall.site.cli("audit", "ls")
     lab.measure("hall/stage/received")
     assert [line for line in hall.stage if line.startswith("ACQUIRE")] == ["ACQUIRE 0.5 4 light", "ACQUIRE 2.0 3 dark"]
 
