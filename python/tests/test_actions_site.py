@@ -49,6 +49,7 @@ def hall(tmp_path_factory, env):
         text = add_device(text, ACTORS, "source", "Source", "own")
         text = add_device(text, ACTORS, "misspelled", "Misspelled", "own")
         text = add_device(text, Code(folder), "averager", "Averager", "none")
+        text += '[interlocks.low]\nstage = "interlock"\nrequire = "hall/source/level < 5"\ntags = ["hall/stage/sweep"]\n'
         site = stack.enter_context(Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env))
         lab = stack.enter_context(labkeeper.Lab(site.endpoints, actor="ann", timeout=30))
         good(lab, "hall/stage/received")
@@ -116,6 +117,16 @@ def test_long_action_reports_progress_lets_getters_run_and_can_be_stopped(hall):
     assert hall.stage[lab.measure("hall/stage/received").value - 1 :] == ["HALT"]
     with pytest.raises(labkeeper.OutcomeUnknown, match="300ms"):
         lab.run("hall/stage/endless")
+
+
+def test_interlock_that_trips_during_a_step_stops_the_action_and_lets_it_clean_up(hall):
+    lab = hall.lab
+    running = until(lambda: lab.run("hall/stage/sweep", wait="committed", check=False), "the interlock allows the action")
+    until(lambda: lab.command(running.id).progress, "the first step has ended")
+    lab.set("hall/source/level", 9)
+    with pytest.raises(labkeeper.OutcomeUnknown, match="interlock low"):
+        running.wait(30, until="written")
+    assert hall.stage[lab.measure("hall/stage/received").value - 1 :] == ["HALT"]
 
 
 def test_changes_reach_the_driver_and_an_unknown_tag_raises_an_alarm(hall):

@@ -64,10 +64,15 @@ class Stage(Driver):
             for point in range(points):
                 self.link.tell("POINT")
                 time.sleep(0.05)
+                self.received()
                 yield f"point {point}"
         finally:
             self.link.tell("HALT")
         return {"points": points}
+
+    @action(timeout="2min")
+    def sweep(self):
+        yield from self.scan(10**9)
 
     @action(timeout="300ms")
     def endless(self):

@@ -140,19 +140,16 @@ impl Runner {
     /// Returns the write guard of a step. The bus calls it before the step, and before each send over the node's link.
     ///
     /// The command's deadline limits only the start of the action. An interlock does not block the cleanup, which typically stops a motion.
+    /// It blocks a later step only at its start, because a refused send closes the link, and the cleanup could then send nothing.
     fn step_guard(&self, value: Value, step: &ActionStep) -> Box<dyn Fn() -> Result<(), String> + Send> {
         let (segment, record, epoch) = (Arc::clone(&self.segment), Arc::clone(&self.record), self.segment.epoch);
-        if *step == ActionStep::Stop {
-            return Box::new(move || {
-                let is_owned = may_execute(&segment, &record, |_, record| has_committed_intent(record, epoch));
-                if is_owned { Ok(()) } else { Err("this node is not allowed to execute the command".to_owned()) }
-            });
-        }
-        let guard = self.write_guard(None, value, move |_, record| has_committed_intent(record, epoch));
-        let has_started = AtomicBool::new(*step == ActionStep::Resume);
-        Box::new(move || {
-            let is_late = !has_started.swap(true, Ordering::Relaxed) && clock::now() >= record.deadline;
-            if is_late { Err("the deadline has passed".to_owned()) } else { guard() }
+        let full_guard = self.write_guard(None, value, move |_, record| has_committed_intent(record, epoch));
+        let (step, has_started) = (step.clone(), AtomicBool::new(false));
+        Box::new(move || match (&step, has_started.swap(true, Ordering::Relaxed)) {
+            (ActionStep::Start(_), false) if clock::now() >= record.deadline => Err("the deadline has passed".to_owned()),
+            (ActionStep::Start(_), _) | (ActionStep::Resume, false) => full_guard(),
+            _ if may_execute(&segment, &record, |_, record| has_committed_intent(record, epoch)) => Ok(()),
+            _ => Err("this node is not allowed to execute the command".to_owned()),
         })
     }
 }
