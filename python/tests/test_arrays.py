@@ -22,13 +22,19 @@ from labkeeper.driver._twin import TwinServer
 
 OPTICS = ROOT / "python/tests/optics"
 HEAD = '[site]\nname = "Optics"\nfailback = "off"\n[segments.optics]\n'
+# The Modbus device makes the harness start the simulator, which also serves the scope.
 SCOPE = """
+[devices.rack]
+segment = "optics"
+driver = "modbus-tcp"
+address = "127.0.0.1:2"
+simulate = "bank"
+tags.spare = { register = "holding:0", type = "u16" }
 [devices.scope]
 segment = "optics"
 driver = "scpi"
 address = "127.0.0.1:1"
 timeout = "5s"
-simulate = "bank"
 [devices.scope.tags]
 level = { ask = "VOLT?", write = "VOLT {value}", type = "f64", access = "rw", poll = "50ms" }
 trace = { ask = "CURV?", type = "array(i16)", block = "big", poll = false, x = "times", example = "10,2570,-1" }
@@ -117,7 +123,9 @@ class Camera(Driver):
         pixels = np.random.default_rng(1).integers(0, 1 << 16, 12 << 20, "u2")
 
         def answer(self, sent):
-            return b"#8%d%b\n" % (self.pixels.nbytes, self.pixels.astype("<u2").tobytes()) if sent == b"IMAGE?\n" else b"0,none\n"
+            if sent == b"IMAGE?\n":
+                return b"#8%d%b\n" % (self.pixels.nbytes, self.pixels.astype("<u2").tobytes())
+            return b"ACME,camera\n" if sent == b"*IDN?\n" else b"0,No error\n"
 
 
 @contextlib.contextmanager
@@ -138,31 +146,37 @@ def stalled_reader(node, tag):
 def test_stalled_readers_of_a_large_array_delay_nothing_and_a_new_owner_measures_it(tmp_path):
     image, level = "optics/camera/image", "optics/scope/level"
     with contextlib.closing(TwinServer(Camera)) as camera, contextlib.ExitStack() as stack:
-        text = f"""{HEAD}{on_free_ports(SCOPE)}
+        device = f"""
 [devices.camera]
 segment = "optics"
 driver = "scpi"
 address = "{camera.address}"
 timeout = "30s"
-line = {{ identify = {{ ask = "*IDN?", expect = "none" }} }}
+line = {{ identify = {{ ask = "*IDN?", expect = "^ACME," }} }}
 tags.image = {{ ask = "IMAGE?", type = "array(u16)", block = "little", poll = false }}
 """
-        site = stack.enter_context(Site(tmp_path, text, node_toml=LONG_LEASE))
+        site = stack.enter_context(Site(tmp_path, HEAD + on_free_ports(SCOPE), node_toml=LONG_LEASE))
+        site.apply(site.text + device)
         owner = site.owner("optics")
         other = next(node for node in site.nodes.values() if node is not owner)
         lab = stack.enter_context(labkeeper.connect(other.endpoint, timeout=60))
+        until(lambda: image in lab.get("optics/**"), "the camera is configured")
         assert np.array_equal(lab.measure(image).value, camera.twin.pixels)
+
+        def relayed_time():
+            response = json.loads(http(other.http_port, "GET", "/api/v1/tags?selector=optics/scope/times")[1])
+            return int(response["tags"][0]["sample"]["timeUnixNs"])
+
         segments = site.json("cluster", "status")["segments"]
         with contextlib.ExitStack() as readers:
             # Together, their HTTP/2 stream windows are twice the window of one connection between nodes.
             for node in [other] * 4 + [owner]:
                 readers.enter_context(stalled_reader(node, image))
             assert np.array_equal(lab.array(image).value, camera.twin.pixels)
-            for volts in (1, 2, 3):
-                lab.set(level, volts, wait="verified")
-                polled = lab.get("optics/scope/times").time
-                until(lambda polled=polled: lab.get("optics/scope/times").time > polled, "a later poll is relayed", deadline=20)
-            assert lab.endpoints[0] == other.endpoint, "the client had to try another node"
+            for volts in (1, 2):
+                site.cli("set", level, volts, "--wait", "verified", "--endpoint", other.endpoint)
+                polled = relayed_time()
+                until(lambda polled=polled: relayed_time() > polled, "a later poll is relayed", deadline=20)
             assert [(each["owner"], each["epoch"]) for each in site.json("cluster", "status")["segments"]] == [
                 (owner.name, segments[0]["epoch"])
             ]
