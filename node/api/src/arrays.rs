@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The data in one message. A link of 1 Mbit/s carries it in 2 s, and the largest array needs only 128 messages.
 const CHUNK_BYTES: usize = 256 << 10;
-/// The maximum number of concurrent transfers at one node. Each buffers about 1 MB between its task and its socket.
+/// The maximum number of concurrent transfers at one node. Each buffers about 2 MB between its task and its socket.
 const TRANSFERS_MAX: usize = 64;
 /// The maximum memory that transfers keep in use, apart from those buffers. It allows eight different arrays of the largest size.
 const HELD_BYTES_MAX: usize = 8 * ARRAY_BYTES_MAX;

@@ -27,23 +27,25 @@
   const quarantine = $derived(
     page.site.cluster?.segments.find((each) => each.name === segment)?.quarantined.find((each) => each.device === name),
   );
+  const polled = $derived(readings.filter(({ onRequest }) => !onRequest));
+  /** A tag that is read on request is usually stale, so it counts only if the device has no others. */
   const tags = $derived(
-    readings.map(({ tag }) => {
+    (polled.length > 0 ? polled : readings).map(({ tag }) => {
       const shown = formatReading(page.tags.store, page.tags.store.idOf(tag) ?? -1, page.site.ms);
       return { tag, ...shown, text: shown.quality };
     }),
   );
   const health = $derived(healthOf(tags, quarantine?.reason));
   const notGood = $derived(tags.filter(({ trust }) => trust !== 'good'));
-  const [first] = $derived(readings);
+  const [first] = $derived(polled);
 </script>
 
 <Panel title="Connection: {health.text.toLowerCase()}" subtitle={[config?.driver, config?.address].filter(Boolean).join(', ')}>
   <p>
     {#if first}Read every {first.pollMs < 1_000n ? `${first.pollMs} ms` : formatSpan(Number(first.pollMs))}, owned by {first.owner ||
-        'no node'}.{/if}
+        'no node'}.{:else if readings[0]}Read on request, owned by {readings[0].owner || 'no node'}.{/if}
   </p>
-  {#if quarantine}<p class="wrong">{first?.owner} has quarantined it: {quarantine.reason}</p>{/if}
+  {#if quarantine}<p class="wrong">{readings[0]?.owner} has quarantined it: {quarantine.reason}</p>{/if}
   {#each notGood.slice(0, ERRORS_MAX) as { tag, hint } (tag)}<p class="wrong"><b>{tag.split('/')[2]}</b> {hint}</p>{/each}
   {#if notGood.length > ERRORS_MAX}<p class="quiet">And {notGood.length - ERRORS_MAX} more.</p>{/if}
   {#if canOperate(page) && readings.some(isWritable)}<Control {page} tag={device} />{/if}

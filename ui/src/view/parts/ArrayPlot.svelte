@@ -74,7 +74,7 @@
 
 <div class="array" data-testid="array">
   <div class="bar">
-    <span class="quiet">{array ? `${size} points, since ${formatClock(array.timeMs)} UTC` : query.fetchedMs ? 'No array yet.' : ''}</span>
+    <span class="quiet">{array ? `${size} points, read at ${formatClock(array.timeMs)} UTC` : query.fetchedMs ? 'No array yet.' : ''}</span>
     {#if page.isOperable}<button disabled={isMeasuring} onclick={measure}>{isMeasuring ? 'Reading …' : 'Read now'}</button>{/if}
   </div>
   <div class:unreliable={live.shown?.trust !== 'good' || query.error}>
