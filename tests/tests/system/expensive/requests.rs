@@ -105,7 +105,6 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
     Some(match call {
         GetTags => request!(GetTagsRequest { selectors: selectors() }).query(selected()).succeeds(),
         MeasureTags => request!(MeasureTagsRequest { selectors: selectors() }),
-        ReadOwned => request!(ReadOwnedRequest { tags: selectors() }),
         WatchTags => request!(WatchTagsRequest { selectors: selectors(), rate_hz_max: 50 }).succeeds(),
         QueryHistory => {
             request!(QueryHistoryRequest { selectors: selectors(), from_unix_ms: now - 7_200_000 }).query(selected()).succeeds()
@@ -183,7 +182,8 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
 
         // Only nodes may make these calls. A client is refused before its message is read.
         Append | Vote | PreVote | Transfer | InstallSnapshot | SendSnapshot | Propose | ReadIndex | Promote | Remove | TransferTo
-        | PrepareLevel | RaiseLevelTo | Compare | CompareSites | WatchOwned | PullHistory | CompareHistory | PullHistoryFile => {
+        | PrepareLevel | RaiseLevelTo | Compare | CompareSites | WatchOwned | ReadOwned | PullHistory | CompareHistory
+        | PullHistoryFile => {
             request!(RaiseLevelRequest { actor: short_text() })
         }
     })
