@@ -119,6 +119,8 @@ def test_driver_tags_preserves_user_edits(oven, tmp_path, encoding):
     text = file.read_bytes().decode(encoding)
     assert "# Größe\r\n" in text and 'unit = "degC"  # see #4\r\nlimits = { min = 0, max = 600 }' in text
     subprocess.run([PROGRAM, "site", "check", file], check=True)
+    assert "target.limits" not in tool("tags", oven, "--site", file, "--device", "oven", "--overwrite")
+    assert "limits = { min = 0, max = 1100 }" in file.read_bytes().decode(encoding)
 
 
 def test_any_string_round_trips_and_an_unsupported_layout_is_rejected():

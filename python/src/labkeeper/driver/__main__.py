@@ -91,7 +91,7 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes) -> tuple[byte
         raise ConfigError(f"{name} has no device {args.device} yet; give {' and '.join(missing)}")
     if device["segment"] not in (segments := site.get("segments", {})):
         raise ConfigError(f"{name} has no segment {device['segment']}; add it, or choose one of: {', '.join(segments)}")
-    text, notes = _site_file.update_site(text, args.device, device, tables := _site_file.tags(cls))
+    text, notes = _site_file.update_site(text, args.device, device, tables := _site_file.tags(cls), overwrite=args.overwrite)
     summary = f"{name}: {args.device} is {cls.__name__} of {code.title} ({device['digest']}), with {len(tables)} tags"
     return text.encode(encoding), [*notes, summary]
 
@@ -138,7 +138,7 @@ def deploy(args: argparse.Namespace) -> None:
             cli.save_site(file)
         # Find mistakes in the device before the installation, which can take minutes.
         with _new_version(file, _with_device(args, code, file.read_bytes())[0]) as planned:
-            cli.run("site", "plan", planned)
+            cli.query("site", "plan", planned)
         options = _remote.Options(args.python, args.into, args.sudo, args.again, args.ssh_config)
         _deploy.install_everywhere(code, targets, options, args.wheels)
         if code.digest() != digest:
@@ -148,7 +148,7 @@ def deploy(args: argparse.Namespace) -> None:
         # The user's file may have other changes, so they are confirmed. The active configuration may have changed, so it is fetched again.
         flags = ["--yes"] * args.yes if args.site else ["--yes", f"--base-version={cli.save_site(file)}"]
         _update_file(args, code, file)
-        cli.run("site", "apply", file, *flags, f"--reason={args.reason or f'deploy {code.title}'}", capture=False)
+        cli.run("site", "apply", file, *flags, f"--reason={args.reason or f'deploy {code.title}'}")
     if not args.site:
         print("if you keep a site.toml, update it with `labkeeper driver tags`, or pass it with --site next time")
 
@@ -270,6 +270,7 @@ def _parser() -> argparse.ArgumentParser:
     for command in (deploy, tags):
         parsers[command].add_argument("--segment", metavar="NAME", help="required for a new device")
         parsers[command].add_argument("--link", help="tcp://HOST:PORT, host://HOST:PORT or own; required for a new device")
+        parsers[command].add_argument("--overwrite", action="store_true", help="replace the site's limits and other keys with the class's")
     parsers[install].add_argument("--into", type=Path, default=_install.default_dir(), metavar="DIR", help="default: %(default)s")
     for command in (deploy, install):
         parsers[command].add_argument("--wheels", type=Path, metavar="DIR", help="install packages from this directory instead of an index")

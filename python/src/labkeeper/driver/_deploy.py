@@ -33,26 +33,31 @@ class DeployFailed(Exception):
 
 
 class Cli:
-    """Runs the `labkeeper` program. Its errors go to standard error."""
+    """Runs the `labkeeper` program."""
 
     def __init__(self, words: list[str]) -> None:
         self._words = words
 
-    def run(self, *arguments: str | Path, capture: bool = True) -> str:
+    def run(self, *arguments: str | Path, capture: bool = False) -> str:
         try:
-            result = subprocess.run([*self._words, *arguments], stdout=subprocess.PIPE if capture else None, encoding="utf-8", check=False)
+            result = subprocess.run([*self._words, *arguments], capture_output=capture, encoding="utf-8", check=False)
         except OSError as error:
             raise ConfigError(f"{self._words[0]}: {error.strerror}; run this as `labkeeper driver deploy`") from None
         if result.returncode:
-            raise DeployFailed(f"{result.stdout or ''}`labkeeper {arguments[0]} {arguments[1]}` has failed; see above")
+            reason = f":\n{result.stdout}{result.stderr}".rstrip() if capture else "; see above"
+            raise DeployFailed(f"`labkeeper {arguments[0]} {arguments[1]}` has failed{reason}")
         return result.stdout
 
+    def query(self, *arguments: str | Path) -> str:
+        """Returns the output, and shows it only after a failure. That hides the warning that the nodes lack the code."""
+        return self.run(*arguments, capture=True)
+
     def nodes(self) -> dict[str, Any]:
-        return {node["name"]: node for node in json.loads(self.run("cluster", "status", "--why", "--json"))["nodes"]}
+        return {node["name"]: node for node in json.loads(self.query("cluster", "status", "--why", "--json"))["nodes"]}
 
     def save_site(self, file: Path) -> str:
         """Writes the active configuration to a file, and returns its version."""
-        text = self.run("site", "show")
+        text = self.query("site", "show")
         if not (version := re.match(r"# version (\d+)", text)):
             raise ConfigError("the site has no configuration yet; apply one with a segment, or pass --site FILE")
         file.write_text(text, "utf-8")

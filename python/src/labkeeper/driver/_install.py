@@ -130,6 +130,8 @@ def _add_packages(environment: Path, lines: list[str], code: Path, wheels: Path 
         remedy = f"see above; {LOCK} needs every package with its version and hash, as `pip-compile --generate-hashes` writes them"
         _run([*command, "--require-hashes", "-r", lock], remedy)
     if from_git:
+        if not uv:  # pip 23 rejects a URL without a host.
+            from_git = [line.replace("git+file:///", "git+file://localhost/") for line in from_git]
         lock.write_text("\n".join([*(line for line in hashed if line.startswith("--")), *from_git]), "utf-8")
         _run([*command, "-r", lock], "see above; this user needs git, and access to the repositories")
 

@@ -77,8 +77,11 @@ def _set_keys(text: str, path: list[str], changes: Keys) -> str:
     return text[: header.end()] + added + body + "".join(rest)
 
 
-def update_site(text: str, name: str, device: Keys, class_tags: dict[str, Keys]) -> tuple[str, list[str]]:
-    """Returns the new text, and notes for the user about the values that were left unchanged."""
+def update_site(text: str, name: str, device: Keys, class_tags: dict[str, Keys], *, overwrite: bool = False) -> tuple[str, list[str]]:
+    """Returns the new text, and notes for the user about the values that were left unchanged.
+
+    With `overwrite`, every key that the class sets is replaced.
+    """
     intended, notes = tomllib.loads(text), []
     line_end = "\r\n" if "\r\n" in text else "\n"
     text = text.replace("\r\n", "\n").removesuffix("\n") + "\n"
@@ -104,8 +107,11 @@ def update_site(text: str, name: str, device: Keys, class_tags: dict[str, Keys])
             keys["action"].setdefault("within", before["within"])
         if isinstance(before, dict) and "timeout" in before and (action := keys.get("action")):
             keys["action"] = {"timeout": before["timeout"], **(action if isinstance(action, dict) else {})}
-        preserved = {key: old[key] for key in keys if key in old and key not in CLASS_KEYS and old[key] != keys[key]}
-        notes += [f"{tag}.{key} stays {_value(value)}; the class has {_value(keys[key])}" for key, value in preserved.items()]
+        preserved = {key: old[key] for key in keys if key in old and key not in CLASS_KEYS and old[key] != keys[key] and not overwrite}
+        for key, value in preserved.items():
+            # `site show` adds default values to a table, which is not a difference.
+            if not (isinstance(value, dict) and isinstance(keys[key], dict) and value | keys[key] == value):
+                notes.append(f"warning: {tag}.{key} stays {_value(value)}; the class has {_value(keys[key])}, which --overwrite applies")
         change(["devices", name, "tags", tag], keys | preserved | {key: None for key in ("pushed", "action") if key not in keys})
     notes += [f"{tag} stays, although the class has no such tag; remove it" for tag in configured]
     try:
