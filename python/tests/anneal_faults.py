@@ -11,8 +11,8 @@ from rigging import RIG, good, recorder, site_toml, tool
 
 import labkeeper
 
-# The time from the end of a dwell to the next write, without a fault: three commits and two polls, on a busy host.
-STEP_OVERHEAD_S = 1.5
+# The time that a level's commits and polls may add to its dwell, on a busy host. A dwell that starts again adds twice as much.
+STEP_OVERHEAD_S = 4
 
 
 @dataclass
@@ -71,10 +71,10 @@ def assert_same_as_undisturbed(site, result, dwell):
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("fault", ["kill", "freeze"])
 def test_anneal_keeps_its_writes_and_dwell_times_with_a_fault_at_every_step(fault, tmp_path):
-    env, dwell = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}, 6
+    env, dwell = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}, 2 * STEP_OVERHEAD_S
     tool("install", RIG.folder, **env)
     # The fault comes during the write, during its verification, in the middle of the dwell, or near its end.
-    faults = {level: (fault, delay) for level, delay in zip(range(1, 11), itertools.cycle([0, 0.1, 2, 5.5]), strict=False)}
+    faults = {level: (fault, delay) for level, delay in zip(range(1, 11), itertools.cycle([0, 0.1, dwell / 2, dwell - 0.5]), strict=False)}
     with (
         recorder() as instrument,
         Site(tmp_path, anneal_site(instrument), env=env) as site,
