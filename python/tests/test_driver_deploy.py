@@ -15,7 +15,7 @@ from harness import PROGRAM, ROOT, Site
 from rigging import HEAD, SourceMeter, good, serving, tool
 
 import labkeeper
-from labkeeper.driver import _deploy, _lock, _remote
+from labkeeper.driver import _deploy, _install, _lock, _remote
 from labkeeper.driver._code import Code
 from labkeeper.driver._new import write_project
 from labkeeper.driver._port import ConfigError
@@ -148,7 +148,7 @@ def test_data_files_are_installed_if_they_are_listed_and_named_if_they_are_not(t
             Code(folder).digest()
 
 
-def test_git_dependency_is_pinned_and_drivers_with_equal_locks_share_their_packages(tmp_path):
+def test_git_dependency_is_pinned_and_drivers_with_equal_locks_share_their_packages(tmp_path, monkeypatch):
     repository, wheels, into = tmp_path / "library", tmp_path / "wheels", tmp_path / "drivers"
     write_wheel(wheels, "vendor", 1, {"vendor.py": ""})
     write_wheel(repository, "library", 1, {"library.py": "import vendor"}, "Requires-Dist: vendor\n")
@@ -162,7 +162,8 @@ def test_git_dependency_is_pinned_and_drivers_with_equal_locks_share_their_packa
         _lock.lock(Code(folder), wheels, upgrade=False)
     [hashed], [pinned] = _lock.split(_lock.requirements(_lock.read(folders[0])))
     assert hashed.startswith("vendor==1 --hash=sha256:") and pinned.endswith(f"@{commit}")
-    assert "installing the packages" in tool("install", folders[0], "--into", into, "--wheels", wheels)
+    monkeypatch.setattr(_lock, "find_uv", lambda: None)  # The other tests install with uv.
+    _install.install(Code(folders[0]), into, wheels, again=False)
     assert "sharing the packages" in tool("install", folders[1], "--into", into)
     moved = into.rename(tmp_path / "moved")
     script = "import library; print(library.__file__)"
