@@ -87,4 +87,6 @@ def test_a_driver_that_0_2_0_installed_runs_under_this_build(old_package: dict[s
             good(lab, "hall/valve/level")
             lab.set("hall/valve/level", 42, wait="verified")
             good(lab, "hall/sums/doubled", lambda doubled: doubled == 84)
-        assert instrument.twin.received == ["OPEN", "LEVEL 42"]
+            assert lab.run("hall/valve/do", arguments={"what": "named"}).result is None
+            lab.measure("hall/valve/level")
+        assert instrument.twin.received == ["OPEN", "LEVEL 42", "named"]
