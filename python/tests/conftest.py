@@ -5,8 +5,11 @@ import os
 import pytest
 from harness import ROOT, Site, on_free_ports, until
 from network import Network
+from rigging import HEAD, good, tool
 
 import labkeeper
+from labkeeper.driver._code import Code
+from labkeeper.driver._site_file import tags, update_site
 
 os.environ["QT_QPA_PLATFORM"] = "offscreen"
 
@@ -67,4 +70,18 @@ def three(tmp_path):
     """A site of three nodes behind proxies, so that a test can partition one."""
     with Network() as network, Site(tmp_path, on_free_ports(LAB), network=network) as site:
         site.network, site.lab = network, settled(site)
+        yield site
+
+
+@pytest.fixture(scope="module")
+def optics(tmp_path_factory):
+    """A site of one node with the spectrometer hall/spec, which has array tags."""
+    directory, code = tmp_path_factory.mktemp("optics"), Code(ROOT / "python/tests/optics")
+    env = {"LABKEEPER_DRIVERS": str(directory / "drivers")}
+    tool("install", code.folder, **env)
+    keys = {"segment": "hall", "driver": "python", "code": code.title, "digest": code.digest(), "class": "Spectrometer", "link": "own"}
+    text, _ = update_site(HEAD, "spec", keys | {"poll": "100ms", "timeout": "20s"}, tags(code.load("Spectrometer")))
+    with Site(directory, text, nodes=1, node_toml=LONG_LEASE, env=env) as site:
+        with labkeeper.connect(site.endpoints, timeout=60) as lab:
+            good(lab, "hall/spec/wavelengths")
         yield site

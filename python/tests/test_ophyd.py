@@ -2,20 +2,23 @@
 
 import asyncio
 import math
-import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing
 
 import bluesky.plan_stubs as bps
 import bluesky.plans as bp
+import numpy as np
 import pytest
 from bluesky import RunEngine
 from bluesky.utils import FailedStatus, RunEngineInterrupted
 from harness import until
-from ophyd_async.core import NotConnectedError, init_devices, wait_for_value
+from ophyd_async.core import Array1D, NotConnectedError, init_devices, observe_value, wait_for_value
 
 import labkeeper.aio
 from labkeeper.ophyd import Detector, action, signal_r, signal_rw, signal_w
 
 LEVEL = "furnace/rack/level"
+SPEC, SPECTRUM = "hall/spec", "hall/spec/spectrum"
 MAGNET = "cryo/magnet-1/current_setpoint"
 
 
@@ -71,32 +74,24 @@ def test_signals_reject_mismatched_tags_and_report_bad_quality(site):
     asyncio.run(main())
 
 
-def interrupt_ramp(lab, engine, plan):
-    """Runs a plan, and pauses it as soon as the magnet has moved."""
-    start = lab.read(MAGNET).value
-
-    def pause_when_moving():
-        until(lambda: lab.read(MAGNET).value > start + 0.1, "the magnet moves")
-        engine.request_pause()
-
-    pauser = threading.Thread(target=pause_when_moving)
-    pauser.start()
-    with pytest.raises(RunEngineInterrupted):
-        engine(plan)
-    pauser.join()
-
-
-@pytest.mark.parametrize("ending", ["abort", "stop", "resume"])
-def test_pausing_a_plan_stops_its_ramp_and_only_resuming_continues_it(site, lab, ending):
-    engine, start = RunEngine(), lab.read(MAGNET).value
-    target = start + (3 if ending == "resume" else 50)
+@pytest.mark.parametrize("interruptions", [["abort"], ["stop"], ["request_pause", "request_pause", "abort"]])
+def test_interrupting_a_plan_stops_its_ramp_and_resuming_continues_it(site, lab, interruptions):
+    engine = RunEngine()
     with init_devices(timeout=60):
         magnet = signal_rw(labkeeper.aio.connect(site.endpoints, timeout=60), float, MAGNET)
-    interrupt_ramp(lab, engine, bps.mv(magnet, target))
-    paused = lab.read(MAGNET)
-    assert paused.ramp.state == "stopped" and start < paused.setpoint.value < target
-    getattr(engine, ending)()
-    assert lab.read(MAGNET).setpoint.value == (target if ending == "resume" else paused.setpoint.value)
+
+    def interrupt_when_ramping(interruption):
+        until(lambda: (ramp := lab.read(MAGNET).ramp) and (ramp.state, ramp.target) == ("ramping", 120), "the magnet ramps")
+        getattr(engine, interruption)()
+
+    for number, interruption in enumerate(interruptions):
+        with ThreadPoolExecutor() as pool:
+            interrupted = pool.submit(interrupt_when_ramping, interruption)
+            with pytest.raises(RunEngineInterrupted):
+                engine.resume() if number else engine(bps.mv(magnet, 120))
+            interrupted.result()
+        stopped = lab.read(MAGNET)
+        assert stopped.ramp.state == "stopped" and stopped.setpoint.value < 120
 
 
 def test_failed_plan_stops_its_own_ramp_but_not_that_of_another_client(site, lab):
@@ -110,6 +105,17 @@ def test_failed_plan_stops_its_own_ramp_but_not_that_of_another_client(site, lab
     async def main():
         async with init_devices(timeout=60):
             signal = signal_w(labkeeper.aio.connect(site.endpoints, timeout=60), float, MAGNET)
+        overtaken = signal.set(-97)
+        await signal.stop()
+        with pytest.raises(labkeeper.Cancelled, match="before its setpoint was sent"):
+            await overtaken
+        ramping = signal.set(-98)
+        await asyncio.to_thread(until, lambda: lab.read(MAGNET).setpoint.value == -98, "the setpoint is committed")
+        with pytest.raises(labkeeper.Rejected, match="LAB3005"):
+            await signal.set(5000)
+        await signal.stop()
+        with pytest.raises(labkeeper.Cancelled):
+            await ramping
         with pytest.raises(TimeoutError):
             await signal.set(-99, timeout=0.001)
         await asyncio.to_thread(until, lambda: lab.read(MAGNET).setpoint.value == -99, "the setpoint is committed")
@@ -129,5 +135,52 @@ def test_signals_accept_tag_objects(site, lab):
         await signal.connect(timeout=60)
         await signal.set(4)
         assert await signal.get_value() == 4 and signal.source == f"labkeeper://{LEVEL}"
+
+    asyncio.run(main())
+
+
+def test_detector_measures_a_new_array_for_each_point_and_a_signal_reads_the_latest(optics):
+    engine, lab, keys, events = RunEngine(), labkeeper.aio.connect(optics.endpoints, timeout=60), {}, []
+    with init_devices(timeout=60):
+        spec = Detector(lab, counts=SPECTRUM, reads=f"{SPEC}/spectra_read")
+        image, axis = signal_r(lab, np.ndarray, f"{SPEC}/image"), signal_r(lab, Array1D[np.float64], f"{SPEC}/wavelengths")
+
+    def on_document(name, document):
+        keys.update(document.get("data_keys", {}))
+        if name == "event":
+            events.append(document["data"])
+
+    engine(bp.count([spec, image, axis], 3), on_document)
+    first = events[0]["spec-counts"][0]
+    assert [list(event["spec-counts"]) for event in events] == [[first + n, 20, 30] for n in range(3)]
+    assert list(events[2]["axis"]) == [400, 500, 600] and events[2]["image"][299, 499] == 149_999
+    described = {name: (key["dtype"], key["dtype_numpy"], key["shape"], key.get("units")) for name, key in keys.items()}
+    assert described == {
+        "spec-counts": ("array", "<i8", [3], "counts"),
+        "spec-reads": ("number", "<f8", [], None),
+        "image": ("array", "<f8", [300, 500], None),
+        "axis": ("array", "<f8", [3], "nm"),
+    }
+
+
+def test_array_signal_checks_its_type_and_notifies_subscribers(optics):
+    async def main():
+        lab = labkeeper.aio.connect(optics.endpoints, timeout=60)
+        for datatype, tag, pattern in ((str, SPECTRUM, "values of ndarray"), (np.ndarray, f"{SPEC}/spectra_read", "not an array")):
+            with pytest.raises(TypeError, match=pattern):
+                await signal_r(lab, datatype, tag).connect()
+        async with init_devices(timeout=60):
+            counts, narrow = signal_r(lab, np.ndarray, SPECTRUM), signal_r(lab, Array1D[np.uint8], SPECTRUM)
+            dark = Detector(lab, timeout=1, counts=f"{SPEC}/dark")
+        with pytest.raises(TypeError, match="int64, not of uint8"):
+            await narrow.read()
+        async with aclosing(observe_value(counts, timeout=60)) as values:
+            first = (await anext(values))[0]
+            await lab.measure(SPECTRUM)
+            while (value := (await anext(values))[0]) == first:
+                pass
+            assert value == first + 1
+        with pytest.raises(TimeoutError, match="no new good sample"):
+            await dark.trigger()
 
     asyncio.run(main())

@@ -3,13 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any, TypeVar
 
-from ophyd_async.core import AsyncStatus, SignalR, SignalRW, SignalW, StandardReadable, StandardReadableFormat, TriggerableCommand
+from numpy.typing import NDArray
+from ophyd_async.core import (
+    AsyncStatus,
+    CalculatableTimeout,
+    SignalR,
+    SignalRW,
+    SignalW,
+    StandardReadable,
+    StandardReadableFormat,
+    TriggerableCommand,
+)
 
-from .._time import EPOCH
 from ..aio import Lab
+from ._arrays import ArrayBackend, ArraySignal
 from ._backends import ActionBackend, TagBackend, V
-from ._monitor import monitor_of
+from ._measured import MeasuredBackend
+from ._move import UNLIMITED
 
 __all__ = [
     "ActionBackend",
@@ -26,6 +38,10 @@ __all__ = [
 # The default timeout is three times the sum of a command's deadline, a takeover and three verifications. A long ramp needs its own
 # `timeout`.
 TIMEOUT_S = 60.0
+# The pause before a detector reads a failed device again. It keeps a failing device from being flooded with requests.
+MEASURE_AGAIN_AFTER_S = 0.5
+
+R = TypeVar("R", bound="bool | int | float | str | NDArray[Any]")
 
 
 class StoppableSignalW(SignalW[V]):
@@ -35,18 +51,26 @@ class StoppableSignalW(SignalW[V]):
         self._tag_backend = backend
         super().__init__(backend, timeout=timeout, name=name)
 
+    def set(self, value: V, timeout: CalculatableTimeout = "CALCULATE_TIMEOUT") -> AsyncStatus[None]:
+        """Sets the value, and returns a status that completes when the setpoint is verified."""
+        self._tag_backend._stopped_with = None
+        return super().set(value, timeout)
+
     async def stop(self, *, success: bool = False) -> None:
         """Stops this signal's ramp at its current value. Without `success`, the interrupted `set` fails with `Cancelled`."""
-        await self._tag_backend.stop(success)
+        await self._tag_backend._stop(success)
 
 
 class StoppableSignalRW(StoppableSignalW[V], SignalRW[V]):
     """A `StoppableSignalW` that can also be read."""
 
 
-def signal_r(lab: Lab, datatype: type[V], tag: str, name: str = "") -> SignalR[V]:
-    """Returns a read-only signal with a tag's latest sample."""
-    return SignalR(TagBackend(lab, datatype, read=tag), name=name)
+def signal_r(lab: Lab, datatype: type[R], tag: str, name: str = "") -> SignalR[R]:
+    """Returns a read-only signal with a tag's latest sample. For an array tag, `datatype` is `numpy.ndarray` or an `Array1D`."""
+    kind: Any = datatype
+    if kind in (bool, int, float, str):
+        return SignalR(TagBackend(lab, kind, read=tag), name=name)
+    return ArraySignal(ArrayBackend(lab, kind, tag), name=name)
 
 
 def signal_rw(lab: Lab, datatype: type[V], tag: str, write: str = "", name: str = "", timeout: float = TIMEOUT_S) -> StoppableSignalRW[V]:
@@ -68,24 +92,33 @@ def action(lab: Lab, tag: str, name: str = "", timeout: float = TIMEOUT_S) -> Tr
 
 
 class Detector(StandardReadable):
-    """Numeric tags that get a fresh sample for each point of a scan: `Detector(lab, voltage="furnace/psu-1/voltage")`.
+    """Numeric and array tags that are measured for each point of a scan: `Detector(lab, voltage="furnace/psu-1/voltage")`.
 
-    A plain signal returns its latest sample, which may predate the move. A trigger waits for a sample that no earlier point has used, and
-    that was taken after the lab's latest move.
+    A plain signal returns its latest sample, which may predate the move. A trigger has the devices read, and waits until all tags have a
+    usable sample.
     """
 
     def __init__(self, lab: Lab, name: str = "", timeout: float = TIMEOUT_S, **tags: str) -> None:
-        self._monitor, self._tags, self._timeout = monitor_of(lab), list(tags.values()), timeout
-        with self.add_children_as_readables(StandardReadableFormat.HINTED_SIGNAL):
-            for child, tag in tags.items():
-                setattr(self, child, signal_r(lab, float, tag))
+        self._lab, self._timeout = lab, timeout
+        self._backends = [(str(tag), MeasuredBackend(lab, tag)) for tag in tags.values()]
+        with self.add_children_as_readables(StandardReadableFormat.HINTED_UNCACHED_SIGNAL):
+            for child, (_, backend) in zip(tags, self._backends, strict=True):
+                setattr(self, child, SignalR(backend))
         super().__init__(name)
 
     @AsyncStatus.wrap
     async def trigger(self) -> None:
-        before = (await self._monitor.lab.read_all(self._tags)).values()
-        fresh = (self._monitor.wait_for_sample(old.tag, (old.time or EPOCH).__lt__) for old in before)
+        for _, backend in self._backends:
+            backend.store(None)
+        tags, cause = [tag for tag, _ in self._backends], "the devices have not been read yet"
         try:
-            await asyncio.wait_for(asyncio.gather(*fresh), self._timeout)
+            async with asyncio.timeout(self._timeout):
+                while True:
+                    readings = await self._lab.measure(tags, timeout=UNLIMITED)
+                    if not (cause := "; ".join(f"{each} {each.why}".rstrip() for each in readings.values() if each.is_bad)):
+                        break
+                    await asyncio.sleep(MEASURE_AGAIN_AFTER_S)
         except TimeoutError:
-            raise TimeoutError(f"no new good sample within {self._timeout} s: {'; '.join(map(str, before))}") from None
+            raise TimeoutError(f"no new good sample within {self._timeout} s: {cause}") from None
+        for tag, backend in self._backends:
+            backend.store(readings[tag])

@@ -8,13 +8,14 @@ import math
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+import numpy as np
 from bluesky.protocols import Location
 from bluesky.protocols import Reading as BlueskyReading
 from event_model import DataKey
 from ophyd_async.core import CommandBackend, NotConnectedError, SignalBackend, SignalMetadata, make_datakey
 
 from ..aio import Lab
-from ..errors import LabError
+from ..errors import Cancelled, LabError
 from ..types import Reading
 from ._monitor import Listener, monitor_of
 from ._move import UNLIMITED, Move
@@ -22,7 +23,7 @@ from ._move import UNLIMITED, Move
 V = TypeVar("V", bound=bool | int | float | str)
 
 
-async def _find(lab: Lab, tag: str, timeout: float, *, wrong_access: str) -> Reading:
+async def find(lab: Lab, tag: str, timeout: float, *, wrong_access: str) -> Reading:
     try:
         reading = await asyncio.wait_for(lab.read(tag), timeout)
     except (LabError, TimeoutError) as error:
@@ -33,6 +34,8 @@ async def _find(lab: Lab, tag: str, timeout: float, *, wrong_access: str) -> Rea
 
 
 def _types_of(reading: Reading) -> tuple[type, ...]:
+    if reading.is_array:
+        return (np.ndarray,)
     if reading.type == "bool":
         return (bool,)
     if reading.type.startswith(("string", "text")):
@@ -49,30 +52,37 @@ class TagBackend(SignalBackend[V]):
         self._lab, self._monitor, self._read, self._write = lab, monitor_of(lab), str(read), str(write)
         self._type: Any = datatype
         self._listener: Listener | None = None
-        self._move: Move | None = None
+        # The moves that the site may still be executing. There can be several, because a rejected one does not replace its predecessor.
+        self._moves: list[Move] = []
+        # The `success` of the latest stop, until the signal's next `set`. A `set` reaches `put` in a task, so a stop can overtake it.
+        self._stopped_with: bool | None = None
 
     def source(self, name: str, read: bool) -> str:
         return f"labkeeper://{self._read or self._write if read else self._write or self._read}"
 
     async def connect(self, timeout: float) -> None:
         for tag, wrong_access in ((self._read, "write"), (self._write, "read")):
-            if tag and self._type not in (allowed_types := _types_of(await _find(self._lab, tag, timeout, wrong_access=wrong_access))):
+            if tag and self._type not in (allowed_types := _types_of(await find(self._lab, tag, timeout, wrong_access=wrong_access))):
                 raise TypeError(f"labkeeper://{tag} has values of {allowed_types[0].__name__}, not of {self._type.__name__}")
 
     async def put(self, value: V | None) -> None:
         # Bluesky plans pass numpy.float64 regardless of the signal's type. But 2.5 must not become 2, and "off" must not become true.
         if value is None or self._type(value) != value:
             raise ValueError(f"{value!r} is not a valid {self._type.__name__} for {self._write}")
-        self._move = Move(self._lab, self._write, self._type(value))
-        done = await self._move.wait()
+        if self._stopped_with is not None:
+            if self._stopped_with:
+                return
+            raise Cancelled(f"{self._write} was stopped before its setpoint was sent", "LAB3016", "Set it again if it is still needed.")
+        move = Move(self._lab, self._write, self._type(value))
+        self._moves = [*(earlier for earlier in self._moves if not earlier.has_ended), move]
+        done = await move.wait()
         if self._read and done:
             # A staged signal is read from the monitor's cache.
             await self._monitor.wait_for_sample(self._read, lambda time: time >= done)
 
-    async def stop(self, success: bool) -> None:
-        """Stops the latest `put`, if the site is still executing it."""
-        if self._move:
-            await self._move.stop(success)
+    async def _stop(self, success: bool) -> None:
+        self._stopped_with = success
+        await asyncio.gather(*(move.stop(success) for move in self._moves))
 
     async def get_datakey(self, source: str) -> DataKey:
         reading = await self._lab.read(self._read or self._write)
@@ -82,7 +92,7 @@ class TagBackend(SignalBackend[V]):
         return make_datakey(self._type, self._type(), source, metadata)
 
     async def get_reading(self) -> BlueskyReading[V]:
-        return self._converted(await self._lab.read(self._read))
+        return self.converted(await self._lab.read(self._read))
 
     async def get_value(self) -> V:
         value: V = self._type((await self._lab.read(self._read)).checked())
@@ -103,10 +113,10 @@ class TagBackend(SignalBackend[V]):
             self._monitor.remove(self._read, self._listener)
             self._listener = None
         if callback:
-            self._listener = lambda reading: callback(self._converted(reading))
+            self._listener = lambda reading: callback(self.converted(reading))
             self._monitor.add(self._read, self._listener)
 
-    def _converted(self, reading: Reading) -> BlueskyReading[V]:
+    def converted(self, reading: Reading) -> BlueskyReading[V]:
         value = math.nan if reading.is_bad and self._type is float else reading.value
         return {
             "value": self._type() if value is None else self._type(value),
@@ -124,7 +134,7 @@ class ActionBackend(CommandBackend[[], None]):
         return f"labkeeper://{self._tag}"
 
     async def connect(self, timeout: float) -> None:
-        await _find(self._lab, self._tag, timeout, wrong_access="read")
+        await find(self._lab, self._tag, timeout, wrong_access="read")
 
     async def execute(self) -> None:
         await self._lab.run(self._tag, wait="verified", timeout=UNLIMITED)

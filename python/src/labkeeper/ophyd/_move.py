@@ -22,13 +22,14 @@ class Move:
         self._lab, self._tag = lab, tag
         # The commit is a task of its own, so that `stop` learns the command's id even if `wait` has timed out or was cancelled.
         self._commit = asyncio.create_task(lab.set(tag, value, check=False))
-        self._has_ended = self._is_stop_planned = False
+        self.has_ended = self._is_stop_planned = False
 
     async def wait(self) -> datetime | None:
         """Returns the site time at which the setpoint was verified, or `None` after a planned stop."""
-        committed = (await asyncio.shield(self._commit)).check()
-        outcome: Outcome = await committed.wait(UNLIMITED, check=False)
-        self._has_ended = outcome.state not in _PENDING
+        outcome = await asyncio.shield(self._commit)
+        if outcome:
+            outcome = await outcome.wait(UNLIMITED, check=False)
+        self.has_ended = outcome.state not in (*_PENDING, "in_doubt")
         if self._is_stop_planned and isinstance(outcome.error, Cancelled):
             # An error would fail a paused plan when it resumes. The RunEngine repeats the move from its last checkpoint.
             return None
@@ -36,7 +37,7 @@ class Move:
 
     async def stop(self, is_planned: bool) -> None:
         """Stops the ramp, or cancels a setpoint that has not been written. It does nothing once another command has replaced this one."""
-        if self._has_ended:
+        if self.has_ended:
             return
         self._is_stop_planned = is_planned
         try:
@@ -44,7 +45,7 @@ class Move:
         except LabError as error:
             error.add_note(f"{self._tag} may still be moving. Stop it with `labkeeper ramp stop {self._tag}`.")
             raise
-        self._has_ended = True
+        self.has_ended = True
 
     async def _stop_command(self, committed: Outcome) -> None:
         if committed.state in ("rejected", "unsent"):
