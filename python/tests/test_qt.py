@@ -3,22 +3,30 @@
 import os
 import random
 import runpy
+import subprocess
 import sys
+import threading
+from dataclasses import replace
 
 import harness
 import numpy as np
 import pytest
 import qtpy
+from conftest import LAB, LONG_LEASE, settled
 from qtpy.QtCore import QEvent, Qt
 from qtpy.QtTest import QTest
-from qtpy.QtWidgets import QApplication, QMessageBox, QPushButton
+from qtpy.QtWidgets import QApplication, QWidget
 from test_examples import run_page
 
 import labkeeper
-from labkeeper.qt import AlarmList, ControlButton, Feed, Lamp, SetpointField, Trend, ValueLabel
+from labkeeper.qt import ActionButton, AlarmList, Choice, ControlButton, Curve, Feed, Lamp, SetpointField, Switch, Trend, ValueLabel
+from labkeeper.qt._plot import log_ticks
+from labkeeper.qt.alarms import COLOURS, advice, message
+from labkeeper.qt.curve import INTERVALS, reduce
 from labkeeper.qt.values import parse
 
 LEVEL, LEAK = "furnace/rack/level", "furnace/rack/leak"
+MODE, OUTPUT, VENT = "furnace/rack/mode", "furnace/psu-1/output_enabled", "vacuum/stand-1/vent_valve"
 
 
 @pytest.fixture(scope="session")
@@ -125,11 +133,17 @@ def test_an_alarm_is_acknowledged_from_the_list(lab, feed):
     wait_for_text(alarms.status, "no alarms")
     lab.set(LEAK, True)
     until(alarms.table.topLevelItemCount, "it is listed")
-    assert not alarms.button.isEnabled()
+    assert not alarms.button.isEnabled() and alarms.table.topLevelItem(0).background(0).color().name() == COLOURS["high"][0]
     alarms.table.setCurrentItem(alarms.table.topLevelItem(0))
     alarms.button.click()
     until(lambda: alarms.table.topLevelItem(0).text(2) == "acknowledged", "it is acknowledged")
     assert alarms.table.selectedItems() and alarms.alarms[0].acknowledged_by == "ann"
+    lost = replace(alarms.alarms[0], text="lab-c has not been heard of", guidance="Call the operator.")
+    assert (message(lost), advice(lost)) == ("lab-c has not been heard of", "Call the operator.")
+    assert "may have ended" in advice(replace(lost, chattering=True))
+    back = replace(lost, state="returned", active=False, acknowledged=False)
+    assert (message(back), advice(back)) == ("Ended: lab-c has not been heard of", "Acknowledge the alarm.")
+    assert advice(replace(back, state="latched")) == "Reset the alarm."
 
 
 def test_control_button_requests_takes_loses_and_releases_the_lock(site, lab, feed):
@@ -168,9 +182,17 @@ def test_trend_shows_history_and_live_values_with_a_break_while_offline(site, la
 
     until(lambda: 61 in drawn() and trend.shades, "the history is drawn, with the gap before the site began")
     wait_for_text(label, "62 V")
+    lamp, alarms, lock = shown(Lamp(feed, LEVEL)), shown(AlarmList(feed)), shown(ControlButton(feed, "furnace/rack"))
+    controls = [shown(Switch(feed, OUTPUT)), shown(Choice(feed, MODE)), shown(ActionButton(feed, "vacuum/wheel-1/step"))]
+    until(lambda: lamp.state and alarms.table.isEnabled(), "the other widgets are live")
     site.nodes["lab-a"].freeze()
     try:
         wait_for_text(label, "62 V (disconnected)")
+        for text in (lamp.label, trend.legend, lock.status, *(control.status for control in controls)):
+            wait_for_text(text, "disconnected")
+        assert lamp.state is None and not alarms.table.isEnabled()
+        controls[0].on_button.click()
+        assert controls[0].status.text() == "not sent: disconnected" and not controls[0].on_button.isChecked()
         enter(field, "99")
         assert field.status.text() == "not sent: disconnected"
     finally:
@@ -180,14 +202,184 @@ def test_trend_shows_history_and_live_values_with_a_break_while_offline(site, la
     assert np.isnan(drawn()[drawn().index(62) : drawn().index(63)]).any()
 
 
-def test_example_application_shows_values_and_runs_an_action(site, lab, feed, monkeypatch):
+def test_log_trend_omits_values_that_are_not_positive_and_says_so(lab, feed):
+    trend = shown(Trend(feed, LEVEL, log=True))
+    for value in (1e-6, 0, -5, 100):
+        lab.set(LEVEL, value)
+        until(lambda value=value: (reading := feed.reading(LEVEL)) is not None and reading.value == value, "the value arrives")
+
+    def exponents():
+        values = trend.curves[LEVEL].getData()[1]
+        return [] if values is None else list(values)
+
+    until(lambda: 2 in exponents(), "the last value is drawn")
+    between = exponents()[exponents().index(-6) : exponents().index(2)]
+    assert np.isnan(between).any() and not np.isinf(between).any() and "not shown" in trend.legend.text()
+    assert not trend.legend.geometry().intersects(trend.plot.geometry())
+    trend.legend.linkActivated.emit(LEVEL)
+    assert not trend.curves[LEVEL].isVisible()
+
+
+def test_log_axis_has_a_few_ticks_for_any_range():
+    rng = random.Random(1)
+    for _ in range(2000):
+        low = rng.uniform(-100, 100)
+        high = low + 10 ** rng.uniform(-6, 2)
+        ticks = log_ticks(low, high)
+        assert 2 <= len(ticks) <= 11 and all(low - 1e-9 <= tick <= high + 1e-9 for tick in ticks), (low, high)
+
+
+def test_curve_fetches_arrays_outside_the_gui_thread(optics, feed, monkeypatch):
+    lab, threads = labkeeper.connect(optics.endpoints, timeout=60), set()
+    execute = lab._execute
+    monkeypatch.setattr(lab, "_execute", lambda plan: (threads.add(threading.current_thread()), execute(plan))[1])
+    optics_feed = Feed(lab)
+    curve, image = shown(Curve(optics_feed, "hall/spec/spectrum")), shown(Curve(optics_feed, "hall/spec/image"))
+    try:
+        wait_for_text(curve.legend, "not yet read")
+        curve.measure()
+        image.measure()
+        until(lambda: list(curve.y_values) == [1, 20, 30], "the measured array is shown")
+        assert list(curve.plot.listDataItems()[0].xData) == [400, 500, 600] and curve.plot.getAxis("bottom").labelText == "wavelengths (nm)"
+        labkeeper.connect(optics.endpoints, timeout=60).measure("hall/spec/spectrum")
+        until(lambda: list(curve.plot.listDataItems()[0].yData) == [2, 20, 30], "the array of another client is drawn")
+        wait_for_text(image.status, "one dimension")
+        assert threads and threading.main_thread() not in threads
+    finally:
+        optics_feed.close()
+    assert "disconnected" in curve.legend.text() and curve.plot.listDataItems()[0].opts["pen"].color().name() == "#808080"
+
+
+def test_reduced_curve_keeps_its_peaks_and_shows_details_when_zoomed():
+    x, y = np.arange(1_000_000), np.zeros(1_000_000)
+    y[[123_456, 123_457, 999_999]] = 7, np.nan, -3
+    _, whole = reduce(x, y)
+    assert (len(whole), whole.max(), whole.min()) == (2 * INTERVALS, 7, -3)
+    assert list(reduce(x, y, (123_455, 123_456))[0]) == [123_454, 123_455, 123_456, 123_457]
+
+
+def test_switch_lamp_and_choice_show_the_reading_a_refusal_and_bad_quality(site, lab, feed):
+    lab.set(LEAK, False, wait="verified")
+    switch, lamp, choice = shown(Switch(feed, LEAK)), shown(Lamp(feed, LEAK, on_text="wet")), shown(Choice(feed, MODE))
+    until(lambda: switch.off_button.isChecked() and lamp.state is False and choice.menu.actions(), "all show their tag")
+    with labkeeper.connect(site.endpoints, actor="bob").control("furnace/rack"):
+        switch.on_button.click()
+        choice.menu.actions()[1].trigger()
+        assert not switch.on_button.isChecked()
+        for control in (switch, choice):
+            wait_for_text(control.status, "bob")
+    assert choice.button.text() == "idle"
+    switch.on_button.click()
+    choice.menu.actions()[1].trigger()
+    until(lambda: switch.on_button.isChecked() and not switch.off_button.isChecked() and lamp.state, "it is on")
+    wait_for_text(choice.button, "busy")
+    site.fault("rack", "exception:4")
+    for text in (switch.status, choice.status, lamp.label):
+        wait_for_text(text, "device error")
+    assert (lamp.state, lamp.label.text()) == (None, "wet (device error)")
+
+
+def test_selected_tag_is_written_only_after_the_confirmation(site, lab, feed):
+    switch = shown(Switch(feed, VENT, on_text="open"))
+    until(switch.off_button.isChecked, "the valve is shown")
+    switch.on_button.click()
+    dialog = until(lambda: switch.dialog, "the dialog opens")
+    assert dialog.question.text() == f"Set {VENT} to open?"
+    QTest.keyClick(dialog, Qt.Key.Key_Return)
+    assert switch.dialog is None
+    until(lambda: "given up" in site.cli("audit", "ls"), "the selection is released")
+    assert lab.read(VENT).setpoint is None
+    switch.on_button.click()
+    until(lambda: switch.dialog, "the dialog opens").confirm_button.click()
+    until(switch.on_button.isChecked, "the valve is open")
+
+
+def test_two_person_tag_needs_the_password_of_a_second_user(app, tmp_path, monkeypatch):
+    text = LAB + 'kicker = { register = "holding:30", type = "u16", access = "rw", select = "2m", two_person = true }\n'
+    with harness.Site(tmp_path, harness.on_free_ports(text), nodes=1, node_toml=LONG_LEASE, closed=True) as site:
+        add_bob = [harness.PROGRAM, "user", "add", "bob", "operator"]
+        subprocess.run(add_bob, env=site.env, input="a long password", text=True, check=True, capture_output=True)
+        monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
+        feed, outcomes = Feed(settled(site)), []
+        try:
+            field = shown(SetpointField(feed, "furnace/rack/kicker"))
+            field.finished.connect(outcomes.append)
+            wait_for_text(field.edit, "0")
+            enter(field, "7")
+            dialog = until(lambda: field.dialog, "the dialog opens")
+            dialog.name.setText("bob")
+            for password, expected in (("a wrong password", "password"), ("a long password", "bob has countersigned")):
+                assert not dialog.confirm_button.isEnabled()
+                dialog.password.setText(password)
+                dialog.countersign_button.click()
+                wait_for_text(dialog.countersign_status, expected)
+            dialog.confirm_button.click()
+            [outcome] = until(lambda: outcomes, "the command ends")
+            assert (outcome.state, outcome.value, outcome.actor) == ("verified", 7, "ann")
+        finally:
+            feed.close()
+
+
+def test_field_stops_its_ramp(lab, feed):
+    field = shown(SetpointField(feed, "cryo/magnet-1/current_setpoint"))
+    wait_for_text(field.edit, "0")
+    enter(field, "100")
+    until(field.stop_button.isVisible, "the ramp has started")
+    field.stop_button.click()
+    until(lambda: not field.stop_button.isVisible() and field.edit.text() != "100", "the field shows where the ramp has stopped")
+    assert lab.read(field.tag).ramp.state == "stopped"
+
+
+def test_widgets_are_promoted_in_a_designer_form(lab, feed, tmp_path):
+    properties = {
+        "ValueLabel": {"tag": LEVEL, "format": ".3f"},
+        "Lamp": {"tag": "furnace/furnace-1/door_closed", "on_text": "shut"},
+        "Trend": {"tags": f"{LEVEL}, {MODE}", "span": "1min"},
+        "ControlButton": {"scope": "furnace/rack"},
+        "AlarmList": {"prefix": "furnace/"},
+    }
+    names = [name for name in labkeeper.qt.__all__ if name != "Feed"]
+    widgets = classes = ""
+    for name in names:
+        texts = properties.get(name, {"tag": MODE}).items()
+        settings = "".join(f'<property name="{key}" stdset="0"><string>{text}</string></property>' for key, text in texts)
+        widgets += f'<item><widget class="{name}" name="the{name}">{settings}</widget></item>'
+        classes += f"<customwidget><class>{name}</class><extends>QWidget</extends><header>labkeeper.qt</header></customwidget>"
+    form = tmp_path / "form.ui"
+    form.write_text(
+        '<ui version="4.0"><class>Form</class><widget class="QWidget" name="Form"><layout class="QVBoxLayout" name="column">'
+        f"{widgets}</layout></widget><customwidgets>{classes}</customwidgets></ui>"
+    )
+    compiler = os.path.join(os.path.dirname(sys.executable), "pyside6-uic" if qtpy.PYSIDE6 else "pyuic6")
+    exec(subprocess.check_output([compiler, form], text=True), generated := {})
+    window, ui = QWidget(), generated["Ui_Form"]()
+    ui.setupUi(window)
+    window.show()
+    lab.set(LEVEL, 4)
+    wait_for_text(ui.theValueLabel, "4.000 V")
+    wait_for_text(ui.theLamp.label, "shut")
+    assert list(ui.theTrend.curves) == [LEVEL, MODE] and (ui.theSwitch.tag, ui.theControlButton.scope) == (MODE, "device/rack")
+    ui.theValueLabel.tag = "furnace/furnace-1/door_closed"
+    until(lambda: ui.theValueLabel.text() == "on", "the label shows its new tag")
+    other = Feed(lab)
+    with pytest.raises(RuntimeError, match="several feeds"):
+        Lamp()
+    other.close()
+
+
+def test_example_application_shows_values_and_runs_an_action(site, lab, feed):
     window = shown(runpy.run_path(str(harness.ROOT / "python/examples/control_room.py"))["ControlRoom"](lab, ["**"]))
-    for page in (0, window.tabs.count() - 1):
+    for page in (1, 0):
         window.tabs.setCurrentIndex(page)
-        until(lambda: all("(" not in label.text() for label in window.tabs.currentWidget().findChildren(ValueLabel)), "all is good")
-    monkeypatch.setattr(QMessageBox, "question", lambda *_: QMessageBox.StandardButton.Yes)
-    next(button for button in window.findChildren(QPushButton) if button.text() == "Next sample").click()
-    until(lambda: site.steps("wheel-1") == 1, "the wheel has turned")
+        QApplication.processEvents()
+        labels = [label for label in window.findChildren(ValueLabel) if not label.visibleRegion().isEmpty()]
+        until(lambda labels=labels: labels and all("(" not in label.text() for label in labels), "all is good")
+    action = next(action for action in window.findChildren(ActionButton) if action.text == "Next sample")
+    action.button.click()
+    assert not action.button.isEnabled()
+    until(lambda: action.dialog, "the dialog opens").confirm_button.click()
+    wait_for_text(action.status, "done")
+    assert site.steps("wheel-1") == 1
     window.feed.close()
 
 

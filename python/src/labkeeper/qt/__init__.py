@@ -3,9 +3,22 @@
 from .alarms import AlarmList
 from .buttons import ActionButton, Choice, Switch
 from .control import ControlButton
+from .curve import Curve
 from .feed import Feed
 from .lamp import Lamp
 from .trend import Trend
 from .values import SetpointField, ValueLabel
 
-__all__ = ["ActionButton", "AlarmList", "Choice", "ControlButton", "Feed", "Lamp", "SetpointField", "Switch", "Trend", "ValueLabel"]
+__all__ = [
+    "ActionButton",
+    "AlarmList",
+    "Choice",
+    "ControlButton",
+    "Curve",
+    "Feed",
+    "Lamp",
+    "SetpointField",
+    "Switch",
+    "Trend",
+    "ValueLabel",
+]

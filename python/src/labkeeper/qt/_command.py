@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from qtpy.QtCore import Qt, Signal
 from qtpy.QtGui import QKeyEvent, QMouseEvent
-from qtpy.QtWidgets import QHBoxLayout, QWidget
+from qtpy.QtWidgets import QGridLayout, QHBoxLayout, QWidget
 
 from .._selection import Selection, select_if_required
 from ..errors import LabError, StillGoing
@@ -49,9 +49,16 @@ class CommandWidget(QWidget):
         self.dialog: ConfirmDialog | None = None
         self.status = MessageLabel()
         self.status.setWordWrap(True)
-        self._row = QHBoxLayout(self)
-        self._row.setContentsMargins(0, 0, 0, 0)
-        self._row.addWidget(self.status, 1)
+        # An explicit minimum keeps a long message from widening the whole screen.
+        self.status.setMinimumWidth(self.fontMetrics().horizontalAdvance("(disconnected)"))
+        self._is_status_below = False
+        self._controls, self._grid = QHBoxLayout(), QGridLayout(self)
+        self._grid.setContentsMargins(0, 0, 0, 0)
+        self._grid.setVerticalSpacing(2)
+        self._controls.setSpacing(6)
+        self._grid.addLayout(self._controls, 0, 0)
+        self._grid.addWidget(self.status, 0, 1)
+        self._grid.setColumnStretch(1, 1)
 
     def keyPressEvent(self, event: QKeyEvent) -> None:
         if event.key() == Qt.Key.Key_Escape and self._error:
@@ -82,7 +89,7 @@ class CommandWidget(QWidget):
         state = reading.setpoint.state if reading.setpoint else ""
         if reading.ramp and reading.ramp.state != "done":
             return reading.ramp.state, ""
-        return state_text(state), RED if state in _FAILED_STATES else ""
+        return state_text(state), RED if state in _FAILED_STATES else GREY if state == "verified" else ""
 
     def _hint(self) -> str:
         """Returns a text that takes precedence over the state of a command."""
@@ -90,7 +97,7 @@ class CommandWidget(QWidget):
 
     def _add_control(self, *widgets: QWidget) -> None:
         for widget in widgets:
-            self._row.insertWidget(self._row.count() - 1, widget)
+            self._controls.addWidget(widget)
 
     def _set_tag(self, tag: str) -> None:
         tag = str(tag)  # A tag object has no truth value.
@@ -107,7 +114,12 @@ class CommandWidget(QWidget):
         self._show_control(reading)
         text, colour, tip = "", GREY, reading.why if reading is not None else ""
         if self._error:
-            text, colour, tip = self._error.message if isinstance(self._error, LabError) else str(self._error), RED, str(self._error)
+            message = self._error.message if isinstance(self._error, LabError) else str(self._error)
+            text, colour, tip = (
+                message.removeprefix(f"{self._tag}: ").replace(self._tag, self._tag.rpartition("/")[2]),
+                RED,
+                str(self._error),
+            )
         elif hint := self._hint():
             text = hint
         elif self._progress:
@@ -118,6 +130,14 @@ class CommandWidget(QWidget):
             text, colour = self._idle_status(reading)
             tip = f"set by {reading.setpoint.actor}" if reading.setpoint else ""
         self.status.say(text if problem in text else f"{text} ({problem})" if text else problem, colour, tip)
+        self._place_status(is_below=self._error is not None)
+
+    def _place_status(self, *, is_below: bool) -> None:
+        """An error gets the widget's full width, because it is usually too long for the space beside the control."""
+        if is_below != self._is_status_below:
+            self._is_status_below = is_below
+            self._grid.removeWidget(self.status)
+            self._grid.addWidget(self.status, *((1, 0, 1, 2) if is_below else (0, 1, 1, 1)))
 
     def _is_behind(self, reading: Reading) -> bool:
         """Returns whether the watch has not caught up with this widget's own command yet."""

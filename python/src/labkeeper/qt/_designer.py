@@ -21,13 +21,18 @@ def feed_and_parent(first: FeedOrParent, parent: QWidget | None) -> tuple[Feed, 
     return Feed.default(), parent if first is None else first
 
 
-def qt_property(kind: type, name: str) -> Any:
-    """Returns a Qt property that is stored in the attribute `_NAME`. If the widget has a method `_set_NAME`, that method stores it."""
+def qt_property(kind: type, name: str, *, redraws: bool = False) -> Any:
+    """Returns a Qt property that is stored in the attribute `_NAME`. If the widget has a method `_set_NAME`, that method stores it.
 
-    def write(widget: QWidget, value: object) -> None:
+    With `redraws`, the widget shows its tag again after a change.
+    """
+
+    def write(widget: Any, value: object) -> None:
         if setter := getattr(widget, f"_set_{name}", None):
             setter(value)
         else:
             setattr(widget, f"_{name}", value)
+        if redraws:
+            widget._show(widget._tag)
 
     return Property(kind, lambda widget: getattr(widget, f"_{name}"), write)

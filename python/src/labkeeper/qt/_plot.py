@@ -72,7 +72,8 @@ class Plot(QWidget):
         self._omitted = omitted
         devices = {tag.rpartition("/")[0] for tag in self._curves}
         shared = devices.pop() if len(devices) == 1 and len(self._curves) > 1 else ""
-        entries = [f'<span style="color: {GREY}">{shared}</span>'] if shared else []
+        self.legend.setToolTip(shared)
+        entries = []
         for tag, curve in self._curves.items():
             reading = self._feed.reading(tag)
             notes = (self._feed.problem(tag) or (reading.unit if reading is not None else ""), OMITTED_NOTE if tag in omitted else "")

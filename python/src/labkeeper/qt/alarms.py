@@ -36,6 +36,7 @@ class AlarmList(QWidget):
         self.table.setRootIsDecorated(False)
         self.table.setUniformRowHeights(True)
         self.table.header().setSectionResizeMode(QHeaderView.ResizeMode.ResizeToContents)
+        self.table.header().setMinimumSectionSize(self.fontMetrics().horizontalAdvance("0" * 10))
         self.table.setEnabled(False)
         self.table.itemSelectionChanged.connect(self._enable)
         self.comment.setPlaceholderText("Comment")
@@ -113,7 +114,7 @@ class AlarmList(QWidget):
 def message(alarm: Alarm) -> str:
     """Describes the alarm's cause. The site's text is in the present tense, also after the condition has ended."""
     value = f"{alarm.value:.5g}" if isinstance(alarm.value, float) else "" if alarm.value is None else str(alarm.value).lower()
-    text = alarm.text or (value and f"{value} {alarm.unit}".rstrip())
+    text = alarm.text or (value and f"Last reported: {value} {alarm.unit}".rstrip())
     return text if alarm.active else f"Ended: {alarm.text}" if alarm.text else "Ended"
 
 

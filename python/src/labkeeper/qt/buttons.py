@@ -38,8 +38,8 @@ class _StateControl(CommandWidget):
 class Switch(_StateControl):
     """Switches a tag off and on. There is one button for each state, so a click has the same meaning whatever the tag reads."""
 
-    on_text: str = qt_property(str, "on_text")
-    off_text: str = qt_property(str, "off_text")
+    on_text: str = qt_property(str, "on_text", redraws=True)
+    off_text: str = qt_property(str, "off_text", redraws=True)
 
     def __init__(
         self,
@@ -134,7 +134,7 @@ class Choice(_StateControl):
 class ActionButton(CommandWidget):
     """Runs an action with `value` or the named `arguments`. The button is disabled until the action ends."""
 
-    text: str = qt_property(str, "text")
+    text: str = qt_property(str, "text", redraws=True)
 
     def __init__(
         self,
@@ -171,8 +171,7 @@ class ActionButton(CommandWidget):
         self._show()
 
     def _command(self, tag: str, value: Value | None, unit: str, key: str | None) -> Outcome:
-        named: dict[str, Any] = {"arguments": self.arguments} if self.arguments else {}
-        return self._feed.lab.run(tag, value, wait="committed", reason=self._reason, key=key, **named)
+        return self._feed.lab.run(tag, value, wait="committed", reason=self._reason, key=key, arguments=self.arguments)
 
     def _question(self, reading: Reading, value: Value | None) -> str:
         return f"Run {reading.tag}?" if value is None else f"Run {reading.tag} with {self._describe(reading, value)}?"

@@ -42,6 +42,7 @@ class ControlButton(QWidget):
         row.addWidget(self.button)
         row.addWidget(self.status, 1)
         self._set_scope(scope)
+        feed.troubleChanged.connect(self._connection_changed)
         feed.poll(self, POLL_EVERY_MS, feed.lab.holders, self._show)
         # Otherwise the lock would be renewed for a closed window.
         feed.closing.connect(lambda: exit_stack.close())
@@ -84,6 +85,11 @@ class ControlButton(QWidget):
             self.status.say(result[1])
         self.button.setText(self._next_action)
         self.button.setEnabled(True)
+
+    def _connection_changed(self, trouble: str) -> None:
+        """Shows a lost connection at once. The query in progress fails only after the lab's timeout."""
+        if trouble:
+            self._show(ConnectionError(trouble))
 
     def _show(self, result: list[Holder] | Exception) -> None:
         if not self.button.isEnabled():

@@ -151,7 +151,8 @@ class Feed(QObject):
             self._forget(previous)
 
     def _submit(self, pool: ThreadPoolExecutor, owner: QObject, work: Callable[[], object], done: Done) -> None:
-        if not self._reader.stopped.is_set():
+        # Widgets can be destroyed while the interpreter exits. The main thread has then ended, and a pool refuses new work.
+        if not self._reader.stopped.is_set() and threading.main_thread().is_alive():
             pool.submit(work).add_done_callback(lambda future: self._results.append((owner, done, future)))
 
     def _take(self) -> None:

@@ -14,14 +14,14 @@ UNLIT = "#b4b9c0"
 class Lamp(QWidget):
     """A lamp that is lit while the tag is true or not zero, followed by the name of the state.
 
-    Without a good value, the lamp is a dashed ring and the text gives the reason. `state` is then `None`.
+    Without a good value, the lamp is an empty ring and the text gives the reason. `state` is then `None`.
     """
 
     tag: str = qt_property(str, "tag")
-    on_text: str = qt_property(str, "on_text")
-    off_text: str = qt_property(str, "off_text")
-    on_colour: str = qt_property(str, "on_colour")
-    off_colour: str = qt_property(str, "off_colour")
+    on_text: str = qt_property(str, "on_text", redraws=True)
+    off_text: str = qt_property(str, "off_text", redraws=True)
+    on_colour: str = qt_property(str, "on_colour", redraws=True)
+    off_colour: str = qt_property(str, "off_colour", redraws=True)
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class Lamp(QWidget):
         self.state = None if problem or value is None else bool(value)
         self.label.say(f"{text} ({problem})".lstrip() if problem else text, GREY if problem else "")
         self.setToolTip(as_tip("\n".join(filter(None, (tag, reading.description, reading.why))) if reading is not None else tag))
-        fill = f"border: 2px dashed {GREY}" if self.state is None else f"background: {self._on_colour if self.state else self._off_colour}"
+        fill = f"border: 2px solid {GREY}" if self.state is None else f"background: {self._on_colour if self.state else self._off_colour}"
         sheet = f"{fill}; border-radius: {self.light.width() // 2}px"
         if sheet != self.light.styleSheet():
             self.light.setStyleSheet(sheet)

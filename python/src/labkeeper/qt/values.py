@@ -66,8 +66,10 @@ class SetpointField(CommandWidget, QWidget):
         super().__init__(feed, reason, confirm, parent)
         self._sent_text = ""
         self.edit, self._unit, self.stop_button = QLineEdit(), MessageLabel(), QPushButton("Stop")
-        self.edit.setFixedWidth(self.fontMetrics().horizontalAdvance("0" * 14))
+        self.edit.setFixedWidth(self.fontMetrics().horizontalAdvance("0" * 11))
+        self._unit.setMinimumWidth(self.fontMetrics().horizontalAdvance("0" * 6))
         self.edit.textEdited.connect(self._typed)
+        self.stop_button.setFixedWidth(self.fontMetrics().horizontalAdvance("0" * 6))
         self.stop_button.setAutoDefault(False)
         self.stop_button.clicked.connect(self._stop)
         self.setFocusProxy(self.edit)
