@@ -202,6 +202,20 @@ def test_trend_shows_history_and_live_values_with_a_break_while_offline(site, la
     assert np.isnan(drawn()[drawn().index(62) : drawn().index(63)]).any()
 
 
+def test_values_are_marked_while_a_restart_of_the_watch_hangs(lab, feed, monkeypatch):
+    label, released = shown(ValueLabel(feed, LEVEL)), threading.Event()
+    wait_for_text(label, " V")
+    watch = lab.watch
+    monkeypatch.setattr(lab, "watch", lambda *arguments, **more: released.wait() and watch(*arguments, **more))
+    monkeypatch.setattr(labkeeper.qt.feed, "RESTART_MAX_S", 0)
+    lamp = shown(Lamp(feed, LEAK))
+    try:
+        wait_for_text(label, "(disconnected)")
+    finally:
+        released.set()
+    until(lambda: lamp.state is not None and "(" not in label.text(), "the new watch runs")
+
+
 def test_log_trend_omits_values_that_are_not_positive_and_says_so(lab, feed):
     trend = shown(Trend(feed, LEVEL, log=True))
     for value in (1e-6, 0, -5, 100):

@@ -119,7 +119,7 @@ def message(alarm: Alarm) -> str:
 
 
 def advice(alarm: Alarm) -> str:
-    """Returns what the operator should do. The configured guidance applies only while the condition is active."""
+    """Returns the advice for the operator. The configured guidance applies only while the condition is active."""
     if alarm.state in _SILENCED:
         return f"Nothing while the alarm is {_SILENCED[alarm.state]}."
     if alarm.state == "latched_unacknowledged":

@@ -36,7 +36,7 @@ class _StateControl(CommandWidget):
 
 
 class Switch(_StateControl):
-    """Switches a tag off and on. There is one button for each state, so a click has the same meaning whatever the tag reads."""
+    """Switches a tag off and on. There is one button for each state, so the meaning of a click does not depend on the reading."""
 
     on_text: str = qt_property(str, "on_text", redraws=True)
     off_text: str = qt_property(str, "off_text", redraws=True)

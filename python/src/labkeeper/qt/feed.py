@@ -8,6 +8,7 @@ There is no Qt signal per sample, so no queue grows while the GUI is busy.
 
 from __future__ import annotations
 
+import math
 import re
 import threading
 import time
@@ -24,7 +25,7 @@ from qtpy.QtCore import QCoreApplication, QObject, QTimer, Signal
 from qtpy.QtWidgets import QWidget
 
 from .._sync import Lab
-from .._tags import covering
+from .._tags import READ_TIMEOUT_S, RECONNECT_S, covering
 from ..errors import Expired, LabError
 from ..tables import Update
 from ..types import Reading
@@ -33,6 +34,9 @@ from ..types import Reading
 TAKE_EVERY_MS = 50
 # The delay before retrying a watch that was refused or found no node at its start.
 RETRY_AFTER_S = 1.0
+# A new widget restarts the watch. If that takes as long as a running watch needs to detect a lost node, the values are marked as well.
+RESTART_MAX_S = READ_TIMEOUT_S + RECONNECT_S
+_NO_NODE = "no node answers"
 # An operation that has been queued for longer than a failover plus a takeover is dropped, because the user may not want it any more.
 QUEUED_MAX_S = 5.0
 # Allows concurrent queries for alarms, control locks, a command and a history.
@@ -209,13 +213,14 @@ class _Reader:
         self._lock = threading.Lock()
         self._updates: dict[str, Update | None] = {}
         self._error = "connecting"
+        self._restart_deadline = math.inf
         threading.Thread(target=self._run, args=(lab, hz), name="labkeeper feed", daemon=True).start()
 
     def take(self) -> tuple[dict[str, Update | None], str]:
         """Returns the latest update of each changed tag (`None` if the site lacks the tag), and the current error text."""
         with self._lock:
             updates, self._updates = self._updates, {}
-            return updates, self._error
+            return updates, self._error or (_NO_NODE if time.monotonic() > self._restart_deadline else "")
 
     def _run(self, lab: Lab, hz: int) -> None:
         while not self.stopped.wait(TAKE_EVERY_MS / 1e3):
@@ -228,11 +233,13 @@ class _Reader:
                 self.stopped.wait(RETRY_AFTER_S)
 
     def _watch(self, lab: Lab, hz: int, selectors: frozenset[str]) -> None:
+        self._restart_deadline = time.monotonic() + RESTART_MAX_S
         with closing(lab.watch(covering(selectors), hz=hz, idle=True, must_exist=False)) as updates:
             for number, update in enumerate(updates):
                 with self._lock:
                     self._updates.update(dict.fromkeys(update.removed if number else selectors))
                     self._updates.update(dict.fromkeys(update, update))
-                    self._error = "" if update.connected else "no node answers"
+                    self._error = "" if update.connected else _NO_NODE
+                    self._restart_deadline = math.inf
                 if self.stopped.is_set() or self.selectors is not selectors:
                     return
