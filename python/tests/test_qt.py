@@ -159,6 +159,7 @@ def test_control_button_requests_takes_loses_and_releases_the_lock(site, lab, fe
     site.cli("control", "break", "device/rack", "--reason", "leak", "--as", "cid")
     assert not lab.set(LEVEL, 0, check=False)
     wait_for_text(control.status, "cid")
+    assert control.button.text() == "Take control"
     control.button.click()
     wait_for_text(control.button, "Give")
     control.deleteLater()

@@ -8,7 +8,7 @@ from qtpy.QtWidgets import QHBoxLayout, QPushButton, QWidget
 
 from .._control import scope_of
 from .._sync import Control
-from ..errors import LabError
+from ..errors import ControlLost, LabError
 from ..types import Holder
 from ._designer import FeedOrParent, feed_and_parent, qt_property
 from ._label import GREY, RED, MessageLabel
@@ -76,7 +76,7 @@ class ControlButton(QWidget):
         self._has_error = isinstance(result, Exception)
         if isinstance(result, Exception):
             self.status.complain(result)
-            if self._control and result is self._control.lost:
+            if isinstance(result, ControlLost):
                 self._next_action = TAKE
             elif isinstance(result, LabError) and result.code == _LOCK_HELD:
                 self._next_action = ASK
