@@ -83,14 +83,20 @@ impl Tags {
     /// # Errors
     /// Fails if a glob is malformed, a glob without wildcards names no tag, or a linearizable read finds no leader.
     pub async fn get(&self, request: &v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
+        let mut response = self.get_local(request).await?;
+        self.refresh_from_owners(&mut response.tags).await;
+        Ok(response)
+    }
+
+    /// Like [`Self::get`], but returns this node's own samples. It calls no owner and causes no device read.
+    pub(crate) async fn get_local(&self, request: &v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
         let globs = selectors(&request.selectors)?;
         if request.linearizable {
             self.cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + BARRIER_TIMEOUT).await.map_err(wire::propose_error)?;
         }
         let tags = self.readings(&globs);
         check_named_tags_exist(&request.selectors, 1, &tags)?;
-        let (mut tags, next_page_token) = pagination::paginate(tags, |reading| &reading.tag, request.page_size, &request.page_token);
-        self.refresh_from_owners(&mut tags).await;
+        let (tags, next_page_token) = pagination::paginate(tags, |reading| &reading.tag, request.page_size, &request.page_token);
         Ok(v1::GetTagsResponse { tags, next_page_token })
     }
 

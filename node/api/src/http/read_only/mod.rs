@@ -79,11 +79,14 @@ impl ReadOnlyApi {
     }
 
     pub(super) async fn tags(&self, request: &v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
-        if self.is_redacted() && request.linearizable {
+        if !self.is_redacted() {
+            return self.services.tags.get(request).await;
+        }
+        if request.linearizable {
             return Err(ApiError::new(ErrorCode::BadRequest, "linearizable: the read-only view supports only local reads"));
         }
-        let response = self.services.tags.get(request).await?;
-        Ok(v1::GetTagsResponse { tags: self.redact_if_needed(response.tags, redact::readings), ..response })
+        let response = self.services.tags.get_local(request).await?;
+        Ok(v1::GetTagsResponse { tags: redact::readings(response.tags), ..response })
     }
 
     pub(super) fn readings(&self, globs: &[Selector]) -> Vec<v1::TagReading> {
