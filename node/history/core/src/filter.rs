@@ -33,6 +33,8 @@ pub fn max_sample_interval(config: &Recording, poll: Duration) -> Duration {
 pub struct RecordingFilter {
     config: Recording,
     poll: Duration,
+    /// Whether the tag is read only on request, so that no reading is expected at any time.
+    is_on_request: bool,
     /// The time of the first overdue check. The interval counts from this time until a reading has been recorded.
     first_check: Option<Moment>,
     last_recorded: Option<Reading>,
@@ -46,7 +48,13 @@ impl RecordingFilter {
     /// Creates a filter for a tag that is polled every `poll`. The first reading is always recorded.
     #[must_use]
     pub const fn new(config: Recording, poll: Duration) -> Self {
-        Self { config, poll, first_check: None, last_recorded: None, last_skipped: None, after_loss: false }
+        Self { config, poll, is_on_request: false, first_check: None, last_recorded: None, last_skipped: None, after_loss: false }
+    }
+
+    /// Sets whether the tag is read only on request. Such a tag gets one stale marker after its last reading, and no repeated ones.
+    #[must_use]
+    pub fn with_on_request(self, is_on_request: bool) -> Self {
+        Self { is_on_request, ..self }
     }
 
     /// Processes a reading. Returns the readings to record, in time order.
@@ -72,6 +80,10 @@ impl RecordingFilter {
             return None;
         }
         let latest = self.last_skipped.take();
+        let is_marked = |recorded: &Reading| matches!(recorded.quality, Quality::Bad(_) | Quality::Uncertain(UncertainReason::Stale));
+        if self.is_on_request && self.last_recorded.as_ref().is_none_or(is_marked) {
+            return None;
+        }
         let reading = latest.filter(|latest| at.saturating_since(latest.at) < 2 * self.poll).unwrap_or_else(|| self.stale_reading(at));
         self.last_recorded = Some(reading.clone());
         Some(reading)
@@ -179,6 +191,17 @@ mod tests {
         );
         assert_eq!(read(&mut filter, 23..33), 1);
         assert_eq!(check(&mut filter, 33), Some((32, true, Quality::Good)), "the latest reading is recent enough");
+    }
+
+    #[test]
+    fn tag_on_request_gets_one_stale_marker_after_its_last_reading() {
+        let mut filter = RecordingFilter::new(Recording::default(), POLL).with_on_request(true);
+        let markers = |filter: &mut RecordingFilter, seconds: std::ops::Range<u64>| {
+            seconds.filter_map(|second| filter.check_overdue(Moment(second * SECOND))).map(|marker| marker.quality).collect::<Vec<_>>()
+        };
+        assert!(markers(&mut filter, 0..1_000).is_empty());
+        assert_eq!(filter.push(Reading { at: Moment(1_000 * SECOND), value: Some(Value::F64(5.0)), quality: Quality::Good }).count(), 1);
+        assert_eq!(markers(&mut filter, 1_000..2_000), [Quality::Uncertain(UncertainReason::Stale)]);
     }
 
     #[test]

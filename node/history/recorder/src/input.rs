@@ -83,7 +83,7 @@ impl Recording {
         let mut numbers = 0..;
         let segment_tags = || site.tags().filter(|(path, ..)| path.segment() == segment);
         let input = |(number, (path, device, tag)): (u32, (TagPath, &DeviceSpec, &TagSpec))| {
-            let filter = Mutex::new(tag.record.map(|record| RecordingFilter::new(record, device.poll_interval(tag))));
+            let filter = Mutex::new(new_filter(device, tag));
             (path, Arc::new(TagInput { number, filter, buffer: buffer.clone() }))
         };
         let inputs = Arc::new(numbers.by_ref().zip(segment_tags().filter(|(.., tag)| tag.access.is_readable())).map(input).collect());
@@ -112,10 +112,11 @@ impl Recording {
         if Arc::ptr_eq(&current, site) {
             return;
         }
-        let record =
-            |site: &SiteSpec, path: &TagPath| site.tag(path).and_then(|(device, tag)| Some((tag.record?, device.poll_interval(tag))));
+        let record = |site: &SiteSpec, path: &TagPath| {
+            site.tag(path).and_then(|(device, tag)| Some((tag.record?, device.poll_interval(tag), tag.on_request)))
+        };
         for (path, input) in self.inputs.iter().filter(|(path, _)| record(&current, path) != record(site, path)) {
-            *input.filter.lock() = record(site, path).map(|(record, poll)| RecordingFilter::new(record, poll));
+            *input.filter.lock() = site.tag(path).and_then(|(device, tag)| new_filter(device, tag));
         }
         self.update_header(site);
         *current = site.clone();
@@ -135,8 +136,8 @@ impl Recording {
         let tag_header = |number: u32, series: Series| {
             let (device, tag) = site.tag(&series.tag)?;
             let every = max_sample_interval(&tag.record?, device.poll_interval(tag)).as_millis();
-            // A setpoint is recorded only when it changes, so it has no maximum sample interval.
-            let every_ms = if series.is_setpoint { 0 } else { u32::try_from(every).unwrap_or(u32::MAX) };
+            // Setpoints and tags that are read on request are not recorded periodically, so they have no maximum sample interval.
+            let every_ms = if series.is_setpoint || tag.on_request { 0 } else { u32::try_from(every).unwrap_or(u32::MAX) };
             Some(TagHeader { number, tag: series.name(), unit: tag.unit.clone(), kind: tag.value_type.to_string(), every_ms })
         };
         let readings = self.inputs.iter().map(|(path, input)| tag_header(input.number, Series::readings(path.clone())));
@@ -152,6 +153,11 @@ impl Recording {
     pub(crate) fn buffer(&self) -> &Arc<StreamBuffer> {
         &self.buffer
     }
+}
+
+/// Creates the filter of a tag. Returns `None` if the tag is not recorded.
+fn new_filter(device: &DeviceSpec, tag: &TagSpec) -> Option<RecordingFilter> {
+    Some(RecordingFilter::new(tag.record?, device.poll_interval(tag)).with_on_request(tag.on_request))
 }
 
 /// Returns the tag's configuration if the tag is recorded.
