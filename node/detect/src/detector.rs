@@ -17,6 +17,8 @@ pub struct Detector {
     tag: TagPath,
     /// The tag whose readings are evaluated. For a discrepancy alarm, this is the readback tag.
     source: TagPath,
+    /// Whether that tag is read only on request. A pause between its readings is then not a fault.
+    is_on_request: bool,
     evaluator: AlarmEvaluator,
     freshness: FreshnessTracker,
     suppression: Suppression,
@@ -47,6 +49,7 @@ impl Detector {
         Self {
             tag: path(tag),
             source: path(readback.unwrap_or(tag)),
+            is_on_request: device.tags.get(readback.unwrap_or(tag)).is_some_and(|source| source.on_request),
             evaluator: AlarmEvaluator::new(spec, recorded.level, condition),
             freshness: FreshnessTracker::new(stale_timeout(poll), now.moment),
             suppression: Suppression::new(spec.suppress_when.as_deref().and_then(parse), stale_timeout(device.poll), now.moment),
@@ -139,6 +142,7 @@ impl Detector {
         if !self.evaluator.is_stale_alarm() {
             match self.freshness.state(now.moment) {
                 Freshness::Starting => {}
+                Freshness::Bad(_) if self.is_on_request && !self.freshness.is_last_input_unusable() => {}
                 Freshness::Fresh => self.reports.set_quality(Ok(()), now),
                 Freshness::Bad(cause) => self.reports.set_quality(Err(cause), now),
             }

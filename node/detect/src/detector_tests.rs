@@ -112,6 +112,16 @@ fn level_alarm_follows_its_limits() {
 }
 
 #[test]
+fn alarm_of_a_tag_on_request_has_a_bad_quality_only_after_a_failed_reading() {
+    let mut fixture = Fixture::new(AlarmKind::Levels(Levels { hi: Some(30.0), ..Levels::default() }));
+    fixture.detector.is_on_request = true;
+    assert_eq!(fixture.wait(60_000), []);
+    assert_eq!(fixture.read(61_000, 31.0), active(1, 31.0));
+    assert_eq!(fixture.wait(120_000), []);
+    assert_eq!(fixture.feed(&bad(121_000), 121_000).len(), 1);
+}
+
+#[test]
 fn deviation_alarm_compares_with_another_tag_or_the_setpoint() {
     let mut fixture = Fixture::new(AlarmKind::Deviation { from: Some(tag("pump")), limit: 2.0 });
     *fixture.inputs.other.borrow_mut() = Some(good(0, Value::I64(18)));

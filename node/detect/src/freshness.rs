@@ -69,6 +69,10 @@ impl FreshnessTracker {
         }
     }
 
+    pub(crate) const fn is_last_input_unusable(&self) -> bool {
+        self.cause.is_some()
+    }
+
     /// Returns the time since the last usable input.
     pub(crate) const fn age(&self, now: Moment) -> Duration {
         now.saturating_since(self.since)
