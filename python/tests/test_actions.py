@@ -131,6 +131,15 @@ def test_bench_runs_actions_with_arguments_results_and_steps():
             bench.run("text", arguments={"length": 1, "parse": True})
 
 
+def test_value_error_of_an_action_without_a_link_does_not_claim_that_nothing_was_done():
+    with Bench(ACTORS.folder, "Source", link="own", timeout=20) as bench:
+        with pytest.raises(OSError, match="garbled"):
+            bench.run("dispense")
+        assert bench.read("level") == 1
+        with pytest.raises(DeviceError, match="is not in"):
+            bench.write("level", 3.0)
+
+
 def test_action_that_a_lost_connection_interrupts_cleans_up_and_does_not_resume():
     with Bench(ACTORS.folder, "Stage", timeout=20) as bench:
         steps = bench.steps("scan", 100)

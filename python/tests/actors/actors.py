@@ -94,6 +94,11 @@ class Source(Driver):
             raise ValueError("3.0 is not in {1, 2}")
         self.value = value
 
+    @action
+    def dispense(self) -> None:
+        self.value += 1
+        raise ValueError("the response is garbled")
+
 
 class Follower(Driver):
     twin = Recorder

@@ -33,7 +33,7 @@ class Actions:
         bound = self._bind(action, value, arguments)
         self.stop()
         self._has_started_one, self._progress = True, ""
-        with refused_values(self._driver.link):
+        with refused_values(self._driver.link, is_action=True):
             result = getattr(self._driver, action.name)(*bound.args, **bound.kwargs)
         if not inspect.isgenerator(result):
             return _reply_with_result(action, result)
@@ -44,7 +44,7 @@ class Actions:
         if not self._running:
             return {"interrupted": "the connection to the instrument was opened again between two steps"}
         (action, steps), self._running = self._running, None
-        with refused_values(self._driver.link):
+        with refused_values(self._driver.link, is_action=True):
             try:
                 progress = next(steps)
             except StopIteration as end:

@@ -38,13 +38,14 @@ def link_failure_as_cause(link: Link) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def refused_values(link: Link) -> Iterator[None]:
+def refused_values(link: Link, *, is_action: bool = False) -> Iterator[None]:
     """Handles the `ValueError` of a setter or an action, with which PyMeasure and QCoDeS refuse a value.
 
     If the link has sent nothing, the command fails with the error's text. After a send, it remains a bug.
 
-    If the driver uses no link, its sends are invisible. A `raise` statement then counts as a refusal. An error from a built-in function,
-    such as `float` with a garbled response, may have followed a send, so it is reported like a broken connection.
+    If the driver uses no link, its sends are invisible. In a setter, which is safe to repeat, a `raise` statement then counts as a refusal.
+    An error from a built-in function, such as `float` with a garbled response, may have followed a send, so it is reported like a broken
+    connection. So is every `ValueError` of an action, because a caller who is told that an action failed may run it again.
     """
     sends = link._sends
     try:
@@ -54,7 +55,7 @@ def refused_values(link: Link) -> Iterator[None]:
             raise
         # QCoDeS appends its context to the exception's arguments.
         text = "; ".join(error.args) if all(isinstance(part, str) for part in error.args) else str(error)
-        is_refusal = type(link) is not Link or _is_from_raise_statement(error)
+        is_refusal = type(link) is not Link or (not is_action and _is_from_raise_statement(error))
         raise (DeviceError if is_refusal else OSError)(text or type(error).__name__) from error
 
 
