@@ -17,7 +17,7 @@ from labkeeper.driver import DeviceError, Driver, action, on
 from labkeeper.driver._arguments import Parameters
 from labkeeper.driver._code import Code
 from labkeeper.driver._events import BACKLOG_MAX, Events
-from labkeeper.driver._site_file import tags, update_site
+from labkeeper.driver._site_file import tags, update_site, value_actions
 from labkeeper.driver.bench import Bench, Crashed
 
 ACTORS = Code(Path(__file__).parent / "actors")
@@ -100,6 +100,18 @@ def test_site_file_lists_parameters_and_keeps_a_timeout_that_the_user_added():
     assert found["acquire"] == {"parameters": ["exposure", "averages", "mode"]}
     assert found["scan"] == {"timeout": "2min", "parameters": ["points"]}
     assert actions(text.replace('{ parameters = ["position"]', '{ timeout = "9s", parameters = ["position"]'))[1]["move"]["timeout"] == "9s"
+
+
+def test_existing_action_with_one_value_does_not_gain_a_key_of_level_3():
+    def action_after(name, **options):
+        cls, old = ACTORS.load("Stage"), f"[devices.stage.tags.{name}]\naction = true\n"
+        text, _ = update_site(old, "stage", {}, tags(cls), value_actions=value_actions(cls), **options)
+        return tomllib.loads(text)["devices"]["stage"]["tags"][name]["action"]
+
+    assert action_after("move") is True
+    assert action_after("move", overwrite=True) == {"parameters": ["position"]}
+    assert action_after("scan") == {"timeout": "2min", "parameters": ["points"]}
+    assert action_after("text") == {"parameters": ["length", "parse"]}
 
 
 def test_bench_runs_actions_with_arguments_results_and_steps():

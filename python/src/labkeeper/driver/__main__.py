@@ -91,7 +91,8 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes) -> tuple[byte
         raise ConfigError(f"{name} has no device {args.device} yet; give {' and '.join(missing)}")
     if device["segment"] not in (segments := site.get("segments", {})):
         raise ConfigError(f"{name} has no segment {device['segment']}; add it, or choose one of: {', '.join(segments)}")
-    text, notes = _site_file.update_site(text, args.device, device, tables := _site_file.tags(cls), overwrite=args.overwrite)
+    tables, value_actions = _site_file.tags(cls), _site_file.value_actions(cls)
+    text, notes = _site_file.update_site(text, args.device, device, tables, overwrite=args.overwrite, value_actions=value_actions)
     summary = f"{name}: {args.device} is {cls.__name__} of {code.title} ({device['digest']}), with {len(tables)} tags"
     return text.encode(encoding), [*notes, summary]
 

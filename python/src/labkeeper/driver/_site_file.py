@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 import tomllib
+from collections.abc import Collection
 from typing import Any
 
 from ._class import TYPES, Action, Driver, Pushed, members, setters
@@ -48,6 +49,11 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
     return tables
 
 
+def value_actions(cls: type[Driver]) -> list[str]:
+    """Returns the actions whose only parameter is the value of their tag. They also work without the key `parameters`."""
+    return [name for name, member in members(cls).items() if isinstance(member, Action) and member.takes_value]
+
+
 def _key(name: str) -> str:
     return name if re.fullmatch(r"[A-Za-z0-9_-]+", name) else _value(name)
 
@@ -77,10 +83,13 @@ def _set_keys(text: str, path: list[str], changes: Keys) -> str:
     return text[: header.end()] + added + body + "".join(rest)
 
 
-def update_site(text: str, name: str, device: Keys, class_tags: dict[str, Keys], *, overwrite: bool = False) -> tuple[str, list[str]]:
+def update_site(
+    text: str, name: str, device: Keys, class_tags: dict[str, Keys], *, overwrite: bool = False, value_actions: Collection[str] = ()
+) -> tuple[str, list[str]]:
     """Returns the new text, and notes for the user about the values that were left unchanged.
 
-    With `overwrite`, every key that the class sets is replaced.
+    With `overwrite`, every key that the class sets is replaced. Otherwise, an existing entry of one of the `value_actions` does not gain
+    `parameters`, because a site below feature level 3 refuses that key.
     """
     intended, notes = tomllib.loads(text), []
     line_end = "\r\n" if "\r\n" in text else "\n"
@@ -107,6 +116,11 @@ def update_site(text: str, name: str, device: Keys, class_tags: dict[str, Keys],
             keys["action"].setdefault("within", before["within"])
         if isinstance(before, dict) and "timeout" in before and (action := keys.get("action")):
             keys["action"] = {"timeout": before["timeout"], **(action if isinstance(action, dict) else {})}
+        if tag in value_actions and before and not overwrite and isinstance(action := keys["action"], dict):
+            needs_level_3 = "timeout" in action or (isinstance(before, dict) and "parameters" in before)
+            if not needs_level_3 and action.pop("parameters", None):
+                keys["action"] = action or True
+                notes.append(f"{tag} takes its value without a name; --overwrite adds the name, which needs feature level 3")
         preserved = {key: old[key] for key in keys if key in old and key not in CLASS_KEYS and old[key] != keys[key] and not overwrite}
         for key, value in preserved.items():
             # `site show` adds default values to a table, which is not a difference.
