@@ -37,7 +37,7 @@ class Expired(LabError):
 
 
 class Cancelled(LabError):
-    """The command was cancelled before anything was written, or its ramp was stopped and stays at the value that it had reached."""
+    """The command was cancelled before anything was written, or a ramp or a long action was stopped after it had started."""
 
     command: Outcome
 
