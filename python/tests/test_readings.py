@@ -91,12 +91,12 @@ def test_wide_holds_values_but_not_across_gaps_or_bad_samples():
         runs = run(times[:cut], times[:cut], qualities[:cut], gaps), run(times[cut:], times[cut:], qualities[cut:])
         frame = history((1, 60), *runs).wide(f"{every}ms")
         assert list(frame.index.astype("int64")) == list(range(every, 60, every)), seed
-        for now, cell in zip(frame.index.astype("int64"), frame[TAG], strict=True):
-            last = max((time for time in times if time <= now), default=None)
-            is_held = last is not None and qualities[times.index(last)] == GOOD and not any(a <= now and last < b for a, b in gaps)
+        for row, cell in zip(frame.index.astype("int64"), frame[TAG], strict=True):
+            last = max((time for time in times if time <= row), default=None)
+            is_held = last is not None and qualities[times.index(last)] == GOOD and not any(a <= row and last < b for a, b in gaps)
             # The node reports no samples inside a gap, so the time after such a sample is not specified.
-            if not any(last is not None and a < last < b <= now for a, b in gaps):
-                assert cell == last if is_held else np.isnan(cell), (seed, now)
+            if not any(last is not None and a < last < b <= row for a, b in gaps):
+                assert cell == last if is_held else np.isnan(cell), (seed, row)
 
 
 def test_wide_has_a_column_for_each_tag_with_its_text_and_unit():

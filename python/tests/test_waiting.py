@@ -73,7 +73,7 @@ def test_until_ignores_a_watched_value_from_before_a_verified_setpoint():
 
 def test_lasting_restarts_after_the_client_was_stalled():
     hold = _until.HoldTimer(3)
-    assert [hold.update(True, now) for now in (0, 1, 9, 10, 11, 12)] == [False] * 5 + [True]
+    assert [hold.update(True, at) for at in (0, 1, 9, 10, 11, 12)] == [False] * 5 + [True]
 
 
 def test_until_keeps_its_timeout_while_no_node_responds():
