@@ -110,6 +110,19 @@ def test_visa_resource_reads_text_and_binary_values_however_they_are_split():
         resource.read()
 
 
+def test_visa_discards_a_late_response_before_the_next_query():
+    class Late(Scripted):
+        def _send(self, data, *, afresh):
+            self.response = (b"" if afresh else self.response) + (b"1.5\n" if data == b"V?\n" else b"Mak")
+
+    link = Late(b"", random.Random(0))
+    resource = link.visa()
+    with pytest.raises(pyvisa.VisaIOError, match="VI_ERROR_TMO"):
+        resource.query("*IDN?")
+    link.response += b"er,1\n"
+    assert resource.query("V?") == "1.5"
+
+
 def test_errors_over_the_nodes_link_do_not_restart_the_driver(meter):
     with Bench(meter, timeout=20) as bench:
         pid = bench.read("pid")

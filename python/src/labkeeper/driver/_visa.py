@@ -22,6 +22,7 @@ class LinkLibrary(VisaLibraryBase):
     """The backend of one resource. It behaves like a raw TCP socket: there is no status byte, trigger, lock or event."""
 
     link: Link
+    _read_timed_out = False
 
     def _init(self) -> None:
         self._attributes: dict[Any, Any] = {
@@ -39,6 +40,10 @@ class LinkLibrary(VisaLibraryBase):
         return VISASession(2), StatusCode.success
 
     def write(self, session: VISASession, data: bytes) -> tuple[int, StatusCode]:
+        if self._read_timed_out:
+            # A library may ignore a timeout. The late response would then be returned for the next query, and shift all later ones.
+            self._read_timed_out = False
+            self.link._discard_input()
         try:
             self.link.send(data)
         except TimeoutError as error:
@@ -53,7 +58,9 @@ class LinkLibrary(VisaLibraryBase):
             try:
                 buffer += self.link._receive() if timeout_ms == VI_TMO_INFINITE else self.link._receive_within(timeout_ms)
             except TimeoutError as error:
+                self._read_timed_out = True
                 raise VisaIOError(StatusCode.error_timeout) from error
+        self._read_timed_out = False
         status = StatusCode.success_max_count_read if at < 0 else StatusCode.success_termination_character_read
         return self.link.receive(count if at < 0 else at + 1), self.handle_return_value(session, status)
 
