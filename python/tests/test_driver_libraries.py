@@ -123,6 +123,12 @@ def test_visa_discards_a_late_response_before_the_next_query():
     assert resource.query("V?") == "1.5"
 
 
+def test_pymeasure_adapter_accepts_a_terminator_that_pyvisa_refuses():
+    link = Scripted(b"1.5\r\n\r\n", random.Random(0))
+    link.receive_end = "\r\n\r\n"
+    assert link.pymeasure().read() == "1.5"
+
+
 def test_errors_over_the_nodes_link_do_not_restart_the_driver(meter):
     with Bench(meter, timeout=20) as bench:
         pid = bench.read("pid")

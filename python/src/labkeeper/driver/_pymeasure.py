@@ -1,5 +1,6 @@
 """Adapts a link to PyMeasure's adapter interface."""
 
+import contextlib
 from typing import Any
 
 from pymeasure.adapters import Adapter
@@ -13,8 +14,9 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
     def __init__(self, link: Link) -> None:
         super().__init__()
         self._link = link
-        # Some instruments use the PyVISA resource of their adapter directly.
-        self.connection = link.visa()
+        # Some instruments use the PyVISA resource of their adapter directly. PyVISA refuses a terminator that repeats its last character.
+        with contextlib.suppress(ValueError):
+            self.connection = link.visa()
 
     def flush_read_buffer(self) -> None:
         self._link._discard_input()
