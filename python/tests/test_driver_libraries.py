@@ -250,6 +250,21 @@ def test_any_names_and_texts_of_a_class_give_a_valid_driver():
         assert list(found.values())[1].get("unit", "") == texts[1], seed
 
 
+def test_wrapped_flag_is_not_true_for_every_text():
+    library = types.SimpleNamespace(GET="self.instrument.{path}", CLOSE=[])
+    quantities, namespace = [Quantity("output", "x", "", "", has_setter=False, kind=bool)], {"__name__": "generated"}
+    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], quantities), namespace)
+    driver = namespace["Source"]()
+
+    def read(response):
+        driver.instrument = types.SimpleNamespace(x=response)
+        return driver.output()
+
+    assert [read(response) for response in (True, False, 1.0, "0")] == [True, False, True, False]
+    with pytest.raises(ValueError):
+        read("OFF")
+
+
 def test_docs_visa_example_reads_its_instrument(tmp_path):
     page = (ROOT / "docs/guides/python-instruments.md").read_text()
     source = next(block for block in re.findall(r"(?s)```python\n(.*?)```", page) if "link.visa(" in block and "qcodes" not in block)

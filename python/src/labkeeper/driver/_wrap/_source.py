@@ -65,8 +65,9 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
     assert quantity.kind
     kind = "int" if quantity.has_labels else quantity.kind.__name__
     keys, value = _tag_keys(quantity, labels), library.GET.format(path=quantity.path)
-    # An instrument may respond with an integer like +1.0E+01, which a class can pass on as text.
-    conversion = f"{labels}.index({value})" if quantity.has_labels else f"round(float({value}))" if kind == "int" else f"{kind}({value})"
+    # A class can pass a response on as text. An integer may then look like +1.0E+01, and `bool` alone would turn "0" or "OFF" into true.
+    conversions = {"int": f"round(float({value}))", "bool": f"bool(float({value}))"}
+    conversion = f"{labels}.index({value})" if quantity.has_labels else conversions.get(kind, f"{kind}({value})")
     getter = [*_docstring(quantity.description), f"return {conversion}"]
     lines = ["", f"@tag({', '.join(keys)})" if keys else "@tag", f"def {name}(self) -> {kind}:", *_indented(getter)]
     if not quantity.is_writable:
