@@ -123,6 +123,14 @@ def test_driver_tags_preserves_user_edits(oven, tmp_path, encoding):
     assert "limits = { min = 0, max = 1100 }" in file.read_bytes().decode(encoding)
 
 
+def test_driver_tags_names_the_devices_that_keep_the_previous_code(oven, tmp_path):
+    (file := tmp_path / "site.toml").write_text(HEAD)
+    options = ["--site", file, "--segment", "hall", "--link", "own", "--device"]
+    assert "keeps" not in tool("tags", oven, *options, "first") + tool("tags", oven, *options, "second")
+    (oven / "helper.py").touch()
+    assert "second keeps other code of oven; to update it, repeat this with --device second" in tool("tags", oven, *options, "first")
+
+
 def test_any_string_round_trips_and_an_unsupported_layout_is_rejected():
     for seed in range(200):
         rng, text = random.Random(seed), HEAD

@@ -93,6 +93,11 @@ def _with_device(args: argparse.Namespace, code: Code, raw: bytes) -> tuple[byte
         raise ConfigError(f"{name} has no segment {device['segment']}; add it, or choose one of: {', '.join(segments)}")
     tables, value_actions = _site_file.tags(cls), _site_file.value_actions(cls)
     text, notes = _site_file.update_site(text, args.device, device, tables, overwrite=args.overwrite, value_actions=value_actions)
+    project = code.title.rpartition(" ")[0]
+    for other, keys in site.get("devices", {}).items():
+        has_project = isinstance(keys, dict) and str(keys.get("code")).rpartition(" ")[0] == project
+        if has_project and other != args.device and keys.get("digest") != device["digest"]:
+            notes.append(f"{other} keeps other code of {project}; to update it, repeat this with --device {other}")
     summary = f"{name}: {args.device} is {cls.__name__} of {code.title} ({device['digest']}), with {len(tables)} tags"
     return text.encode(encoding), [*notes, summary]
 
