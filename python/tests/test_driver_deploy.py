@@ -194,6 +194,14 @@ def test_lock_is_rewritten_only_when_it_is_empty_or_its_dependencies_have_change
     assert locked(["vendor"]) == ["vendor==1"]
 
 
+def test_upgrade_does_not_empty_a_lock_file_from_another_tool(tmp_path):
+    write_project(folder := tmp_path / "oven", [], {"oven.py": ""})
+    (folder / "requirements.txt").write_text("vendor==1")
+    with pytest.raises(ConfigError, match="lists no dependencies"):
+        _lock.lock(Code(folder), tmp_path, upgrade=True)
+    assert _lock.read(folder) == "vendor==1"
+
+
 def test_comments_and_line_breaks_do_not_change_the_requirements_of_a_lock():
     lines = ["a==1 ; os_name == 'nt' --hash=sha256:1 --hash=sha256:2", f"b @ git+https://example.org/b@{'0' * 40}#subdirectory=b"]
     for seed in range(100):

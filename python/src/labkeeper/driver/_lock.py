@@ -59,6 +59,8 @@ def lock(code: Code, wheels: Path | None, *, upgrade: bool) -> None:
     is_current = old.splitlines()[0] == header if old.startswith(HEADER) else bool(requirements(old)) or not wanted
     if is_current and not upgrade:
         return
+    if not wanted and requirements(old) and not old.startswith(HEADER):
+        raise ConfigError(f"--upgrade would empty {LOCK}, because pyproject.toml lists no dependencies; list them there")
     if not (uv := find_uv()):
         raise ConfigError(f"uv is needed to write {LOCK}; run `{Path(sys.executable).name} -m pip install uv`")
     print(f"locking {', '.join(wanted) or 'no dependencies'}", flush=True)
