@@ -1,5 +1,6 @@
 """The replay of programs, on the bench's simulated site and clock. test_driver_site.py has the tests with real nodes."""
 
+import contextlib
 import json
 import math
 import random
@@ -221,6 +222,32 @@ class Nested(Program):
 def test_stop_runs_the_cleanup_wherever_the_process_is_killed():
     report = run_program(Nested, kill_at="each step", stop_after="90min")
     assert (report.state, timeline(report)) == ("stopped", [(HOUR, 5), (5_400, 2), (5_430, 0)])
+
+
+def cleanup_inside_a_step(self, lab):
+    def attempt(level):
+        try:
+            self.once(f"on {level}", lab.set, TARGET, level)
+            self.until(TEMPERATURE, lambda x: x == 2, timeout=20)
+        finally:
+            self.once(f"lower {level}", lab.set, TARGET, 0.5)
+            self.sleep("30s")
+            self.once(f"off {level}", lab.set, TARGET, 0)
+
+    for level in (1, 2):
+        with contextlib.suppress(TimeoutError):
+            self.step(f"attempt {level}", attempt, level)
+
+
+@pytest.mark.parametrize(("stop_after", "state", "writes"), [(None, "done", [1, 0.5, 0, 2, 0.5, 0]), (10, "stopped", [1, 0.5, 0])])
+def test_cleanup_inside_a_step_is_completed_wherever_the_process_is_killed(stop_after, state, writes):
+    report = run_program(program(cleanup_inside_a_step), kill_at="each step", stop_after=stop_after)
+    assert (report.state, values(report)) == (state, writes)
+
+
+def test_stop_during_a_takeover_runs_the_cleanup_inside_a_step():
+    report = resumed(program(cleanup_inside_a_step), "start of*until", during_downtime=stop)
+    assert (report.state, values(report)) == ("stopped", [1, 0.5, 0])
 
 
 def test_stop_interrupts_a_command_that_takes_an_hour():

@@ -275,9 +275,12 @@ class Run:
     @contextlib.contextmanager
     def _executing(self, step: Step, *, was_sent: bool = False) -> Iterator[None]:
         """Journals the start and the end of a step. A command that was already sent is followed to its end, even during a stop."""
-        self._check_interrupted_failure(step)
+        # An unfinished step that contains later steps is entered in any case, because the run's cleanup may be inside it.
+        is_enclosing = step.kind == "step" and step.state == "running" and step.number >= 0 and not self._replay.has_caught_up
+        if not is_enclosing:
+            self._check_interrupted_failure(step)
         try:
-            if not was_sent:
+            if not was_sent and not is_enclosing:
                 self._check_stop()
             if step.number < 0 or step is self.journal.last:
                 self._write(step)
