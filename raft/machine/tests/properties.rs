@@ -6,11 +6,13 @@ mod generate;
 mod steps;
 
 use generate::{
-    StampedCommand, alarm_history, control_history, corruption, dedup_history, history, hostile_history, operate_history, ownership_history,
+    StampedCommand, alarm_history, control_history, corruption, dedup_history, history, hostile_history, operate_history,
+    ownership_history, run_history,
 };
 use labkeeper_alarm::Transition;
 use labkeeper_machine::commands::control_lock::LockLossCause;
 use labkeeper_machine::interlocks::InterlockStatus;
+use labkeeper_machine::runs::Run;
 use labkeeper_machine::{Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Reply, RequestOrigin, TakeoverCause};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, NodeId, Revision, TagPath, Timestamp};
@@ -38,6 +40,25 @@ fn check_history(
         prop_assert!(machine.violation_log().is_empty());
         check_step(&before, &command, &applied, &machine)?;
         extra_check(&mut machine, &command)?;
+    }
+    Ok(())
+}
+
+/// Checks a run journal against its state before the last entry.
+fn check_run(previous: Option<&Run>, run: &Run) -> Result<(), TestCaseError> {
+    prop_assert!(run.steps.iter().enumerate().all(|(index, step)| step.number as usize == index));
+    prop_assert_eq!(run.bytes, run.steps.iter().map(|step| step.bytes()).sum::<usize>());
+    let Some(previous) = previous else { return Ok(()) };
+    let has_same_writer = run.attempt == previous.attempt && run.writer == previous.writer && run.id == previous.id;
+    prop_assert!(has_same_writer || run.attempt == previous.attempt + 1);
+    if run.id != previous.id {
+        return Ok(());
+    }
+    prop_assert!(run.steps.len() >= previous.steps.len());
+    prop_assert!(previous.end.is_none() || (run.end == previous.end && run.steps == previous.steps));
+    for (old, new) in previous.steps.iter().zip(&run.steps) {
+        let has_ended = old.ended.is_none() && new.ended.is_some() && new.repeats == old.repeats && new.deadline == old.deadline;
+        prop_assert!(new == old || has_ended || new.repeats > old.repeats, "{:?} after {:?}", new, old);
     }
     Ok(())
 }
@@ -97,6 +118,20 @@ proptest! {
         })?;
     }
 
+    /// All invariants hold while processes compete for a run journal. It has no gaps, and its steps only move forward.
+    #[test]
+    fn run_history_keeps_every_invariant(entries in run_history()) {
+        let mut previous: Option<Run> = None;
+        check_history(entries, |machine, _| {
+            let current = machine.program_run(&generate::runs::program()).cloned();
+            if let Some(run) = &current {
+                check_run(previous.as_ref(), run)?;
+            }
+            previous = current;
+            Ok(())
+        })?;
+    }
+
     /// All invariants hold while client requests are repeated many times.
     #[test]
     fn repeated_request_history_keeps_every_invariant(entries in dedup_history()) {
@@ -146,7 +181,8 @@ proptest! {
     #[test]
     fn restored_machine_behaves_like_one_that_never_stopped(
         entries in prop_oneof![
-            history(MILLIS_STEP_WITH_EVICTION), ownership_history(), control_history(), alarm_history(), operate_history(), dedup_history()
+            history(MILLIS_STEP_WITH_EVICTION), ownership_history(), control_history(), alarm_history(), operate_history(), dedup_history(),
+            run_history()
         ],
         cut in any::<prop::sample::Index>(),
     ) {
@@ -375,4 +411,20 @@ fn histories_cover_command_states_takeover_causes_and_refusals() {
     for (transition, _) in Transition::ALL.iter().filter(|row| row.0 != Transition::OutOfServiceRequested) {
         assert!(transitions.get(transition).is_some_and(|count| *count >= 3), "{}: {transitions:?}", transition.as_str());
     }
+}
+
+/// Checks that the generated histories fill a run journal, and change its writer.
+#[test]
+fn run_histories_store_steps_of_several_writers() {
+    let mut runner = TestRunner::deterministic();
+    let entries = run_history();
+    let mut resumed = 0;
+    for _ in 0..100 {
+        let mut machine = Machine::new();
+        for (stamp, command) in entries.new_tree(&mut runner).expect("a history").current() {
+            machine.apply(stamp, command);
+        }
+        resumed += usize::from(machine.program_run(&generate::runs::program()).is_some_and(|run| run.attempt > 1 && run.steps.len() > 1));
+    }
+    assert!(resumed >= 10, "{resumed} of 100 histories");
 }

@@ -6,6 +6,7 @@ pub(crate) mod control;
 pub(crate) mod corruption;
 pub(crate) mod operate;
 pub(crate) mod ownership;
+pub(crate) mod runs;
 pub(crate) mod site;
 
 use labkeeper_machine::{
@@ -75,6 +76,15 @@ pub(crate) fn alarm_history() -> BoxedStrategy<Vec<StampedCommand>> {
     let command = prop_oneof![12 => alarms::command(), 4 => Just(LogCommand::FireTimers), 3 => alarms::notification(), 1 => ownership::command(), 1 => command()];
     (start(), vec(entry(20_000, command), 0..80))
         .prop_map(|(site, entries)| resolve_history(initial_entries(site, 2).chain(entries)))
+        .boxed()
+}
+
+/// Generates a history mostly of changes to a program's run journal, in steps of up to 20 s. A later configuration removes the program.
+pub(crate) fn run_history() -> BoxedStrategy<Vec<StampedCommand>> {
+    let command = prop_oneof![4 => runs::command(), 1 => command()];
+    let level = prop_oneof![4 => Just(FeatureLevel::NEWEST), 1 => level()];
+    ((site::valid().prop_map(runs::with_program), level), vec(entry(20_000, command), 0..60))
+        .prop_map(|(site, entries)| resolve_history(initial_entries(site, 1).chain(entries)))
         .boxed()
 }
 
@@ -179,6 +189,7 @@ fn resolve_operation(op: &mut Operation, machine: &Machine, now: Timestamp, ids:
             request.deadline.0 = request.deadline.0.saturating_add(now.0);
             ids.push(request.id);
         }
+        Operation::AppendRun(append) => runs::resolve(append, machine),
         Operation::SetDraining { node, .. } => *node = ownership::pick_live_node(*node, machine),
         Operation::RaiseFeatureLevel { members, .. } => members.extend(machine.nodes().keys()),
         Operation::Alarm(alarm, AlarmOp::Acknowledge { occurrence }) if *occurrence == ownership::CURRENT => {
