@@ -17,6 +17,7 @@ from labkeeper._results import decode_error, encode_error, encode_result
 from labkeeper._wire import pb
 from labkeeper.driver._port import ConfigError
 from labkeeper.driver._program_bench import _Scenario, _Trial
+from labkeeper.driver._site_file import tags as describe_tags
 from labkeeper.driver.bench import Bench, ReplayMismatch, run_program
 from labkeeper.program import Failed, Kept, Program
 
@@ -456,6 +457,24 @@ def test_without_a_journal_a_run_is_resumed_while_its_commands_are_retained(refu
     setattr(run.site, *(("AppendRun", append_to_full_journal) if refusal == "full" else (refusal[0], refuse)))
     report = run.run()
     assert (report.state, values(report), "too old" in report.message) == (state, writes, state == "failed")
+
+
+def test_full_journal_raises_an_alarm_of_its_own():
+    def append_until_full(request):
+        response = append(request)
+        response.full = len(run.site.run.steps) > 1
+        return response
+
+    def report_tags(self, lab):
+        for name in "ab":
+            self.once(name, lab.set, TARGET, 1)
+            seen.append((self.journal_full(), self.failed()))
+
+    seen, run = [], trial(program(report_tags))
+    append, run.site.AppendRun = run.site.AppendRun, append_until_full
+    assert (run.run().state, seen) == ("done", [(False, False), (True, False)])
+    [alarm] = describe_tags(Anneal)["journal_full"]["alarms"]
+    assert (alarm["type"], alarm["value"]) == ("equals", True)
 
 
 def test_run_that_the_site_has_ended_is_not_resumed():

@@ -30,6 +30,9 @@ KEEP_EVERY_S = 1.0
 # The length that a text tag can hold.
 _TEXT_BYTES_MAX = 250
 _REVISION_CONFLICT = "LAB3007"
+_JOURNAL_FULL_GUIDANCE = (
+    "After a takeover, the run would repeat waits and measurements, or fail. Stop it at a safe point, and start a new run."
+)
 
 
 class Computed(Driver):
@@ -133,6 +136,13 @@ class Program(Computed):
     def failed(self) -> bool:
         """Whether the last run has failed, or the checkpoint cannot be stored"""
         return bool(self._checkpoint_error) or self.state() == "failed"
+
+    # This is not part of `failed`, because an alarm that stays active for the rest of the run would hide a later failure.
+    @tag(alarms=[{"name": "run", "type": "equals", "value": True, "priority": "medium", "guidance": _JOURNAL_FULL_GUIDANCE}])
+    def journal_full(self) -> bool:
+        """Whether the current run has filled its journal, so that it cannot be resumed exactly"""
+        run = self._active_run
+        return run is not None and run.journal.is_full
 
     def once(self, name: str, deed: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T:
         """Calls `lab.set` or `lab.run` once per run, even across restarts. A replay returns the outcome of the first call."""
