@@ -175,12 +175,7 @@ impl StatusSource {
             site_id: identity.map(|identity| CommandId(identity.site_id).to_string()).unwrap_or_default(),
             level: FeatureLevel::NEWEST.number(),
             instance: CommandId(self.me.instance).to_string(),
-            unreached: members
-                .iter()
-                .copied()
-                .filter(|id| raft.node_id != Some(*id) && self.peers.state(*id).is_none())
-                .map(|id| id.0)
-                .collect(),
+            unreached: members.iter().copied().filter(|id| self.peers.is_unreached(*id)).map(|id| id.0).collect(),
             members: members.iter().map(|id| id.0).collect(),
             history: history_sync::positions_to_wire(self.recorder.available_positions()),
             clock_unix_ns: Some(clock::host_time().0),

@@ -31,6 +31,8 @@ pub struct Peers {
     last_relay_message: Mutex<BTreeMap<NodeId, Instant>>,
     round_trips: Mutex<BTreeMap<NodeId, RoundTrips>>,
     last_request: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The nodes that the last round has asked for their status.
+    polled: Mutex<BTreeSet<NodeId>>,
     pub(crate) own_link: Mutex<OwnLink>,
 }
 
@@ -41,6 +43,12 @@ impl Peers {
         let states = self.states.lock();
         let (at, state) = states.get(&id)?;
         (at.elapsed() < LIVENESS_TIMEOUT).then(|| state.clone())
+    }
+
+    /// Returns whether a node was asked for its status and has not responded recently. A new member is not unreached before it is asked.
+    #[must_use]
+    pub fn is_unreached(&self, id: NodeId) -> bool {
+        self.state(id).is_none() && self.polled.lock().contains(&id)
     }
 
     /// Returns the latest status of every node that has responded recently.
@@ -105,8 +113,10 @@ impl Peers {
             let others: Vec<(NodeId, String)> = cluster.read(|machine| {
                 machine.nodes().iter().filter(|(id, _)| Some(**id) != me).map(|(id, node)| (*id, node.grpc.clone())).collect()
             });
+            let polled = others.iter().map(|(id, _)| *id).collect();
             let retransmitted_before = retransmitted_segments();
             let late = futures::future::join_all(others.into_iter().map(|(id, grpc)| self.poll_status(&cluster, id, grpc))).await;
+            *self.polled.lock() = polled;
             let lost_packets = retransmitted_before.is_none() || retransmitted_segments() != retransmitted_before;
             self.own_link.lock().record_round(&late.into_iter().flatten().collect::<Vec<_>>(), lost_packets);
         }
