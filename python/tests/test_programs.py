@@ -251,6 +251,28 @@ def test_stop_during_a_takeover_runs_the_cleanup_inside_a_step():
     assert (report.state, values(report)) == ("stopped", [1, 0.5, 0])
 
 
+@pytest.mark.parametrize("second_kill", [[], ["after*'pulse'"], ["after*'off'"]])
+def test_stop_during_a_takeover_fails_if_it_skips_the_cleanup_of_a_step_function(second_kill):
+    def pulse(lab):
+        try:
+            lab.set(TARGET, 5)
+            lab._check_alive("inside the function")
+        finally:
+            lab.set(TARGET, 1)
+
+    def run(self, lab):
+        try:
+            self.step("pulse", pulse, lab)
+        finally:
+            self.once("off", lab.set, TARGET, 0)
+
+    report = resumed(program(run), "inside the function", *second_kill, during_downtime=stop)
+    assert (report.state, values(report), "cleanup may be incomplete" in report.message) == ("failed", [5, 0], True)
+    # A function that was never called, or that has returned, has no cleanup left.
+    assert resumed(program(run), "before*'pulse'", *second_kill, during_downtime=stop).state == "stopped"
+    assert resumed(program(run), "after*'pulse'", during_downtime=stop).state == "stopped"
+
+
 def test_stop_interrupts_a_command_that_takes_an_hour():
     def run(self, lab):
         try:

@@ -119,6 +119,8 @@ class Run:
         if not failure and self._is_stop_raised and not self._replay.has_caught_up:
             # The stop was raised before the point that the last process had reached, which may be inside a further `try`.
             failure = _CLEANUP_IN_DOUBT
+        if not failure and (abandoned := next((step for step in self.journal.steps if "abandoned" in step.replay), None)):
+            failure = f"{abandoned.name}: {_CLEANUP_IN_DOUBT}"
         state = "failed" if failure else "done" if self._cleanup_deadline is None else "stopped"
         self.journal.end(state, failure, report)
         return state, failure
@@ -276,7 +278,9 @@ class Run:
     def _executing(self, step: Step, *, was_sent: bool = False) -> Iterator[None]:
         """Journals the start and the end of a step. A command that was already sent is followed to its end, even during a stop."""
         # An unfinished step that contains later steps is entered in any case, because the run's cleanup may be inside it.
-        is_enclosing = step.kind == "step" and step.state == "running" and step.number >= 0 and not self._replay.has_caught_up
+        was_interrupted = step.kind == "step" and step.state == "running" and step.number >= 0
+        is_enclosing = was_interrupted and not self._replay.has_caught_up
+        is_entered = False
         if not is_enclosing:
             self._check_interrupted_failure(step)
         try:
@@ -284,8 +288,13 @@ class Run:
                 self._check_stop()
             if step.number < 0 or step is self.journal.last:
                 self._write(step)
+            is_entered = True
             yield
         except (_Stopped, _CleanupTimeout):
+            if was_interrupted and not is_entered:
+                # An earlier process died inside the function, so its `finally` blocks may not have run. Calling it again would repeat
+                # its work after the stop. The mark is journaled, so that the run also fails after a further takeover.
+                step.replay["abandoned"] = True
             self._finish(step, "stopped")
             raise
         except Exception as error:
