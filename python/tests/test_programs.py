@@ -191,6 +191,28 @@ def test_bug_runs_the_cleanup_and_fails_with_its_traceback():
     assert '{}["sample"]' in report.traceback
 
 
+async def run_as_coroutine(self, lab):
+    self.once("on", lab.set, TARGET, 5)
+
+
+def run_as_generator(self, lab):
+    yield self.once("on", lab.set, TARGET, 5)
+
+
+@pytest.mark.parametrize(
+    ("run", "message"),
+    [
+        (run_as_coroutine, "without `async` or `yield`"),
+        (run_as_generator, "without `async` or `yield`"),
+        (lambda self, lab: self.once(lab.set, TARGET, 5), "once() takes a name"),
+        (lambda self, lab: self.once("on", lambda: lab.set(TARGET, 5)), "once() takes a name"),
+    ],
+)
+def test_misuse_fails_the_run_with_a_remedy(run, message):
+    report = run_program(program(run))
+    assert (report.state, report.writes, message in report.message) == ("failed", [], True)
+
+
 def test_run_does_not_go_on_after_an_interrupted_cleanup_even_if_the_error_is_gone():
     errors = [OSError("disk full")]
 

@@ -15,7 +15,7 @@ import math
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -107,7 +107,12 @@ class Run:
                 failure = self._prepare_resume()
             else:
                 self._check_stop()
-            self._program.run(self._lab)
+            run: Callable[[ProgramLab], object] = self._program.run
+            body = run(self._lab)
+            if isinstance(body, Coroutine | Generator | AsyncGenerator):
+                if not isinstance(body, AsyncGenerator):
+                    body.close()
+                raise TypeError("run() was not executed: write it as an ordinary function, without `async` or `yield`")
         except _Stopped:
             pass
         except (Exception, SystemExit, _CleanupTimeout) as error:

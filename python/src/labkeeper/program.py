@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 import math
 import tempfile
 import threading
@@ -146,6 +147,11 @@ class Program(Computed):
 
     def once(self, name: str, deed: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T:
         """Calls `lab.set` or `lab.run` once per run, even across restarts. A replay returns the outcome of the first call."""
+        try:
+            inspect.signature(deed).bind_partial(key="", check=True)
+        except TypeError:
+            example = 'self.once("heat", lab.set, tag, 200)'
+            raise TypeError(f"once() takes a name, a function with key= and check=, and its arguments, such as {example}") from None
         return cast(T, self._current_run().once(str(name), deed, arguments, keywords))
 
     def until(self, tag: str, holds: Callable[[Any], object] = bool, *, timeout: Duration | None = None) -> Any:
