@@ -110,6 +110,14 @@ def test_sleep_ends_at_its_original_time_after_several_takeovers():
     assert [time for time, value in timeline(report) if value] == [0, 24 * HOUR, 48 * HOUR, 72 * HOUR]
 
 
+@pytest.mark.parametrize(("condition", "value"), [({"near": 10, "within": 2}, 8), ({"above": 3, "below": 9}, 4), ({}, 1)])
+def test_until_takes_the_limits_of_the_client(condition, value):
+    def run(self, lab):
+        self.once("note", lab.set, TARGET, self.until(TEMPERATURE, **condition))
+
+    assert values(run_program(program(run), tags={TEMPERATURE: lambda simulation: round(simulation.time)})) == [value]
+
+
 def test_until_keeps_its_value_and_its_timeout():
     def run(self, lab):
         first = self.until(TEMPERATURE, lambda x: x >= 0)

@@ -27,6 +27,7 @@ from ._replay import Replay
 from ._results import decode_error, decode_outcome, encode_error, encode_outcome, encode_result
 from ._shell import TIMEOUT_DEFAULT_S
 from ._time import Duration, seconds
+from ._until import Condition
 from .errors import LabError, Rejected
 from .types import Outcome, Value
 
@@ -201,7 +202,7 @@ class Run:
                 step.result = encode_result(function())
         return json.loads(step.result)
 
-    def until(self, tag: str, holds: Callable[[Any], object], timeout: Duration | None) -> Any:
+    def until(self, tag: str, condition: Condition, timeout: Duration | None) -> Any:
         self.activity = f"waiting for {tag}"
         step = self._wait("until", tag, None if timeout is None else seconds(timeout))
         if step.is_finished:
@@ -210,7 +211,7 @@ class Run:
         deadline = math.inf if step.deadline is None else step.deadline
         first_reading_deadline = self._lab._monotonic() + _FIRST_READING_S if step.number >= 0 else deadline
         with self._executing(step):
-            while not ((reading := retry(partial(self._lab.read, tag), self._pause)).is_good and holds(reading.value)):
+            while not condition.is_met_by(reading := retry(partial(self._lab.read, tag), self._pause)):
                 left = (deadline if reading.is_good else max(deadline, first_reading_deadline)) - self._lab._monotonic()
                 if left <= 0:
                     raise TimeoutError(f"after {timeout}, {reading}")

@@ -17,6 +17,7 @@ from ._journal import POLL_EVERY_S, STALE_WRITER, ProgramLab, retry, truncate
 from ._run import Failed, Run
 from ._sync import Lab
 from ._time import Duration
+from ._until import Condition
 from .driver._class import Driver, Kept, Tag, Value, members, tag
 from .driver._port import ConfigError
 from .errors import LabError, Rejected, Superseded, Unreachable
@@ -154,9 +155,22 @@ class Program(Computed):
             raise TypeError(f"once() takes a name, a function with key= and check=, and its arguments, such as {example}") from None
         return cast(T, self._current_run().once(str(name), deed, arguments, keywords))
 
-    def until(self, tag: str, holds: Callable[[Any], object] = bool, *, timeout: Duration | None = None) -> Any:
-        """Waits for a good reading for which `holds` is true, and returns its value. A replay keeps that value, and the first deadline."""
-        return self._current_run().until(tag, holds, timeout)
+    def until(
+        self,
+        tag: str,
+        holds: Callable[[Any], object] | None = None,
+        *,
+        near: float | None = None,
+        within: float | None = None,
+        above: float | None = None,
+        below: float | None = None,
+        timeout: Duration | None = None,
+    ) -> Any:
+        """Waits for a good reading that meets the conditions, as in `Lab.until`, and returns its value.
+
+        A replay keeps that value, and the first deadline.
+        """
+        return self._current_run().until(tag, Condition(holds, near, within, above, below), timeout)
 
     def sleep(self, duration: Duration) -> None:
         """Waits for `duration`, unless the run is stopped. After a restart, the wait ends at its original time."""
