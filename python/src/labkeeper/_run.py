@@ -314,7 +314,7 @@ class Run:
 
     def _finish(self, step: Step, state: str) -> None:
         step.state = state
-        if step.kind == "step":
+        if step.kind == "step" and step.number >= 0:
             step.replay["next"] = max(self.journal.count() if self._replay.has_caught_up else 0, step.number + 1)
         if step.kind in ("once", "step") and threading.current_thread() is self._thread:
             self._replay.has_repeated_a_command = False
