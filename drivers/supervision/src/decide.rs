@@ -1,4 +1,4 @@
-//! The restart policy, which decides what happens after a child exits. Does no I/O.
+//! The restart policy, which chooses the supervisor's reaction to a child's exit. Does no I/O.
 //!
 //! | child | returned normally | failed, panicked, hung or was not ready in time |
 //! |---|---|---|

@@ -12,7 +12,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
     pub code: ErrorCode,
-    /// Describes what failed and where.
+    /// Describes the failure and its place.
     pub message: String,
 }
 

@@ -1,4 +1,4 @@
-//! Decides what a new owner does with a setpoint that an earlier owner has written, once the new owner has read the device. The module does
+//! Applies the takeover policy: compares each earlier setpoint with the new owner's first reading, and chooses an action. The module does
 //! no I/O.
 //!
 //! The device's value stands unless a policy or a user decides otherwise. Without a reading nothing is written. With a reading, the tag's

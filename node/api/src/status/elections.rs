@@ -1,5 +1,4 @@
-//! Records this node's elections. The Raft log shows what happened to the segments after a failure, but not how long the cluster had no
-//! leader.
+//! Records this node's elections. The Raft log shows the takeovers after a failure, but not how long the cluster had no leader.
 
 use labkeeper_host::clock;
 use labkeeper_proto::v1;

@@ -84,7 +84,7 @@ pub struct Heartbeat {
     pub every: Duration,
 }
 
-/// What an owner does with a device when its lease is about to run out and writes are still permitted.
+/// The action that an owner takes on a device when its lease is about to run out and writes are still permitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OnLeaseLoss {
     /// Write nothing. Outputs keep their values until the next owner or the device's watchdog changes them.

@@ -1,4 +1,4 @@
-// Builds the three lines of the status banner: what is wrong, what to do, and who controls the devices. This module does no I/O.
+// Builds the three lines of the status banner: the problem, the remedy, and the owners of the segments. This module does no I/O.
 //
 // It reports the first of these that applies: no leader, a restore rehearsal, a segment without an owner, an alarm flood, the worst alarm,
 // normal operation. An unknown state is never reported as normal.
