@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
+import warnings
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -42,6 +44,7 @@ class ArrayRecorder:
         self.directory.mkdir(parents=True, exist_ok=True)
         self._waiting: dict[str, list[_Row]] = {}
         self._last_added: dict[str, object] = {}
+        self._first_types: dict[Path, dict[str, Any]] = {}
 
     def __enter__(self) -> Self:
         return self
@@ -56,9 +59,7 @@ class ArrayRecorder:
         """
         if reserved := sorted(columns.keys() & _COLUMNS):
             raise ValueError(f"the recorder writes the column {reserved[0]} itself; choose another name")
-        for name, value in columns.items():
-            if not isinstance(value.item() if hasattr(value, "item") else value, Value):
-                raise TypeError(f"the column {name} must be a bool, a number or a str, not {type(value).__name__}; use float(reading)")
+        columns = {name: _column_value(name, value) for name, value in columns.items()}
         row, tag = _Row(reading, reading.to_numpy().copy(), columns), reading.tag
         if self._last_added.get(tag) != (reading.time, columns):
             if self._waiting.get(tag) and _schema_key(self._waiting[tag][0]) != _schema_key(row):
@@ -82,9 +83,10 @@ class ArrayRecorder:
         name = f"{rows[0].reading.time:%Y%m%dT%H%M%S.%fZ}-{os.urandom(4).hex()}"
         # Readers of Parquet folders skip names that start with a dot.
         temporary = folder / f".{name}.tmp"
+        table = _to_table(rows)
         try:
             with temporary.open("wb") as file:
-                pyarrow.parquet.write_table(_to_table(rows), file, compression="zstd")
+                pyarrow.parquet.write_table(table, file, compression="zstd")
                 file.flush()
                 os.fsync(file.fileno())
             temporary.rename(folder / f"{name}.parquet")
@@ -93,6 +95,32 @@ class ArrayRecorder:
         del self._waiting[tag]
         for changed in (folder, *folder.parents[: tag.count("/") + 1]):
             _sync_directory(changed)
+        self._warn_if_columns_differ(folder, _column_types(table.schema))
+
+    def _warn_if_columns_differ(self, folder: Path, types: dict[str, Any]) -> None:
+        """DuckDB and pandas apply the schema of a folder's first file to all files. They drop other columns, and DuckDB rounds numbers."""
+        if folder not in self._first_types:
+            with contextlib.suppress(OSError, ValueError):  # An unreadable older file must not stop the recording.
+                self._first_types[folder] = _column_types(pyarrow.parquet.read_schema(min(folder.glob("*.parquet"))))
+        first = self._first_types.setdefault(folder, types)
+        if changed := sorted(name for name in first | types if first.get(name) != types.get(name)):
+            warnings.warn(
+                f"the files in {folder} differ in these columns: {', '.join(changed)}. All rows are saved, but readers may drop or round "
+                "values. Record to a new directory, or read with DuckDB's read_parquet(..., union_by_name=true)",
+                stacklevel=4,
+            )
+
+
+def _column_value(name: str, value: Any) -> Value:
+    """Converts an integer to a float if that is exact, so that a scan over 0, 0.5 and 1 has one column type in all its files."""
+    plain = value.item() if hasattr(value, "item") else value
+    if not isinstance(plain, Value):
+        raise TypeError(f"the column {name} must be a bool, a number or a str, not {type(value).__name__}; use float(reading)")
+    return float(plain) if isinstance(plain, int) and not isinstance(plain, bool) and abs(plain) <= 2**53 else plain
+
+
+def _column_types(schema: Any) -> dict[str, Any]:
+    return dict(zip(schema.names, schema.types, strict=True))
 
 
 def _schema_key(row: _Row) -> object:
