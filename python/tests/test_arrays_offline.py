@@ -129,6 +129,7 @@ def test_block_is_read_in_pieces_of_any_size_and_a_damaged_one_is_an_expected_er
         (b"#9999999999", "at most 32 MiB"),
         (b"#14ab", "only 2 of 4 bytes"),
         (b"#12abcd\n", "followed by 'cd'"),
+        (b"#12ab", "pass terminated=False"),
     ]:
         with pytest.raises(OSError, match=expected):
             Scripted(response).ask_block("CURV?")
@@ -162,6 +163,26 @@ def test_recorder_writes_list_columns_and_refuses_bad_rows_at_once(tmp_path):
     assert table.select(["values", "shape", "kelvin", "x"]).to_pylist() == [
         {"values": [second] * 4, "shape": [2, 2], "kelvin": 4.0 + second, "x": "a/b/x"} for second in range(3)
     ]
+
+
+@pytest.mark.filterwarnings("error")
+def test_recorder_gives_whole_and_fractional_numbers_one_column_type(tmp_path):
+    for second, volts in enumerate([0, 0.5, np.int8(1), np.float32(1.5)]):
+        ArrayRecorder(tmp_path).add(reading(np.zeros(1), second), volts=volts, cold=True, nanoseconds=2**60 + 1)
+    table = pq.read_table(tmp_path)
+    assert table["volts"].to_pylist() == [0, 0.5, 1, 1.5]
+    assert table["cold"][0].as_py() is True and table["nanoseconds"][0].as_py() == 2**60 + 1
+
+
+@pytest.mark.parametrize(
+    ("element", "columns", "changed"),
+    [("f4", {"volts": 1}, "values"), ("u2", {"volts": "off"}, "volts"), ("u2", {"volts": 1, "note": ""}, "note")],
+)
+def test_recorder_warns_about_a_file_whose_columns_differ_from_the_first_file(tmp_path, element, columns, changed):
+    ArrayRecorder(tmp_path).add(reading(np.zeros(1, "u2"), 0), volts=1)
+    with pytest.warns(UserWarning, match=f"differ in these columns: {changed}\\. .*union_by_name"):
+        ArrayRecorder(tmp_path).add(reading(np.zeros(1, element), 1), **columns)
+    assert len(list(tmp_path.rglob("*.parquet"))) == 2
 
 
 def test_recorder_that_is_killed_while_writing_leaves_only_whole_files(tmp_path):

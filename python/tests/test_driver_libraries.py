@@ -1,5 +1,6 @@
 """Drivers that use instrument libraries: `link.visa()`, PyVISA's errors, refused values, tag keywords and `driver wrap` for PyMeasure."""
 
+import math
 import random
 import re
 import runpy
@@ -121,6 +122,30 @@ def test_visa_discards_a_late_response_before_the_next_query():
         resource.query("*IDN?")
     link.response += b"er,1\n"
     assert resource.query("V?") == "1.5"
+
+
+@pytest.mark.parametrize("query", ["self.link.visa().query", "Instrument(self.link.pymeasure(), 'meter', includeSCPI=False).ask"])
+def test_repeated_response_does_not_shift_the_readings_of_a_library(tmp_path, query):
+    source = f"""
+from pymeasure.instruments import Instrument
+from labkeeper.driver import Driver, Twin, tag
+
+class Repeating(Twin):
+    def answer(self, sent): return b"1\\n1\\n" if sent == b"V?\\n" else b"2\\n"
+
+class Meter(Driver):
+    twin = Repeating
+    def open(self): self.query = {query}
+    @tag
+    def volts(self) -> float: return float(self.query("V?"))
+    @tag
+    def amps(self) -> float: return float(self.query("I?"))
+    @tag
+    def both_lines(self) -> str: return self.query("V?") + self.query("I?")
+"""
+    write_project(tmp_path / "repeating", [], {"repeating.py": source})
+    with Bench(tmp_path / "repeating", timeout=20) as bench:
+        assert [bench.read(name) for name in ("volts", "amps", "both_lines")] == [1, 2, "11"]
 
 
 def test_pymeasure_adapter_accepts_a_terminator_that_pyvisa_refuses():
@@ -263,6 +288,29 @@ def test_wrapped_flag_is_not_true_for_every_text():
     assert [read(response) for response in (True, False, 1.0, "0")] == [True, False, True, False]
     with pytest.raises(ValueError):
         read("OFF")
+
+
+def test_wrapped_number_has_no_value_when_the_instrument_reports_an_overflow():
+    library = types.SimpleNamespace(GET="self.instrument.{path}", CLOSE=[])
+    quantities, namespace = [Quantity("current", "x", "", "", has_setter=False, kind=float)], {"__name__": "generated"}
+    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], quantities), namespace)
+    driver = namespace["Source"]()
+
+    def read(response):
+        driver.instrument = types.SimpleNamespace(x=response)
+        return driver.current()
+
+    assert all(math.isnan(read(response)) for response in (9.9e37, -9.9e37, "+9.91E+37"))
+    assert [read(response) for response in ("1.5", 1e38)] == [1.5, 1e38]
+
+
+def test_another_spelling_of_a_duration_is_not_reported_as_a_difference():
+    def notes(site_poll):
+        text = update_site(HEAD, "meter", {"driver": "python"}, {"volts": {"poll": site_poll}})[0]
+        return update_site(text, "meter", {}, {"volts": {"poll": "1min"}})[1]
+
+    assert notes("1m") == []
+    assert len(notes("2m")) == len(notes(False)) == 1
 
 
 def test_docs_visa_example_reads_its_instrument(tmp_path):

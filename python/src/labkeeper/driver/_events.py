@@ -124,7 +124,7 @@ class Events:
             except (LabError, ValueError, OSError) as error:
                 needs_token = isinstance(error, LabError) and error.code.startswith("LAB80")
                 problem = f"{error.code} {error.message}" if isinstance(error, LabError) else str(error)
-                self._report(selector, problem + ("; set [drivers] token_file in node.toml" if needs_token else ""))
+                self._report(selector, problem + ("; set [drivers] token_file in node.toml, and restart the driver" if needs_token else ""))
             time.sleep(RETRY_S)
 
     def _watch(self, lab: Lab, method: str, selector: str, delivered: dict[str, tuple[object, str]]) -> None:

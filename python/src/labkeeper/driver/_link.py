@@ -26,6 +26,7 @@ class Link:
     receive_end = "\n"
     encoding = "latin-1"
     _is_input_stale = False
+    _is_first_send = False  # The runtime sets this when a getter or a setter begins.
     _sends = 0  # Counts the attempts to send, so that the runtime knows whether a failed setter can have changed the instrument.
     _failure: Exception | None = None  # The last error of the node's link, which a library may have caught.
 
@@ -59,7 +60,11 @@ class Link:
             data = self.receive(int(length))
         except TimeoutError:
             raise TimeoutError(f"only {len(self._input_buffer)} of {int(length)} bytes arrived; increase the device's timeout") from None
-        if terminated and (rest := self.line()):
+        try:
+            rest = self.line() if terminated else ""
+        except TimeoutError:
+            raise TimeoutError(f"no {end!r} followed the block for {line!r}; if the instrument sends none, pass terminated=False") from None
+        if rest:
             raise OSError(f"the block for {line!r} is followed by {rest[:60]!r} instead of {end!r}")
         return data
 
@@ -80,6 +85,7 @@ class Link:
     def send(self, data: bytes) -> None:
         """Sends bytes in one write."""
         afresh, self._is_input_stale = self._is_input_stale, False
+        self._is_first_send = False
         self._sends += 1
         self._send(bytes(data), afresh=afresh)
 
@@ -111,6 +117,14 @@ class Link:
         """Discards the input that has arrived, and all input that arrives before the next send."""
         self._input_buffer.clear()
         self._is_input_stale = True
+
+    def _discard_input_of_earlier_methods(self) -> None:
+        """Prepares a send by a library. An extra line that stayed unread would give every later query the previous query's response.
+
+        Input is kept within a method, because a library may send several queries before it reads their responses.
+        """
+        if self._is_first_send:
+            self._discard_input()
 
     def _fill_buffer(self) -> None:
         try:

@@ -22,12 +22,14 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
         self._link._discard_input()
 
     def _write(self, command: str, **_: Any) -> None:
+        self._link._discard_input_of_earlier_methods()
         self._link.tell(command.rstrip("\r\n"))
 
     def _read(self, **_: Any) -> str:
         return self._link.line()
 
     def _write_bytes(self, content: bytes, **_: Any) -> None:
+        self._link._discard_input_of_earlier_methods()
         self._link.send(content)
 
     def _read_bytes(self, count: int, break_on_termchar: bool = False, **_: Any) -> bytes:

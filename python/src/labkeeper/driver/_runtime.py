@@ -168,6 +168,8 @@ class Runtime:
 
     def _handle(self, request: Any) -> dict[str, Any]:
         expected: tuple[type[Exception], ...] = (OSError, DeviceError, ConfigError, *self._driver.expected)
+        if isinstance(self._driver.link, Link):
+            self._driver.link._is_first_send = request.WhichOneof("kind") in ("read", "write")
         try:
             match request.WhichOneof("kind"):
                 case "hello":

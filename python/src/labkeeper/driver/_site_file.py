@@ -6,12 +6,14 @@ are preserved. The edited text is parsed again and compared with the intended re
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 import tomllib
 from collections.abc import Collection
 from typing import Any
 
+from .._time import seconds
 from ._class import TYPES, Action, Driver, Pushed, members, setters
 from ._port import ConfigError
 
@@ -83,6 +85,14 @@ def _set_keys(text: str, path: list[str], changes: Keys) -> str:
     return text[: header.end()] + added + body + "".join(rest)
 
 
+def _is_equivalent(in_site: object, in_class: object) -> bool:
+    """`site show` adds default values to a table, and writes "1min" as "1m". Neither is a difference."""
+    if isinstance(in_site, str) and isinstance(in_class, str):
+        with contextlib.suppress(ValueError):
+            return seconds(in_site) == seconds(in_class)
+    return isinstance(in_site, dict) and isinstance(in_class, dict) and in_site | in_class == in_site
+
+
 def update_site(
     text: str, name: str, device: Keys, class_tags: dict[str, Keys], *, overwrite: bool = False, value_actions: Collection[str] = ()
 ) -> tuple[str, list[str]]:
@@ -123,8 +133,7 @@ def update_site(
                 notes.append(f"{tag} takes its value without a name; --overwrite adds the name, which needs feature level 3")
         preserved = {key: old[key] for key in keys if key in old and key not in CLASS_KEYS and old[key] != keys[key] and not overwrite}
         for key, value in preserved.items():
-            # `site show` adds default values to a table, which is not a difference.
-            if not (isinstance(value, dict) and isinstance(keys[key], dict) and value | keys[key] == value):
+            if not _is_equivalent(value, keys[key]):
                 notes.append(f"warning: {tag}.{key} stays {_value(value)}; the class has {_value(keys[key])}, which --overwrite applies")
         change(["devices", name, "tags", tag], keys | preserved | {key: None for key in ("pushed", "action") if key not in keys})
     notes += [f"{tag} stays, although the class has no such tag; remove it" for tag in configured]

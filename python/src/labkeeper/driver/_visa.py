@@ -44,6 +44,7 @@ class LinkLibrary(VisaLibraryBase):
             # A library may ignore a timeout. The late response would then be returned for the next query, and shift all later ones.
             self._read_timed_out = False
             self.link._discard_input()
+        self.link._discard_input_of_earlier_methods()
         try:
             self.link.send(data)
         except TimeoutError as error:

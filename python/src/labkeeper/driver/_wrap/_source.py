@@ -17,6 +17,10 @@ NAME_CHARS_MAX = 56
 CHOICES_SHOWN_MAX = 20
 # A method with one of these names would hide a member of `Driver`, or a name that the class body uses.
 _RESERVED = {*dir(Driver), *keyword.kwlist, "instrument", "tag", "bool", "int", "float", "str", "dict", "enumerate"}
+_NUMBER_FUNCTION = '''\
+def _number(value: float | str) -> float:
+    """SCPI instruments report an overflow or a missing value with these numbers. NaN makes the tag bad:no_value."""
+    return float("nan") if abs(float(value)) in (9.9e37, 9.91e37) else float(value)'''
 
 
 def literal(value: object) -> str:
@@ -66,7 +70,7 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
     kind = "int" if quantity.has_labels else quantity.kind.__name__
     keys, value = _tag_keys(quantity, labels), library.GET.format(path=quantity.path)
     # A class can pass a response on as text. An integer may then look like +1.0E+01, and `bool` alone would turn "0" or "OFF" into true.
-    conversions = {"int": f"round(float({value}))", "bool": f"bool(float({value}))"}
+    conversions = {"int": f"round(float({value}))", "bool": f"bool(float({value}))", "float": f"_number({value})"}
     conversion = f"{labels}.index({value})" if quantity.has_labels else conversions.get(kind, f"{kind}({value})")
     getter = [*_docstring(quantity.description), f"return {conversion}"]
     lines = ["", f"@tag({', '.join(keys)})" if keys else "@tag", f"def {name}(self) -> {kind}:", *_indented(getter)]
@@ -89,7 +93,7 @@ def driver(class_name: str, library: Library, wrapped: str, opening: list[str], 
     alias = "Instrument" if imported == class_name else imported
     warning = _comment(f"The constructor sends {', '.join(map(literal, startup))}. This runs at every takeover.") if startup else []
     body = [
-        "# The class raises these for a response that it cannot parse. They cause a bad sample instead of a restart.",
+        "# The class raises these for a response that it cannot parse. The tags turn bad, but the process keeps running.",
         "expected = (ValueError, LookupError, TypeError)",
         "",
         "def open(self) -> None:",
@@ -113,6 +117,7 @@ def driver(class_name: str, library: Library, wrapped: str, opening: list[str], 
         "",
         f"from labkeeper.driver import {'DeviceError, ' if raises else ''}Driver, tag",
         *(["", *constants] if constants else []),
+        *(["", "", _NUMBER_FUNCTION] if any("return _number(" in line for line in body) else []),
         "",
         "",
         f"class {class_name}(Driver):",
