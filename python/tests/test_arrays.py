@@ -113,7 +113,7 @@ def test_array_keys_survive_site_show_and_invalid_ones_are_explained(site, lab, 
 
 def test_docs_page_runs(site, lab, monkeypatch, tmp_path, capsys):
     run_page("docs/guides/arrays.md", site, monkeypatch, tmp_path)
-    assert capsys.readouterr().out == "peak at 600.0 nm\n[0, 1, 2] (3, 3)\n"
+    assert capsys.readouterr().out == "peak at 600.0 nm\n[0.0, 1.0, 2.0] (3, 3)\n"
 
 
 class Camera(Driver):
