@@ -6,6 +6,7 @@ import pickle
 import random
 import struct
 from contextlib import aclosing
+from itertools import pairwise
 
 import pytest
 from test_core import FROZEN, NOW, FakeSite
@@ -58,6 +59,52 @@ def test_samples_without_their_position_are_requested_again_and_yielded_once():
     assert [(node, [at.next for at in request.positions]) for node, request in opened(fake_site)] == [("a", []), ("b", [6])]
 
 
+def timed(tag, times):
+    """Returns a message in which each sample's value is its time. Every thousandth sample also has that value as a text."""
+    columns = {"time_ms": struct.pack(f"<{len(times)}q", *times), "value": struct.pack(f"<{len(times)}d", *times)}
+    text = {row: str(time) for row, time in enumerate(times) if time % 1_000 == 0}
+    return pb.FollowHistoryResponse(tags=[pb.TagHistory(tag=tag, type="i64", quality=b"\1" * len(times), text=text, **columns)])
+
+
+def records(*ends, segment="cryo"):
+    """Scripts a stream that has a position at each of `ends`. Record n has two samples at n ms, and one tag is in reverse order."""
+    messages = [position(0, segment=segment)]
+    for start, end in pairwise((0, *ends)):
+        messages += [timed("cryo/a/b", range(start, end)), timed(TAG, range(start, end)[::-1]), position(end, segment=segment)]
+    return FakeSite(NO_GAPS, messages)
+
+
+def read_until(fake_site, stored, last_record):
+    plan, result = follow(fake_site.session, TAG, stored), []
+    while not result or max(Position.parse(result[-1].position).streams.values())[0] < last_record:
+        result.append(fake_site.run(plan))
+    return result
+
+
+@pytest.mark.parametrize("ends", [(16_000, 18_000), (18_000,), (2_000, 12_000, 18_000)])
+def test_large_file_is_yielded_in_small_batches_that_resume_at_a_node_with_other_files(ends):
+    _, first, second = batches(records(16_000), 3)
+    assert (len(first), len(second)) == (10_000, 10_000)
+    rest = read_until(records(*ends), first.position, 18_000)
+    assert max(map(len, rest)) <= 10_000 and "partial" not in rest[-1].position
+    received = [sample for batch in (first, *rest) for sample in batch]
+    for tag in ("cryo/a/b", TAG):
+        assert sorted(sample.value for sample in received if sample.tag == tag) == list(range(18_000))
+    assert all(sample.value == round(sample.time.timestamp() * 1e3) for sample in received)
+
+
+@pytest.mark.parametrize(("end", "expected"), [(8_000, 6_000), (9_000, 18_000)])
+def test_partly_yielded_import_is_repeated_only_if_it_was_merged_with_further_records(end, expected):
+    stored = batches(records(8_000, segment="cryo+imported"), 2)[1].position
+    assert sum(map(len, read_until(records(end, segment="cryo+imported"), stored, end))) == expected
+
+
+def test_glob_without_a_match_warns(lab):
+    with pytest.warns(labkeeper.NoMatchWarning) as caught:
+        next(lab.follow(["cyro/**", "cryo/**", "vacuum/**@setpoint"]))
+    assert [str(warning.message).split("'")[1] for warning in caught] == ["cyro/**"]
+
+
 def test_quiet_stream_stays_open_until_its_node_loses_the_quorum():
     def partition(_):
         fake_site.statuses["a"] = {"leader": ""}
@@ -100,7 +147,7 @@ def test_stream_that_always_fails_raises_instead_of_retrying_forever():
 
 
 def test_damaged_position_is_refused_or_still_usable():
-    valid = Position("ours", {("cryo", 1): (5, T0), ("cryo", 2): (0, -(2**63))}, {"cryo": (1, T0)})
+    valid = Position("ours", {("cryo", 1): (5, T0), ("cryo", 2): (0, -(2**63))}, {"cryo": (1, T0)}, {(("cryo", 2, 9),): T0})
     assert Position.parse(str(valid)) == valid
     rng, refused = random.Random(43), 0
     for _ in range(2_000):
@@ -112,6 +159,7 @@ def test_damaged_position_is_refused_or_still_usable():
             refused += "is not a position" in str(error)
         else:
             parsed.advanced(position(6).positions, []).unchecked()
+            parsed.yielded_until(position(6, epoch=2).positions)
     assert refused > 1_000
     with pytest.raises(ValueError, match="from the site theirs"):
         batches(FakeSite(), 1, str(Position("theirs")))

@@ -17,7 +17,9 @@ from typing import Any, NamedTuple
 
 from . import _wire
 from ._core import BACKOFF_S, Call, Emit, OpenStream, Plan, Sleep, read_stream
+from ._hints import warn_of_unmatched_globs
 from ._session import Session
+from ._split import split
 from ._tags import Tags, selectors
 from ._time import from_ms
 from ._web import Refusal, TransportError
@@ -105,19 +107,28 @@ class Position:
     streams: dict[tuple[str, int], tuple[int, int]] = field(default_factory=dict)
     # For each segment: the epoch and the time up to which the gaps were reported.
     checked: dict[str, tuple[int, int]] = field(default_factory=dict)
+    # For partly yielded records: the segment, epoch and next record of their streams, and the time up to which they were yielded.
+    partial: dict[tuple[tuple[str, int, int], ...], int] = field(default_factory=dict)
 
     def __str__(self) -> str:
         streams = [[*stream, *end] for stream, end in self.streams.items()]
         checked = [[segment, *end] for segment, end in self.checked.items()]
-        return json.dumps({"site": self.site, "streams": streams, "checked": checked}, separators=(",", ":"))
+        partial = {"partial": list(self.partial.items())} if self.partial else {}
+        return json.dumps({"site": self.site, "streams": streams, "checked": checked, **partial}, separators=(",", ":"))
 
     @staticmethod
     def parse(text: str | bytes) -> Position:
         try:
             fields = json.loads(text)
             streams = {(segment, epoch): (record, until_ms) for segment, epoch, record, until_ms in fields["streams"]}
-            position = Position(fields["site"], streams, {segment: (epoch, until_ms) for segment, epoch, until_ms in fields["checked"]})
-            for segment, *numbers in (*fields["streams"], *fields["checked"]):
+            checked = {segment: (epoch, until_ms) for segment, epoch, until_ms in fields["checked"]}
+            partial = {tuple((name, epoch, record) for name, epoch, record in ends): ms for ends, ms in fields.get("partial", [])}
+            position = Position(fields["site"], streams, checked, partial)
+            for segment, *numbers in (
+                *fields["streams"],
+                *fields["checked"],
+                *((*end, ms) for ends, ms in partial.items() for end in ends),
+            ):
                 if not isinstance(segment, str) or not all(type(number) is int and -(2**63) <= number < 2**64 for number in numbers):
                     raise TypeError
             position.to_wire()  # Checks the range of each field.
@@ -147,7 +158,27 @@ class Position:
             if segment not in checked:
                 times = (int.from_bytes(run.time_ms[:8], "little", signed=True) for run in runs if run.tag.startswith(f"{segment}/"))
                 checked[segment] = epoch, min(times, default=until_ms)
-        return replace(after, checked=checked)
+        partial = {
+            ends: until_ms
+            for ends, until_ms in self.partial.items()
+            if any(after.streams.get((segment, epoch), (0, 0))[0] < record for segment, epoch, record in ends)
+        }
+        return replace(after, checked=checked, partial=partial)
+
+    def partly_advanced(self, positions: Sequence[Message], until_ms: int) -> Position:
+        """Returns the position after those samples before `positions` that are not later than `until_ms`."""
+        return replace(self, partial=self.partial | {tuple((at.segment, at.epoch, at.next) for at in positions): until_ms})
+
+    def yielded_until(self, positions: Sequence[Message]) -> int | None:
+        """Returns the time up to which the samples before `positions` were already yielded, if any were."""
+
+        def covers(at: Message, segment: str, epoch: int, record: int) -> bool:
+            # Further imported records can have any timestamp. If a node sends them together, samples are repeated instead of lost.
+            return (at.segment, at.epoch) == (segment, epoch) and (at.next <= record or not segment.endswith(_IMPORTED))
+
+        return max(
+            (ms for ends, ms in self.partial.items() if all(any(covers(at, *end) for end in ends) for at in positions)), default=None
+        )
 
     def unchecked(self) -> dict[str, tuple[int, int]]:
         """Returns the period of each segment whose gaps must be queried. It is empty if no query is due."""
@@ -170,7 +201,8 @@ def follow(session: Session, tags: Tags, position: str | bytes | None = None, *,
     if at and at.site != nodes.site_id:
         raise ValueError(f"the position is from the site {at.site}, and this is {nodes.site_id}: start again with everything=True")
     # The stream accepts any name, but a query refuses a tag that has never existed.
-    yield from nodes.with_failover(lambda endpoint, _: _query(endpoint, globs, now_ms - 1, now_ms, GAPS_TIMEOUT_S), session.until())
+    found = yield from nodes.with_failover(lambda node, _: _query(node, globs, now_ms - 1, now_ms, GAPS_TIMEOUT_S), session.until())
+    warn_of_unmatched_globs(globs, {run.tag for run in found})
 
     def open_stream(endpoint: str, timeout: float) -> Plan[tuple[str, list[Message]]]:
         # A position without streams is from before the first record, so everything is new.
@@ -193,12 +225,16 @@ def follow(session: Session, tags: Tags, position: str | bytes | None = None, *,
                 for message in messages:
                     runs += message.tags
                     if message.positions:
-                        after = at.advanced(message.positions, runs)
+                        after, gaps = at.advanced(message.positions, runs), []
                         if periods := after.unchecked():
-                            runs += yield from _gaps(endpoint, globs, periods, GAPS_TIMEOUT_S * 2**failures)
+                            gaps = yield from _gaps(endpoint, globs, periods, GAPS_TIMEOUT_S * 2**failures)
                             after = replace(after, checked=after.checked | after.ends())
-                        batch, at, runs, failures = Batch(runs, str(after)), after, [], 0
-                        yield Emit(batch)
+                        for part, until_ms in split(runs, at.yielded_until(message.positions)):
+                            if until_ms is None:
+                                yield Emit(Batch(part + gaps, str(after)))
+                            else:
+                                yield Emit(Batch(part, str(at.partly_advanced(message.positions, until_ms))))
+                        at, runs, failures = after, [], 0
                 if not (messages := (yield from _next_messages(session, endpoint))):
                     break
         except (TransportError, Refusal) as error:
