@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 
@@ -94,6 +95,26 @@ def test_interrupting_a_plan_stops_its_ramp_and_resuming_continues_it(site, lab,
         assert stopped.ramp.state == "stopped" and stopped.setpoint.value < 120
 
 
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_warning_is_logged_if_a_resumed_plan_does_not_repeat_its_move(site, lab, caplog, is_repeated):
+    engine = RunEngine()
+    with init_devices(timeout=60):
+        magnet = signal_rw(labkeeper.aio.connect(site.endpoints, timeout=60), float, MAGNET)
+
+    def plan():
+        yield from bps.abs_set(magnet, 119, group="ramp")
+        if not is_repeated:
+            yield from bps.checkpoint()
+        yield from bps.pause()
+        if not is_repeated:
+            yield from bps.wait("ramp")
+
+    with pytest.raises(RunEngineInterrupted):
+        engine(plan())
+    engine.resume()
+    assert ("has not reached 119" in caplog.text) != is_repeated
+
+
 def test_failed_plan_stops_its_own_ramp_but_not_that_of_another_client(site, lab):
     engine = RunEngine()
     with init_devices(timeout=60):
@@ -116,8 +137,9 @@ def test_failed_plan_stops_its_own_ramp_but_not_that_of_another_client(site, lab
         await signal.stop()
         with pytest.raises(labkeeper.Cancelled):
             await ramping
-        with pytest.raises(TimeoutError):
+        with pytest.raises(TimeoutError) as timed_out:
             await signal.set(-99, timeout=0.001)
+        assert "increase the signal's `timeout`" in "".join(traceback.format_exception(timed_out.value))
         await asyncio.to_thread(until, lambda: lab.read(MAGNET).setpoint.value == -99, "the setpoint is committed")
         other = lab.set(MAGNET, 100)
         await signal.stop()

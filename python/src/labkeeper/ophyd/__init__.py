@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import Any, TypeVar
 
 from numpy.typing import NDArray
@@ -42,23 +43,37 @@ TIMEOUT_S = 60.0
 MEASURE_AGAIN_AFTER_S = 0.5
 
 R = TypeVar("R", bound="bool | int | float | str | NDArray[Any]")
+_log = logging.getLogger(__name__)
 
 
 class StoppableSignalW(SignalW[V]):
     """A signal with Bluesky's `Stoppable` protocol. The RunEngine stops it when a plan that has set it is paused or ends."""
 
     def __init__(self, backend: TagBackend[V], timeout: float = TIMEOUT_S, name: str = "") -> None:
-        self._tag_backend = backend
+        self._tag_backend, self._has_resumed = backend, False
         super().__init__(backend, timeout=timeout, name=name)
 
     def set(self, value: V, timeout: CalculatableTimeout = "CALCULATE_TIMEOUT") -> AsyncStatus[None]:
         """Sets the value, and returns a status that completes when the setpoint is verified."""
-        self._tag_backend._stopped_with = None
+        self._tag_backend._stopped_with = self._tag_backend._unreached = None
+        self._has_resumed = False
         return super().set(value, timeout)
 
     async def stop(self, *, success: bool = False) -> None:
         """Stops this signal's ramp at its current value. Without `success`, the interrupted `set` fails with `Cancelled`."""
-        await self._tag_backend._stop(success)
+        backend = self._tag_backend
+        if self._has_resumed and backend._unreached is not None:
+            remedy = "The plan has not repeated the move, because it has a checkpoint between the `set` and its `wait`."
+            _log.warning("%s was stopped by a pause, and has not reached %s. %s", backend._write, backend._unreached, remedy)
+        self._has_resumed = False
+        await backend._stop(success)
+
+    async def pause(self) -> None:
+        """Does nothing, because the RunEngine has already called `stop`. It calls `resume` only if both methods exist."""
+
+    async def resume(self) -> None:
+        """Notes that the plan continues. The next `stop` logs a warning if the plan has not repeated an interrupted `set`."""
+        self._has_resumed = True
 
 
 class StoppableSignalRW(StoppableSignalW[V], SignalRW[V]):

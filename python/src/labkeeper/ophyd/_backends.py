@@ -56,6 +56,8 @@ class TagBackend(SignalBackend[V]):
         self._moves: list[Move] = []
         # The `success` of the latest stop, until the signal's next `set`. A `set` reaches `put` in a task, so a stop can overtake it.
         self._stopped_with: bool | None = None
+        # The target of the latest `set`, if a planned stop has interrupted it.
+        self._unreached: V | None = None
 
     def source(self, name: str, read: bool) -> str:
         return f"labkeeper://{self._read or self._write if read else self._write or self._read}"
@@ -71,11 +73,14 @@ class TagBackend(SignalBackend[V]):
             raise ValueError(f"{value!r} is not a valid {self._type.__name__} for {self._write}")
         if self._stopped_with is not None:
             if self._stopped_with:
+                self._unreached = value
                 return
             raise Cancelled(f"{self._write} was stopped before its setpoint was sent", "LAB3016", "Set it again if it is still needed.")
         move = Move(self._lab, self._write, self._type(value))
         self._moves = [*(earlier for earlier in self._moves if not earlier.has_ended), move]
         done = await move.wait()
+        if done is None and move is self._moves[-1]:
+            self._unreached = value
         if self._read and done:
             # A staged signal is read from the monitor's cache.
             await self._monitor.wait_for_sample(self._read, lambda time: time >= done)

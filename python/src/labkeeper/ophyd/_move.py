@@ -26,9 +26,17 @@ class Move:
 
     async def wait(self) -> datetime | None:
         """Returns the site time at which the setpoint was verified, or `None` after a planned stop."""
-        outcome = await asyncio.shield(self._commit)
-        if outcome:
-            outcome = await outcome.wait(UNLIMITED, check=False)
+        try:
+            outcome = await asyncio.shield(self._commit)
+            if outcome:
+                outcome = await outcome.wait(UNLIMITED, check=False)
+        except asyncio.CancelledError as error:
+            # This replaces the client's note that the ramp continues. The signal's TimeoutError has this error as its cause.
+            error.__notes__ = [
+                f"{self._tag} was not verified in time. For a long ramp, increase the signal's `timeout`.",
+                "The RunEngine stops the ramp when the plan ends. Outside a plan, await the signal's `stop()`.",
+            ]
+            raise
         self.has_ended = outcome.state not in (*_PENDING, "in_doubt")
         if self._is_stop_planned and isinstance(outcome.error, Cancelled):
             # An error would fail a paused plan when it resumes. The RunEngine repeats the move from its last checkpoint.
