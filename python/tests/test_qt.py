@@ -130,7 +130,7 @@ def test_user_input_is_parsed_exactly_or_rejected(lab):
 
 def test_an_alarm_is_acknowledged_from_the_list(lab, feed):
     alarms = shown(AlarmList(feed, LEAK))
-    wait_for_text(alarms.status, "no alarms")
+    wait_for_text(alarms.status, f"no alarms whose names start with {LEAK!r}")
     lab.set(LEAK, True)
     until(alarms.table.topLevelItemCount, "it is listed")
     assert not alarms.button.isEnabled() and alarms.table.topLevelItem(0).background(0).color().name() == COLOURS["high"][0]
@@ -292,6 +292,18 @@ def test_switch_lamp_and_choice_show_the_reading_a_refusal_and_bad_quality(site,
     for text in (switch.status, choice.status, lamp.label):
         wait_for_text(text, "device error")
     assert (lamp.state, lamp.label.text()) == (None, "wet (device error)")
+    off, on = (button.grab().toImage().pixelColor(3, 3).lightness() for button in (switch.off_button, switch.on_button))
+    assert off - on > 50, "the last reading is still the filled button"
+
+
+def test_switch_refuses_a_tag_with_a_unit(lab, feed):
+    tag = "furnace/psu-1/voltage_setpoint"
+    lab.set(tag, 3, wait="verified")
+    switch = shown(Switch(feed, tag))
+    until(switch.on_button.isChecked, "the tag is shown")
+    switch.on_button.click()
+    wait_for_text(switch.status, "cannot set a value in V")
+    assert lab.read(tag).setpoint.value == 3
 
 
 def test_selected_tag_is_written_only_after_the_confirmation(site, lab, feed):

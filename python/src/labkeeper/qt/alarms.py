@@ -91,7 +91,8 @@ class AlarmList(QWidget):
             if selected and (selected.name, selected.occurrence) == (alarm.name, alarm.occurrence):
                 self.table.setCurrentItem(row)
         self.table.verticalScrollBar().setValue(scrolled)
-        self.status.say("" if alarms else "no alarms", GREY)
+        empty = f"no alarms whose names start with {self._prefix!r}" if self._prefix else "no alarms"
+        self.status.say("" if alarms else empty, GREY)
 
     def _acknowledge(self) -> None:
         alarm, comment = self._selected(), self.comment.text()

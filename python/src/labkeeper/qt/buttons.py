@@ -21,7 +21,8 @@ QPushButton:focus {{ border-color: palette(highlight) }}
 QPushButton:checked {{ {checked} }}
 """
 _ON_STYLE, _OFF_STYLE = (f"background: {colour}; color: white" for colour in (GREEN, "#5b6470"))
-_STALE_STYLE = "background: palette(window); border-style: dashed"
+# The last reading stays filled. Otherwise the other button would look like the selected one.
+_STALE_STYLE = "background: #a8adb4; color: black; border-style: dashed"
 
 
 class _StateControl(CommandWidget):
@@ -75,7 +76,11 @@ class Switch(_StateControl):
         self._switch(True)
 
     def _switch(self, is_on: bool) -> None:
-        if (reading := self._reading_or_error()) is not None:
+        if (reading := self._reading_or_error()) is None:
+            return
+        if reading.unit and reading.type != "bool" and not reading.labels:
+            self._show_error(ValueError(f"not sent: a switch cannot set a value in {reading.unit}; use a SetpointField"))
+        else:
             self._send(is_on if reading.type == "bool" else int(is_on))
 
     def _describe(self, reading: Reading | None, value: Value | None) -> str:
