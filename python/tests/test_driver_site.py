@@ -1,5 +1,6 @@
 """Drivers and programs under real nodes."""
 
+import asyncio
 import contextlib
 import json
 import os
@@ -14,6 +15,9 @@ from harness import PROGRAM, Site, http, until
 from rigging import HEAD, RIG, good, hosted, recorder, running, seen, site_toml, state_of, tool
 
 import labkeeper
+import labkeeper.aio
+from labkeeper.driver import _deploy
+from labkeeper.driver._new import write_project
 
 
 @pytest.fixture(scope="module")
@@ -251,6 +255,42 @@ def test_a_stop_runs_the_cleanup_and_nothing_after_it(start, instrument):
         0,
         ["LEVEL", "LEVEL"],
     )
+
+
+def test_run_in_progress_is_readable_and_deploy_refuses_to_fail_it(start, instrument, tmp_path):
+    site, lab = start(site_toml(valve=over_tcp(instrument), steps=("Tidy", "none")))
+    good(lab, "hall/valve/pid")
+    good(lab, "hall/steps/pid")
+    assert lab.program_run("hall/steps") is None
+    lab.set("hall/steps/running", True)
+    until(lambda: (run := lab.program_run("hall/steps")) and len(run.steps) == 2, "the program sleeps")
+
+    async def read_run():
+        async with labkeeper.aio.Lab(site.endpoints) as client:
+            return await client.program_run("hall/steps")
+
+    run = asyncio.run(read_run())
+    assert (run.state, run.ended, [step.state for step in run.steps]) == ("running", None, ["done", "running"])
+
+    def deploy(name, *flags, status):
+        # The installation fails, because its directory is a file. That shows that the check has passed, and leaves the site unchanged.
+        options = "--device=steps", f"--class={name}", f"--endpoint={site.endpoints}", f"--into={folder / 'edited.py'}"
+        return tool("deploy", folder, *options, *flags, status=status)
+
+    source = """from labkeeper.program import Program
+class Tidy(Program):
+    pass
+class Resuming(Program):
+    resume_after_code_change = True
+"""
+    write_project(folder := tmp_path / "edited", [], {"edited.py": source})
+    refusal = deploy("Tidy", status=1)
+    assert "hall/steps is running" in refusal and "--fail-run" in refusal and "installing" not in refusal
+    assert "installing" in deploy("Tidy", "--fail-run", status=1)
+    assert "installing" in deploy("Resuming", status=1)
+    _deploy.check_no_run_fails(_deploy.Cli([PROGRAM, f"--endpoint={site.endpoints}"]), "steps", RIG.load("Tidy"), RIG.digest())
+    assert (stop(lab), lab.program_run("hall/steps").state) == ("stopped", "stopped")
+    assert "installing" in deploy("Tidy", status=1)
 
 
 def test_a_stop_during_the_cleanup_does_not_interrupt_it(start, instrument):

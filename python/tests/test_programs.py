@@ -8,6 +8,7 @@ import re
 from dataclasses import replace
 
 import numpy
+import pandas
 import pytest
 from harness import ROOT
 from rigging import RIG
@@ -16,7 +17,7 @@ import labkeeper
 from labkeeper._results import decode_error, encode_error, encode_result
 from labkeeper._wire import pb
 from labkeeper.driver._port import ConfigError
-from labkeeper.driver._program_bench import _Scenario, _Trial
+from labkeeper.driver._program_bench import _Scenario, _SimulatedLab, _Trial
 from labkeeper.driver._site_file import tags as describe_tags
 from labkeeper.driver.bench import Bench, ReplayMismatch, run_program
 from labkeeper.program import Failed, Kept, Program
@@ -116,6 +117,60 @@ def test_until_takes_the_limits_of_the_client(condition, value):
         self.once("note", lab.set, TARGET, self.until(TEMPERATURE, **condition))
 
     assert values(run_program(program(run), tags={TEMPERATURE: lambda simulation: round(simulation.time)})) == [value]
+
+
+def settle(self, lab):
+    self.until(TEMPERATURE, above=1, lasting="10min", timeout="1h")
+    self.once("settled", lab.set, TARGET, 1)
+    try:
+        self.sleep("1h")
+    finally:
+        self.once("off", lab.set, TARGET, 0)
+
+
+@pytest.mark.parametrize("stop_after", [None, "30min"])
+def test_until_restarts_its_hold_after_an_excursion(stop_after):
+    tags = {TEMPERATURE: lambda simulation: 0 if 300 < simulation.time < 400 else 2}
+    report = run_program(program(settle), kill_at="each step", tags=tags, stop_after=stop_after)
+    assert report.writes[0].time == pytest.approx(1_000, rel=0.02)
+
+
+@pytest.mark.parametrize(("kill", "settled_at"), [("end of step 0", 1_300), ("after step 0", 700)])
+def test_takeover_restarts_a_hold_unless_it_has_passed(kill, settled_at):
+    report = resumed(program(settle), kill, tags={TEMPERATURE: 2}, downtime=100)
+    assert report.writes[0].time == pytest.approx(settled_at, rel=0.02)
+
+
+def test_hold_that_does_not_fit_into_its_timeout_fails_the_run():
+    report = run_program(program(settle), tags={TEMPERATURE: lambda simulation: 2 * (simulation.time > 3_300)})
+    assert (report.state, "has not held for 10min" in report.message) == ("failed", True)
+    assert "never succeed" in run_program(program(lambda self, _: self.until(TEMPERATURE, lasting=2, timeout=1))).message
+
+
+def test_journal_is_read_page_by_page_and_from_one_run():
+    def read_two_steps(request):
+        response = get_run(request)
+        del response.run.steps[2:]
+        if len(response.run.steps) == 2 and run.site.run.id != "next":
+            run.site.run.id, run.site.run.steps[0].name = "next", "renamed"
+        return response
+
+    run = trial(Anneal, tags={RESISTANCE: lambda simulation: simulation.value(TARGET) / 100})
+    lab = _SimulatedLab(run)
+    assert lab.program_run("anneal") is None
+    run.run()
+    get_run, run.site.GetRun = run.site.GetRun, read_two_steps
+    found = lab.program_run("anneal")
+    assert (found.id, found.state, found.steps[0].name) == ("next", "done", "renamed")
+    assert [step.number for step in found.steps] == list(range(16))
+    table = pandas.DataFrame(found.steps).query("kind == 'step'")
+    assert dict(zip(table.name, table.result, strict=True)) == {"R at 200": 2, "R at 400": 4, "R at 600": 6}
+
+
+@pytest.mark.parametrize("stop_after", [3_599, 3_601, 3_604])
+def test_stop_close_to_a_write_is_not_a_mismatch(stop_after):
+    report = run_program(Nested, kill_at="each step", stop_after=stop_after)
+    assert (report.state, values(report)) == ("stopped", [5, 2, 0] if stop_after > HOUR else [])
 
 
 def test_until_keeps_its_value_and_its_timeout():

@@ -9,6 +9,7 @@
 
 from ._devices import Device, Tag
 from ._follow import Batch, Sample
+from ._program_runs import ProgramRun, ProgramStep
 from ._sync import Control, Lab, Subscription, connect
 from .errors import (
     BadQuality,
@@ -52,6 +53,8 @@ __all__ = [
     "NoMatchWarning",
     "Outcome",
     "OutcomeUnknown",
+    "ProgramRun",
+    "ProgramStep",
     "Ramp",
     "RampStatus",
     "Reading",

@@ -13,6 +13,7 @@ from typing import Any, NoReturn, TypeVar
 
 from ._core import Call
 from ._sync import Lab
+from ._until import HoldTimer
 from ._wire import Message
 from .errors import InDoubt, Rejected, StillGoing, Unreachable
 
@@ -44,6 +45,9 @@ class ProgramLab(Lab):
 
     def _pause_between_polls(self, seconds_max: float) -> None:
         self._pause(seconds_max)
+
+    def _hold_timer(self, lasting_s: float) -> HoldTimer:
+        return HoldTimer(lasting_s)
 
     def _request(self, step: Call) -> tuple[list[bytes], float | None]:
         if self.on_request:

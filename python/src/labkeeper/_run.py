@@ -27,7 +27,7 @@ from ._replay import Replay
 from ._results import decode_error, decode_outcome, encode_error, encode_outcome, encode_result
 from ._shell import TIMEOUT_DEFAULT_S
 from ._time import Duration, seconds
-from ._until import Condition
+from ._until import Condition, hold_seconds
 from .errors import LabError, Rejected
 from .types import Outcome, Value
 
@@ -202,8 +202,9 @@ class Run:
                 step.result = encode_result(function())
         return json.loads(step.result)
 
-    def until(self, tag: str, condition: Condition, timeout: Duration | None) -> Any:
+    def until(self, tag: str, condition: Condition, lasting: Duration, timeout: Duration | None) -> Any:
         self.activity = f"waiting for {tag}"
+        lasting_s = hold_seconds(lasting, timeout)
         step = self._wait("until", tag, None if timeout is None else seconds(timeout))
         if step.is_finished:
             self._raise_if_failed(step)
@@ -211,10 +212,15 @@ class Run:
         deadline = math.inf if step.deadline is None else step.deadline
         first_reading_deadline = self._lab._monotonic() + _FIRST_READING_S if step.number >= 0 else deadline
         with self._executing(step):
-            while not condition.is_met_by(reading := retry(partial(self._lab.read, tag), self._pause)):
+            # The hold is not journaled. It starts again in a new process, which has missed readings.
+            hold = self._lab._hold_timer(lasting_s)
+            while True:
+                reading = retry(partial(self._lab.read, tag), self._pause)
+                if hold.update(is_met := condition.is_met_by(reading), self._lab._monotonic()):
+                    break
                 left = (deadline if reading.is_good else max(deadline, first_reading_deadline)) - self._lab._monotonic()
                 if left <= 0:
-                    raise TimeoutError(f"after {timeout}, {reading}")
+                    raise TimeoutError(f"after {timeout}, {reading}" + (f"; the condition has not held for {lasting}" if is_met else ""))
                 self._check_waiting()
                 self._lab._pause_between_polls(left)
             step.result = encode_result(reading.value)

@@ -42,10 +42,8 @@ def until(
     if not isinstance(tag, str) or _tags.is_glob(tag):
         raise ValueError(f"until waits for one tag, not for {tag!r}")
     condition, clock = Condition(holds, near, within, above, below), session.nodes.clock.monotonic
-    hold = HoldTimer(seconds(lasting))
+    hold = HoldTimer(hold_seconds(lasting, timeout))
     deadline = math.inf if timeout is None else session.until(timeout)
-    if timeout is not None and seconds(lasting) > seconds(timeout):
-        raise ValueError(f"lasting={lasting!r} is longer than timeout={timeout!r}, so the wait could never succeed")
     reading: Reading | None = None
     is_met = False
     # Unlike the first update of a watch, this reading is never older than a verified setpoint.
@@ -80,6 +78,13 @@ def until(
                 step = watch.send(result)
     duration = f" for {seconds(lasting):g} s" if seconds(lasting) else ""
     raise TimeoutError(f"waited {seconds(timeout or 0):g} s for a value {condition}{duration}; the last reading is {reading}")
+
+
+def hold_seconds(lasting: Duration, timeout: Duration | None) -> float:
+    """Returns `lasting` in seconds, and checks that it fits into the timeout."""
+    if timeout is not None and seconds(lasting) > seconds(timeout):
+        raise ValueError(f"lasting={lasting!r} is longer than timeout={timeout!r}, so the wait could never succeed")
+    return seconds(lasting)
 
 
 def _precedes(reading: Reading, other: Reading) -> bool:
@@ -131,8 +136,8 @@ class Condition:
 class HoldTimer:
     """Measures for how long a condition has been observed without an interruption."""
 
-    def __init__(self, lasting_s: float) -> None:
-        self._lasting_s = lasting_s
+    def __init__(self, lasting_s: float, gap_max_s: float = _tags.READ_TIMEOUT_S) -> None:
+        self._lasting_s, self._gap_max_s = lasting_s, gap_max_s
         self._since: float | None = None
         self._last_update = -math.inf
 
@@ -142,7 +147,7 @@ class HoldTimer:
     def update(self, is_met: bool, now: float) -> bool:
         """Records an update from the node, and returns whether the condition has lasted long enough."""
         # After a longer pause, the client itself was stalled. The watch then delivers only the newest value, which can hide an excursion.
-        if not is_met or now - self._last_update > _tags.READ_TIMEOUT_S:
+        if not is_met or now - self._last_update > self._gap_max_s:
             self.restart()
         self._last_update = now
         if is_met and self._since is None:

@@ -164,13 +164,14 @@ class Program(Computed):
         within: float | None = None,
         above: float | None = None,
         below: float | None = None,
+        lasting: Duration = 0,
         timeout: Duration | None = None,
     ) -> Any:
         """Waits for a good reading that meets the conditions, as in `Lab.until`, and returns its value.
 
-        A replay keeps that value, and the first deadline.
+        A replay keeps that value, and the first deadline. If the wait has not finished, a restart or takeover starts `lasting` again.
         """
-        return self._current_run().until(tag, Condition(holds, near, within, above, below), timeout)
+        return self._current_run().until(tag, Condition(holds, near, within, above, below), lasting, timeout)
 
     def sleep(self, duration: Duration) -> None:
         """Waits for `duration`, unless the run is stopped. After a restart, the wait ends at its original time."""

@@ -65,12 +65,17 @@ def check(args: argparse.Namespace) -> None:
         sys.exit(not _check.check(bench, may_write=args.write, is_own=args.link == "own"))
 
 
+def _decode(raw: bytes) -> tuple[str, str]:
+    """Returns the text of a site file, and its encoding."""
+    encoding = "utf-8-sig" if raw.startswith(codecs.BOM_UTF8) else "utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8"
+    return raw.decode(encoding), encoding
+
+
 def _with_device(args: argparse.Namespace, code: Code, raw: bytes) -> tuple[bytes, list[str]]:
     """Returns the content of a site file with the device and its tags, and a report."""
     name = args.site or "the site"
-    encoding = "utf-8-sig" if raw.startswith(codecs.BOM_UTF8) else "utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8"
     try:
-        text = raw.decode(encoding)
+        text, encoding = _decode(raw)
         site = tomllib.loads(text)
         old = dict(site.get("devices", {}).get(args.device, {}))
     except (ValueError, AttributeError, TypeError) as error:
@@ -145,12 +150,17 @@ def deploy(args: argparse.Namespace) -> None:
         # Find mistakes in the device before the installation, which can take minutes.
         with _new_version(file, _with_device(args, code, file.read_bytes())[0]) as planned:
             cli.query("site", "plan", planned)
+            cls = code.load(tomllib.loads(_decode(planned.read_bytes())[0])["devices"][args.device]["class"])
+        if not args.fail_run:
+            _deploy.check_no_run_fails(cli, args.device, cls, digest)
         options = _remote.Options(args.python, args.into, args.sudo, args.again, args.ssh_config)
         _deploy.install_everywhere(code, targets, options, args.wheels)
         if code.digest() != digest:
             raise ConfigError(f"{code.folder} changed during the installation; run this again")
         _deploy.await_reports(cli, list(targets), digest)
         print(", ".join(f"{name} has it" for name in targets), flush=True)
+        if not args.fail_run:  # A run may have started during the installation.
+            _deploy.check_no_run_fails(cli, args.device, cls, digest)
         # The user's file may have other changes, so they are confirmed. The active configuration may have changed, so it is fetched again.
         flags = ["--yes"] * args.yes if args.site else ["--yes", f"--base-version={cli.save_site(file)}"]
         _update_file(args, code, file)
@@ -222,6 +232,7 @@ def _add_deploy_options(parser: argparse.ArgumentParser) -> None:
     add("--site", type=Path, metavar="FILE", help="update and apply this file instead of the active configuration")
     add("--yes", action="store_true", help="apply the file of --site without confirmation")
     add("--reason", help="for the audit log")
+    add("--fail-run", action="store_true", help="deploy a program even if the new code fails its run in progress")
     add("--upgrade", action="store_true", help="lock the newest versions of the dependencies")
     add(
         "--ssh",

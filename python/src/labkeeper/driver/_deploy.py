@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 import threading
 import time
+import tomllib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
@@ -82,6 +83,25 @@ def destinations(nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]) ->
     if not found:
         raise ConfigError("there is no node to install on; check --skip and `labkeeper cluster status`")
     return found
+
+
+def check_no_run_fails(cli: Cli, device: str, cls: type, digest: str) -> None:
+    """Refuses to replace the code of a program whose run is in progress, unless the new class resumes that run."""
+    if getattr(cls, "resume_after_code_change", True):  # Only programs have this attribute.
+        return
+    if not (text := cli.query("site", "show")).startswith("# version"):
+        return  # The site has no configuration yet.
+    active = tomllib.loads(text).get("devices", {}).get(device, {})
+    if "progress" not in active.get("tags", {}) or (active.get("digest"), active.get("class", cls.__name__)) == (digest, cls.__name__):
+        return
+    program = f"{active['segment']}/{device}"
+    # Unlike the tag `state`, the stored checkpoint is also available while the program's process is down.
+    checkpoint = json.loads(cli.query("get", f"{program}/progress", "--linearizable", "--json"))["setpoint"]
+    if checkpoint and str(checkpoint["value"]).startswith("running "):
+        raise DeployFailed(
+            f"the site was not changed: the program {program} is running, and new code would fail its run. Wait until the run ends, "
+            f"stop it with `labkeeper set {program}/running false`, or pass --fail-run"
+        )
 
 
 def install_everywhere(code: Code, targets: dict[str, str | None], options: _remote.Options, wheels: Path | None) -> None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 from .._core import Call, OpenStream, Plan, ReadStream, Sleep
 from .._journal import ProgramLab
 from .._time import Duration, seconds
+from .._until import HoldTimer
 from .._wire import _types, from_value, pb
 from ._class import Kept, Tag, Value, members
 from ._port import ConfigError
@@ -63,6 +64,8 @@ class _Scenario:
     stop_after: float = math.inf
     downtime: float = 5.0
     time_limit: float = math.inf
+    writes_before_stop: int = 0
+    """The stop waits for this number of writes, because a takeover may delay them beyond `stop_after`."""
 
 
 class _Trial:
@@ -74,6 +77,9 @@ class _Trial:
         self.kill_points: list[str] = []
         self.poll_intervals: dict[int, float] = {}
         """The longest polling interval before each write, by the write's number."""
+        self.holds: dict[int, float] = {}
+        """The longest `lasting` before each write, by the write's number."""
+        self.writes_before_stop: int | None = None
         self._stop_at = scenario.stop_after
         self._program: Program | None = None
         self._step_at_limit = ""
@@ -119,7 +125,8 @@ class _Trial:
         simulation = self.site.simulation
         # A step that is too small for the clock's precision would never reach a deadline.
         end = max(simulation.time + duration, math.nextafter(simulation.time, math.inf))
-        if self._stop_at <= end:
+        if self._stop_at <= end and len(simulation.writes) >= self.scenario.writes_before_stop:
+            self.writes_before_stop = len(simulation.writes)
             end, self._stop_at = max(simulation.time, self._stop_at) if until_stop else end, math.inf
             self.site.set_own_tag("running", False)
             self.deliver_setpoint(f"{DEVICE}/running")
@@ -127,6 +134,14 @@ class _Trial:
         if end > self.scenario.time_limit:
             self._step_at_limit = self._step_at_limit or (self._program.step() if self._program else "")
             raise _TimeLimit
+
+    def tolerance(self, write: int) -> float:
+        """Returns the number of seconds by which a takeover may change the time before this write."""
+        # The stop comes at a fixed time, so any earlier delay shortens the time before the first write of the cleanup.
+        numbers = range(write + 1) if write == self.writes_before_stop else [write]
+        # A hold may be repeated, and the polling interval grows during it.
+        delay = max(self.poll_intervals.get(number, 0) + self.holds.get(number, 0) * _POLL_GROWTH**2 for number in numbers)
+        return self.scenario.downtime + delay + _SLACK_S
 
     def passes(self, kill_point: str) -> bool:
         self.kill_points.append(kill_point)
@@ -165,6 +180,12 @@ class _SimulatedLab(ProgramLab):
         interval = min(max(interval, _POLL_MIN_S), seconds_max)
         intervals[len(simulation.writes)] = max(interval, intervals.get(len(simulation.writes), 0))
         self._pause(interval)
+
+    def _hold_timer(self, lasting_s: float) -> HoldTimer:
+        holds, write = self._trial.holds, len(self._trial.site.simulation.writes)
+        holds[write] = max(lasting_s, holds.get(write, 0))
+        # The simulated polls are far apart, which must not count as a stalled process.
+        return HoldTimer(lasting_s, gap_max_s=math.inf)
 
     def _execute(self, plan: Plan[T]) -> T:
         result: Any = None
@@ -253,10 +274,11 @@ def run_program(
     undisturbed = _Trial(scenario)
     report = undisturbed.run()
     kills = undisturbed.kill_points if kill_at else []
+    scenario = replace(scenario, writes_before_stop=undisturbed.writes_before_stop or 0)
     for number, kill_point in enumerate(kills, 1):
         try:
             resumed = _Trial(scenario, partial(_has_length, number)).run()
-            difference = _difference(report, resumed, lambda write: scenario.downtime + undisturbed.poll_intervals.get(write, 0) + _SLACK_S)
+            difference = _difference(report, resumed, undisturbed.tolerance)
         except TimeoutError as error:
             difference = str(error)
         if difference:
