@@ -19,7 +19,6 @@ from labkeeper.driver import _deploy, _install, _lock, _remote
 from labkeeper.driver._code import Code
 from labkeeper.driver._new import write_project
 from labkeeper.driver._port import ConfigError
-from labkeeper.program import Program
 
 # Runs the command like sshd does, in a shell and with the host's own environment. A file HOST.down makes the host unreachable.
 SSH = """#!/bin/sh
@@ -97,18 +96,6 @@ def test_deploy_waits_until_each_node_itself_has_found_the_code(monkeypatch):
     _deploy.await_reports(Cli(), ["lab-a"], "1")
     with pytest.raises(_deploy.DeployFailed, match=r"not changed: lab-b did not find .* --into"):
         _deploy.await_reports(Cli(), ["lab-a", "lab-b"], "1")
-
-
-def test_program_can_be_deployed_to_a_site_without_a_configuration():
-    queries = []
-
-    class Cli:
-        def query(self, *arguments):
-            queries.append(arguments)
-            return "no site configuration; run `labkeeper site apply FILE`"
-
-    _deploy.check_no_run_fails(Cli(), "anneal", Program, "1")
-    assert queries == [("site", "show")]
 
 
 def test_nodes_are_reached_locally_or_at_their_address(monkeypatch):

@@ -89,9 +89,7 @@ def check_no_run_fails(cli: Cli, device: str, cls: type, digest: str) -> None:
     """Refuses to replace the code of a program whose run is in progress, unless the new class resumes that run."""
     if getattr(cls, "resume_after_code_change", True):  # Only programs have this attribute.
         return
-    if not (text := cli.query("site", "show")).startswith("# version"):
-        return  # The site has no configuration yet.
-    active = tomllib.loads(text).get("devices", {}).get(device, {})
+    active = tomllib.loads(cli.query("site", "show")).get("devices", {}).get(device, {})
     if "progress" not in active.get("tags", {}) or (active.get("digest"), active.get("class", cls.__name__)) == (digest, cls.__name__):
         return
     program = f"{active['segment']}/{device}"
