@@ -139,11 +139,14 @@ impl Runner {
 
     /// Returns the write guard of a step. The bus calls it before the step, and before each send over the node's link.
     ///
-    /// The command's deadline limits only the start of the action. An interlock does not block the cleanup, which typically stops a motion.
-    /// It blocks a later step only at its start, because a refused send closes the link, and the cleanup could then send nothing.
+    /// The command's deadline limits every send of the first step. If the action has its own timeout, the deadline limits only its start.
+    /// An interlock does not block the cleanup, which typically stops a motion. It blocks a later step only at its start, because a refused
+    /// send closes the link, and the cleanup could then send nothing.
     fn step_guard(&self, value: Value, step: &ActionStep) -> Box<dyn Fn() -> Result<(), String> + Send> {
         let (segment, record, epoch) = (Arc::clone(&self.segment), Arc::clone(&self.record), self.segment.epoch);
-        let full_guard = self.write_guard(None, value, move |_, record| has_committed_intent(record, epoch));
+        let own_timeout = segment.site.tag(&record.tag).and_then(|(_, tag)| tag.action.as_ref()?.timeout);
+        let deadline = (matches!(step, ActionStep::Start(_)) && own_timeout.is_none()).then_some(record.deadline);
+        let full_guard = self.write_guard(deadline, value, move |_, record| has_committed_intent(record, epoch));
         let (step, has_started) = (step.clone(), AtomicBool::new(false));
         Box::new(move || match (&step, has_started.swap(true, Ordering::Relaxed)) {
             (ActionStep::Start(_), false) if clock::now() >= record.deadline => Err("the deadline has passed".to_owned()),
