@@ -134,6 +134,7 @@ python-qcodes: ## test `driver wrap` with classes of QCoDeS, in its own virtual 
 python-queues: build ## test the Redis, RabbitMQ, Kafka, Ray and Dash examples, in their own virtual environment
 	@$(STEP) "Redis and RabbitMQ" scripts/setup-server.sh redis-server redis-server rabbitmq-server rabbitmq-server
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "Tansu, a Kafka-compatible broker" cargo install tansu@0.6.0 --debug --locked --features dynostore --root target/tansu
 	@$(STEP) "clients" scripts/setup-python.sh target/queues python/tests/requirements-queues.txt
 	@$(STEP) "examples" env -C python PYTHONPATH=$(CURDIR)/python/src ../target/queues/bin/python -m pytest tests/queue_examples.py
 

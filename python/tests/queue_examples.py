@@ -1,6 +1,6 @@
 """Runs the examples for queues, Ray and Dash against a real node: `make python-queues`. Each server runs only during its test.
 
-Kafka is the mock cluster of librdkafka, unless $LABKEEPER_TEST_KAFKA names a disposable broker.
+The Kafka broker is Tansu, unless $LABKEEPER_TEST_KAFKA names a disposable broker.
 """
 
 import contextlib
@@ -131,15 +131,20 @@ def test_rabbitmq_gets_every_sample(site, lab, tmp_path):
             assert "was deleted" in sender.communicate(timeout=60)[1]
 
 
-def test_kafka_gets_every_sample(site, lab, tmp_path):
+@pytest.fixture
+def servers():
+    if address := os.environ.get("LABKEEPER_TEST_KAFKA"):
+        yield address
+        return
+    url = f"tcp://127.0.0.1:{(port := free_port())}"
+    with running(ROOT / "target/tansu/bin/tansu", "broker", "--silent", "--listener-url", url, "--advertised-listener-url", url, port=port):
+        yield f"127.0.0.1:{port}"
+
+
+def test_kafka_gets_every_sample(site, lab, tmp_path, servers):
     topic = "labkeeper.samples"
-    if servers := os.environ.get("LABKEEPER_TEST_KAFKA"):
-        client = confluent_kafka.admin.AdminClient({"bootstrap.servers": servers})
-        client.create_topics([confluent_kafka.admin.NewTopic(topic, 1, 1)])[topic].result(60)
-    else:
-        client = confluent_kafka.Producer({"test.mock.num.brokers": 1})
-        [broker] = client.list_topics(timeout=60).brokers.values()
-        servers = f"{broker.host}:{broker.port}"
+    client = confluent_kafka.admin.AdminClient({"bootstrap.servers": servers})
+    client.create_topics([confluent_kafka.admin.NewTopic(topic, 1, 1)])[topic].result(60)
     partitions = until(lambda: client.list_topics(topic, timeout=60).topics[topic].partitions, "the topic exists")
     with contextlib.closing(confluent_kafka.Consumer({"bootstrap.servers": servers, "group.id": "test"})) as consumer:
         consumer.assign([confluent_kafka.TopicPartition(topic, partition, 0) for partition in partitions])
