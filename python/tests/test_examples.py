@@ -57,7 +57,8 @@ def test_a_celery_task_that_is_retried_turns_the_wheel_once(site, lab, monkeypat
         return outcomes[-1]
 
     tasks["lab"].run = run_and_lose_the_first_response
-    with start_worker(tasks["app"], perform_ping_check=False, shutdown_timeout=60):
+    # The worker leaves its log level on the root logger. Its default would hide warnings from later tests.
+    with start_worker(tasks["app"], loglevel="WARNING", perform_ping_check=False, shutdown_timeout=60):
         assert tasks["next_sample"].delay(7).get(60, interval=0.05) == outcomes[0].id
         assert 5 < tasks["highest"].delay(WATER).get(60, interval=0.05) < 40
     assert (len(outcomes), site.steps("wheel-1")) == (2, before + 1)
