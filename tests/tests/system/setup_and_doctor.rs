@@ -62,8 +62,11 @@ async fn setup_prints_the_join_command_for_the_next_host() -> anyhow::Result<()>
     }
     let (first, last) = (&hosts[0], &hosts[2]);
     wait::until("three voters", wait::SOON, || async {
-        let diagnosis = first.run("doctor").await?.with_code(0)?.out;
-        diagnosis.find("1 of 3 voters can fail without losing the quorum").context(diagnosis)
+        for host in [first, last] {
+            let diagnosis = host.run("doctor").await?.with_code(0)?.out;
+            ensure!(diagnosis.contains("1 of 3 voters can fail without losing the quorum"), "{diagnosis}");
+        }
+        Ok(())
     })
     .await?;
 
