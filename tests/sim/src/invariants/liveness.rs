@@ -13,7 +13,8 @@ use crate::half_alive::{HalfAlive, HalfAliveKind};
 use crate::observation::Observation;
 use crate::world::World;
 use labkeeper_machine::FeatureLevel;
-use labkeeper_model::{AlarmId, CommandId, LeaseTerms};
+use labkeeper_model::site::TagSpec;
+use labkeeper_model::{AlarmId, CommandId, CommandState, LeaseTerms};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -96,7 +97,10 @@ impl Liveness {
                 }
                 let required_from = self.held.get(&command.id).map_or(required_from, |held| required_from.max(*held));
                 let committed = world.log.since(command.log_index - 1).next().map_or(now, |entry| entry.committed);
-                ensure(now <= committed.max(required_from).after(COMMAND_WITHIN), || {
+                // The simulated network can deliver two writes in the wrong order. The newer command is then written, but its verification
+                // runs until its timeout, which a new owner starts again.
+                let verifying = if command.state() == CommandState::Written { TagSpec::VERIFY_TIMEOUT_DEFAULT } else { Duration::ZERO };
+                ensure(now <= committed.max(required_from).after(COMMAND_WITHIN + verifying), || {
                     format!("the command for {} has been waiting since {committed}", command.tag)
                 })?;
             }
