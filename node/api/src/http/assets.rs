@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, Response, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Redirect};
 
 /// The `connect-src` of a site without authentication. The web UI may connect to any node, including one that joins while it is open. Each
 /// node checks the origin itself.
@@ -30,6 +31,9 @@ pub(super) async fn serve(method: Method, uri: Uri) -> Response<Body> {
     if method != Method::GET && method != Method::HEAD {
         return text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed here; the API is under /api/v1\n");
     }
+    if let Some(location) = screen_location(&uri) {
+        return Redirect::temporary(&location).into_response();
+    }
     let path = uri.path().trim_start_matches('/');
     let asset = match labkeeper_ui::asset(path) {
         Some(asset) => asset,
@@ -38,6 +42,14 @@ pub(super) async fn serve(method: Method, uri: Uri) -> Response<Body> {
     };
     let caching = if asset.immutable { "public, max-age=31536000, immutable" } else { "no-cache" };
     browser_response(Body::from(asset.bytes), asset.content_type, caching)
+}
+
+/// Returns the redirect target for `/screens/NAME`. The web UI must load one level below its base, because it finds its files and the API
+/// with relative URLs. It restores the original URL in the address bar. The target is relative, so it works under any path of a proxy.
+fn screen_location(uri: &Uri) -> Option<String> {
+    let name = uri.path().strip_prefix("/screens/").filter(|name| !name.contains(['/', '&']))?;
+    let query = uri.query().map(|query| format!("&{query}")).unwrap_or_default();
+    Some(format!("../screens?screen={name}{query}")).filter(|location| location.is_ascii())
 }
 
 /// Builds a response for a browser, with caching and security headers.
@@ -56,4 +68,19 @@ fn text_response(status: StatusCode, text: &'static str) -> Response<Body> {
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_url_of_a_screen_is_redirected() {
+        let location = |uri: &'static str| screen_location(&Uri::from_static(uri));
+        assert_eq!(location("/screens/stand-1.b").as_deref(), Some("../screens?screen=stand-1.b"));
+        assert_eq!(location("/screens/stand?kiosk=1").as_deref(), Some("../screens?screen=stand&kiosk=1"));
+        assert_eq!(location("/screens"), None);
+        assert_eq!(location("/screens/a/b"), None);
+        assert_eq!(location("/tags"), None);
+    }
 }
