@@ -11,12 +11,14 @@ inputs:
       - ../proto/labkeeper/v1/cluster.proto
       - ../proto/labkeeper/v1/command.proto
       - ../proto/labkeeper/v1/control.proto
+      - ../proto/labkeeper/v1/document.proto
       - ../proto/labkeeper/v1/driver.proto
       - ../proto/labkeeper/v1/error.proto
       - ../proto/labkeeper/v1/history.proto
       - ../proto/labkeeper/v1/interlock.proto
       - ../proto/labkeeper/v1/live.proto
       - ../proto/labkeeper/v1/run.proto
+      - ../proto/labkeeper/v1/screen.proto
       - ../proto/labkeeper/v1/site.proto
       - ../proto/labkeeper/v1/tag.proto
       - ../proto/labkeeper/v1/tree.proto
@@ -41,6 +43,7 @@ inputs:
       - labkeeper.v1.CorrectSiteTimeResponse
       - labkeeper.v1.DefeatInterlockRequest
       - labkeeper.v1.DeviceHeartbeat
+      - labkeeper.v1.DocumentService
       - labkeeper.v1.ExplainTagRequest
       - labkeeper.v1.ExportHistoryRequest
       - labkeeper.v1.ExportHistoryResponse
@@ -51,9 +54,13 @@ inputs:
       - labkeeper.v1.GetAccessStatusResponse
       - labkeeper.v1.GetClusterStatusRequest
       - labkeeper.v1.GetCommandRequest
+      - labkeeper.v1.GetDocumentRequest
+      - labkeeper.v1.GetDocumentResponse
+      - labkeeper.v1.GetImageRequest
       - labkeeper.v1.GetMetricsRequest
       - labkeeper.v1.GetMetricsResponse
       - labkeeper.v1.GetRunRequest
+      - labkeeper.v1.GetScreenRequest
       - labkeeper.v1.GetSiteRequest
       - labkeeper.v1.GetTagsRequest
       - labkeeper.v1.GetTaskRequest
@@ -83,8 +90,11 @@ inputs:
       - labkeeper.v1.ListAuditRequest
       - labkeeper.v1.ListCommandsRequest
       - labkeeper.v1.ListControlRequest
+      - labkeeper.v1.ListDocumentsRequest
+      - labkeeper.v1.ListDocumentsResponse
       - labkeeper.v1.ListInterlocksRequest
       - labkeeper.v1.ListPeopleRequest
+      - labkeeper.v1.ListScreensRequest
       - labkeeper.v1.ListSecretsRequest
       - labkeeper.v1.ListSecretsResponse
       - labkeeper.v1.ListTokensRequest
@@ -108,6 +118,9 @@ inputs:
       - labkeeper.v1.RenewControlRequest
       - labkeeper.v1.RestoreInterlockRequest
       - labkeeper.v1.RunService
+      - labkeeper.v1.SaveDocumentRequest
+      - labkeeper.v1.SaveDocumentResponse
+      - labkeeper.v1.ScreenService
       - labkeeper.v1.SetAccessRequest
       - labkeeper.v1.SetSecretRequest
       - labkeeper.v1.SiteProblem
