@@ -295,7 +295,7 @@ test('a browser that trusts only one node is offered the site’s certificate', 
     const lab = new LabPage(await browser.newPage());
     await logInAsNew(lab, 'hasty', 'viewer');
     const link = lab.page.getByTestId('notice-trust').getByRole('link');
-    const offered = new X509Certificate(await (await fetch(`${NODE}/${await link.getAttribute('href')}`)).text());
+    const offered = new X509Certificate(await (await fetch((await link.getAttribute('href')) ?? '')).text());
     await expect(link).toContainText(offered.fingerprint256);
     await checkLayout(lab, 'trust');
   } finally {

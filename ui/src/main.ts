@@ -6,6 +6,9 @@ import { AppState } from './state/page.svelte';
 import './style.css';
 import App from './view/App.svelte';
 
+// The icon's URL is relative. Resolve it before the address bar shows a screen, which is one level deeper.
+for (const icon of document.querySelectorAll<HTMLLinkElement>('link[rel=icon]')) icon.setAttribute('href', icon.href);
+
 const page = new AppState(createBrowser(window));
 await page.access.init();
 // Timers are throttled in a hidden tab and stop while a laptop sleeps. These events signal that the UI must catch up.

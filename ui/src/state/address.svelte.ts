@@ -1,18 +1,24 @@
 // The current route, kept in sync with the browser's address bar.
 
 import type { Browser } from '../browser';
-import { addressOf, applyChange, type Route, routeOf } from '../view/route';
+import { applyChange, baseOf, pathOf, type Route, routeOf, screenOf } from '../view/route';
 
 export class Address {
   route = $state.raw<Route>() as Route;
+  private readonly base: string;
 
   constructor(private readonly browser: Pick<Browser, 'address' | 'show'>) {
+    this.base = baseOf(browser.address());
     this.follow();
+    // Undo the node's redirect.
+    if (this.route.screen) this.go({});
   }
 
   /** Reads the route from the address bar, after the browser has gone back or forward. */
   follow = (): void => {
-    this.route = routeOf(this.browser.address());
+    const address = this.browser.address();
+    const screen = screenOf(address, this.base);
+    this.route = { ...routeOf(address), ...(screen && { page: 'screens', screen }) };
   };
 
   /** The replay time (UTC, ms), or undefined for live data. */
@@ -26,13 +32,14 @@ export class Address {
    */
   go(change: Partial<Route>): void {
     const next = applyChange(this.route, change);
-    const isPush = !next.kiosk && (next.page !== this.route.page || (next.past === '') !== (this.route.past === ''));
-    this.browser.show(addressOf(next), isPush);
+    const isOtherPage = next.page !== this.route.page || next.screen !== this.route.screen;
+    const isPush = !next.kiosk && (isOtherPage || (next.past === '') !== (this.route.past === ''));
+    this.browser.show(pathOf(next, this.base), isPush);
     this.route = next;
   }
 
   /** Returns the URL for a link that applies this change. */
   to(change: Partial<Route>): string {
-    return addressOf(applyChange(this.route, change));
+    return pathOf(applyChange(this.route, change), this.base);
   }
 }

@@ -6,7 +6,7 @@ import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
 import { Link } from '../live/link';
 import { ELECTION_MS_MAX } from '../live/link-view';
 import { Sockets } from '../live/sockets';
-import { baseOf } from '../view/route';
+import { baseOf, pathOf } from '../view/route';
 import { Absence } from './absence.svelte';
 import { Access } from './access.svelte';
 import { Address } from './address.svelte';
@@ -113,7 +113,7 @@ export class AppState {
   /** Opens the current view on another node. A ticket carries the login over. If none can be issued, the user must log in there. */
   async moveTo(url: string): Promise<void> {
     const issued = this.access.token ? await this.client.auth.issueTicket(url).catch(() => {}) : undefined;
-    this.browser.tab.go(`${url}/${this.address.to({})}${issued ? `#ticket=${issued.ticket}` : ''}`);
+    this.browser.tab.go(`${new URL(url).origin}${pathOf(this.address.route, url)}${issued ? `#ticket=${issued.ticket}` : ''}`);
   }
 
   /** Clears the user's drafts and missed audit entries, so that the next user does not see them. */

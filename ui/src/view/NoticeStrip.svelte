@@ -59,7 +59,7 @@
     <b>{title}</b>
     <span
       >{detail}
-      {#if link}<a href={link.url} onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a>.{/if}</span
+      {#if link}<a href={new URL(link.url, `${page.base}/`).href} onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a>.{/if}</span
     >
     {#if id === 'idle' || id === 'ending'}
       <span class="gap"></span>

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { addressOf, baseOf, applyChange, formatUrlTime, type Route, routeOf, START } from './route';
+import { addressOf, baseOf, applyChange, formatUrlTime, pathOf, type Route, routeOf, screenOf, START } from './route';
 
 const BASES = ['http://10.1.0.5:7680', 'https://lab.example/labkeeper', 'https://lab.example/halls/2/labkeeper'];
 const TAG: Route = {
@@ -24,6 +24,16 @@ describe('a URL', () => {
     );
     expect(addressOf(START)).toBe('./');
   });
+});
+
+it('shows a screen at screens/NAME under any proxy path, even one that ends in /screens', () => {
+  for (const base of [...BASES, 'https://lab.example/screens']) {
+    const address = new URL(pathOf({ ...START, page: 'screens', screen: 'stand-1.b', kiosk: '1' }, base), base).href;
+    expect(address).toBe(`${base}/screens/stand-1.b?kiosk=1`);
+    expect(screenOf(address, base)).toBe('stand-1.b');
+    expect(screenOf(`${base}/screens?screen=stand-1.b`, base)).toBe('stand-1.b');
+    expect([screenOf(`${base}/screens`, base), screenOf(`${base}/tags?screen=a`, base)]).toEqual(['', '']);
+  }
 });
 
 it('keeps the selection only within a page', () => {

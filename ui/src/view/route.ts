@@ -3,12 +3,14 @@
 //   https://lab.example/labkeeper/tags?of=cryo/chiller-1/flow&filter=cryo&window=1h
 //   '------------ base ----------' page
 //
-// Every page is exactly one level below the base. Relative URLs therefore work under any path of a reverse proxy, and the base can be
-// derived from any URL. This module does not know which pages exist.
+// The UI always loads exactly one level below the base. Relative URLs therefore work under any path of a reverse proxy, and the base can be
+// derived from the first URL. The address bar shows a screen as `screens/NAME`, which the node redirects to `screens?screen=NAME`.
 
 export interface Route {
   /** Name of a page; empty for the first. */
   page: string;
+  /** The name of the screen on the page `screens`. Absent for the list of screens. */
+  screen?: string;
   /** The page's tab. Empty for the first. */
   tab: string;
   /** The selected tag, device or alarm. */
@@ -64,13 +66,26 @@ export function addressOf(route: Route): string {
   return `./${route.page}${readable && '?'}${readable}`;
 }
 
+/** Returns the path and query that the address bar shows for a route. `base` is the result of `baseOf`. */
+export function pathOf(route: Route, base: string): string {
+  const page = route.screen ? `screens/${encodeURIComponent(route.screen)}` : route.page;
+  return new URL(`${base}/`).pathname.replace(/^\/+/, '/') + addressOf({ ...route, page }).slice('./'.length);
+}
+
+/** Returns the name of the screen in a URL of either form, or an empty string. */
+export function screenOf(address: string, base: string): string {
+  const { pathname, searchParams } = new URL(address);
+  const [page, name] = pathname.slice(new URL(`${base}/`).pathname.length).split('/');
+  return page === 'screens' ? (name ?? searchParams.get('screen') ?? '') : '';
+}
+
 /** Formats a time (UTC, ms) for a URL. It rounds up to a second, so that a replay includes the event at that time. */
 export function formatUrlTime(ms: number): string {
   return `${new Date(Math.ceil(ms / 1_000) * 1_000).toISOString().slice(0, 19)}Z`;
 }
 
-/** Applies a change to a route. Going to another page resets everything but the replay time and kiosk mode. */
+/** Applies a change to a route. Going to another page or screen resets everything but the replay time and kiosk mode. */
 export function applyChange(route: Route, change: Partial<Route>): Route {
-  const isSamePage = change.page === undefined || change.page === route.page;
+  const isSamePage = change.page === undefined || (change.page === route.page && change.screen === route.screen);
   return { ...(isSamePage ? route : { ...START, past: route.past, kiosk: route.kiosk }), ...change };
 }

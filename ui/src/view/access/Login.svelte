@@ -56,7 +56,7 @@
   {#if me?.caFingerprint && !access.isRemote}
     <details class="quiet small">
       <summary>Did the browser show a certificate warning?</summary>
-      Make it trust <a href="ca.crt">the site’s certificate</a>, if <code>labkeeper cluster status</code> shows the same fingerprint: {me.caFingerprint}
+      Make it trust <a href="{page.base}/ca.crt">the site’s certificate</a>, if <code>labkeeper cluster status</code> shows the same fingerprint: {me.caFingerprint}
     </details>
   {/if}
 </dialog>
