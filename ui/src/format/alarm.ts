@@ -16,13 +16,14 @@ export function priorityName(priority: Priority): string {
   return PRIORITY_NAMES[priority - 1] ?? '';
 }
 
-/** A longer description is a sentence, and is not used as a name. */
-const NAME_LENGTH_MAX = 18;
-
-/** Returns a tag's display name: its description if that is short and the tag is not an action, otherwise its name. */
+/** Returns a tag's display name: its `title`, or else its name in words. */
 export function nameOfTag(device: string, tag: string, site?: Pick<Site, 'devices'>): string {
-  const { description = '', action } = site?.devices[device]?.tags[tag] ?? {};
-  return description && !action && description.length <= NAME_LENGTH_MAX ? description : humanize(tag);
+  return site?.devices[device]?.tags[tag]?.display?.title || humanize(tag);
+}
+
+/** Returns the display name of the tag "segment/device/tag". */
+export function titleOf(path: string, site?: Pick<Site, 'devices'>): string {
+  return describeTag(path, site).displayName;
 }
 
 /**

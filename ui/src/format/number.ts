@@ -1,5 +1,7 @@
 // Formats numbers for operators: about four significant digits and never fewer than two, at a width that stays the same for small changes.
 
+import type { TagDisplay } from '../gen/labkeeper/v1/site_pb.js';
+
 const DIGITS = 4;
 /** Numbers outside this range use scientific notation. */
 const PLAIN_MIN = 1e-2;
@@ -39,6 +41,30 @@ export function formatTyped(value: number, type: string, labels?: Readonly<Recor
   if (label !== undefined) return label;
   if (type === 'bool' && (value === 0 || value === 1)) return value === 0 ? 'off' : 'on';
   return /^([iu]|bcd)\d+$/.test(type) && Number.isInteger(value) ? formatInteger(value) : formatNumber(value);
+}
+
+/** The settings that determine how a tag's values are shown. Both a `Tag` and a `TagReading` have them. */
+export interface TagFormat {
+  type?: string;
+  labels?: Readonly<Record<string, string>>;
+  display?: Pick<TagDisplay, 'digits' | 'decimals'> | undefined;
+}
+
+/** Formats a value of a tag with the tag's labels, digits or decimals. A bool is 0 or 1. */
+export function formatTagValue(value: number, tag: TagFormat | undefined): string {
+  const { digits, decimals } = tag?.display ?? {};
+  if ((digits ?? decimals) === undefined || !Number.isFinite(value) || tag?.labels?.[value] !== undefined)
+    return formatTyped(value, tag?.type ?? '', tag?.labels);
+  const text = digits === undefined ? value.toFixed(decimals) : withDigits(value, digits);
+  return withMinusSigns(Number(text) === 0 ? text.replace('-', '') : text);
+}
+
+/** Rounds to significant digits. The digits before the point are never replaced with zeros. */
+function withDigits(value: number, digits: number): string {
+  const scientific = value.toExponential(digits - 1);
+  const magnitude = Math.abs(Number(scientific));
+  if (magnitude !== 0 && (magnitude < PLAIN_MIN || magnitude >= PLAIN_MAX)) return scientific;
+  return value.toFixed(Math.max(0, digits - 1 - Number(scientific.split('e')[1])));
 }
 
 /** Formats a configured limit without adding digits. */

@@ -7,6 +7,13 @@ import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
 import { Query, type Timer } from './query.svelte';
 import type { StatePart } from './part';
 
+/** Copies the labels of each bool into `labels`, where a `TagReading` has them too. Other code then treats all labels alike. */
+function withBoolLabels(response: GetSiteResponse): GetSiteResponse {
+  for (const tag of Object.values(response.site?.devices ?? {}).flatMap(({ tags }) => Object.values(tags)))
+    if (tag.display?.trueLabel) tag.labels = { 0: tag.display.falseLabel, 1: tag.display.trueLabel };
+  return response;
+}
+
 export class SiteConfig implements StatePart {
   readonly query: Query<GetSiteResponse>;
   private version = 0n;
@@ -15,7 +22,7 @@ export class SiteConfig implements StatePart {
   private hasTags = false;
 
   constructor(client: Client, timer: Timer) {
-    this.query = new Query(client.getSite, timer);
+    this.query = new Query(() => client.getSite().then(withBoolLabels), timer);
   }
 
   /** Undefined until it is loaded. */

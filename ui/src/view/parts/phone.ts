@@ -1,5 +1,4 @@
-// Decides where devices and alarms are read-only. They are read-only on a phone, where an accidental tap must change nothing, and wherever
-// operations are disabled.
+// Decides which operations are offered here. A phone writes to devices only if the site allows it, because a tap can be accidental.
 
 import { MediaQuery } from 'svelte/reactivity';
 import type { AppState } from '../../state/page.svelte';
@@ -7,7 +6,9 @@ import type { AppState } from '../../state/page.svelte';
 /** A phone's shorter side is under 500 pixels. A desktop window at 200 % zoom can be as short, so height counts only on a touch screen. */
 export const phone = new MediaQuery('(max-width: 499px), (max-height: 499px) and (pointer: coarse)');
 
-/** Checks whether devices can be operated and alarms acknowledged here. */
+/**
+ * Checks whether devices can be written here. Acknowledging, shelving, holding a ramp and writing a note need only `page.isOperable`.
+ */
 export function canOperate(page: AppState): boolean {
-  return page.isOperable && !phone.current;
+  return page.isOperable && (!phone.current || page.config.site?.phoneWrites === true);
 }
