@@ -46,6 +46,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         &[
             ("Show the last hour", "labkeeper history cryo/chiller-1/outlet_temperature"),
             ("Print the last week as CSV", "labkeeper history cryo/chiller-1/outlet_temperature --from -7d --csv"),
+            ("Print CSV with a column per tag", "labkeeper history 'cryo/chiller-1/*' --wide --every 10s"),
         ],
     ),
     ("labkeeper export", &[("Export the last week of a segment", "labkeeper export 'cryo/**' --from -7d --out cryo-week")]),

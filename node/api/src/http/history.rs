@@ -3,7 +3,7 @@
 use super::HttpState;
 use super::routes::{Body as RequestBody, JsonResult, Parameters, body_bytes, parameters};
 use crate::error::ApiError;
-use crate::history::QueryStream;
+use crate::history::{History, QueryStream};
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -13,10 +13,12 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use labkeeper_config::{ConfigError, DayMonthOrder, Encoding, OptionHints, SamplesFormat, parse_samples, tag_lookup};
 use labkeeper_history::csv;
 use labkeeper_history::query::SampleRun;
+use labkeeper_history::wide::{self, WideError, WideTable};
 use labkeeper_history::wire::batches;
 use labkeeper_host::clock;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
+use labkeeper_raft::run_blocking;
 use serde::Deserialize;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -24,15 +26,31 @@ use tokio_stream::wrappers::ReceiverStream;
 const JSON_ROWS_MAX: usize = 1_000_000;
 /// Maximum rows of a CSV response that are buffered. They take 2 MB, the same as two messages in flight.
 const BUFFERED_ROWS_MAX: usize = 131_072;
+/// Maximum cells of a wide table: a day of 23 tags at one row per second. They take about as much memory as the largest JSON response.
+const WIDE_CELLS_MAX: u64 = 2_000_000;
 /// The default start of a query, relative to now.
 const FROM_DEFAULT_MS: i64 = -3_600_000;
 
+/// The format of a query's response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Format {
+    Json,
+    /// CSV with one row per sample.
+    Csv,
+    /// CSV with one column per tag and one row per interval.
+    Wide {
+        every_ms: i64,
+    },
+}
+
 /// `GET /api/v1/history?selector=GLOB&from=MS&to=MS&points=N&format=csv`. Times are UTC in milliseconds; negative ones count back from now.
 pub(super) async fn query(State(state): State<HttpState>, query: Parameters<Vec<(String, String)>>) -> Result<Response, ApiError> {
-    let (request, as_csv) = parse_query(parameters(query)?)?;
+    let (request, format) = parse_query(parameters(query)?)?;
     let run_query = || state.services.history.query(&request);
-    if as_csv {
-        return csv_response(run_query).await;
+    match format {
+        Format::Csv => return csv_response(run_query).await,
+        Format::Wide { every_ms } => return wide_response(&state.services.history, &request, every_ms).await,
+        Format::Json => {}
     }
     let mut messages = run_query().await?;
     let mut response = v1::QueryHistoryResponse::default();
@@ -91,6 +109,25 @@ async fn csv_response<QueryFuture: Future<Output = Result<QueryStream, ApiError>
     let header_row = stream::once(async { Ok(Bytes::from_static(csv::HEADER.as_bytes())) });
     let headers = [(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, "attachment; filename=\"history.csv\"")];
     Ok((headers, Body::from_stream(header_row.chain(lines))).into_response())
+}
+
+/// Responds with a wide table. All queries finish before the response starts, so that an error has its own status.
+async fn wide_response(history: &History, request: &v1::QueryHistoryRequest, every_ms: i64) -> Result<Response, ApiError> {
+    let to_api_error = |error: WideError| ApiError::new(error.code, format!("{}; {}", error.message, error.remedy));
+    let now_ms = clock::now().as_millis();
+    let to_unix_ms = if request.to_unix_ms == 0 { now_ms } else { request.to_unix_ms.min(now_ms) };
+    let mut table = WideTable::new(request.from_unix_ms..to_unix_ms, every_ms, WIDE_CELLS_MAX).map_err(to_api_error)?;
+    for selectors in wide::queries(&request.selectors) {
+        let part = v1::QueryHistoryRequest { selectors, to_unix_ms, ..request.clone() };
+        let mut messages = history.query(&part).await?;
+        while let Some(message) = messages.recv().await.transpose()? {
+            run_blocking(|| message.tags.iter().try_for_each(|tag| table.add(tag))).map_err(to_api_error)?;
+        }
+    }
+    let mut chunks = table.into_csv();
+    let chunks = std::iter::from_fn(move || run_blocking(|| chunks.next())).map(|chunk| Ok::<Bytes, ApiError>(Bytes::from(chunk)));
+    let headers = [(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, "attachment; filename=\"history.csv\"")];
+    Ok((headers, Body::from_stream(stream::iter(chunks))).into_response())
 }
 
 #[derive(Deserialize)]
@@ -153,11 +190,12 @@ pub(super) async fn ingest(
     Ok(Json(total))
 }
 
-fn parse_query(parameters: Vec<(String, String)>) -> Result<(v1::QueryHistoryRequest, bool), ApiError> {
+fn parse_query(parameters: Vec<(String, String)>) -> Result<(v1::QueryHistoryRequest, Format), ApiError> {
     let invalid = |problem: String| ApiError::new(ErrorCode::BadRequest, format!("query: {problem}"));
     let now_ms = clock::now().as_millis();
     let mut request = v1::QueryHistoryRequest { from_unix_ms: now_ms + FROM_DEFAULT_MS, ..Default::default() };
-    let mut as_csv = false;
+    let mut format_name = "json".to_owned();
+    let mut every_ms = None::<i64>;
     for (key, value) in parameters {
         let time = || match value.parse::<i64>() {
             Ok(offset_ms) if offset_ms < 0 => Ok(now_ms.saturating_add(offset_ms)),
@@ -169,30 +207,37 @@ fn parse_query(parameters: Vec<(String, String)>) -> Result<(v1::QueryHistoryReq
             "from" => request.from_unix_ms = time()?,
             "to" => request.to_unix_ms = time()?,
             "points" => request.points_max = value.parse().map_err(|_| invalid(format!("points: {value:?} is not a number of rows")))?,
-            "format" if value == "csv" || value == "json" => as_csv = value == "csv",
-            "format" => return Err(invalid(format!("format: {value:?} is neither csv nor json"))),
-            other => return Err(invalid(format!("{other:?} is not known; the parameters are selector, from, to, points and format"))),
+            "every" => every_ms = Some(value.parse().map_err(|_| invalid(format!("every: {value:?} is not a number of milliseconds")))?),
+            "format" => format_name = value,
+            other => return Err(invalid(format!("{other:?} is not known; the parameters are selector, from, to, points, format, every"))),
         }
     }
     if request.selectors.is_empty() {
         return Err(invalid("selector is missing; name a tag, like selector=cryo/chiller-1/outlet_temperature".to_owned()));
     }
-    Ok((request, as_csv))
+    let format = match (format_name.as_str(), every_ms) {
+        ("json", None) => Format::Json,
+        ("csv", None) => Format::Csv,
+        ("wide", Some(every_ms)) if request.points_max == 0 => Format::Wide { every_ms },
+        ("json" | "csv" | "wide", _) => return Err(invalid("format=wide and every=MS must be given together, without points".to_owned())),
+        (other, _) => return Err(invalid(format!("format: {other:?} is neither csv nor json nor wide"))),
+    };
+    Ok((request, format))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse_pairs(parameters: &[(&str, &str)]) -> Result<(v1::QueryHistoryRequest, bool), String> {
+    fn parse_pairs(parameters: &[(&str, &str)]) -> Result<(v1::QueryHistoryRequest, Format), String> {
         parse_query(parameters.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()).map_err(|error| error.message)
     }
 
     #[test]
     fn negative_times_are_relative_to_now() {
-        let (request, as_csv) =
+        let (request, format) =
             parse_pairs(&[("selector", "a/b/c"), ("from", "-60000"), ("to", "-1000"), ("format", "csv")]).expect("a valid query");
-        assert_eq!((request.to_unix_ms - request.from_unix_ms, as_csv), (59_000, true));
+        assert_eq!((request.to_unix_ms - request.from_unix_ms, format), (59_000, Format::Csv));
         assert_eq!(parse_pairs(&[("selector", "a"), ("from", "5")]).expect("a valid query").0.from_unix_ms, 5);
     }
 
@@ -217,6 +262,15 @@ mod tests {
             assert_eq!(response.status(), 200);
             let text = axum::body::to_bytes(response.into_body(), usize::MAX).await.expect("the whole body");
             assert_eq!(String::from_utf8_lossy(&text).lines().count(), 1 + rows + 1);
+        }
+    }
+
+    #[test]
+    fn wide_format_needs_an_interval() {
+        let [selector, wide, every] = [("selector", "a"), ("format", "wide"), ("every", "10000")];
+        assert_eq!(parse_pairs(&[selector, wide, every]).expect("a valid query").1, Format::Wide { every_ms: 10_000 });
+        for pairs in [&[selector, wide][..], &[selector, every][..], &[selector, wide, every, ("points", "5")][..]] {
+            assert!(parse_pairs(pairs).expect_err("an incomplete query").contains("must be given together"));
         }
     }
 

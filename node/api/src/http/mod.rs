@@ -18,6 +18,7 @@
 //! | `GET /api/v1/runs?device=NAME&from=N&limit=N`, `POST /api/v1/runs/append` | a program's run journal |
 //! | `GET /api/v1/array?tag=TAG` | the latest array of an array tag: a line of JSON, then the raw bytes |
 //! | `GET /api/v1/history?selector=GLOB&from=MS&to=MS&points=N&format=csv` | history queries |
+//! | `GET /api/v1/history?selector=GLOB&from=MS&to=MS&format=wide&every=MS` | CSV with one column per tag and one row per interval |
 //! | `POST /api/v1/history?zone=ZONE&undeclared=true&actor=NAME&source=TEXT` | imports samples from a CSV file |
 //! | `/api/v1/access`, `people`, `tokens`, `secrets`; `GET /ca.crt` | authentication and users; `proto/rights.json` has each route's permission |
 //! | `GET /api/v1/live` | the live socket (WebSocket) |

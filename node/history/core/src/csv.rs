@@ -27,13 +27,14 @@ pub fn lines(message: &v1::TagHistory) -> Option<String> {
 }
 
 /// Formats a timestamp as RFC 3339 in UTC, to the millisecond.
-fn format_time(unix_ms: i64) -> String {
+#[must_use]
+pub fn format_time(unix_ms: i64) -> String {
     // No sample is older than 1970.
     let since = Duration::from_millis(u64::try_from(unix_ms).unwrap_or(0));
     humantime::format_rfc3339_millis(UNIX_EPOCH + since).to_string()
 }
 
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     if text.contains([',', '"', '\n', '\r']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text.to_owned() }
 }
 

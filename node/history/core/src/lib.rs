@@ -40,6 +40,7 @@ pub mod sources;
 pub mod span;
 pub mod stored_value;
 pub mod trend;
+pub mod wide;
 pub mod wire;
 
 use labkeeper_model::Epoch;

@@ -10,6 +10,7 @@ mod last;
 mod show;
 mod sparkline;
 mod time_arg;
+mod wide;
 
 use super::get::check_selectors;
 use crate::client::failure::Failure;
@@ -56,6 +57,12 @@ pub(crate) struct HistoryArgs {
     /// Print CSV
     #[arg(long, conflicts_with = "json")]
     csv: bool,
+    /// Print CSV with one column per tag and one row per interval; with --json, one line of JSON per row
+    #[arg(long, requires = "every", conflicts_with_all = ["follow", "points"])]
+    wide: bool,
+    /// The interval between the rows of --wide, such as 10s. Each cell has the tag's latest value at that time
+    #[arg(long, value_name = "DURATION", requires = "wide", value_parser = wide::parse_interval)]
+    every: Option<i64>,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -122,6 +129,9 @@ pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
     let output = Output { json: args.client.json };
     if args.follow {
         return follow::run(&client, v1::QueryHistoryRequest { to_unix_ms: 0, points_max: 0, ..request }, output).await;
+    }
+    if let (true, Some(every_ms)) = (args.wide, args.every) {
+        return wide::run(&client, &request, every_ms, output).await;
     }
     if args.csv {
         let mut tags = BTreeSet::new();

@@ -1,0 +1,272 @@
+//! Resamples history into a table with one column per tag and one row at each multiple of an interval.
+//!
+//! A cell has the tag's latest value at the row's time. It is empty from a bad sample or the start of a gap until the next usable sample.
+//! Python's `History.wide` follows the same rule.
+
+use crate::csv::{format_time, quoted};
+use crate::series::Series;
+use crate::wire;
+use labkeeper_model::csv_escape::escape_cell;
+use labkeeper_model::{ErrorCode, Quality};
+use labkeeper_proto::v1;
+use std::fmt::Write as _;
+use std::ops::Range;
+
+/// The size at which a chunk of CSV text ends. Formatting it takes about a millisecond.
+const CHUNK_BYTES: usize = 64 * 1024;
+
+/// Why a table cannot be built.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WideError {
+    pub code: ErrorCode,
+    pub message: String,
+    pub remedy: &'static str,
+}
+
+/// The value of a cell that is not empty.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Cell {
+    Number(f64),
+    Text(Box<str>),
+}
+
+/// The values of one tag.
+#[derive(Debug)]
+pub struct Column {
+    pub tag: String,
+    /// The unit of the samples; `None` if there are no samples.
+    unit: Option<String>,
+    /// The last sample before each row, with its time. A bad sample is stored as NaN.
+    samples: Vec<(i64, Cell)>,
+    /// Sorted, and without overlap.
+    gaps: Vec<Range<i64>>,
+}
+
+impl Column {
+    /// Returns the value at the time of a row, or `None` if the cell is empty.
+    #[must_use]
+    pub fn cell_at(&self, time_ms: i64) -> Option<&Cell> {
+        let (sample_ms, cell) = self.samples[..self.samples.partition_point(|(sample_ms, _)| *sample_ms <= time_ms)].last()?;
+        let latest_gap = self.gaps[..self.gaps.partition_point(|gap| gap.start <= time_ms)].last();
+        let is_interrupted = latest_gap.is_some_and(|gap| gap.end > time_ms || gap.start >= *sample_ms);
+        let is_nan = matches!(cell, Cell::Number(number) if number.is_nan());
+        (!is_interrupted && !is_nan).then_some(cell)
+    }
+}
+
+/// A table that is filled from the messages of history queries. It stores at most one sample per cell.
+#[derive(Debug)]
+pub struct WideTable {
+    every_ms: i64,
+    /// The rows, as multiples of `every_ms`.
+    rows: Range<i64>,
+    cells_max: u64,
+    columns: Vec<Column>,
+}
+
+/// Returns the number of the first row at or after a time.
+fn row_from(time_ms: i64, every_ms: i64) -> i64 {
+    time_ms.div_euclid(every_ms) + i64::from(time_ms.rem_euclid(every_ms) != 0)
+}
+
+impl WideTable {
+    /// Creates an empty table for a period, in UTC milliseconds. The period must not end in the future.
+    ///
+    /// # Errors
+    /// Fails if the interval is not positive, or if a single column would have more than `cells_max` cells.
+    pub fn new(period_ms: Range<i64>, every_ms: i64, cells_max: u64) -> Result<Self, WideError> {
+        if every_ms <= 0 {
+            let message = format!("an interval of {every_ms} ms is too short");
+            return Err(WideError { code: ErrorCode::BadRequest, message, remedy: "choose at least one millisecond" });
+        }
+        let first = row_from(period_ms.start.max(0), every_ms);
+        let table = Self { every_ms, rows: first..row_from(period_ms.end, every_ms).max(first), cells_max, columns: vec![] };
+        table.check_size(1)?;
+        Ok(table)
+    }
+
+    fn check_size(&self, tags: usize) -> Result<(), WideError> {
+        let rows = self.rows.end.abs_diff(self.rows.start);
+        if rows.saturating_mul(tags as u64) <= self.cells_max {
+            return Ok(());
+        }
+        let message = format!("{rows} rows for each tag are more than the limit of {} cells", self.cells_max);
+        Err(WideError { code: ErrorCode::TooLarge, message, remedy: "choose a longer interval, a shorter period or fewer tags" })
+    }
+
+    /// Adds a message of raw samples. The messages of one tag must be consecutive and in time order.
+    ///
+    /// # Errors
+    /// Fails if the table becomes too large, if the tag's unit changed in the period, or if the message is malformed.
+    pub fn add(&mut self, message: &v1::TagHistory) -> Result<(), WideError> {
+        let malformed = || WideError {
+            code: ErrorCode::Internal,
+            message: format!("the history of {} has inconsistent column lengths", message.tag),
+            remedy: "report this as a bug",
+        };
+        let rows = wire::rows(message).ok_or_else(malformed)?;
+        if self.columns.last().is_none_or(|column| column.tag != message.tag) {
+            self.check_size(self.columns.len() + 1)?;
+            let gaps = message.gaps.iter().map(|gap| gap.from_unix_ms..gap.to_unix_ms).collect();
+            self.columns.push(Column { tag: message.tag.clone(), unit: None, samples: vec![], gaps });
+        }
+        let (every_ms, first_row) = (self.every_ms, self.rows.start);
+        let Some(column) = self.columns.last_mut().filter(|_| !rows.is_empty()) else { return Ok(()) };
+        let unit = column.unit.get_or_insert_with(|| message.unit.clone());
+        if *unit != message.unit {
+            let message = format!("the unit of {} changed from {unit:?} to {:?}, and a column has one unit", message.tag, message.unit);
+            return Err(WideError { code: ErrorCode::BadRequest, message, remedy: "export the periods separately" });
+        }
+        let first_row_showing = |time_ms: i64| row_from(time_ms, every_ms).max(first_row);
+        for row in rows {
+            let cell = match (row.quality, row.text) {
+                (Quality::Bad(_), _) => Cell::Number(f64::NAN),
+                (_, Some(text)) => Cell::Text(text.into()),
+                (_, None) => Cell::Number(row.value),
+            };
+            if column.samples.last().is_some_and(|(time_ms, _)| first_row_showing(*time_ms) == first_row_showing(row.time_ms)) {
+                column.samples.pop();
+            }
+            column.samples.push((row.time_ms, cell));
+        }
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    /// Returns the time of each row, in UTC milliseconds.
+    pub fn times(&self) -> impl Iterator<Item = i64> + use<> {
+        let every_ms = self.every_ms;
+        self.rows.clone().map(move |row| row * every_ms)
+    }
+
+    /// Returns the table as chunks of CSV text. The header names each column as `tag [unit]`, which `history import` reads back.
+    pub fn into_csv(self) -> impl Iterator<Item = String> {
+        let name = |column: &Column| match column.unit.as_deref() {
+            None | Some("") => format!(",{}", quoted(&escape_cell(&column.tag))),
+            Some(unit) => format!(",{}", quoted(&escape_cell(&format!("{} [{unit}]", column.tag)))),
+        };
+        let header = format!("time{}\n", self.columns.iter().map(name).collect::<String>());
+        let mut times = self.times();
+        std::iter::once(header).chain(std::iter::from_fn(move || {
+            let mut chunk = String::new();
+            for time_ms in times.by_ref() {
+                self.write_row(time_ms, &mut chunk);
+                if chunk.len() >= CHUNK_BYTES {
+                    break;
+                }
+            }
+            (!chunk.is_empty()).then_some(chunk)
+        }))
+    }
+
+    fn write_row(&self, time_ms: i64, out: &mut String) {
+        out.push_str(&format_time(time_ms));
+        for column in &self.columns {
+            out.push(',');
+            match column.cell_at(time_ms) {
+                Some(Cell::Number(number)) => {
+                    // Writing into a String cannot fail.
+                    let _ = write!(out, "{number}");
+                }
+                Some(Cell::Text(text)) => out.push_str(&quoted(&escape_cell(text))),
+                None => {}
+            }
+        }
+        out.push('\n');
+    }
+}
+
+/// Splits selectors into the queries that fill a table. Tags that are all given by name are queried one by one. Their columns then keep
+/// that order, and a query's limit of samples applies to each tag. With a glob, there is one query and the columns are sorted by name.
+#[must_use]
+pub fn queries(selectors: &[String]) -> Vec<Vec<String>> {
+    /// A single query accepts this many selectors, and gives the error for more.
+    const NAMES_MAX: usize = 64;
+    if selectors.len() > NAMES_MAX || selectors.iter().any(|text| Series::parse(text).is_err()) {
+        return vec![selectors.to_vec()];
+    }
+    let first_mentions = selectors.iter().enumerate().filter(|(index, text)| !selectors[..*index].contains(text));
+    first_mentions.map(|(_, text)| vec![text.clone()]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOOD: u8 = 1;
+    const TIMEOUT: u8 = 6;
+
+    fn message(tag: &str, unit: &str, samples: &[(i64, f64, u8)]) -> v1::TagHistory {
+        v1::TagHistory {
+            tag: tag.into(),
+            unit: unit.into(),
+            time_ms: samples.iter().flat_map(|sample| sample.0.to_le_bytes()).collect(),
+            value: samples.iter().flat_map(|sample| sample.1.to_le_bytes()).collect(),
+            quality: samples.iter().map(|sample| sample.2).collect(),
+            ..Default::default()
+        }
+    }
+
+    fn csv(period_ms: Range<i64>, messages: &[v1::TagHistory]) -> Result<String, WideError> {
+        let mut table = WideTable::new(period_ms, 1_000, 20_000)?;
+        messages.iter().try_for_each(|message| table.add(message))?;
+        Ok(table.into_csv().collect())
+    }
+
+    fn cells(csv: &str) -> Vec<&str> {
+        csv.lines().map(|line| line.split_once(',').expect("a time and cells").1).collect()
+    }
+
+    #[test]
+    fn cell_has_the_latest_value_at_each_multiple_of_the_interval() {
+        let first = message("c/a/t", "K", &[(100, 1.0, GOOD), (1_200, 2.0, GOOD), (2_000, 3.0, GOOD)]);
+        let more = message("c/a/t", "K", &[(2_001, -4.5, GOOD)]);
+        let table = csv(500..4_000, &[first, more, message("c/a/u", "", &[(2_500, 7.0, GOOD)])]).expect("a table");
+        let expected = "time,c/a/t [K],c/a/u\n\
+                        1970-01-01T00:00:01.000Z,1,\n\
+                        1970-01-01T00:00:02.000Z,3,\n\
+                        1970-01-01T00:00:03.000Z,-4.5,7\n";
+        assert_eq!(table, expected);
+    }
+
+    #[test]
+    fn bad_sample_or_gap_empties_the_cells_until_the_next_sample() {
+        let mut tag = message("c/a/t", "", &[(0, 1.0, GOOD), (900, 1.0, TIMEOUT), (1_500, 2.0, GOOD), (4_500, 3.0, GOOD)]);
+        tag.gaps = vec![v1::HistoryGap { from_unix_ms: 2_500, to_unix_ms: 3_500, ..Default::default() }];
+        assert_eq!(cells(&csv(0..6_000, &[tag]).expect("a table")), ["c/a/t", "1", "", "2", "", "", "3"]);
+    }
+
+    #[test]
+    fn text_is_not_interpreted_as_a_formula() {
+        let mut tag = message("-c/a/t", "a,b", &[(0, f64::NAN, GOOD)]);
+        tag.text = [(0, "=1+1".to_owned())].into();
+        assert_eq!(cells(&csv(0..1_000, &[tag]).expect("a table")), ["\"'-c/a/t [a,b]\"", "'=1+1"]);
+    }
+
+    #[test]
+    fn long_table_has_every_row() {
+        let table = csv(0..20_000_000, &[message("c/a/t", "", &[(0, 1.0, GOOD)])]).expect("a table");
+        assert_eq!((table.lines().count(), table.lines().last()), (20_001, Some("1970-01-01T05:33:19.000Z,1")));
+    }
+
+    #[test]
+    fn changed_unit_and_too_many_cells_are_refused() {
+        let tag = |name: &str, unit: &str| message(name, unit, &[(0, 1.0, GOOD)]);
+        let changed = csv(0..1_000, &[tag("c/a/t", "K"), tag("c/a/t", "degC")]).expect_err("two units");
+        assert!(changed.message.contains("from \"K\" to \"degC\""), "{changed:?}");
+        assert_eq!(csv(0..20_000_000, &[tag("c/a/t", ""), tag("c/a/u", "")]).expect_err("two columns").code, ErrorCode::TooLarge);
+        assert_eq!(csv(i64::MIN..i64::MAX, &[]).expect_err("too many rows").code, ErrorCode::TooLarge);
+        assert_eq!(WideTable::new(0..1, 0, 1).expect_err("no interval").code, ErrorCode::BadRequest);
+    }
+
+    #[test]
+    fn named_tags_keep_their_order() {
+        let split = |texts: [&str; 3]| queries(&texts.map(str::to_owned));
+        assert_eq!(split(["c/b/t", "c/a/t@setpoint", "c/b/t"]), [["c/b/t"], ["c/a/t@setpoint"]]);
+        assert_eq!(split(["c/b/t", "c/*/t", "c/a/t"]), [["c/b/t", "c/*/t", "c/a/t"]]);
+    }
+}
