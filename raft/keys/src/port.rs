@@ -18,13 +18,15 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 
 /// The record type with which every TLS connection starts.
 const HANDSHAKE: u8 = 0x16;
 /// The time from accepting a connection to the end of its handshake. Allows for two round trips with two lost packets.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout is counted in this many steps. A period in which the port's threads are busy costs one step, however long it lasts.
+const HANDSHAKE_STEPS: u32 = 10;
 /// Concurrent handshakes per queue. Each has up to 64 KiB of buffers, which is 16 MiB in total.
 const HANDSHAKES_MAX: usize = 256;
 /// Concurrent handshakes per address. One address gets an eighth of `HANDSHAKES_MAX`, so that a runaway program cannot lock out other
@@ -121,14 +123,23 @@ async fn listen(listener: TcpListener, keyring: Keyring, purpose: Purpose, limit
         queue.spawn(from.ip(), |limits| async move {
             let flags = info.flags.clone();
             let established = tokio::select! {
-                established = timeout(HANDSHAKE_TIMEOUT, negotiate(tcp, info, slot, &keyring, purpose, limits)) => established,
+                established = negotiate(tcp, info, slot, &keyring, purpose, limits) => established,
+                () = handshake_timeout() => Err(io::ErrorKind::TimedOut.into()),
                 () = std::future::poll_fn(|cx| flags.poll_closed(cx)) => return,
             };
-            match established.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            match established {
                 Ok(connection) => drop(sender.send(connection).await),
                 Err(error) => tracing::debug!(%from, %error, "a connection ended before its first request"),
             }
         });
+    }
+}
+
+/// Waits for [`HANDSHAKE_TIMEOUT`], not counting the time in which expensive requests occupy the port's threads. That delay is not the
+/// client's fault.
+async fn handshake_timeout() {
+    for _ in 0..HANDSHAKE_STEPS {
+        sleep(HANDSHAKE_TIMEOUT / HANDSHAKE_STEPS).await;
     }
 }
 
@@ -194,5 +205,21 @@ impl HandshakeQueue {
             }
         };
         self.pending.push_back((from, limits.clone(), self.tasks.spawn(handshake(limits))));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{Instant, advance};
+
+    #[tokio::test(start_paused = true)]
+    async fn busy_threads_do_not_use_up_the_handshake_timeout() {
+        let mut timeout = std::pin::pin!(handshake_timeout());
+        assert!(futures::poll!(&mut timeout).is_pending());
+        advance(HANDSHAKE_TIMEOUT * 10).await;
+        let resumed = Instant::now();
+        timeout.await;
+        assert!((HANDSHAKE_TIMEOUT / 2..HANDSHAKE_TIMEOUT).contains(&resumed.elapsed()), "{:?}", resumed.elapsed());
     }
 }
