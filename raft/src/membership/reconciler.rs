@@ -4,7 +4,7 @@
 //! The task runs on every node, but acts only on the leader. If a leader dies during a change, the next leader therefore finishes it. A
 //! request to add or remove a node commits an admission or a removal to the state machine, and then waits for this task.
 
-use super::voters::{LAG_MAX, MembershipChange, MembershipView};
+use super::voters::{LAG_MAX, MembershipChange, MembershipView, ReadyChecks};
 use super::{STEP_TIMEOUT, membership_error};
 use crate::cluster::{Cluster, RunningMember, Shared};
 use crate::error::ClusterError;
@@ -12,7 +12,6 @@ use crate::status::Role;
 use crate::types::{self, ReadKind};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use labkeeper_machine::NodeInfo;
 use labkeeper_model::NodeId;
 use openraft::ChangeMembers;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -24,12 +23,15 @@ use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
-use tokio::time::{Instant, interval, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 /// Interval between checks, which take microseconds each. A joining node waits up to this long for its promotion.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
 /// A node counts as responsive if its last message arrived within this time, which is ten heartbeats of 100 ms.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// For how many checks a node must have been ready before it replaces a leader that has a slow disk. These ten seconds are longer than a
+/// flapping link stays up. A leader that disappears interrupts every lease, which is worse than a slow disk.
+const STEADY_CHECKS: u32 = 100;
 /// Retry delay while the leader cannot change the membership yet. Committing a new leader's first entry takes a few times this long.
 const CHANGE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -39,12 +41,15 @@ type RaftWriteError = RaftError<types::TypeConfig, ClientWriteError<types::TypeC
 /// Reconciles the membership for as long as the node runs.
 pub(crate) async fn run(shared: Weak<Shared>) {
     let mut ticks = interval(RECONCILE_INTERVAL);
+    // Checks that were missed during a transfer must not count towards `STEADY_CHECKS`.
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ready_checks = ReadyChecks::default();
     loop {
         ticks.tick().await;
         let Some(shared) = shared.upgrade() else { return };
         let cluster = Cluster { shared };
         cluster.detect_leader_loss().await;
-        if let Err(error) = cluster.reconcile_membership().await {
+        if let Err(error) = cluster.reconcile_membership(&mut ready_checks).await {
             tracing::warn!(%error, "membership change failed; retrying");
         }
         cluster.yield_then_drop().await;
@@ -75,11 +80,16 @@ impl Cluster {
     }
 
     /// Makes the next membership change, if this node is the leader and a change is needed.
-    async fn reconcile_membership(&self) -> Result<(), ClusterError> {
-        let Ok(member) = self.require_leader() else { return Ok(()) };
+    async fn reconcile_membership(&self, ready_checks: &mut ReadyChecks) -> Result<(), ClusterError> {
+        let Ok(member) = self.require_leader() else {
+            *ready_checks = ReadyChecks::default();
+            return Ok(());
+        };
         self.record_acknowledged_indexes(member);
-        if self.membership_view(member).and_then(|view| view.next_change()).is_none() {
-            return self.transfer_to_better_leader(member).await;
+        let Some(view) = self.membership_view(member) else { return Ok(()) };
+        ready_checks.record(&view.ready);
+        if view.next_change().is_none() {
+            return self.transfer_to_better_leader(&view, ready_checks).await;
         }
         // A new leader may not yet have applied all committed entries. Without the barrier, it could drop a node that was just admitted.
         if self.read_barrier(ReadKind::ReadIndex, Instant::now() + STEP_TIMEOUT).await.is_err() {
@@ -99,12 +109,13 @@ impl Cluster {
     /// Transfers leadership to a more suitable voter, because every command passes through the leader. A node with a slow disk is the least
     /// suitable, followed by a witness node. Such a node leads only while no better node can. Leadership never moves to a less healthy node
     /// for this reason.
-    async fn transfer_to_better_leader(&self, member: &RunningMember) -> Result<(), ClusterError> {
-        let Some(view) = self.membership_view(member) else { return Ok(()) };
+    async fn transfer_to_better_leader(&self, view: &MembershipView, ready_checks: &ReadyChecks) -> Result<(), ClusterError> {
         let less_healthy = self.shared.findings.lock().less_healthy.clone();
         let preferred = self.read(|machine| {
-            let penalty = |node: &NodeInfo| (machine.has_slow_disk(&node.name), node.reach.is_empty());
-            view.better_leader(|id| (less_healthy.contains(&id), machine.nodes().get(&id).map_or((true, true), penalty)))
+            let is_slow = |id: NodeId| machine.nodes().get(&id).is_none_or(|node| machine.has_slow_disk(&node.name));
+            let is_unproven = |id: NodeId| is_slow(view.leader) && ready_checks.count(id) < STEADY_CHECKS;
+            let is_witness = |id: NodeId| machine.nodes().get(&id).is_none_or(|node| node.reach.is_empty());
+            view.better_leader(|id| (less_healthy.contains(&id), is_slow(id) || is_unproven(id), is_witness(id)))
         });
         let Some(to) = preferred else { return Ok(()) };
         tracing::info!(to = to.0, "handing leadership to a more suitable node");

@@ -10,7 +10,7 @@
 //! configuration, a removal, or a learner that was added but never promoted.
 
 use labkeeper_model::{LogIndex, NodeId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of voters. With seven, each entry waits for the fourth fastest disk. More voters would only tolerate failures that no lab
 /// has seen.
@@ -20,6 +20,21 @@ const VOTERS_MAX: usize = 7;
 pub(super) const LAG_MAX: LogIndex = 1_000;
 
 type NodeSet = BTreeSet<NodeId>;
+
+/// Counts for how many consecutive checks each node has been ready.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ReadyChecks(BTreeMap<NodeId, u32>);
+
+impl ReadyChecks {
+    /// Records the nodes that are ready at one check.
+    pub(super) fn record(&mut self, ready: &NodeSet) {
+        self.0 = ready.iter().map(|id| (*id, self.count(*id).saturating_add(1))).collect();
+    }
+
+    pub(super) fn count(&self, id: NodeId) -> u32 {
+        self.0.get(&id).copied().unwrap_or(0)
+    }
+}
 
 /// The leader's view of the cluster's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

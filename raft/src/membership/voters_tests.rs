@@ -135,3 +135,12 @@ fn leadership_moves_only_to_a_ready_voter_with_a_lower_penalty() {
     assert_eq!(view(&[NodeId(1), NodeId(4)]).better_leader(|id| id == NodeId(1)), None, "the only other ready node is not a voter");
     assert_eq!(view(&[NodeId(1), NodeId(2), NodeId(3)]).better_leader(|_| true), None, "all disks are slow");
 }
+
+#[test]
+fn one_missed_check_restarts_a_nodes_count_of_ready_checks() {
+    let mut checks = ReadyChecks::default();
+    for ready in [&[1, 2][..], &[1, 2], &[1], &[1, 2]] {
+        checks.record(&ready.iter().copied().map(NodeId).collect());
+    }
+    assert_eq!([1, 2, 3].map(|id| checks.count(NodeId(id))), [4, 1, 0]);
+}
