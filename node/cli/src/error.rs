@@ -66,6 +66,17 @@ impl CliError {
     }
 
     #[must_use]
+    pub(super) fn has_code(&self, code: ErrorCode) -> bool {
+        self.text.starts_with(&code.to_string())
+    }
+
+    /// Appends a clause to the line.
+    #[must_use]
+    pub(super) fn with_hint(self, hint: &str) -> Self {
+        Self { text: format!("{}; {hint}", self.text), ..self }
+    }
+
+    #[must_use]
     pub(super) fn exit_code(&self) -> ExitCode {
         ExitCode::from(self.exit)
     }

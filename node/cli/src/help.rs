@@ -13,7 +13,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Alarms and interlocks", &["alarms", "interlocks", "notify"]),
     ("Site configuration and devices", &["site", "profile", "device", "driver"]),
     ("Cluster and nodes", &["cluster", "node", "gate", "restart", "rejoin", "backup", "restore"]),
-    ("Diagnostics", &["health", "doctor", "tree", "support"]),
+    ("Diagnostics", &["status", "health", "doctor", "tree", "support"]),
     ("Authentication and audit", &["login", "logout", "whoami", "user", "token", "secret", "access", "audit"]),
     ("Shell integration", &["completions", "man"]),
 ];

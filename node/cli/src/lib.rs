@@ -32,6 +32,9 @@ use std::time::Duration;
 struct Arguments {
     #[command(subcommand)]
     command: Command,
+    /// The tags on the command line, for a suggestion if one of them does not exist.
+    #[arg(skip)]
+    named_tags: Option<commands::tags::suggest::NamedTags>,
 }
 
 /// How long the runtime waits for its threads after the command has finished.
@@ -51,6 +54,8 @@ enum Command {
     /// Create, inspect and manage the cluster
     #[command(subcommand)]
     Cluster(commands::cluster::ClusterCommand),
+    /// Show the nodes, the leader and the owner of each segment; short for `cluster status`
+    Status(commands::cluster::status::StatusArgs),
     Health(commands::cluster::health::HealthArgs),
     Rejoin(commands::host::rejoin::RejoinArgs),
     Restart(commands::host::restart::RestartArgs),
@@ -84,9 +89,7 @@ enum Command {
     Interlocks(commands::tags::interlocks::InterlocksArgs),
     Why(commands::tags::why::WhyArgs),
     Notify(commands::site::notify::NotifyArgs),
-    /// List, verify and export the audit log
-    #[command(subcommand)]
-    Audit(commands::cluster::audit::AuditCommand),
+    Audit(commands::cluster::audit::AuditArgs),
     Tree(commands::cluster::tree::TreeArgs),
     Login(commands::cluster::access::login::LoginArgs),
     Logout(commands::cluster::access::login::LogoutArgs),
@@ -128,7 +131,14 @@ fn definition() -> clap::Command {
 
 /// Parses the arguments. Returns `None` if they only requested the help or the version, which has then been printed.
 fn parse(arguments: impl IntoIterator<Item = std::ffi::OsString>) -> Result<Option<Arguments>, CliError> {
-    let parsed = definition().try_get_matches_from(arguments).and_then(|matches| Arguments::from_arg_matches(&matches));
+    let parsed = definition().try_get_matches_from(arguments).and_then(|matches| {
+        let mut arguments = Arguments::from_arg_matches(&matches)?;
+        arguments.named_tags = commands::tags::suggest::NamedTags::of(&matches);
+        if let (Command::Set(args), Some(matches)) = (&mut arguments.command, matches.subcommand_matches("set")) {
+            args.is_wait_default = matches.value_source("wait") == Some(clap::parser::ValueSource::DefaultValue);
+        }
+        Ok(arguments)
+    });
     match parsed {
         Ok(arguments) => Ok(Some(arguments)),
         Err(help) if !help.use_stderr() => help.print().map(|()| None).map_err(|_| CliError::output_closed()),
@@ -155,6 +165,7 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Support(args) => commands::host::support::run(&args).await,
             Command::Node(args) => commands::host::node::run(args, node.run).await,
             Command::Cluster(command) => commands::cluster::run(command, node).await,
+            Command::Status(args) => commands::cluster::status::run(&args).await,
             Command::Health(args) => commands::cluster::health::run(args).await,
             Command::Rejoin(args) => commands::host::rejoin::run(args, node.open).await,
             Command::Restart(args) => commands::host::restart::run(args).await,
@@ -181,7 +192,7 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Interlocks(args) => commands::tags::interlocks::run(args).await,
             Command::Why(args) => commands::tags::why::run(args).await,
             Command::Notify(args) => commands::site::notify::run(args).await,
-            Command::Audit(command) => commands::cluster::audit::run(command).await,
+            Command::Audit(args) => commands::cluster::audit::run(args).await,
             Command::Tree(args) => commands::cluster::tree::run(args).await,
             Command::Login(args) => commands::cluster::access::login::login(args).await,
             Command::Logout(args) => commands::cluster::access::login::logout(args).await,
@@ -194,6 +205,10 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Man(args) => commands::host::about::man(&args, definition()),
         }
     });
+    let result = match (result, arguments.named_tags) {
+        (Err(error), Some(tags)) if error.has_code(labkeeper_model::ErrorCode::UnknownTag) => Err(runtime.block_on(tags.suggest(error))),
+        (result, _) => result,
+    };
     // A thread may still be busy with a large history file or an abandoned request. Neither may delay the exit.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
@@ -224,6 +239,9 @@ mod tests {
         "labkeeper cluster join --endpoint b:1 --to a:1",
         "labkeeper cluster leave lab-b --endpoint a:1,b:1",
         "labkeeper cluster status --json --why",
+        "labkeeper status --why",
+        "labkeeper get",
+        "labkeeper audit --limit 5",
         "labkeeper cluster transfer lab-b",
         "labkeeper health --endpoint a:1 --timeout 2s --json",
         "labkeeper rejoin --config node.toml --to a:1 --json",

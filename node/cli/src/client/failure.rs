@@ -79,6 +79,17 @@ impl Failure {
     /// Classifies a status without a Labkeeper error code: a transport error, or a response from a server that is not a node.
     fn without_code(endpoint: &str, status: &Status) -> Self {
         let message = format!("{endpoint}: {}", message_with_causes(status));
+        // tonic reports these when the response is a web page, or an HTTP error without a gRPC status.
+        if ["invalid compression flag", "mapped from HTTP status code 40"].iter().any(|sign| message.contains(sign)) {
+            let mut failure = Self::new(
+                FailureKind::Final,
+                ErrorCode::BadRequest,
+                format!("{endpoint} is a web server, probably the port of the web UI"),
+            );
+            "Use the node's gRPC port, which is `grpc` under [listen] in its node.toml (7600 by default)."
+                .clone_into(&mut failure.error.remedy);
+            return failure;
+        }
         match status.code() {
             Code::Unavailable | Code::Cancelled | Code::Unknown | Code::DeadlineExceeded | Code::Aborted => {
                 Self::new(FailureKind::InDoubt, ErrorCode::NodeUnreachable, message)

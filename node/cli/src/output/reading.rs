@@ -185,7 +185,7 @@ impl Reading {
     /// Formats the reading as a log line, with the timestamp instead of the age.
     #[must_use]
     pub(crate) fn line(&self) -> String {
-        let time = if self.sample.time == Timestamp(0) { "-".to_owned() } else { value::time(self.sample.time) };
+        let time = if self.sample.time == Timestamp(0) { "-".to_owned() } else { value::time_for_display(&value::time(self.sample.time)) };
         let value = self.format_value(self.sample.value.as_ref());
         [time.as_str(), &self.tag, &value, &self.unit, self.sample.quality.as_str(), &self.why]
             .iter()

@@ -2,6 +2,7 @@
 
 use labkeeper_model::{Timestamp, Value};
 use serde_json::json;
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 /// Parses a value from the command line: `true` or `false`, an integer, or a real number (including `nan`, which nodes reject as a
@@ -61,6 +62,16 @@ pub(crate) fn label_or(label: &str, value: &impl ToString) -> String {
 pub(crate) fn time(time: Timestamp) -> String {
     // Every 64-bit count of nanoseconds lies between the years 1677 and 2262, which jiff can represent.
     jiff::Timestamp::from_nanosecond(i128::from(time.0)).unwrap_or_default().to_string()
+}
+
+/// Removes the digits below a millisecond from the result of [`time`], if standard output is a terminal.
+#[must_use]
+pub(crate) fn time_for_display(time: &str) -> String {
+    if std::io::stdout().is_terminal() { to_milliseconds(time) } else { time.to_owned() }
+}
+
+fn to_milliseconds(time: &str) -> String {
+    time.parse::<jiff::Timestamp>().map_or_else(|_| time.to_owned(), |time| format!("{time:.3}"))
 }
 
 /// Formats the time since `time`, such as `0.3 s`, `12 s`, `5 min`, `2 h` or `3 d`.
@@ -127,6 +138,7 @@ mod tests {
     #[test]
     fn times_are_utc_and_ages_are_short() {
         assert_eq!(time(Timestamp(1_772_366_400_123_000_000)), "2026-03-01T12:00:00.123Z");
+        assert_eq!(to_milliseconds("2026-03-01T12:00:00.123456789Z"), "2026-03-01T12:00:00.123Z");
         let age_of = |seconds: i64| age(Timestamp(0), Timestamp(seconds * 1_000_000_000));
         assert_eq!([age_of(1), age_of(60), age_of(600), age_of(7_200), age_of(200_000)], ["1.0 s", "60 s", "10 min", "2 h", "2 d"]);
         assert_eq!(age(Timestamp(5), Timestamp(0)), "0.0 s", "a future timestamp has age zero");

@@ -5,7 +5,7 @@ use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::value;
 use crate::output::{JsonLayout, Output, note};
-use labkeeper_model::{ErrorCode, Value};
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
@@ -52,7 +52,7 @@ pub(crate) async fn run(CountersignArgs { tag, value, text, client }: Countersig
     let client = Client::new(&client)?;
     let not_selected = || CliError::failed(ErrorCode::StaleSelection, format!("{tag} is not selected"));
     let selection = explain(&client, &tag).await?.selection.ok_or_else(not_selected)?;
-    let approved = value.map(|value| if text { Value::Text(value) } else { value::parse(&value) });
+    let approved = super::typed_value::parse_optional(&client, &tag, value, text).await;
     let request = v1::CountersignSelectionRequest { id: selection.id.clone(), tag: tag.clone(), value: approved.as_ref().map(Into::into) };
     let call = async |channel, _| CommandServiceClient::new(channel).countersign_selection(request.clone()).await.map(Response::into_inner);
     client.call(Retry::Idempotent, call).await?;

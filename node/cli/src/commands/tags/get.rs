@@ -23,7 +23,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetArgs {
     /// Tags as segment/device/tag, or globs ('**' matches all tags)
-    #[arg(required = true)]
+    #[arg(default_value = "**")]
     tags: Vec<String>,
     /// Confirm with the leader that the setpoints are current, instead of relying on the responding node's replica
     #[arg(long)]

@@ -129,7 +129,7 @@ impl CommandJson {
     }
 
     fn row(&self) -> Vec<String> {
-        let time = self.steps.first().map_or("-", |step| step.time.as_str());
+        let time = &value::time_for_display(self.steps.first().map_or("-", |step| step.time.as_str()));
         let error = self.error.as_ref().map_or_else(String::new, |error| format!("{} {}", error.code, error.message));
         row([&self.log_index.to_string(), time, &self.tag, &self.value_text(), self.state, &self.by, &self.reason, &error])
     }

@@ -14,5 +14,7 @@ pub(crate) mod ramp;
 pub(crate) mod run;
 pub(crate) mod select;
 pub(crate) mod set;
+pub(crate) mod suggest;
+mod typed_value;
 pub(crate) mod watch;
 pub(crate) mod why;

@@ -9,8 +9,7 @@ use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::Output;
-use crate::output::value;
-use labkeeper_model::{ErrorCode, Value, WaitLevel};
+use labkeeper_model::{ErrorCode, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
@@ -58,7 +57,7 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let level = WaitLevel::from(args.wait);
-    let value = args.value.map(|text| if args.text { Value::Text(text) } else { value::parse(&text) });
+    let value = super::typed_value::parse_optional(&client, &args.tag, args.value, args.text).await;
     let arguments_json = arguments_json(&client, &args.tag, &args.arguments).await?;
     let request = v1::RunActionRequest {
         arguments_json,

@@ -78,7 +78,7 @@ pub(crate) async fn run(args: SelectArgs) -> Result<(), CliError> {
         deselect(&client, v1::DeselectTagRequest { id, tag: args.tag, actor }).await?;
         return if output.json { Ok(()) } else { output.line("selection cancelled") };
     }
-    let requested = args.value.map(|text| if args.text { Value::Text(text) } else { value::parse(&text) });
+    let requested = super::typed_value::parse_optional(&client, &args.tag, args.value, args.text).await;
     let id = args.id.unwrap_or_else(new_id);
     let value = requested.as_ref().map(Into::into);
     let request = v1::SelectTagRequest { id, tag: args.tag, value, actor, client: client_name() };

@@ -4,19 +4,20 @@
 
 use super::outcome::{self, CommandOutcome, RequestedCommand, Wait};
 use super::select::{SelectOptions, SelectTarget};
+use super::typed_value;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
-use crate::output::Output;
-use crate::output::value;
-use labkeeper_model::{Value, WaitLevel};
+use crate::output::{Output, note};
+use labkeeper_model::{CommandState, ErrorCode, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
+use std::io::IsTerminal as _;
 
 /// Set a tag's setpoint
 ///
-/// VALUE is parsed as true or false, an integer or a real number. Anything else is taken as a label or text. Exits with status 0 only if
-/// the --wait level was reached.
+/// VALUE is parsed as true or false, an integer or a real number. A boolean tag also accepts on, off, 1 and 0. Anything else is taken as a
+/// label or text. Exits with status 0 only if the --wait level was reached.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetArgs {
     /// Tag as segment/device/tag
@@ -30,9 +31,12 @@ pub(crate) struct SetArgs {
     /// Reason, for the audit log
     #[arg(long, default_value = "")]
     reason: String,
-    /// State to wait for
+    /// State to wait for. Without this option, a command on a terminal waits for the device
     #[arg(long, value_enum, default_value_t = Wait::Committed)]
     wait: Wait,
+    /// Whether `--wait` was omitted.
+    #[arg(skip)]
+    pub(crate) is_wait_default: bool,
     /// UUID of the command; repeat an earlier one to get its outcome [default: a new UUID]
     #[arg(long, value_name = "UUID")]
     id: Option<String>,
@@ -55,8 +59,9 @@ pub(crate) struct SetArgs {
 pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let output = Output { json: args.client.json };
-    let level = WaitLevel::from(args.wait);
-    let value = if args.text { Value::Text(args.value) } else { value::parse(&args.value) };
+    let waits_for_device = args.is_wait_default && output.is_interactive() && std::io::stdin().is_terminal();
+    let level = if waits_for_device { WaitLevel::Verified } else { args.wait.into() };
+    let value = typed_value::parse(&client, &args.tag, args.value, args.text).await;
     let request = v1::SetSetpointRequest {
         id: args.id.unwrap_or_else(new_id),
         tag: args.tag,
@@ -74,7 +79,19 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     if !args.selection.select_and_confirm(&client, target).await? {
         return Ok(());
     }
-    send(&client, &request, level).await?.with_retry_advice(&client).await.print(output)
+    let mut outcome = send(&client, &request, level).await?.with_retry_advice(&client).await;
+    if waits_for_device && is_under_way(&client, &request.tag, &outcome).await {
+        note(format!("the device has not reached the value yet; follow it with `labkeeper watch {}`", request.tag));
+        outcome.wait_error = None;
+    }
+    outcome.print(output)
+}
+
+/// Checks whether the wait ended only because the tag is ramping, or because its readback is still following a confirmed write.
+async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> bool {
+    outcome.wait_error.as_ref().is_some_and(|error| error.code == ErrorCode::WaitTimedOut.to_string())
+        && (outcome.json.state == Some(CommandState::Written.as_str())
+            || typed_value::reading(client, tag).await.is_some_and(|reading| reading.ramp.is_some()))
 }
 
 /// Sends a setpoint command and waits until it reaches `level`.

@@ -17,10 +17,19 @@ use tonic::Response;
 /// The number of entries per request, which is the most that a node returns. At 4 KB for the largest entry, a page has at most 4 MB.
 const PAGE_SIZE: u32 = 1_000;
 
+/// List, verify and export the audit log
+#[derive(Debug, clap::Args)]
+pub(crate) struct AuditArgs {
+    #[command(subcommand)]
+    command: Option<AuditCommand>,
+    #[command(flatten)]
+    ls: LsArgs,
+}
+
 /// The subcommands of `audit`.
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum AuditCommand {
-    /// List the most recent entries, oldest first
+enum AuditCommand {
+    /// List the most recent entries, oldest first (the default)
     Ls(LsArgs),
     /// Check that no entry was changed, removed or reordered, in an exported file or on every node
     Verify(VerifyArgs),
@@ -70,8 +79,8 @@ enum ExportFormat {
 ///
 /// # Errors
 /// Fails if no node responds, the file cannot be read, or verification fails.
-pub(crate) async fn run(command: AuditCommand) -> Result<(), CliError> {
-    match command {
+pub(crate) async fn run(args: AuditArgs) -> Result<(), CliError> {
+    match args.command.unwrap_or(AuditCommand::Ls(args.ls)) {
         AuditCommand::Ls(args) => ls(&args).await,
         AuditCommand::Verify(args) => verify::run(&args).await,
         AuditCommand::Export(args) => export(&args).await,

@@ -152,7 +152,16 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
     let header = row(["NUMBER", "TIME", "BY", "ACTION", "TARGET", "DETAIL", "REASON", "REFUSED"]);
     let cells = |entry: &AuditRow| {
         let refused = entry.refused.as_deref().unwrap_or("");
-        row([&entry.number.to_string(), &entry.time, &entry.by, &entry.action, &entry.target, &entry.detail, &entry.reason, refused])
+        row([
+            &entry.number.to_string(),
+            &value::time_for_display(&entry.time),
+            &entry.by,
+            &entry.action,
+            &entry.target,
+            &entry.detail,
+            &entry.reason,
+            refused,
+        ])
     };
     let mut table: Vec<_> = std::iter::once(header).chain(rows.iter().map(cells)).collect();
     if rows.iter().any(AuditRow::has_auth_details) {

@@ -6,6 +6,7 @@ use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::value;
+use crate::output::value::time_for_display;
 use crate::output::{JsonLayout, Output, row};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
@@ -88,6 +89,6 @@ impl TryFrom<v1::AlarmJournalEntry> for EntryJson {
 impl EntryJson {
     fn row(&self) -> Vec<String> {
         let event = format!("{}#{}", self.alarm, self.occurrence);
-        row([&self.number.to_string(), &self.time, &self.transition, &event, &self.state, &self.by, &self.text])
+        row([&self.number.to_string(), &time_for_display(&self.time), &self.transition, &event, &self.state, &self.by, &self.text])
     }
 }

@@ -3,6 +3,7 @@
 use super::json::{AlarmJson, ListJson};
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
+use crate::output::value::time_for_display;
 use crate::output::{JsonLayout, Output, row};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -90,7 +91,8 @@ fn state(alarm: &AlarmJson) -> String {
 /// Returns the most important additional information about the alarm.
 fn remark(alarm: &AlarmJson) -> String {
     let bad = alarm.bad_quality.as_ref().map(|cause| format!("stale: {cause}"));
-    let shelf = alarm.shelf.as_ref().map(|shelf| format!("shelved by {} until {}: {}", shelf.by, shelf.until, shelf.reason));
+    let shelf =
+        alarm.shelf.as_ref().map(|shelf| format!("shelved by {} until {}: {}", shelf.by, time_for_display(&shelf.until), shelf.reason));
     let out = alarm.out_of_service.as_ref().map(|out| format!("out of service by {}: {}", out.by, out.reason));
     let requested =
         alarm.out_of_service_asked.as_ref().map(|out| format!("{} has requested to take it out of service: {}", out.by, out.reason));
@@ -100,7 +102,7 @@ fn remark(alarm: &AlarmJson) -> String {
 }
 
 fn lines(alarm: &AlarmJson) -> Vec<String> {
-    let since = alarm.since.as_ref().map_or_else(String::new, |since| format!(" since {since}"));
+    let since = alarm.since.as_ref().map_or_else(String::new, |since| format!(" since {}", time_for_display(since)));
     let mut lines = vec![format!("{}: {}{since}, {} priority", event(alarm), state(alarm), alarm.priority)];
     let mut add = |name: &str, text: &str| {
         if !text.is_empty() {
@@ -108,7 +110,7 @@ fn lines(alarm: &AlarmJson) -> Vec<String> {
         }
     };
     add("value", &alarm.shown);
-    add("raised", alarm.raised.as_deref().unwrap_or_default());
+    add("raised", &time_for_display(alarm.raised.as_deref().unwrap_or_default()));
     add("acknowledged by", alarm.acknowledged_by.as_deref().unwrap_or_default());
     add("remark", &remark(alarm));
     add("action", &alarm.action);
@@ -122,7 +124,7 @@ fn lines(alarm: &AlarmJson) -> Vec<String> {
         add("cycles", &format!("{} in total, {} too brief to report", alarm.cycles_total, alarm.fleeting_total));
     }
     for comment in &alarm.comments {
-        lines.push(format!("  {} {} (#{}): {}", comment.time, comment.by, comment.occurrence, comment.text));
+        lines.push(format!("  {} {} (#{}): {}", time_for_display(&comment.time), comment.by, comment.occurrence, comment.text));
     }
     lines
 }

@@ -1,4 +1,4 @@
-//! Parses time arguments: `-1h`, `now`, `2026-12-01`, `2026-12-01T08:00`, `2026-12-01T08:00:00+01:00`.
+//! Parses time arguments: `-1h` or `1h` (both an hour ago), `now`, `2026-12-01`, `2026-12-01T08:00`, `2026-12-01T08:00:00+01:00`.
 
 use labkeeper_model::Timestamp;
 use std::str::FromStr;
@@ -36,7 +36,7 @@ impl FromStr for TimeArg {
         let parsed = match text.strip_prefix('-') {
             Some(since) => ago(since),
             None if text == "now" => Some(Self::Ago(Duration::ZERO)),
-            None => text.parse().ok().or_else(|| utc(text)).and_then(absolute),
+            None => text.parse().ok().or_else(|| utc(text)).and_then(absolute).or_else(|| ago(text)),
         };
         parsed.ok_or_else(|| "expected a time such as -1h, -7d, 2026-12-01 or 2026-12-01T08:00 (UTC)".to_owned())
     }
@@ -54,6 +54,7 @@ mod tests {
             ("now", "2026-03-01T12:00:00Z"),
             ("-1h", "2026-03-01T11:00:00Z"),
             ("-1h 30m", "2026-03-01T10:30:00Z"),
+            ("10m", "2026-03-01T11:50:00Z"),
             ("-7d", "2026-02-22T12:00:00Z"),
             ("2026-02-01", "2026-02-01T00:00:00Z"),
             ("2026-02-01T08:00", "2026-02-01T08:00:00Z"),
@@ -63,7 +64,7 @@ mod tests {
         ] {
             assert_eq!(at(text).as_deref(), Ok(expected), "{text}");
         }
-        for bad in ["", "-", "1h", "-1x", "yesterday", "2026-13-01", "01.02.2026"] {
+        for bad in ["", "-", "2026", "-1x", "yesterday", "2026-13-01", "01.02.2026"] {
             assert!(at(bad).is_err(), "{bad}");
         }
     }

@@ -1,0 +1,64 @@
+"""The command line as a person uses it: on a terminal, with short forms and with typing errors."""
+
+import os
+import pty
+import re
+import subprocess
+
+LEVEL, LEAK, PICKY = (f"furnace/rack/{tag}" for tag in ("level", "leak", "picky"))
+
+
+def on_terminal(site, *arguments, timeout="30s"):
+    """Returns the exit status and the output of a command whose three streams are a terminal."""
+    ours, theirs = pty.openpty()
+    command = [site.program, "--timeout", timeout, *arguments]
+    with subprocess.Popen(command, env=site.env, stdin=theirs, stdout=theirs, stderr=theirs) as process:
+        os.close(theirs)
+        output = b""
+        try:
+            while chunk := os.read(ours, 4096):
+                output += chunk
+        except OSError:  # Linux reports the end of a terminal's output as EIO.
+            pass
+    os.close(ours)
+    return process.returncode, output.decode()
+
+
+def test_set_waits_for_the_device_only_on_a_terminal(site, lab):
+    status, output = on_terminal(site, "set", LEVEL, "2.5")
+    assert (status, "verified" in output) == (0, True), output
+    site.fault("rack", "ignore_writes")
+    status, output = on_terminal(site, "set", PICKY, "7")
+    assert (status, "verif" in output) == (1, True), output
+    assert on_terminal(site, "set", PICKY, "8", "--wait", "committed")[0] == 0
+    assert f"{PICKY} = 9" in site.cli("set", PICKY, "9")
+
+
+def test_set_on_a_terminal_leaves_a_long_ramp_running(site, lab):
+    status, output = on_terminal(site, "set", LEVEL, "900", "--ramp", "1", timeout="3s")
+    assert (status, "has not reached the value yet" in output) == (0, True), output
+    site.cli("ramp", "stop", LEVEL)
+
+
+def test_on_off_one_and_zero_are_booleans_only_for_a_boolean_tag(site, lab):
+    for text, value in (("on", True), ("off", False), ("1", True), ("0", False)):
+        assert site.json("set", LEAK, text, "--wait", "verified")["value"] is value
+    assert site.json("set", "furnace/rack/count", "1", "--wait", "verified")["value"] is not True
+
+
+def test_short_forms(site, lab):
+    assert LEVEL in site.cli("get")
+    assert site.json("status")["leader"] == site.json("cluster", "status")["leader"]
+    assert site.json("audit")[0] == site.json("audit", "ls")[0]
+    site.cli("history", LEVEL, "--from", "10m")
+    times = re.findall(r"T\d\d:\d\d:\d\d\.(\d+)Z", on_terminal(site, "audit")[1])
+    assert {len(fraction) for fraction in times} == {3}
+
+
+def test_errors_name_the_nearest_tag_and_the_wrong_port(site, lab):
+    for arguments in (("get", "furnace/rack/levl"), ("set", "rack/level", "1"), ("why", "furnace/rock/level")):
+        status, output = on_terminal(site, *arguments)
+        assert (status, f"did you mean {LEVEL}?" in output) == (1, True), output
+    node = next(iter(site.nodes.values()))
+    status, output = on_terminal(site, "status", "--endpoint", f"127.0.0.1:{node.http_port}")
+    assert (status, "port of the web UI" in output) == (1, True), output
