@@ -27,9 +27,9 @@ def on_terminal(site, *arguments, timeout="30s"):
 def test_set_waits_for_the_device_only_on_a_terminal(site, lab):
     status, output = on_terminal(site, "set", LEVEL, "2.5")
     assert (status, "verified" in output) == (0, True), output
-    site.fault("rack", "ignore_writes")
+    site.fault("rack", "clamp:5")
     status, output = on_terminal(site, "set", PICKY, "7")
-    assert (status, "verif" in output) == (1, True), output
+    assert (status, "LAB3012" in output) == (1, True), output
     assert on_terminal(site, "set", PICKY, "8", "--wait", "committed")[0] == 0
     assert f"{PICKY} = 9" in site.cli("set", PICKY, "9")
 
