@@ -36,10 +36,12 @@ pub mod quirk;
 mod server;
 mod units;
 pub mod vacuum;
+mod warm_up;
 pub mod write_log;
 
 pub use fault::Fault;
 pub use fence::FenceMode;
 pub use plant::{Bind, Plant, PlantError, PlantOptions};
 pub use server::SecondConnection;
+pub use warm_up::{ScriptedWrite, WarmUp, WarmUpSeries};
 pub use write_log::{ConnectionRecord, WriteOutcome, WriteRecord};

@@ -10,6 +10,7 @@ use super::model::MODELS;
 use super::quirk::QUIRKS;
 use super::server::{SecondConnection, Server, ServerBackend};
 use super::units::ModbusUnits;
+use super::warm_up::{WarmUp, WarmUpSeries};
 use super::write_log::{ConnectionRecord, WriteLog, WriteRecord};
 use crate::clock::{Clock as _, SystemClock};
 use crate::modbus::RawData;
@@ -51,13 +52,15 @@ pub struct PlantOptions {
     pub fence: FenceMode,
     /// How single-connection devices treat a second connection.
     pub second_connection: SecondConnection,
+    /// A period that the Modbus devices run through before they are served. Without it, they start in their power-on state.
+    pub warm_up: Option<WarmUp>,
 }
 
 impl Default for PlantOptions {
     /// Uses the configured addresses, no log file and enforced fences. Ten steps a second look smooth in a trend.
     fn default() -> Self {
         let (fence, second_connection) = (FenceMode::default(), SecondConnection::default());
-        Self { write_log: None, tick: Duration::from_millis(100), bind: Bind::Configured, fence, second_connection }
+        Self { write_log: None, tick: Duration::from_millis(100), bind: Bind::Configured, fence, second_connection, warm_up: None }
     }
 }
 
@@ -90,6 +93,7 @@ pub struct Plant {
     instruments: BTreeMap<Name, Arc<Mutex<Instrument>>>,
     addresses: BTreeMap<Name, SocketAddr>,
     log: Arc<WriteLog>,
+    warm_up_series: Vec<WarmUpSeries>,
     /// Notified when a fault is set or cleared.
     faults: watch::Sender<()>,
     cancel: CancellationToken,
@@ -108,6 +112,7 @@ impl Plant {
             instruments: BTreeMap::new(),
             addresses: BTreeMap::new(),
             log: Arc::clone(&log),
+            warm_up_series: vec![],
             faults: watch::Sender::new(()),
             cancel: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -119,6 +124,9 @@ impl Plant {
             let other = device.lock().name.clone();
             if devices[&other].simulate != spec.simulate {
                 return Err(PlantError::SameUnit { device: name.clone(), other, unit: spec.unit_id, address: spec.address.clone() });
+            }
+            if let Some(warm_up) = options.warm_up.filter(|_| other == *name) {
+                plant.warm_up_series.extend(warm_up.run(name, spec, &mut device.lock()));
             }
             device.lock().apply_quirks(name, &spec.quirks, SystemClock.now())?;
             plant.devices.insert(name.clone(), device);
@@ -166,6 +174,12 @@ impl Plant {
     #[must_use]
     pub fn address(&self, device: &str) -> Option<SocketAddr> {
         self.addresses.get(device).copied()
+    }
+
+    /// Returns the samples that were recorded during the warm-up.
+    #[must_use]
+    pub fn warm_up_series(&self) -> &[WarmUpSeries] {
+        &self.warm_up_series
     }
 
     /// Returns the names of the devices.

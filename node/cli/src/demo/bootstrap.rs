@@ -31,11 +31,11 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits for the processes, forms the cluster, and applies the site configuration.
+/// Waits for the processes, forms the cluster, and applies the site configuration. Returns a client if the site is new.
 ///
 /// # Errors
 /// Fails if a process exits or does not start, or if the cluster rejects a request.
-pub(super) async fn form_cluster(lab: &mut Lab) -> Result<(), CliError> {
+pub(super) async fn form_cluster(lab: &mut Lab) -> Result<Option<Client>, CliError> {
     let planned = lab.plan.nodes();
     let control = lab.plan.control();
     wait_until_listening(&mut lab.sim, &control).await?;
@@ -58,11 +58,11 @@ pub(super) async fn form_cluster(lab: &mut Lab) -> Result<(), CliError> {
         log_progress(&format!("{} joins", node.name));
         join(node, &members[0].grpc).await?;
     }
-    apply_if_none(lab, &planned).await?;
+    let new_site = apply_if_none(lab, &planned).await?;
     for node in &planned {
         log_progress(&format!("{}: http://{}", node.name, node.http));
     }
-    Ok(())
+    Ok(new_site)
 }
 
 fn log_progress(text: &str) {
@@ -119,10 +119,11 @@ async fn wait_for_sessions(client: &Client) -> Result<(), CliError> {
 }
 
 /// Applies DIR/site.toml unless the site already has a configuration. A configuration that the user applied in an earlier run is kept.
-async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<(), CliError> {
+/// Returns the client if it applied the file.
+async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<Option<Client>, CliError> {
     let client = Client::with_endpoints(planned.iter().map(|node| node.grpc.clone()).collect(), STEP_TIMEOUT)?;
     if status::fetch(&client).await?.site_version > 0 {
-        return Ok(());
+        return Ok(None);
     }
     wait_for_sessions(&client).await?;
     let file = SiteFile::load(&lab.dir.file("site.toml"))?;
@@ -140,8 +141,8 @@ async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<(), CliError> 
         .await?;
     match response.error {
         // Another client has just applied a configuration.
-        Some(error) if error.code == ErrorCode::SiteConflict.to_string() => Ok(()),
+        Some(error) if error.code == ErrorCode::SiteConflict.to_string() => Ok(None),
         Some(error) => Err(CliError::from_wire(&error)),
-        None => Ok(()),
+        None => Ok(Some(client)),
     }
 }

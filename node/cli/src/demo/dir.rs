@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! DIR/labkeeper-demo.json   the marker: identifies a demo directory and stores its plan
-//! DIR/site.toml             DIR/sim.log  DIR/writes.jsonl
+//! DIR/site.toml             DIR/sim.log  DIR/writes.jsonl  DIR/history.pb (the simulated hour)
 //! DIR/lab-a.toml            DIR/lab-a.log            DIR/lab-a/ (data), and so on for each node
 //! ```
 //!
@@ -15,6 +15,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 const MARKER: &str = "labkeeper-demo.json";
+/// The file in which the simulator leaves the simulated history.
+pub(super) const HISTORY_FILE: &str = "history.pb";
 
 /// A demo directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +95,9 @@ impl DemoDir {
             ignore_missing(std::fs::remove_file(self.file(&format!("{}.log", node.name))))?;
         }
         // Delete the marker last, so that an interrupted wipe can be repeated.
-        ["site.toml", "sim.log", "writes.jsonl", MARKER].iter().try_for_each(|name| ignore_missing(std::fs::remove_file(self.file(name))))
+        ["site.toml", "sim.log", "writes.jsonl", HISTORY_FILE, MARKER]
+            .iter()
+            .try_for_each(|name| ignore_missing(std::fs::remove_file(self.file(name))))
     }
 
     fn not_a_demo_error(&self, reason: &str) -> CliError {

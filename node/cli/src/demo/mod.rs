@@ -12,11 +12,13 @@ mod bootstrap;
 mod children;
 mod dir;
 mod event_log;
+mod history;
 mod http_api;
 mod nemesis;
 mod outage;
 pub(crate) mod parent;
 mod plan;
+mod seed;
 pub(crate) mod sim;
 pub(crate) mod sim_control;
 mod status;
@@ -24,7 +26,7 @@ mod status;
 use super::error::CliError;
 use super::output::note;
 use children::Process;
-use dir::{DemoDir, DirContents};
+use dir::{DemoDir, DirContents, HISTORY_FILE};
 use labkeeper_config::SiteFile;
 use labkeeper_model::ErrorCode;
 use plan::Plan;
@@ -130,7 +132,8 @@ fn device_addresses_in(dir: &DemoDir) -> Result<Vec<String>, CliError> {
 
 /// Checks that all ports are free, before any process is started.
 fn check_ports(addresses: &[String]) -> Result<(), CliError> {
-    addresses.iter().try_for_each(|address| match TcpListener::bind(address) {
+    // A computed device has no address.
+    addresses.iter().filter(|address| !address.is_empty()).try_for_each(|address| match TcpListener::bind(address) {
         Ok(_) => Ok(()),
         Err(error) => {
             let remedy = "stop the program that listens there, or choose other ports with --base-port";
@@ -153,7 +156,9 @@ impl Lab {
         let site = file("site.toml");
         let control = plan.control();
         let writes = file("writes.jsonl");
-        let sim = Process::new(dir, "sim", &["sim", "--site", &site, "--control", &control, "--write-log", &writes]);
+        let history = file(HISTORY_FILE);
+        let sim =
+            Process::new(dir, "sim", &["sim", "--site", &site, "--control", &control, "--write-log", &writes, "--demo-history", &history]);
         let api_url = format!("http://{}", plan.api_address());
         let node = |name: &str| {
             let arguments = ["node", "--config", &file(&format!("{name}.toml"))];
@@ -167,8 +172,16 @@ impl Lab {
     async fn run(&mut self, with_nemesis: bool) -> Result<(), CliError> {
         self.sim.start()?;
         self.nodes.iter_mut().try_for_each(Process::start)?;
-        bootstrap::form_cluster(self).await?;
-        status::show(self, with_nemesis).await
+        let new_site = bootstrap::form_cluster(self).await?;
+        let history_file = self.dir.file(HISTORY_FILE);
+        // The contents are stored in the background, so that they do not delay the start.
+        let contents = async {
+            if let Some(client) = &new_site {
+                seed::store(client, &history_file).await;
+            }
+            Ok::<(), CliError>(())
+        };
+        tokio::try_join!(contents, status::show(self, with_nemesis)).map(drop)
     }
 
     /// Stops the nodes first, so that they can close their device connections while the simulator still responds.

@@ -132,9 +132,9 @@ impl Plan {
     }
 }
 
-/// Sets `key` in each table of `group`. `text` receives the table's index in name order.
+/// Sets `key` in each table of `group` that has it. `text` receives the table's index among those, in name order.
 fn set_each(group: &mut dyn TableLike, key: &str, text: impl Fn(usize) -> String) {
-    let mut names: Vec<String> = group.iter().map(|(name, _)| name.to_owned()).collect();
+    let mut names: Vec<String> = group.iter().filter(|(_, table)| table.get(key).is_some()).map(|(name, _)| name.to_owned()).collect();
     names.sort();
     for (i, name) in names.iter().enumerate() {
         if let Some(item) = group.get_mut(name).and_then(|table| table.as_table_like_mut()).and_then(|table| table.get_mut(key)) {
@@ -178,8 +178,8 @@ mod tests {
     #[test]
     fn each_device_has_its_own_port_above_the_base() {
         let devices = site(Plan::new(3, 20_000).expect("a plan")).devices;
-        let addresses: Vec<&str> = devices.values().map(|device| device.address.as_str()).collect();
-        let expected: Vec<String> = (0..devices.len()).map(|i| format!("127.0.0.1:{}", 20_100 + i)).collect();
+        let addresses: Vec<&str> = devices.values().map(|device| device.address.as_str()).filter(|address| !address.is_empty()).collect();
+        let expected: Vec<String> = (0..8).map(|i| format!("127.0.0.1:{}", 20_100 + i)).collect();
         assert_eq!(addresses, expected);
     }
 

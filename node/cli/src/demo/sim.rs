@@ -1,5 +1,6 @@
 //! `labkeeper sim`: simulates the devices of a site file, each at its configured address, until it receives a stop signal.
 
+use super::history;
 use super::parent::{self, ParentArgs};
 use super::sim_control;
 use crate::error::CliError;
@@ -7,6 +8,7 @@ use crate::output::Output;
 use labkeeper_config::SiteFile;
 use labkeeper_drivers::sim::{Plant, PlantError, PlantOptions};
 use labkeeper_model::ErrorCode;
+use prost::Message as _;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -25,6 +27,9 @@ pub(crate) struct SimArgs {
     /// Append every write that a device receives to this file, one JSON object per line
     #[arg(long, value_name = "FILE")]
     write_log: Option<PathBuf>,
+    /// Start after the demo's simulated hour, and write the samples of that hour to this file
+    #[arg(long, value_name = "FILE", hide = true)]
+    demo_history: Option<PathBuf>,
     /// Print JSON with stable keys
     #[arg(long)]
     json: bool,
@@ -40,13 +45,19 @@ pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     parent::exit_with_parent(&args.parent)?;
     labkeeper_host::init_logging();
     let file = crate::commands::site::load(&args.site)?;
-    // Bind the control port first. A client that gets a response there then knows that the devices have started, or are about to.
+    let warm_up = args.demo_history.is_some().then_some(history::WARM_UP);
+    let options = PlantOptions { write_log: args.write_log, warm_up, ..PlantOptions::default() };
+    let plant = Plant::start(&file.site.devices, options).await.map_err(|error| plant_error(&error))?;
+    if let Some(path) = &args.demo_history {
+        let request = history::import_request(plant.warm_up_series(), labkeeper_host::clock::now().as_millis());
+        std::fs::write(path, request.encode_to_vec())
+            .map_err(|error| CliError::failed(ErrorCode::DataDirUnusable, format!("{}: {error}", path.display())))?;
+    }
+    // Bind the control port last. A client that connects there then knows that the devices have started and the history file exists.
     let control = match args.control {
         Some(address) => Some(TcpListener::bind(address).await.map_err(|error| port_unavailable(&address.to_string(), &error))?),
         None => None,
     };
-    let options = PlantOptions { write_log: args.write_log, ..PlantOptions::default() };
-    let plant = Plant::start(&file.site.devices, options).await.map_err(|error| plant_error(&error))?;
     let _twins = crate::commands::site::driver::start_twins(&file.site);
     announce(Output { json: args.json }, &file, &plant)?;
     let plant = Arc::new(plant);

@@ -1,0 +1,57 @@
+//! Stores the contents of a new demo: its screens, a preset, and the simulated history. A resumed demo keeps the user's changes.
+
+use crate::client::{Client, Retry};
+use crate::error::CliError;
+use crate::output::note;
+use futures::stream;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::document_service_client::DocumentServiceClient;
+use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
+use prost::Message as _;
+use std::path::Path;
+use tonic::Status;
+
+/// The kind, name and text of each document.
+const DOCUMENTS: &[(&str, &str, &str)] = &[
+    ("screen", "lab", include_str!("../../../../deploy/demo/screens/lab.toml")),
+    ("screen", "pumpdown", include_str!("../../../../deploy/demo/screens/pumpdown.toml")),
+    ("screen", "furnace", include_str!("../../../../deploy/demo/screens/furnace.toml")),
+];
+
+/// Stores everything. The demo also works without these contents, so a failure is only a warning.
+pub(super) async fn store(client: &Client, history_file: &Path) {
+    if let Err(error) = import_history(client, history_file).await {
+        note(format!("warning: the simulated history was not imported: {error}"));
+    }
+    for &(kind, name, text) in DOCUMENTS {
+        if let Err(error) = save_document(client, kind, name, text).await {
+            note(format!("warning: the {kind} {name} was not saved: {error}"));
+        }
+    }
+}
+
+async fn save_document(client: &Client, kind: &str, name: &str, text: &str) -> Result<(), CliError> {
+    let request = v1::SaveDocumentRequest {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        text: text.to_owned(),
+        expected_revision: Some(0),
+        id: uuid::Uuid::now_v7().to_string(),
+        actor: "demo".to_owned(),
+        ..Default::default()
+    };
+    client.call(Retry::Idempotent, async |channel, _| DocumentServiceClient::new(channel).save_document(request.clone()).await).await?;
+    Ok(())
+}
+
+async fn import_history(client: &Client, file: &Path) -> Result<(), CliError> {
+    let unreadable = |reason: String| CliError::internal(format!("{}: {reason}", file.display()));
+    let bytes = std::fs::read(file).map_err(|error| unreadable(error.to_string()))?;
+    let request = v1::IngestHistoryRequest::decode(bytes.as_slice()).map_err(|error| unreadable(error.to_string()))?;
+    let call = async |channel, _| {
+        let responses = HistoryServiceClient::new(channel).ingest_history(stream::iter([request.clone()])).await;
+        responses?.into_inner().message().await?.ok_or_else(|| Status::unavailable("the node did not confirm the import"))
+    };
+    client.call(Retry::Idempotent, call).await?;
+    Ok(())
+}
