@@ -270,6 +270,7 @@ fn version_0_1_state() -> Dump {
         actor: "ann".into(),
         reason: "warm up".into(),
         state: CommandState::Failed,
+        time: None,
     };
     let audit = AuditEntry {
         number: 1,

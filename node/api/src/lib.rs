@@ -38,6 +38,7 @@ mod replace;
 pub mod request;
 mod runs;
 pub mod services;
+mod setpoint_origin;
 pub mod site;
 mod site_time;
 pub mod status;

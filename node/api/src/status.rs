@@ -135,6 +135,7 @@ impl StatusSource {
                 takeovers: takeovers::latest(machine),
                 answered_by: self.me.name.to_string(),
                 site_name: machine.site().name.clone(),
+                timezone: machine.site().timezone.clone(),
                 site_version: machine.site_version(),
                 site_id: own_state.site_id.clone(),
                 initialised: self.cluster.identity().is_some(),

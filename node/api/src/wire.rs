@@ -1,12 +1,13 @@
 //! Converts the replicated state to protobuf messages. Conversions that need no state are in `labkeeper_proto::convert`.
 
 use crate::error::ApiError;
+use crate::setpoint_origin;
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_keys::KeyError;
 use labkeeper_machine::Machine;
 use labkeeper_machine::state::{CommandKind, Drift, Hold, HoldReason, ReconcileOutcome, Setpoint, TagCommand, TakeoverCause};
-use labkeeper_model::site::{Access, DeviceSpec, TagSpec};
-use labkeeper_model::{CommandState, ErrorCode, TagPath, WaitLevel};
+use labkeeper_model::site::{Access, DeviceSpec, TagDisplay, TagSpec};
+use labkeeper_model::{CommandState, ErrorCode, TagPath, Timestamp, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_raft::{ClusterError, ProposeError};
 
@@ -30,7 +31,8 @@ pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &Device
     v1::TagReading {
         tag: path.to_string(),
         unit: tag.unit.clone(),
-        labels: tag.labels.0.clone(),
+        labels: tag.display.bool_labels.clone().map_or_else(|| tag.labels.0.clone(), |labels| (0..).zip(labels).collect()),
+        display: (tag.display != TagDisplay::default()).then(|| (&tag.display).into()),
         parameters: tag.action.as_ref().map(|action| action.parameters.clone()).unwrap_or_default(),
         is_array: tag.array.is_some(),
         x: tag
@@ -45,7 +47,7 @@ pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &Device
         owner: machine.ownership(path.segment()).owner.map(|id| machine.node_name(id)).unwrap_or_default(),
         access: access(tag.access).into(),
         limits: tag.limits.map(|l| v1::Limits { min: l.min, max: l.max }),
-        setpoint: machine.setpoint(path).map(|set| setpoint(set)),
+        setpoint: machine.setpoint(path).map(|set| setpoint(machine, set)),
         description: tag.description.clone(),
         r#type: tag.value_type.to_string(),
         poll_ms: u64::try_from(device.poll_interval(tag).as_millis()).unwrap_or(u64::MAX),
@@ -57,7 +59,7 @@ pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &Device
 }
 
 #[must_use]
-pub fn setpoint(setpoint: &Setpoint) -> v1::Setpoint {
+pub fn setpoint(machine: &Machine, setpoint: &Setpoint) -> v1::Setpoint {
     v1::Setpoint {
         value: Some((&setpoint.value).into()),
         revision: setpoint.revision.0,
@@ -65,6 +67,7 @@ pub fn setpoint(setpoint: &Setpoint) -> v1::Setpoint {
         actor: setpoint.actor.clone(),
         reason: setpoint.reason.clone(),
         command_id: setpoint.command_id.to_string(),
+        set_unix_ms: setpoint_origin::time(machine, setpoint).map_or(0, Timestamp::as_millis),
     }
 }
 
@@ -133,7 +136,7 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
         label: record.accepted.as_ref().and_then(|value| machine.site().label(&record.tag, value)).unwrap_or_default().to_owned(),
         revision: record.revision.0,
         state: v1::CommandState::from(state).into(),
-        error: record.error.as_ref().map(Into::into),
+        error: setpoint_origin::command_error(machine, record),
         log_index: record.log_index,
         actor: record.actor.clone(),
         reason: record.reason.clone(),

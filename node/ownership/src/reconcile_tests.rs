@@ -31,7 +31,15 @@ fn tag(takeover: Takeover) -> TagSpec {
 
 fn setpoint(state: CommandState) -> Setpoint {
     let id = CommandId([1; 16]);
-    Setpoint { value: Value::F64(DESIRED), revision: Revision(3), command_id: id, actor: "ann".into(), reason: String::new(), state }
+    Setpoint {
+        value: Value::F64(DESIRED),
+        revision: Revision(3),
+        command_id: id,
+        actor: "ann".into(),
+        reason: String::new(),
+        state,
+        time: None,
+    }
 }
 
 fn readings(value: f64) -> BTreeMap<Name, Sample> {

@@ -21,10 +21,27 @@ pub(super) fn millis(duration: Duration) -> u64 {
 
 impl From<&SiteSpec> for v1::Site {
     fn from(site: &SiteSpec) -> Self {
-        let SiteSpec { name, failback, segments, devices, groups, conditions, interlocks, classes, routes, mail, sinks, publish } = site;
+        let SiteSpec {
+            name,
+            failback,
+            timezone,
+            phone_writes,
+            segments,
+            devices,
+            groups,
+            conditions,
+            interlocks,
+            classes,
+            routes,
+            mail,
+            sinks,
+            publish,
+        } = site;
         Self {
             name: name.clone(),
             failback_ms: failback_ms(*failback),
+            timezone: timezone.clone(),
+            phone_writes: *phone_writes,
             segments: segments.iter().map(|(name, segment)| (name.to_string(), segment.into())).collect(),
             devices: devices.iter().map(|(name, device)| (name.to_string(), device.into())).collect(),
             groups: groups.iter().map(|(name, devices)| (name.to_string(), group_to_wire(devices))).collect(),
@@ -52,6 +69,8 @@ impl TryFrom<v1::Site> for SiteSpec {
         Ok(Self {
             name: site.name,
             failback,
+            timezone: site.timezone,
+            phone_writes: site.phone_writes,
             segments,
             devices,
             groups: site.groups.into_iter().map(group).collect::<Result<_, ConvertError>>()?,

@@ -5,8 +5,8 @@ use super::{ConvertError, driver, name, unknown_number, value_opt};
 use crate::{map_enum, v1};
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmSpec, ArraySpec, ElementType, FormerName, Labels, Limits, NoValueCodes, Recording, TagSpec, Takeover, Verify,
-    WordOrder,
+    Access, ActionSpec, AlarmSpec, ArraySpec, ElementType, FormerName, Labels, Limits, NoValueCodes, Recording, TagDisplay, TagSpec,
+    Takeover, Verify, WordOrder,
 };
 use std::time::Duration;
 
@@ -37,6 +37,7 @@ impl From<&TagSpec> for v1::Tag {
             on_request,
             array,
             labels,
+            display,
             valid,
             invalid,
         } = tag;
@@ -69,6 +70,7 @@ impl From<&TagSpec> for v1::Tag {
             on_request: *on_request,
             array: array.as_ref().map(array_to_wire),
             labels: labels.0.clone(),
+            display: (*display != TagDisplay::default()).then(|| display.into()),
             valid: valid.map(Into::into),
             invalid: match invalid {
                 NoValueCodes::Never => None,
@@ -120,6 +122,7 @@ impl TryFrom<v1::Tag> for TagSpec {
             on_request: tag.on_request,
             array: tag.array.as_ref().map(array_from_wire).transpose()?,
             labels: Labels(tag.labels),
+            display: tag.display.map(Into::into).unwrap_or_default(),
             valid: tag.valid.map(Into::into),
             invalid: match tag.invalid {
                 None => NoValueCodes::Never,
@@ -127,6 +130,22 @@ impl TryFrom<v1::Tag> for TagSpec {
                 Some(invalid) => NoValueCodes::Codes(invalid.codes),
             },
         })
+    }
+}
+
+impl From<&TagDisplay> for v1::TagDisplay {
+    fn from(display: &TagDisplay) -> Self {
+        let TagDisplay { title, digits, decimals, min, max, log, bool_labels } = display.clone();
+        let [false_label, true_label] = bool_labels.unwrap_or_default();
+        Self { title, digits, decimals, min, max, log, false_label, true_label }
+    }
+}
+
+impl From<v1::TagDisplay> for TagDisplay {
+    fn from(wire: v1::TagDisplay) -> Self {
+        let v1::TagDisplay { title, digits, decimals, min, max, log, false_label, true_label } = wire;
+        let bool_labels = Some([false_label, true_label]).filter(|labels| labels.iter().any(|label| !label.is_empty()));
+        Self { title, digits, decimals, min, max, log, bool_labels }
     }
 }
 

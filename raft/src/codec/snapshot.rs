@@ -181,6 +181,7 @@ fn setpoint_to_wire(tag: &TagPath, setpoint: &Setpoint) -> v1::SetpointRecord {
         actor: setpoint.actor.clone(),
         reason: setpoint.reason.clone(),
         state: v1::CommandState::from(setpoint.state).into(),
+        set_unix_ns: setpoint.time.map(|time| time.0),
     }
 }
 
@@ -192,6 +193,7 @@ fn setpoint_from_wire(record: v1::SetpointRecord) -> Result<(TagPath, Arc<Setpoi
         actor: record.actor,
         reason: record.reason,
         state: command_state("setpoints.state", record.state)?,
+        time: record.set_unix_ns.map(Timestamp),
     };
     Ok((tag_path("setpoints.tag", &record.tag)?, Arc::new(setpoint)))
 }

@@ -5,7 +5,7 @@ use super::value;
 use crate::commands::tags::drift_and_hold::{Drift, DriftJson, Hold, HoldJson};
 use crate::commands::tags::ramp::{Ramp, RampJson};
 use crate::error::CliError;
-use labkeeper_model::site::Labels;
+use labkeeper_model::site::{Labels, TagDisplay};
 use labkeeper_model::{BadReason, ErrorCode, Quality, Sample, Timestamp, Value};
 use labkeeper_proto::convert::{command_state, value_opt};
 use labkeeper_proto::v1;
@@ -49,6 +49,7 @@ pub(crate) struct Reading {
     pub(crate) tag: String,
     unit: String,
     labels: Labels,
+    display: TagDisplay,
     sample: Sample,
     owner: Option<String>,
     setpoint: Option<Setpoint>,
@@ -89,6 +90,7 @@ impl TryFrom<v1::TagReading> for Reading {
             why: wire.why,
             unit: wire.unit,
             labels: Labels(wire.labels),
+            display: wire.display.map(Into::into).unwrap_or_default(),
             owner: (!wire.owner.is_empty()).then_some(wire.owner),
             setpoint: setpoint.transpose()?,
             drift: wire.drift.map(TryInto::try_into).transpose()?,
@@ -164,8 +166,34 @@ impl Reading {
             self.sample.quality.to_string(),
             age,
             self.owner.clone().unwrap_or_else(|| "-".to_owned()),
-            self.describe_setpoint(),
+            self.describe_setpoint(|value| self.format_value(value)),
         ]
+    }
+
+    /// Returns the table for a terminal, with its header. Unlike [`Reading::row`], which scripts may parse, it applies the tags' digits and
+    /// the labels of bools, and it has a column of titles if any tag has one.
+    pub(crate) fn terminal_table(readings: &[&Self], now: Timestamp) -> Vec<Vec<String>> {
+        let has_titles = readings.iter().any(|reading| !reading.display.title.is_empty());
+        let with_title = |mut cells: Vec<String>, title: &str| {
+            if has_titles {
+                cells.insert(1, title.to_owned());
+            }
+            cells
+        };
+        let rows = readings.iter().map(|reading| with_title(reading.terminal_row(now), &reading.display.title));
+        std::iter::once(with_title(Self::header(), "TITLE")).chain(rows).collect()
+    }
+
+    fn terminal_row(&self, now: Timestamp) -> Vec<String> {
+        let labelled = |value: Option<&Value>| {
+            value.and_then(|value| self.display.label(value)).map_or_else(|| self.format_value(value), str::to_owned)
+        };
+        let value = self.sample.value.as_ref();
+        let rounded = if let Some(Value::F64(number)) = value { self.display.format_number(*number) } else { None };
+        let mut cells = self.row(now);
+        cells[1] = rounded.unwrap_or_else(|| labelled(value));
+        cells[6] = self.describe_setpoint(labelled);
+        cells
     }
 
     /// Formats a value of this tag, using its label if it has one.
@@ -174,9 +202,9 @@ impl Reading {
     }
 
     /// Describes the setpoint with its state, ramp, drift and write hold, such as "12.5 (verified), device had 20, held".
-    fn describe_setpoint(&self) -> String {
-        let setpoint = self.setpoint.as_ref().map(|s| format!("{} ({})", self.format_value(s.value.as_ref()), s.state));
-        let drift = self.drift.as_ref().map(|drift| format!("device had {}", self.format_value(drift.actual.as_ref())));
+    fn describe_setpoint(&self, format_value: impl Fn(Option<&Value>) -> String) -> String {
+        let setpoint = self.setpoint.as_ref().map(|s| format!("{} ({})", format_value(s.value.as_ref()), s.state));
+        let drift = self.drift.as_ref().map(|drift| format!("device had {}", format_value(drift.actual.as_ref())));
         let held = self.hold.as_ref().map(|_| "held".to_owned());
         let ramp = self.ramp.as_ref().map(Ramp::describe).filter(|text| !text.is_empty());
         setpoint.into_iter().chain(ramp).chain(drift).chain(held).collect::<Vec<_>>().join(", ")
@@ -230,6 +258,7 @@ pub(crate) mod tests {
                 actor: "ann@desk".into(),
                 reason: "cool down".into(),
                 command_id: String::new(),
+                set_unix_ms: 0,
             }),
             rung: "F1".into(),
             ..v1::TagReading::default()
@@ -274,6 +303,17 @@ pub(crate) mod tests {
         let json = serde_json::to_value(reading.json()).expect("JSON");
         assert_eq!(json["drift"].to_string(), r#"{"actual":20.0,"outcome":"held","since":"2026-03-01T12:00:00Z"}"#);
         assert_eq!(json["hold"].to_string(), r#"{"actual":20.0,"reason":"policy","since":"2026-03-01T12:00:00Z"}"#);
+    }
+
+    #[test]
+    fn display_settings_apply_only_on_a_terminal() {
+        let display = v1::TagDisplay { title: "Supply".into(), decimals: Some(2), ..Default::default() };
+        let reading = Reading::try_from(v1::TagReading { display: Some(display), ..full_reading() }).expect("a reading");
+        let table = Reading::terminal_table(&[&reading], Timestamp(0));
+        assert_eq!(table[0][1..3], ["TITLE", "VALUE"]);
+        assert_eq!(table[1][1..3], ["Supply", "12.50"]);
+        let plain = Reading::try_from(full_reading()).expect("a reading");
+        assert_eq!((reading.row(Timestamp(0)), reading.line(), reading.json()), (plain.row(Timestamp(0)), plain.line(), plain.json()));
     }
 
     #[test]

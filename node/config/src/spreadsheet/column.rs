@@ -107,6 +107,12 @@ const TAGS: &[Column] = &[
     key("line_status", &["status"], Toml),
     key("text_trim", &["trim"], Flag),
     key("text_encoding", &["encoding"], Identifier),
+    key("title", &["title"], Text),
+    key("digits", &["digits"], Toml),
+    key("decimals", &["decimals"], Toml),
+    key("display_min_in_unit", &["display", "min"], Number),
+    key("display_max_in_unit", &["display", "max"], Number),
+    key("display_log", &["display", "log"], Flag),
 ];
 
 impl CsvKind {

@@ -4,13 +4,13 @@
 
 use labkeeper_expression::Expression;
 use labkeeper_model::Name;
-use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, InterlockSpec, Priority, SiteSpec};
+use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, InterlockSpec, Priority, SiteSpec, TagDisplay};
 use labkeeper_ownership::interlock::of_segment;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns whether the control settings of a segment's devices and interlocks are the same in both configurations.
 ///
-/// Descriptions, alarm settings and recording settings are ignored. The alarm task and the recorder apply configuration changes themselves,
+/// Descriptions and the settings for display, alarms and recording are ignored. The alarm task and the recorder apply changes themselves,
 /// so changing an alarm limit closes no connection.
 #[must_use]
 pub fn has_same_control_config(old: &SiteSpec, new: &SiteSpec, segment: &str) -> bool {
@@ -28,10 +28,11 @@ pub fn has_same_control_config(old: &SiteSpec, new: &SiteSpec, segment: &str) ->
     devices(new) == devices(old) && interlocks(new) == interlocks(old)
 }
 
-/// Removes the settings that do not affect control: descriptions, alarms, recording and former tag names.
+/// Removes the settings that do not affect control: descriptions, display settings, alarms, recording and former tag names.
 fn control_config(mut device: DeviceSpec) -> DeviceSpec {
     for tag in device.tags.values_mut() {
         tag.description.clear();
+        tag.display = TagDisplay::default();
         tag.alarms.clear();
         tag.record = None;
         tag.was.clear();
@@ -78,6 +79,16 @@ mod tests {
         let mut new = old.clone();
         change(new.devices.get_mut("plug").unwrap());
         (has_same_control_config(&old, &new, "a"), kept_brokers(&old, &new, "a").contains("broker:1883"))
+    }
+
+    #[test]
+    fn display_settings_do_not_reopen_the_segment() {
+        let change = |plug: &mut DeviceSpec| {
+            let bool_labels = Some(["closed".into(), "open".into()]);
+            plug.tags.get_mut("on").unwrap().display =
+                TagDisplay { title: "Valve".into(), digits: Some(3), bool_labels, ..TagDisplay::default() };
+        };
+        assert_eq!(effect_of(change), (true, true));
     }
 
     #[test]

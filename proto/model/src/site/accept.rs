@@ -93,6 +93,9 @@ impl TagSpec {
     /// Fails like [`accept`](Self::accept), but never with [`TagValueError::ReadOnly`].
     pub fn coerce(&self, value: &Value) -> Result<Value, TagValueError> {
         let wrong_type = TagValueError::WrongType { expected: self.value_type, got: value.kind() };
+        if let (ValueType::Bool, Value::Text(label), Some(labels)) = (self.value_type, value, &self.display.bool_labels) {
+            return self.display.bool_of(label).map(Value::Bool).ok_or_else(|| TagValueError::UnknownLabel { known: labels.join(", ") });
+        }
         match (self.value_type, value) {
             (ValueType::Bool, Value::Bool(_)) => Ok(value.clone()),
             (ValueType::Text(max), Value::Text(text)) if text.len() <= usize::from(max) => Ok(value.clone()),
@@ -256,6 +259,15 @@ mod tests {
             TagSpec { limits: Some(limits), ..mode }.accept(&Value::Text("auto".into())),
             Err(TagValueError::OutOfLimits { limits })
         );
+    }
+
+    #[test]
+    fn bool_accepts_its_labels() {
+        let mut valve = tag(ValueType::Bool);
+        assert!(matches!(valve.accept(&Value::Text("open".into())), Err(TagValueError::WrongType { .. })));
+        valve.display.bool_labels = Some(["closed".into(), "open".into()]);
+        assert_eq!(valve.accept(&Value::Text("Open".into())), Ok(Value::Bool(true)));
+        assert_eq!(valve.accept(&Value::Text("ajar".into())), Err(TagValueError::UnknownLabel { known: "closed, open".into() }));
     }
 
     #[test]

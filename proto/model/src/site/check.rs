@@ -5,6 +5,7 @@
 mod alarm;
 mod array;
 mod codes;
+mod display;
 mod driver;
 mod fencing;
 mod findings;
@@ -82,6 +83,7 @@ pub fn check(site: &SiteSpec) -> Vec<Problem> {
 pub fn check_with(site: &SiteSpec, sharing: UnitSharing) -> Vec<Problem> {
     let mut findings = Findings::default();
     findings.check_text_len("site", "name", &site.name);
+    display::check_timezone(&mut findings, &site.timezone);
     if let Some(failback) = site.failback.filter(|f| *f < FAILBACK_MIN || *f > INTERVAL_MAX) {
         let message = format!("{failback:?} is not between {FAILBACK_MIN:?} and {INTERVAL_MAX:?}");
         findings.error(&["site", "failback"], message, "choose a time in that range, or \"off\"");

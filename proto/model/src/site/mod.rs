@@ -9,6 +9,7 @@ mod array;
 mod check;
 mod codes;
 mod device;
+mod display;
 mod fencing;
 mod interlock;
 mod line;
@@ -30,6 +31,7 @@ pub use array::{ArraySpec, ElementType};
 pub use check::{ELECTION_DEFAULT, Problem, Severity, TAGS_MAX, UnitSharing, check, check_with};
 pub use codes::{Labels, NoValueCodes};
 pub use device::{DeviceSpec, DriverKind, Heartbeat, OnLeaseLoss};
+pub use display::TagDisplay;
 pub use fencing::{Fencing, FencingLevel};
 pub use interlock::{ConditionSpec, InterlockSpec, InterlockStage};
 pub use line::{LineChecksum, LineExchange, LineOptions, LineSource, LineStatus};
@@ -55,6 +57,10 @@ pub struct SiteSpec {
     pub name: String,
     /// How long a segment's home node must be alive before the segment returns to it. `None` disables failback.
     pub failback: Option<Duration>,
+    /// The IANA time zone in which the web UI shows times. Empty means UTC.
+    pub timezone: String,
+    /// Whether the web UI offers setpoints and actions on a phone.
+    pub phone_writes: bool,
     pub segments: BTreeMap<Name, SegmentSpec>,
     /// Device names are unique within the site.
     pub devices: BTreeMap<Name, DeviceSpec>,
@@ -90,6 +96,8 @@ impl Default for SiteSpec {
         Self {
             name: String::new(),
             failback: Some(Self::FAILBACK_DEFAULT),
+            timezone: String::new(),
+            phone_writes: false,
             segments: BTreeMap::new(),
             devices: BTreeMap::new(),
             groups: BTreeMap::new(),

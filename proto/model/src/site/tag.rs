@@ -1,6 +1,6 @@
 //! The configuration of a tag: one readable or writable quantity of a device.
 
-use super::{AlarmSpec, ArraySpec, Labels, NoValueCodes, Register, Source, ValueType};
+use super::{AlarmSpec, ArraySpec, Labels, NoValueCodes, Register, Source, TagDisplay, ValueType};
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
 
@@ -157,6 +157,7 @@ pub struct TagSpec {
     /// Set if the tag is an array. `value_type` is then [`ArraySpec::SUMMARY_TYPE`].
     pub array: Option<ArraySpec>,
     pub labels: Labels,
+    pub display: TagDisplay,
     /// The range of plausible readings. Others have the quality `uncertain:out_of_range`.
     pub valid: Option<Limits>,
     /// The raw numbers that give the quality `bad:no_value`.
@@ -191,6 +192,7 @@ impl Default for TagSpec {
             on_request: false,
             array: None,
             labels: Labels::default(),
+            display: TagDisplay::default(),
             valid: None,
             invalid: NoValueCodes::Never,
         }

@@ -18,8 +18,8 @@ use crate::invariant::Invariant;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
-use crate::{Machine, RequestOrigin, SetpointRequest};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Revision, TagPath, Value};
+use crate::{FeatureLevel, Machine, RequestOrigin, SetpointRequest};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value};
 use std::sync::Arc;
 
 /// The reason why a request is stored as rejected or expired instead of committed.
@@ -103,6 +103,7 @@ impl Machine {
             actor: origin.actor.clone(),
             reason: origin.reason.clone(),
             state: CommandState::Committed,
+            time: self.new_setpoint_time(),
         };
         let detail = self.describe_setpoint_change(&request.tag, previous.as_deref(), &accepted);
         let replaced = self.setpoints.insert(request.tag.clone(), Arc::new(setpoint)).map_or(Revision(0), |replaced| replaced.revision);
@@ -114,6 +115,11 @@ impl Machine {
         let record = self.store_setpoint_command(request, origin, Ok((accepted, revision)), effects);
         self.audit_command(&record, previous.as_ref().map(|previous| &previous.value), detail);
         record
+    }
+
+    /// Returns the time that a new setpoint stores. Older versions store none, and replicas must agree.
+    pub(crate) fn new_setpoint_time(&self) -> Option<Timestamp> {
+        (self.feature_level() >= FeatureLevel::Three).then_some(self.time)
     }
 
     fn refuse_setpoint(

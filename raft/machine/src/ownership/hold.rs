@@ -104,12 +104,13 @@ impl Machine {
         }
         self.end_drift(tag, effects);
         self.operate.ramps.remove(tag);
+        let time = self.new_setpoint_time();
         let setpoint = Arc::make_mut(self.setpoints.get_mut(tag)?);
         let detail = format!("; adopted: {} -> {}", crate::text::value(&setpoint.value), crate::text::value(&value));
         let revision = setpoint.revision.next();
         let state = CommandState::Verified;
         let command_id = setpoint.command_id;
-        *setpoint = Setpoint { value, revision, state, command_id, actor: actor.to_owned(), reason: reason.to_owned() };
+        *setpoint = Setpoint { value, revision, state, command_id, actor: actor.to_owned(), reason: reason.to_owned(), time };
         Some(detail)
     }
 }

@@ -17,7 +17,7 @@ use crate::text::{duration, quoted, value};
 use labkeeper_model::Name;
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmKind, AlarmSpec, ArraySpec, DeviceSpec, FormerName, Guidance, OnLeaseLoss, Recording, SegmentSpec, SiteSpec,
-    TagSpec, Takeover, Verify,
+    TagDisplay, TagSpec, Takeover, Verify,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -76,6 +76,7 @@ fn diff_devices(path: &str, old: &DeviceSpec, new: &DeviceSpec, lines: &mut Vec<
 fn diff_tags(path: &str, old: &TagSpec, new: &TagSpec, lines: &mut Vec<String>) {
     diff_fields(path, &tag_fields(old), &tag_fields(new), lines);
     diff_fields(path, &drivers::tag(old), &drivers::tag(new), lines);
+    diff_fields(path, &display_fields(&old.display), &display_fields(&new.display), lines);
     diff_maps(&format!("{path}.alarms"), &alarms(old), &alarms(new), lines, |path, old, new, lines| {
         diff_fields(path, &alarm_fields(old), &alarm_fields(new), lines);
     });
@@ -114,6 +115,8 @@ fn site_fields(site: &SiteSpec) -> Vec<Field> {
     let SiteSpec {
         name,
         failback,
+        timezone,
+        phone_writes,
         segments: _,
         devices: _,
         groups: _,
@@ -125,7 +128,12 @@ fn site_fields(site: &SiteSpec) -> Vec<Field> {
         sinks: _,
         publish: _,
     } = site;
-    vec![("name", quoted(name)), ("failback", failback.map_or_else(|| "off".to_owned(), duration))]
+    vec![
+        ("name", quoted(name)),
+        ("failback", failback.map_or_else(|| "off".to_owned(), duration)),
+        ("timezone", quoted(timezone)),
+        ("phone_writes", phone_writes.to_string()),
+    ]
 }
 
 fn segment_fields(segment: &SegmentSpec) -> Vec<Field> {
@@ -177,7 +185,7 @@ fn device_fields(device: &DeviceSpec) -> Vec<Field> {
 }
 
 fn tag_fields(tag: &TagSpec) -> Vec<Field> {
-    // `diff_tags` compares the alarms. `drivers::tag` lists the other fields that are ignored here.
+    // `diff_tags` compares the alarms and the display settings. `drivers::tag` lists the other fields that are ignored here.
     let TagSpec {
         description,
         source,
@@ -201,6 +209,7 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         was,
         poll: _,
         labels: _,
+        display: _,
         on_request: _,
         array,
         valid: _,
@@ -233,6 +242,21 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         ("ramp", or_none(*ramp_per_s)),
         ("record", record.map_or_else(|| "false".to_owned(), recording)),
         ("was", or_none((!was.is_empty()).then(|| was.iter().map(former_name).collect::<Vec<_>>().join(" ")))),
+    ]
+}
+
+fn display_fields(display: &TagDisplay) -> Vec<Field> {
+    let TagDisplay { title, digits, decimals, min, max, log, bool_labels } = display;
+    let label = |flag: usize| or_none(bool_labels.as_ref().map(|labels| quoted(&labels[flag])));
+    vec![
+        ("title", quoted(title)),
+        ("digits", or_none(*digits)),
+        ("decimals", or_none(*decimals)),
+        ("display.min", or_none(*min)),
+        ("display.max", or_none(*max)),
+        ("display.log", log.to_string()),
+        ("labels.false", label(0)),
+        ("labels.true", label(1)),
     ]
 }
 

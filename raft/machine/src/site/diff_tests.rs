@@ -89,6 +89,9 @@ fn added_or_removed_item_is_one_line() {
 fn changed_fields_show_both_values() {
     check(|site, _, _| site.name = "Lab \"2\"".into(), &["~ site.name: \"lab\" -> \"Lab \\\"2\\\"\""]);
     check(|site, _, _| site.failback = None, &["~ site.failback: 30s -> off"]);
+    check(|site, _, _| site.timezone = "Asia/Tokyo".into(), &["~ site.timezone: \"\" -> \"Asia/Tokyo\""]);
+    check(|site, _, _| site.phone_writes = true, &["~ site.phone_writes: false -> true"]);
+    check(|_, _, tag| tag.display.digits = Some(5), &["~ devices.chiller-1.tags.setpoint.digits: none -> 5"]);
     let home = |site: &mut SiteSpec| site.segments.get_mut("cryo").expect("cryo").home = Some(name("cryo-a"));
     check(|site, _, _| home(site), &["~ segments.cryo.home: none -> cryo-a"]);
     check(

@@ -23,6 +23,8 @@ pub struct Setpoint {
     pub reason: String,
     /// The state of the command that set it. It is kept after that command is evicted.
     pub state: CommandState,
+    /// When it was set. `None` if that was below feature level 3.
+    pub time: Option<Timestamp>,
 }
 
 /// The kind of a tag command.

@@ -1,7 +1,7 @@
 //! Renders the alarms that need attention, most urgent first, each with its recommended action.
 
 use super::page::{LiteParams, PageData};
-use super::text::{HtmlEscaped, format_time, humanize};
+use super::text::{HtmlEscaped, format_time, humanize, site_zone};
 use super::value;
 use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
@@ -73,6 +73,8 @@ fn item(alarm: &v1::AlarmStatus, data: &PageData) -> String {
     let (number, priority_name) = priority(&alarm.priority);
     let (title, location) = title_and_location(&alarm.alarm);
     let reading = tag_of(alarm).and_then(|tag| data.alarm_readings.iter().find(|reading| reading.tag == tag));
+    let name = alarm.alarm.rsplit('/').next().unwrap_or_default();
+    let title = reading.and_then(value::title).map_or(title, |tag| format!("{tag} {}", humanize(name).to_lowercase()));
     let value = reading.map(|reading| {
         let value::FormattedReading { value, unit, quality_note } = value::format_reading(reading, data.now);
         if quality_note.is_empty() { format!(" Now <b>{value}</b> {unit}.") } else { format!(" <i>{value} {unit} ({quality_note}).</i>") }
@@ -84,14 +86,14 @@ fn item(alarm: &v1::AlarmStatus, data: &PageData) -> String {
         HtmlEscaped(priority_name),
         HtmlEscaped(&title),
         HtmlEscaped(location),
-        state(alarm, data.now),
+        state(alarm, data),
         value.unwrap_or_default(),
     )
 }
 
 /// Describes whether the alarm is active, when it was raised, and who acknowledged it.
-fn state(alarm: &v1::AlarmStatus, now: Timestamp) -> String {
-    let raised = format_time(Timestamp(alarm.raised_unix_ns.unwrap_or(alarm.since_unix_ns)), now);
+fn state(alarm: &v1::AlarmStatus, data: &PageData) -> String {
+    let raised = format_time(Timestamp(alarm.raised_unix_ns.unwrap_or(alarm.since_unix_ns)), data.now, &site_zone(&data.cluster.timezone));
     let activity = if alarm.active { format!("Since {raised}") } else { format!("Cleared, raised {raised}") };
     let acknowledgement = match (alarm.acknowledged, alarm.acknowledged_by.as_str()) {
         (false, _) => "not acknowledged".to_owned(),

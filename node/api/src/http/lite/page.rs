@@ -1,6 +1,6 @@
 //! Renders the frame of the `/lite` page around its sections. Does no I/O.
 
-use super::text::{HtmlEscaped, UrlEncoded, date_and_time};
+use super::text::{HtmlEscaped, UrlEncoded, date_and_time, site_zone};
 use super::{alarms, segments, values};
 use crate::error::ApiError;
 use labkeeper_model::Timestamp;
@@ -74,14 +74,14 @@ impl PageData {
 
     /// Renders the page's timestamp and the link that toggles auto-refresh.
     fn timestamp_html(&self, params: &LiteParams) -> String {
-        let (day, time_of_day) = date_and_time(self.now);
+        let [day, time_of_day, zone] = date_and_time(self.now, &site_zone(&self.cluster.timezone));
         let toggle_link = LiteParams { still: !params.still, ..params.clone() }.link();
         let refresh_html = if params.still {
             format!("Auto-refresh is off: <a href=\"{toggle_link}\">refresh</a> every {REFRESH_S} s.")
         } else {
             format!("Refreshed every {REFRESH_S} s: <a href=\"{toggle_link}\">pause</a>.")
         };
-        format!("As of <b>{time_of_day}</b> UTC, {day}. {refresh_html}")
+        format!("As of <b>{time_of_day}</b> {zone}, {day}. {refresh_html}")
     }
 }
 

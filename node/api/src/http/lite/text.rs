@@ -1,5 +1,6 @@
 //! Text helpers for the `/lite` page: escaping, and the same formats for times and names as in the web UI.
 
+use jiff::tz::TimeZone;
 use labkeeper_model::Timestamp;
 use std::fmt::{self, Display, Formatter, Write as _};
 use std::time::Duration;
@@ -32,16 +33,21 @@ impl Display for UrlEncoded<'_> {
     }
 }
 
-/// Formats a timestamp as `2026-11-22` and `16:24:05`, in UTC.
-pub(super) fn date_and_time(time: Timestamp) -> (String, String) {
-    // Every 64-bit count of nanoseconds lies between the years 1677 and 2262, which have four digits.
-    let text = jiff::Timestamp::from_nanosecond(i128::from(time.0)).unwrap_or_default().to_string();
-    (text[..10].to_owned(), text[11..19].to_owned())
+/// Returns the site's time zone, or UTC if the site has none or this host does not know it.
+pub(super) fn site_zone(name: &str) -> TimeZone {
+    if name.is_empty() { TimeZone::UTC } else { TimeZone::get(name).unwrap_or(TimeZone::UTC) }
+}
+
+/// Formats a timestamp as `2026-11-22`, `16:24:05` and the zone's abbreviation.
+pub(super) fn date_and_time(time: Timestamp, zone: &TimeZone) -> [String; 3] {
+    // Every 64-bit count of nanoseconds lies between the years 1677 and 2262, which jiff can represent.
+    let zoned = jiff::Timestamp::from_nanosecond(i128::from(time.0)).unwrap_or_default().to_zoned(zone.clone());
+    ["%F", "%T", "%Z"].map(|format| zoned.strftime(format).to_string())
 }
 
 /// Formats the time of day, with the date if it is not today.
-pub(super) fn format_time(time: Timestamp, now: Timestamp) -> String {
-    let ((day, clock), (today, _)) = (date_and_time(time), date_and_time(now));
+pub(super) fn format_time(time: Timestamp, now: Timestamp, zone: &TimeZone) -> String {
+    let ([day, clock, _], [today, ..]) = (date_and_time(time, zone), date_and_time(now, zone));
     if day == today { clock } else { format!("{day} {clock}") }
 }
 
@@ -76,8 +82,10 @@ mod tests {
     #[test]
     fn time_on_another_day_includes_the_date() {
         let noon = Timestamp::from_millis(1_772_366_400_000);
-        assert_eq!(format_time(noon, noon), "12:00:00");
-        assert_eq!(format_time(Timestamp::from_millis(1_772_236_800_000), noon), "2026-02-28 00:00:00");
+        assert_eq!(format_time(noon, noon, &TimeZone::UTC), "12:00:00");
+        assert_eq!(format_time(Timestamp::from_millis(1_772_236_800_000), noon, &site_zone("No/Where")), "2026-02-28 00:00:00");
+        let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone");
+        assert_eq!(date_and_time(noon, &berlin), ["2026-03-01", "13:00:00", "CET"]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use super::text::{HtmlEscaped, format_age};
 use labkeeper_model::Timestamp;
+use labkeeper_model::site::TagDisplay;
 use labkeeper_proto::v1::value::Kind;
 use labkeeper_proto::v1::{self, Quality};
 
@@ -40,7 +41,7 @@ fn quality_label(quality: i32) -> (&'static str, bool) {
 pub(super) fn format_reading(reading: &v1::TagReading, now: Timestamp) -> FormattedReading {
     let sample = reading.sample.clone().unwrap_or_default();
     let (label, shows_value) = quality_label(sample.quality);
-    let value = sample.value.and_then(|value| value.kind).map(|kind| format_value(&apply_label(kind, reading)));
+    let value = sample.value.and_then(|value| value.kind).map(|kind| format_value(&apply_display(apply_label(kind, reading), reading)));
     let unit = HtmlEscaped(unit_symbol(&reading.unit)).to_string();
     let age = format_age(now.saturating_since(Timestamp(sample.time_unix_ns)));
     let (value, quality_note) = match value {
@@ -53,14 +54,27 @@ pub(super) fn format_reading(reading: &v1::TagReading, now: Timestamp) -> Format
     FormattedReading { value, unit, quality_note }
 }
 
-/// Replaces an integer code with the tag's label for it, if there is one.
+/// Replaces an integer code or a bool with the tag's label for it, if there is one.
 fn apply_label(value: Kind, reading: &v1::TagReading) -> Kind {
     let code = match value {
+        Kind::Boolean(flag) => Some(i64::from(flag)),
         Kind::Integer(code) => Some(code),
         Kind::Unsigned(code) => i64::try_from(code).ok(),
         _ => None,
     };
     code.and_then(|code| reading.labels.get(&code)).map_or(value, |label| Kind::Text(label.clone()))
+}
+
+/// Replaces a number with its text, if the tag has `digits` or `decimals`.
+fn apply_display(value: Kind, reading: &v1::TagReading) -> Kind {
+    let Kind::Number(number) = value else { return value };
+    let text = reading.display.clone().and_then(|display| TagDisplay::from(display).format_number(number));
+    text.map_or(value, |text| Kind::Text(with_minus(&text)))
+}
+
+/// Returns the tag's title, if it has one.
+pub(super) fn title(reading: &v1::TagReading) -> Option<&str> {
+    reading.display.as_ref().map(|display| display.title.as_str()).filter(|title| !title.is_empty())
 }
 
 /// Formats a value for an operator.
@@ -152,6 +166,17 @@ mod tests {
         assert_eq!((timed_out.value.as_str(), timed_out.quality_note.as_str()), ("—", "No answer; was 41.00 °C 2 min ago"));
         assert_eq!(reading(None, Quality::BadNotYetRead, 0).quality_note, "Not read yet");
         assert_eq!(reading(None, Quality::Good, 0).quality_note, "No value");
+    }
+
+    #[test]
+    fn digits_and_bool_labels_apply() {
+        let shown = |kind| {
+            let sample = v1::Sample { time_unix_ns: NOW.0, value: Some(v1::Value { kind: Some(kind) }), quality: Quality::Good.into() };
+            let display = Some(v1::TagDisplay { digits: Some(4), ..Default::default() });
+            let labels = [(1, "open".to_owned())].into();
+            format_reading(&v1::TagReading { sample: Some(sample), display, labels, ..Default::default() }, NOW).value
+        };
+        assert_eq!([Kind::Number(-0.012_49), Kind::Boolean(true)].map(shown), ["−0.01249", "open"]);
     }
 
     #[test]

@@ -42,7 +42,11 @@ fn device_of(tag: &str) -> &str {
 
 fn group(readings: &[v1::TagReading], data: &PageData) -> String {
     let device = readings.first().map_or("", |reading| device_of(&reading.tag));
-    let rows: String = readings.iter().map(|reading| row(&reading.tag[device.len()..], value::format_reading(reading, data.now))).collect();
+    let tag_row = |reading: &v1::TagReading| {
+        let name = value::title(reading).unwrap_or_else(|| reading.tag[device.len()..].trim_start_matches('/'));
+        row(name, value::format_reading(reading, data.now))
+    };
+    let rows: String = readings.iter().map(tag_row).collect();
     // Show only the first error text. Usually all tags of a device have the same one, and the page is meant for slow links.
     let failed = readings.iter().find(|reading| !reading.why.is_empty());
     let error_row =
@@ -51,7 +55,7 @@ fn group(readings: &[v1::TagReading], data: &PageData) -> String {
 }
 
 fn row(name: &str, FormattedReading { value, unit, quality_note }: FormattedReading) -> String {
-    let name = HtmlEscaped(name.trim_start_matches('/'));
+    let name = HtmlEscaped(name);
     if quality_note.is_empty() {
         format!("<tr><td>{name}<td>{value}<td>{unit}\n")
     } else {

@@ -25,9 +25,10 @@ pub(super) fn message(message: Kind) -> Kind {
 
 pub(super) fn readings(readings: Vec<v1::TagReading>) -> Vec<v1::TagReading> {
     let redact = |full: v1::TagReading| v1::TagReading {
-        setpoint: full.setpoint.map(|setpoint| only!(setpoint as Setpoint: value, revision, state)),
+        setpoint: full.setpoint.map(|setpoint| only!(setpoint as Setpoint: value, revision, state, set_unix_ms)),
         ramp: full.ramp.map(|ramp| only!(ramp as Ramp: state, target, rate_per_s, start, at, time_to_target_s, since_unix_ms)),
-        ..only!(full as TagReading: tag, unit, sample, owner, access, limits, description, r#type, poll_ms, drift, hold, labels, on_request)
+        ..only!(full as TagReading: tag, unit, sample, owner, access, limits, description, r#type, poll_ms, drift, hold, labels, on_request,
+            display)
     };
     readings.into_iter().map(redact).collect()
 }
@@ -54,6 +55,7 @@ pub(super) fn cluster(full: v1::GetClusterStatusResponse) -> v1::GetClusterStatu
     v1::GetClusterStatusResponse {
         nodes: full.nodes.into_iter().map(node).collect(),
         segments: full.segments.into_iter().map(segment).collect(),
-        ..only!(full as GetClusterStatusResponse: leader, term, answered_by, site_name, site_version, initialised, takeovers, voters, may_lose)
+        ..only!(full as GetClusterStatusResponse: leader, term, answered_by, site_name, site_version, initialised, takeovers, voters, may_lose,
+            timezone)
     }
 }

@@ -54,8 +54,12 @@ pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
         (true, several) => output.json(&several.iter().map(Reading::json).collect::<Vec<_>>(), JsonLayout::Document),
         (false, several) => {
             let now = clock::now();
-            let rows = several.iter().map(|reading| reading.row(now));
-            output.table(&std::iter::once(Reading::header()).chain(rows).collect::<Vec<_>>())?;
+            let table: Vec<Vec<String>> = if output.is_interactive() {
+                Reading::terminal_table(&several.iter().collect::<Vec<_>>(), now)
+            } else {
+                std::iter::once(Reading::header()).chain(several.iter().map(|reading| reading.row(now))).collect()
+            };
+            output.table(&table)?;
             quality_reasons(several).iter().try_for_each(|line| output.line(line))
         }
     }

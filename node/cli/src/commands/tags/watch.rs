@@ -122,9 +122,7 @@ impl WatchView {
     }
 
     fn lines(&self) -> Vec<String> {
-        let now = clock::now();
-        let rows = self.readings.values().map(|reading| reading.row(now));
-        let mut lines = columns(&std::iter::once(Reading::header()).chain(rows).collect::<Vec<_>>());
+        let mut lines = columns(&Reading::terminal_table(&self.readings.values().collect::<Vec<_>>(), clock::now()));
         lines.push(format!("{} tags, {} samples skipped; press Ctrl-C to exit", self.readings.len(), self.skipped));
         lines
     }

@@ -2,7 +2,7 @@
 //!
 //! Constraints between tags are checked later, with the whole site.
 
-use super::{alarm, fence, source};
+use super::{alarm, display, fence, source};
 use crate::source::Table;
 use crate::values::{self, InvalidValue};
 use labkeeper_model::Value;
@@ -23,6 +23,7 @@ pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> O
     let has_exponent = table.has_table("scale") && driver.is_none_or(DriverKind::is_modbus);
     let (value_type, array) = table.require("type", "\"f32\"", tag_type).unzip();
     let poll = table.get("poll", poll_interval);
+    let is_bool = value_type == Some(ValueType::Bool);
     let mut spec = TagSpec {
         description: table.get("description", values::text).unwrap_or_default(),
         // The source and type fall back to placeholders, so that the other keys can still be checked. A tag without a source or type is
@@ -53,7 +54,8 @@ pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> O
             block: table.get("block", values::keyword(source::WORD_ORDER)),
             ..array
         }),
-        labels: table.get("labels", labels).unwrap_or_default(),
+        labels: if is_bool { Labels::default() } else { table.get("labels", labels).unwrap_or_default() },
+        display: display::read(&table, is_bool),
         valid: table.table("valid").and_then(limits),
         invalid: table.get("invalid", invalid).unwrap_or_default(),
     };
@@ -68,9 +70,9 @@ fn resolve_labels(tag: &mut TagSpec) {
         tag.alarms.iter_mut().filter_map(|alarm| if let AlarmKind::Equals { value } = &mut alarm.kind { Some(value) } else { None });
     for value in alarms.chain(&mut tag.safe) {
         if let Value::Text(label) = value
-            && let Some(code) = tag.labels.code(label)
+            && let Some(resolved) = tag.labels.code(label).map(Value::I64).or_else(|| tag.display.bool_of(label).map(Value::Bool))
         {
-            *value = Value::I64(code);
+            *value = resolved;
         }
     }
 }

@@ -14,7 +14,7 @@ use labkeeper_model as model;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
     ActionSpec, ArraySpec, DeviceSpec, Fencing, FormerName, Heartbeat, Labels, Limits, NoValueCodes, Recording, SegmentSpec, SiteSpec,
-    TagSpec, Verify,
+    TagDisplay, TagSpec, Verify,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,11 +23,30 @@ use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, Value, value};
 /// Serializes `site` as the text of a site file.
 #[must_use]
 pub fn to_toml(site: &SiteSpec) -> String {
-    let SiteSpec { name, failback, segments, devices, groups, conditions, interlocks, classes, routes, mail, sinks, publish } = site;
+    let SiteSpec {
+        name,
+        failback,
+        timezone,
+        phone_writes,
+        segments,
+        devices,
+        groups,
+        conditions,
+        interlocks,
+        classes,
+        routes,
+        mail,
+        sinks,
+        publish,
+    } = site;
     let mut document = DocumentMut::new();
     let mut site_table = Table::from_iter([("name", name.as_str())]);
     if *failback != Some(SiteSpec::FAILBACK_DEFAULT) {
         site_table["failback"] = value(failback.map_or_else(|| "off".to_owned(), duration));
+    }
+    set_text(&mut site_table, "timezone", timezone);
+    if *phone_writes {
+        site_table["phone_writes"] = value(true);
     }
     document["site"] = Item::Table(site_table);
     let mut segment_tables = implicit_table();
@@ -174,6 +193,7 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         on_request,
         array,
         labels,
+        display,
         valid,
         invalid,
     } = tag;
@@ -199,6 +219,7 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
     if *on_request {
         table["poll"] = value(false);
     }
+    set_display(&mut table, display);
     set_labels_and_validity(&mut table, labels, *valid, invalid);
     if let Some(Limits { min, max }) = *limits {
         table["limits"] = value(InlineTable::from_iter([("min", min), ("max", max)]));
@@ -227,7 +248,18 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
     if let Some(ramp) = *ramp_per_s {
         table["ramp"] = value(ramp);
     }
-    match *record {
+    set_recording(&mut table, *record);
+    if !was.is_empty() {
+        table["was"] = value(was.iter().map(former_name).collect::<Array>());
+    }
+    if !alarms.is_empty() {
+        table["alarms"] = value(alarm::alarms(alarms));
+    }
+    table
+}
+
+fn set_recording(table: &mut Table, record: Option<Recording>) {
+    match record {
         None => table["record"] = value(false),
         Some(record) if record == Recording::default() => {}
         Some(Recording { every, deadband }) => {
@@ -237,13 +269,24 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
             table["record"] = value(inline);
         }
     }
-    if !was.is_empty() {
-        table["was"] = value(was.iter().map(former_name).collect::<Array>());
+}
+
+fn set_display(table: &mut Table, display: &TagDisplay) {
+    let TagDisplay { title, digits, decimals, min, max, log, bool_labels } = display;
+    set_text(table, "title", title);
+    for (key, count) in [("digits", *digits), ("decimals", *decimals)] {
+        if let Some(count) = count {
+            table[key] = value(i64::from(count));
+        }
     }
-    if !alarms.is_empty() {
-        table["alarms"] = value(alarm::alarms(alarms));
+    let scale = [("min", min.map(Value::from)), ("max", max.map(Value::from)), ("log", log.then(|| Value::from(true)))];
+    let scale: InlineTable = scale.into_iter().filter_map(|(key, setting)| Some((key, setting?))).collect();
+    if !scale.is_empty() {
+        table["display"] = value(scale);
     }
-    table
+    if let Some([when_false, when_true]) = bool_labels {
+        table["labels"] = value(InlineTable::from_iter([("false", when_false.as_str()), ("true", when_true.as_str())]));
+    }
 }
 
 fn set_labels_and_validity(table: &mut Table, labels: &Labels, valid: Option<Limits>, invalid: &NoValueCodes) {

@@ -2,7 +2,7 @@
 //!
 //! Conflicts between tags are checked with the device.
 
-use super::{Findings, INTERVAL_MAX, POLL_MIN, alarm, array, codes, driver, safeguards};
+use super::{Findings, INTERVAL_MAX, POLL_MIN, alarm, array, codes, display, driver, safeguards};
 use crate::site::{DeviceSpec, SiteSpec, TagSpec, Takeover, Verify};
 use crate::{Name, Value};
 use std::collections::BTreeSet;
@@ -17,6 +17,7 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpe
     driver::check_source(findings, device, tag);
     check_numbers(findings, tag);
     codes::check(findings, tag);
+    display::check_tag(findings, tag);
     array::check_tag(findings, device, tag);
     findings.check_duration(&["poll"], tag.poll, POLL_MIN..=INTERVAL_MAX);
     if let Some(verify) = &tag.verify {

@@ -321,7 +321,7 @@ impl Machine {
             let revision = previous.revision.next();
             let state = CommandState::Verified;
             let (actor, reason) = (ramp.by.clone(), ramp.reason.clone());
-            let setpoint = Setpoint { value, revision, command_id: ramp.command, actor, reason, state };
+            let setpoint = Setpoint { value, revision, command_id: ramp.command, actor, reason, state, time: self.new_setpoint_time() };
             self.setpoints.insert(tag.clone(), Arc::new(setpoint));
         }
         self.operate.ramps.insert(tag.clone(), Ramp { position, state: RampState::Stopped, since: self.time, ..ramp });

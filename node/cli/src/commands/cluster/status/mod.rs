@@ -182,6 +182,7 @@ pub(crate) mod sample {
             segments: vec![segment()],
             answered_by: "lab-a".into(),
             site_name: "Lab".into(),
+            timezone: String::new(),
             site_version: 7,
             site_id: "s".into(),
             initialised: true,
