@@ -1,0 +1,211 @@
+<!-- One item of a drawing, with the live state of its tag. The state is shown by fill and by word. -->
+<script lang="ts">
+  import type { Snippet } from 'svelte';
+  import { priorityOf, titleOf } from '../../../format/alarm';
+  import type { DrawingItem } from '../../../gen/labkeeper/v1/screen_pb.js';
+  import type { AppState } from '../../../state/page.svelte';
+  import Icon from '../../parts/Icon.svelte';
+  import { LiveTag } from '../../parts/live.svelte';
+  import PriorityMark from '../../parts/PriorityMark.svelte';
+  import { centreOf, sizeOf } from './geometry';
+  import Glyph from './Glyph.svelte';
+  import { fillPercent, specOf, stateText } from './symbols';
+
+  interface Props {
+    page: AppState;
+    item: DrawingItem;
+    /** The width of the card. */
+    columns: number;
+    /** The control that covers the item. It receives the item's accessible name. */
+    control: Snippet<[string]>;
+  }
+  let { page, item, columns, control }: Props = $props();
+
+  // svelte-ignore state_referenced_locally (`page` never changes)
+  const live = new LiveTag(page, () => item.tag);
+  const { symbol, tag, rotation } = $derived(item);
+  const spec = $derived(specOf(symbol));
+  const centre = $derived(centreOf(item));
+  const size = $derived(sizeOf(item, columns));
+  const isText = $derived(spec.isText === true);
+  const label = $derived(item.label || (tag ? titleOf(tag, page.config.site) : isText ? item.screen || spec.name : ''));
+
+  const trust = $derived(tag ? (live.shown?.trust ?? (page.tags.loaded ? 'bad' : 'stale')) : 'good');
+  const isOn = $derived(trust === 'good' && Math.abs(live.number) > 0);
+  const text = $derived.by(() => {
+    if (!live.shown) return tag ? (page.tags.loaded ? 'Unknown tag' : '…') : '';
+    return stateText(symbol, live.shown, live.number, live.reading?.type === 'bool' && !live.reading.labels[1]);
+  });
+  const fill = $derived.by(() => {
+    const range = live.reading?.type === 'bool' ? { min: 0, max: 1 } : page.config.scaleOf(tag);
+    return fillPercent(live.number, item.min ?? range?.min ?? 0, item.max ?? range?.max ?? 100);
+  });
+  const alarm = $derived(page.alarms.byTag.get(tag));
+  const priority = $derived(alarm && priorityOf(alarm.priority));
+  const points = $derived(item.points.map(({ x, y }) => `${x},${y}`).join(' '));
+</script>
+
+{#if symbol === 'pipe'}
+  <svg class="line {trust}" class:on={isOn} viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
+    <polyline {points} style:stroke-width="{size.width}cqw" />
+  </svg>
+{/if}
+<div
+  class="item {trust}"
+  class:words={isText}
+  class:upright={!isText && !size.height && rotation % 180 === 90}
+  data-symbol={symbol}
+  data-state={trust === 'good' ? (isOn ? 'on' : 'off') : trust}
+  style:left="{centre.x}%"
+  style:top="{centre.y}%"
+  style:width={isText ? undefined : `${size.width}%`}
+  style:height={size.height ? `${size.height}%` : undefined}
+  style:font-size={isText ? `${(size.width * columns) / spec.width}em` : undefined}
+  style:rotate={isText ? `${rotation}deg` : undefined}
+>
+  {#if size.height}
+    <div class="tank" style:rotate="{rotation}deg"><span style:height="{fill}%"></span></div>
+  {:else if !isText && symbol !== 'pipe'}
+    <div style:rotate="{rotation}deg"><Glyph {symbol} {isOn} isHatched={trust !== 'good'} /></div>
+  {/if}
+  {#if label || text}
+    <div class="legend">
+      <span
+        >{label}{#if symbol === 'link'}<Icon name="right" size={12} />{/if}</span
+      >
+      {#if text}<b class="figure">{text}</b>{/if}
+    </div>
+  {/if}
+  {#if priority}<span class="alarm"><PriorityMark {priority} unacknowledged={!alarm?.acknowledged} /></span>{/if}
+  {@render control([label || spec.name, text].filter(Boolean).join(': '))}
+</div>
+
+<style>
+  .item,
+  .line {
+    --outline: light-dark(#3b4552, #c3cad3);
+    --hatch: repeating-linear-gradient(135deg, transparent 0 4px, var(--normal) 4px 5px);
+    position: absolute;
+    pointer-events: none;
+  }
+  .bad {
+    --outline: var(--bad);
+  }
+  .uncertain {
+    --outline: var(--p2);
+  }
+  .stale {
+    --outline: var(--edge);
+  }
+  .item {
+    translate: -50% -50%;
+  }
+  .line {
+    width: 100%;
+    height: 100%;
+    overflow: visible;
+  }
+  polyline {
+    fill: none;
+    stroke: var(--normal);
+    stroke-linejoin: round;
+    stroke-linecap: round;
+    vector-effect: non-scaling-stroke;
+  }
+  .line:not(.good) polyline,
+  .on polyline {
+    stroke: var(--outline);
+  }
+  .line:not(.good) polyline {
+    stroke-dasharray: 3 4;
+    stroke-linecap: butt;
+  }
+  .tank {
+    display: flex;
+    align-items: flex-end;
+    height: 100%;
+    overflow: hidden;
+    background: linear-gradient(var(--bg), var(--hover));
+    border: 0.13em solid var(--outline);
+    border-radius: 1.6em;
+    forced-color-adjust: none;
+  }
+  [data-symbol='level'] .tank {
+    border-radius: 0.3em;
+  }
+  .tank span {
+    flex: 1;
+    background: var(--normal);
+  }
+  .item:not(.good) .tank,
+  .words:not(.good) .legend {
+    background: var(--hatch), var(--panel);
+  }
+  .legend {
+    position: absolute;
+    top: 100%;
+    left: 50%;
+    translate: -50% 0;
+    display: grid;
+    width: max-content;
+    max-width: 11em;
+    padding: 0.1em 0.25em;
+    border-radius: 0.3em;
+    background: var(--panel);
+    color: var(--ink2);
+    text-align: center;
+    overflow-wrap: anywhere;
+  }
+  .upright .legend {
+    top: 50%;
+    left: 100%;
+    translate: 0 -50%;
+    text-align: left;
+  }
+  b {
+    color: var(--ink);
+  }
+  .bad b {
+    color: var(--bad);
+  }
+  .words .legend {
+    position: static;
+    translate: none;
+    max-width: 20em;
+  }
+  .words:not([data-symbol='text']) .legend {
+    padding: 0.35em 0.6em;
+    border: 1px solid var(--line);
+    border-radius: 0.5em;
+    box-shadow: var(--shadow);
+  }
+  .words.good b {
+    font-size: 1.2em;
+  }
+  .alarm {
+    position: absolute;
+    top: -10px;
+    right: -12px;
+  }
+  /* The control covers the item, and is large enough to hit. */
+  .item > :global(.cover) {
+    position: absolute;
+    top: 50%;
+    left: 50%;
+    translate: -50% -50%;
+    width: max(100% + 6px, 24px);
+    height: max(100% + 6px, 24px);
+    min-height: 0;
+    padding: 0;
+    border: 1px solid transparent;
+    border-radius: var(--radius-small);
+    background: none;
+    pointer-events: auto;
+  }
+  .item > :global(.cover:hover) {
+    border-color: var(--edge);
+  }
+  :global(.kiosk) .item > :global(.cover) {
+    pointer-events: none;
+  }
+</style>
