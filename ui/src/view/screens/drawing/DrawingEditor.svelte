@@ -54,7 +54,7 @@
 
   function add(symbol: string, tag = '') {
     pipe = undefined;
-    const screen = symbol === 'link' ? (page.screens.list[0]?.name ?? '') : '';
+    const screen = symbol === 'link' ? (page.screens.all[0]?.name ?? '') : '';
     insert(create(DrawingItemSchema, { symbol, tag, screen, label: symbol === 'text' ? 'Text' : '', ...freePosition(card.items) }));
     void (tag || symbol === 'vessel' ? focusSelected() : focus('.fields :is(input, select)'));
   }

@@ -42,7 +42,7 @@
     <label class="form-field">
       Screen to open
       <select value={item.screen} onchange={({ currentTarget }) => set({ screen: currentTarget.value })}>
-        {#each page.screens.list as { name, title } (name)}<option value={name}>{title || name}</option>{/each}
+        {#each page.screens.all as { name, title } (name)}<option value={name}>{title || name}</option>{/each}
       </select>
     </label>
   {/if}
