@@ -114,7 +114,7 @@
 <style>
   .frame {
     display: grid;
-    grid-template: 'top top' auto 'strip strip' auto 'rail main' minmax(0, 1fr) 'line line' auto / 144px minmax(0, 1fr);
+    grid-template: 'top top' auto 'strip strip' auto 'rail main' minmax(0, 1fr) 'line line' auto / 152px minmax(0, 1fr);
     height: 100dvh;
     min-height: 560px;
   }
@@ -127,7 +127,7 @@
     display: flex;
     flex-direction: column;
     gap: 10px;
-    padding: 10px 12px 12px;
+    padding: 12px;
     overflow-y: auto;
   }
   /* A kiosk has no user. Controls that show no information are hidden, and the other controls ignore clicks. */

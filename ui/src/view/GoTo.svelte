@@ -40,8 +40,6 @@
 <style>
   dialog {
     min-width: 220px;
-    color: inherit;
-    border-color: var(--ink2);
   }
   button {
     display: flex;

@@ -32,9 +32,6 @@
   dialog {
     max-width: 440px;
     padding: 12px 16px;
-    color: inherit;
-    background: var(--panel);
-    border: 1px solid var(--ink2);
   }
   dl {
     display: grid;

@@ -37,9 +37,6 @@
 <style>
   dialog {
     padding: 16px;
-    color: inherit;
-    background: var(--panel);
-    border: 1px solid var(--ink2);
   }
   form {
     display: grid;

@@ -3,6 +3,7 @@
   import { isControlled } from '../data/controlled';
   import { formatClock, formatDate, formatSpan } from '../format/time';
   import type { AppState } from '../state/page.svelte';
+  import Icon from './parts/Icon.svelte';
   import PriorityMark from './parts/PriorityMark.svelte';
 
   let { page, onoperator, onreplay }: { page: AppState; onoperator: () => void; onreplay: () => void } = $props();
@@ -41,6 +42,7 @@
 </script>
 
 <header>
+  <svg class="logo" viewBox="0 0 16 16" aria-hidden="true"><rect width="16" height="16" rx="4" /><path d="M3 9h2l2-5 2 8 2-5h2" /></svg>
   <b class="site">{page.site.cluster?.siteName || 'Labkeeper'}</b>
   {#if query.data === undefined}
     <span class="quiet">{query.error ? 'Alarms unknown' : ''}</span>
@@ -71,11 +73,12 @@
     ></span
   >
   <button class="who" title="{formatDate(page.site.ms)}{page.access.isRemote ? '' : '. See all pages at a past time'}" onclick={onreplay}
-    ><time>{formatClock(page.site.ms)}</time> UTC</button
+    ><Icon name="history" /><time>{formatClock(page.site.ms)}</time> UTC</button
   >
   {#if page.operator.hasLocalTime}<span class="quiet">{new Date(page.site.ms).toTimeString().slice(0, 5)} local</span>{/if}
   <button class="who" title="Your name, the theme and the keys" onclick={onoperator}
-    >{page.operator.name || (page.access.isRemote ? 'Guest' : 'Your name?')}<span class="wide quiet">{roles}</span></button
+    ><Icon name="user" />{page.operator.name || (page.access.isRemote ? 'Guest' : 'Your name?')}<span class="wide quiet">{roles}</span
+    ></button
   >
 </header>
 
@@ -86,11 +89,23 @@
     flex-wrap: wrap;
     align-items: center;
     gap: 0 20px;
-    min-height: 36px;
+    min-height: 42px;
     padding: 0 12px;
     background: var(--panel);
     border-bottom: 1px solid var(--line);
     white-space: nowrap;
+  }
+  .logo {
+    width: 22px;
+    margin: 0 -12px 0 -1px;
+    fill: var(--ink);
+  }
+  .logo path {
+    fill: none;
+    stroke: var(--panel);
+    stroke-width: 1.3;
+    stroke-linecap: round;
+    stroke-linejoin: round;
   }
   .site {
     font-size: 14px;
@@ -140,9 +155,15 @@
     background: none;
     color: var(--ink2);
   }
+  .who:hover {
+    background: var(--hover);
+  }
   @media (max-width: 1199px) {
     header {
       column-gap: 14px;
+    }
+    .logo {
+      margin-right: -6px;
     }
     .wide.quiet {
       display: none;
@@ -156,6 +177,7 @@
   @media (max-width: 699px) {
     /* Numbers that keep changing would shift the layout below them. */
     .muted,
+    .who :global(svg),
     .ms {
       display: none;
     }

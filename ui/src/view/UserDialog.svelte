@@ -67,9 +67,6 @@
   dialog {
     width: min(400px, 100vw);
     padding: 16px;
-    color: inherit;
-    background: var(--panel);
-    border: 1px solid var(--ink2);
   }
   form {
     display: grid;

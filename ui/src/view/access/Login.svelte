@@ -56,7 +56,8 @@
   {#if me?.caFingerprint && !access.isRemote}
     <details class="quiet small">
       <summary>Did the browser show a certificate warning?</summary>
-      Make it trust <a href="{page.base}/ca.crt">the site’s certificate</a>, if <code>labkeeper cluster status</code> shows the same fingerprint: {me.caFingerprint}
+      Make it trust <a href="{page.base}/ca.crt">the site’s certificate</a>, if <code>labkeeper cluster status</code> shows the same
+      fingerprint: {me.caFingerprint}
     </details>
   {/if}
 </dialog>
@@ -65,8 +66,6 @@
   dialog {
     width: min(420px, 100vw);
     padding: 16px;
-    color: inherit;
-    border-color: var(--ink2);
     overflow-wrap: anywhere;
   }
   dialog[open] {

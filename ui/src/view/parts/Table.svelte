@@ -277,7 +277,7 @@
   .chosen,
   .chosen:hover {
     background: var(--bg);
-    box-shadow: inset 4px 0 0 var(--ink);
+    box-shadow: inset 3px 0 0 var(--ink);
   }
   .ticked {
     background: var(--bg);

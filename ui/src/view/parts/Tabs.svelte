@@ -19,17 +19,23 @@
   div {
     display: flex;
     flex-wrap: wrap;
-    padding-left: 1px;
+    width: fit-content;
+    border-radius: var(--radius-small);
+    background: var(--hover);
   }
   button {
-    margin-left: -1px;
     padding: 3px 9px;
-    border-radius: 0;
+    border-color: transparent;
+    background: none;
+    color: var(--ink2);
+  }
+  button:hover {
+    color: var(--ink);
   }
   button[aria-pressed='true'] {
-    background: var(--ink);
-    border-color: var(--ink);
-    color: var(--panel);
-    font-weight: 700;
+    background: var(--panel);
+    border-color: var(--edge);
+    color: var(--ink);
+    font-weight: 600;
   }
 </style>
