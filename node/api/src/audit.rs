@@ -58,7 +58,7 @@ fn redact_routes(entry: &mut v1::AuditEntry) {
 
 /// Checks whether an entry concerns something that the reader may operate. Access control entries belong to no area. Ownership entries
 /// belong to every area.
-fn is_in_area(machine: &Machine, entry: &AuditEntry, reader: &Caller) -> bool {
+pub(crate) fn is_in_area(machine: &Machine, entry: &AuditEntry, reader: &Caller) -> bool {
     const ACCESS_ACTIONS: [&str; 6] = ["access", "person", "token", "secret", "login", "refusal"];
     if matches!(entry.action.as_str(), "ownership" | "takeover") {
         return true;

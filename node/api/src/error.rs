@@ -44,7 +44,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::CommitTimedOut | E::WaitTimedOut => (Code::DeadlineExceeded, 504),
         E::ProofNeeded | E::BadToken | E::TokenEnded | E::LoginFailed => (Code::Unauthenticated, 401),
         E::Forbidden | E::TokenInClear | E::ForeignOrigin | E::UnknownHost => (Code::PermissionDenied, 403),
-        E::UnknownPerson | E::UnknownToken | E::UnknownSecret => (Code::NotFound, 404),
+        E::UnknownPerson | E::UnknownToken | E::UnknownSecret | E::UnknownNote => (Code::NotFound, 404),
         E::NotSecured | E::PersonExists | E::LastAdmin | E::SecretInUse | E::CountersignatureNeeded | E::CannotCountersign => {
             (Code::FailedPrecondition, 409)
         }
@@ -80,6 +80,8 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::TooManyActions
         | E::NotCancellable
         | E::NoRamp
+        | E::NoteConflict
+        | E::LogbookFull
         | E::SelectionNeeded
         | E::StaleSelection
         | E::SelectionOfOther

@@ -28,6 +28,7 @@ pub mod history;
 pub mod http;
 pub mod interlocks;
 mod keys;
+mod logbook;
 mod measure;
 pub mod metrics;
 pub mod notifications;

@@ -11,6 +11,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Values and history", &["get", "watch", "history", "export"]),
     ("Setpoints and actions", &["set", "run", "ramp", "cancel", "select", "countersign", "commands", "control", "why"]),
     ("Alarms and interlocks", &["alarms", "interlocks", "notify"]),
+    ("Logbook", &["note", "logbook"]),
     ("Site configuration and devices", &["site", "profile", "device", "driver"]),
     ("Cluster and nodes", &["cluster", "node", "gate", "restart", "rejoin", "backup", "restore"]),
     ("Diagnostics", &["status", "health", "doctor", "tree", "support"]),
@@ -85,6 +86,8 @@ const EXAMPLES: &[(&str, &[Example])] = &[
             ("Apply without confirmation", "labkeeper site apply site.toml --yes --reason commissioning"),
         ],
     ),
+    ("labkeeper note", &[("Write a note about a device", "labkeeper note refilled --about cryo/chiller-1")]),
+    ("labkeeper logbook", &[("Search the last month", "labkeeper logbook search leak --from -30d")]),
     ("labkeeper cluster status", &[("Explain the choice of each segment's owner", "labkeeper cluster status --why")]),
     (
         "labkeeper cluster drain",

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// Maximum number of stored requests; the oldest is evicted first. A client retries for at most a minute, so this is enough for 68
 /// operations a second from all clients together. A request takes about 400 bytes, so all take 1.6 MB, or 12 MB if every text has its
-/// maximum length.
+/// maximum length. If all are notes of the maximum size, they take 48 MB.
 pub const DEDUP_ENTRIES_MAX: usize = 4_096;
 
 /// The requests that were executed, by request id.
@@ -122,6 +122,7 @@ fn accepts_request_id(operation: &Operation) -> bool {
         Operation::Control(_, operation) => *operation != ControlOp::Renew,
         Operation::Alarm(..)
         | Operation::Interlock(..)
+        | Operation::Logbook(_)
         | Operation::Ramp { .. }
         | Operation::SetDraining { .. }
         | Operation::ReleaseHold { .. } => true,

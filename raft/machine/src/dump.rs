@@ -63,6 +63,8 @@ pub struct Dump {
     /// The control locks of users.
     pub control_locks: crate::commands::control_lock::ControlLocks,
     pub interlocks: crate::interlocks::Interlocks,
+    /// The notes of users.
+    pub logbook: crate::logbook::Logbook,
     /// Selections and ramps.
     pub operate: crate::commands::operate::OperateState,
     /// The outbox of notifications.

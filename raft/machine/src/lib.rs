@@ -12,6 +12,7 @@
 //!        operate       actions, selections, ramps     notifications  the outbox of notifications
 //!        dedup         idempotent operations          feature_level  the format of log and state
 //!        request       client requests                access         users, tokens and permissions
+//!        logbook       the notes of users
 //!        runs          the run journals of programs
 //! ```
 //!
@@ -40,6 +41,7 @@ pub mod dump;
 pub mod interlocks;
 pub mod invariant;
 pub mod log_command;
+pub mod logbook;
 pub mod notifications;
 pub mod ownership;
 pub mod reply;
@@ -127,6 +129,7 @@ pub struct Machine {
     alarms: alarms::Alarms,
     control_locks: commands::control_lock::ControlLocks,
     interlocks: interlocks::Interlocks,
+    logbook: logbook::Logbook,
     operate: commands::operate::OperateState,
     notifications: notifications::Outbox,
     runs: runs::Runs,

@@ -145,6 +145,10 @@ impl StateChecker<'_> {
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("ramp or selection of {unconfigured:?}"));
         let unconfigured = machine.runs.keys().find(|device| !crate::runs::is_program(&machine.site, device));
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("run of {unconfigured:?}"));
+        let logbook_bytes = machine.logbook.bytes();
+        self.check(logbook_bytes <= crate::logbook::LOGBOOK_BYTES_MAX, Invariant::MemoryBounded, || {
+            format!("{logbook_bytes} bytes of notes")
+        });
         let takeovers = machine.takeovers.len();
         self.check(takeovers <= TAKEOVERS_MAX, Invariant::MemoryBounded, || format!("{takeovers} takeovers"));
     }

@@ -118,6 +118,27 @@ proptest! {
         })?;
     }
 
+    /// All invariants hold while notes are written and pruned. A note never loses a version, and a pinned note is never deleted.
+    #[test]
+    fn logbook_history_keeps_every_version(entries in generate::logbook_history()) {
+        let mut previous = labkeeper_machine::logbook::Logbook::default();
+        check_history(entries, |machine, _| {
+            let logbook = machine.logbook();
+            prop_assert_eq!(logbook.bytes(), logbook.notes().map(labkeeper_machine::logbook::Note::bytes).sum::<usize>());
+            for old in previous.notes() {
+                match logbook.note(old.number) {
+                    Some(new) => {
+                        prop_assert!(new.earlier.starts_with(&old.earlier));
+                        prop_assert_eq!(new.earlier.get(old.earlier.len()).unwrap_or(&new.current), &old.current);
+                    }
+                    None => prop_assert!(!old.pinned),
+                }
+            }
+            previous = logbook.clone();
+            Ok(())
+        })?;
+    }
+
     /// All invariants hold while processes compete for a run journal. It has no gaps, and its steps only move forward.
     #[test]
     fn run_history_keeps_every_invariant(entries in run_history()) {
@@ -182,6 +203,7 @@ proptest! {
     fn restored_machine_behaves_like_one_that_never_stopped(
         entries in prop_oneof![
             history(MILLIS_STEP_WITH_EVICTION), ownership_history(), control_history(), alarm_history(), operate_history(), dedup_history(),
+            generate::logbook_history(),
             run_history()
         ],
         cut in any::<prop::sample::Index>(),

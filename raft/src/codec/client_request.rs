@@ -86,6 +86,7 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
         Operation::ReleaseHold { tag, adopt } => {
             Kind::ReleaseHold(v1::ReleaseHold { tag: tag.to_string(), actor, reason, adopt: adopt.as_ref().map(Into::into) })
         }
+        Operation::Logbook(op) => super::logbook::op_to_wire(op, actor, reason),
         Operation::Alarm(alarm, op) => Kind::Alarm(alarms::op_to_wire(alarm.to_string(), *op, actor, reason)),
         Operation::Control(scope, op) => Kind::Authority(control_lock::op_to_wire(scope.to_string(), *op, actor, client, reason)),
         Operation::Interlock(name, op) => Kind::Interlock(interlocks::op_to_wire(name.to_string(), *op, actor, reason)),

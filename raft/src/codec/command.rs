@@ -136,6 +136,9 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
             members: raise.member_ids.into_iter().map(NodeId).collect(),
         }
         .into_command(RequestOrigin::new(raise.actor, "")),
+        Kind::AddNote(request) => super::logbook::add_from_wire(request)?,
+        Kind::EditNote(request) => super::logbook::edit_from_wire(request),
+        Kind::PruneLogbook(request) => super::logbook::prune_from_wire(request),
         Kind::CorrectTime(v1::CorrectTimeRecord { to_unix_ns, corrections, actor, reason }) => {
             Operation::CorrectTime { to: Timestamp(to_unix_ns), corrections }.into_command(RequestOrigin::new(actor, reason))
         }

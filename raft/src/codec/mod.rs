@@ -19,6 +19,7 @@ mod interlocks;
 mod keys;
 pub mod levels;
 pub mod log;
+pub mod logbook;
 mod notifications;
 mod operate;
 mod ownership;

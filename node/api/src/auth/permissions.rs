@@ -93,7 +93,11 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         | ListControl | ListInterlocks | ExplainTag | ListNotices | GetSite | PlanSite | GetTree | WatchTree | GetTask | GetRun
         | GetMetrics | QueryHistory | FollowHistory | ExportHistory | CheckHistory | GetLogEnd => (AccessRequirement::Permission(Permission::View, Anywhere), IfAuthOn),
 
-        AcknowledgeAlarm | CommentAlarm | ShelveAlarm | UnshelveAlarm => (AccessRequirement::Permission(Permission::Acknowledge, Anywhere), IfAuthOn),
+        ListLogbook => (AccessRequirement::Permission(Permission::View, Anywhere), IfAuthOn),
+        PruneLogbook => (AccessRequirement::Permission(Permission::Configure, Site), IfAuthOn),
+
+        AddNote | EditNote
+        | AcknowledgeAlarm | CommentAlarm | ShelveAlarm | UnshelveAlarm => (AccessRequirement::Permission(Permission::Acknowledge, Anywhere), IfAuthOn),
 
         SetSetpoint | RunAction | CancelCommand | SteerRamp | SelectTag | DeselectTag | CountersignSelection
         | TakeControl | RenewControl | GiveControl | AskForControl | AppendRun

@@ -10,6 +10,7 @@ mod control;
 mod device;
 mod fair_write;
 mod history;
+mod logbook;
 mod notifications;
 mod offload;
 mod peer;
@@ -38,6 +39,7 @@ use labkeeper_proto::v1::device_service_server::DeviceServiceServer;
 use labkeeper_proto::v1::history_service_server::HistoryServiceServer;
 use labkeeper_proto::v1::interlock_service_server::InterlockServiceServer;
 use labkeeper_proto::v1::key_service_server::KeyServiceServer;
+use labkeeper_proto::v1::logbook_service_server::LogbookServiceServer;
 use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
 use labkeeper_proto::v1::recovery_service_server::RecoveryServiceServer;
@@ -126,6 +128,7 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .add_service(AccessServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(KeyServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(AuditServiceServer::new(services.clone()).accept_compressed(Gzip))
+        .add_service(LogbookServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(NoticeServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(RunServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(

@@ -14,6 +14,7 @@
 //! | `GET /api/v1/control`, `POST /api/v1/control/take`, `renew`, `give`, `ask`, `break` | control locks |
 //! | `GET /api/v1/interlocks`, `POST /api/v1/interlocks/reset`, `defeat`, `restore` | interlocks |
 //! | `GET /api/v1/explain?tag=TAG&actor=NAME` | why an actor cannot set a tag |
+//! | `GET /api/v1/logbook?search=WORDS&about=NAMES`, `POST /api/v1/logbook/add`, `edit`, `prune` | the logbook |
 //! | `GET /api/v1/notices`, `POST /api/v1/notices/test` | alarm notifications, and sending a test |
 //! | `GET /api/v1/runs?device=NAME&from=N&limit=N`, `POST /api/v1/runs/append` | a program's run journal |
 //! | `GET /api/v1/array?tag=TAG` | the latest array of an array tag: a line of JSON, then the raw bytes |
@@ -40,6 +41,7 @@ mod history;
 mod listener;
 mod lite;
 mod live;
+mod logbook;
 mod middleware;
 mod notifications;
 mod operate;
@@ -139,6 +141,7 @@ fn api_routes() -> Routes<HttpState> {
         .merge(alarms::router())
         .merge(cluster::router())
         .merge(control::router())
+        .merge(logbook::router())
         .merge(notifications::router())
         .merge(operate::router())
         .merge(runs::router())

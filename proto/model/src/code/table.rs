@@ -222,6 +222,15 @@ error_codes! {
     StaleRunWriter = 3070, "stale_run_writer",
         "Another process has taken over the program's run journal.",
         "Nothing to do: the newer process continues the run.";
+    UnknownNote = 3130, "unknown_note",
+        "The logbook has no such note.",
+        "List the notes with `labkeeper logbook`; a pruned note is in its export file.";
+    NoteConflict = 3131, "note_conflict",
+        "Another user has edited the note since you read it.",
+        "Read the current version, and make your change again.";
+    LogbookFull = 3132, "logbook_full",
+        "The logbook has reached its size limit.",
+        "Export and delete old notes: `labkeeper logbook prune --before TIME --out FILE`.";
 
     NoLeader = 4001, "no_leader",
         "The cluster currently has no leader because too few nodes can reach each other to form a quorum.",

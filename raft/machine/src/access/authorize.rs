@@ -63,6 +63,7 @@ impl Machine {
                 Permission::Operate,
                 &self.command(id).map_or(AccessTarget::Anywhere, |record| device_target(record.tag.device())),
             ),
+            Operation::Logbook(operation) => self.authorize_logbook_op(caller, operation),
             Operation::Alarm(alarm, operation) => self.authorize_alarm_op(caller, alarm, *operation, now),
             Operation::Control(scope, ControlOp::Break) => {
                 // A control lock is broken as a whole, including any part outside the named scope.

@@ -20,7 +20,7 @@
 //! | `system/connections/NODE` | the node reports that a port is full, or that it has no file descriptors; from feature level 3 on |
 //! | `system/certificate/NODE` | the node reports that its `http_cert` expires soon; from feature level 3 on |
 //!
-//! The alarms about interlocks, notifications, access and ramps are raised by their own modules.
+//! The alarms about interlocks, notifications, access, ramps and the logbook are raised by their own modules.
 
 use super::health::{NODE_STALLED, NOT_CONTROLLED};
 use crate::reply::{Effect, Rejection, Reply};

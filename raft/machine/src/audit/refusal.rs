@@ -45,6 +45,7 @@ fn audit_fields(operation: &Operation) -> Option<(&'static str, String, &'static
         Operation::Countersign(request) => ("select", request.tag.to_string(), "countersign"),
         Operation::Deselect { tag, .. } => ("select", tag.to_string(), "deselect"),
         Operation::ReleaseHold { tag, .. } => ("hold", tag.to_string(), "confirm"),
+        Operation::Logbook(operation) => operation.audit_fields(),
         Operation::Alarm(alarm, operation) => ("alarm", alarm.to_string(), alarm_verb(*operation)),
         Operation::Control(_, ControlOp::Renew) => return None,
         Operation::Control(scope, ControlOp::Take { .. }) => ("control", scope.to_string(), "take"),

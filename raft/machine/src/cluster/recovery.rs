@@ -103,6 +103,7 @@ impl Machine {
             self.end_outstanding_commands(effects);
             self.hold_tags_after_restore();
             self.skip_occurrences(NUMBERS_TO_SKIP);
+            self.logbook.skip_numbers(NUMBERS_TO_SKIP);
             self.notifications.drop_pending();
             self.fail_restored_runs();
             self.access.credentials.retain(|_, credential| !credential.is_session());

@@ -4,6 +4,7 @@
 pub(crate) mod alarms;
 pub(crate) mod control;
 pub(crate) mod corruption;
+pub(crate) mod logbook;
 pub(crate) mod operate;
 pub(crate) mod ownership;
 pub(crate) mod runs;
@@ -68,6 +69,15 @@ pub(crate) fn operate_history() -> BoxedStrategy<Vec<StampedCommand>> {
     ];
     (start(), vec(entry(2_000, command), 0..80))
         .prop_map(|(site, entries)| resolve_history(initial_entries(site, 2).chain(entries)))
+        .boxed()
+}
+
+/// Generates a history mostly of changes to the logbook, in steps of up to 20 s.
+pub(crate) fn logbook_history() -> BoxedStrategy<Vec<StampedCommand>> {
+    let command = prop_oneof![4 => logbook::command(), 1 => command()];
+    let level = prop_oneof![4 => Just(FeatureLevel::NEWEST), 1 => level()];
+    ((site::valid(), level), vec(entry(20_000, command), 0..60))
+        .prop_map(|(site, entries)| resolve_history(initial_entries(site, 1).chain(entries)))
         .boxed()
 }
 

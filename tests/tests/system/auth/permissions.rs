@@ -86,6 +86,7 @@ fn targeted_request(call: &str, command: &Value) -> anyhow::Result<String> {
         "SetSetpoint" | "RunAction" | "SelectTag" | "CountersignSelection" => json!({ "id": id, "tag": TAG, "value": { "unsigned": 7 } }),
         "DeselectTag" | "ConfirmHold" => json!({ "id": id, "tag": TAG }),
         "AppendRun" => json!({ "device": "pump" }),
+        "AddNote" | "EditNote" => json!({ "content": { "text": "refilled", "about": [TAG] } }),
         "CancelCommand" => json!({ "id": command["id"] }),
         "SteerRamp" => json!({ "tag": TAG, "how": "RAMP_STEER_RESUME" }),
         _ if call.contains("Alarm") => json!({ "alarm": ALARM }),

@@ -9,6 +9,7 @@ pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod interlocks;
 pub(crate) mod list_commands;
+pub(crate) mod logbook;
 pub(crate) mod outcome;
 pub(crate) mod ramp;
 pub(crate) mod run;

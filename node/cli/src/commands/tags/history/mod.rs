@@ -9,7 +9,7 @@ mod json;
 mod last;
 mod show;
 mod sparkline;
-mod time_arg;
+pub(crate) mod time_arg;
 mod wide;
 
 use super::get::check_selectors;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// A relative or absolute time from the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TimeArg {
+pub(crate) enum TimeArg {
     /// This long before now.
     Ago(Duration),
     /// An absolute time.
@@ -15,7 +15,7 @@ pub(super) enum TimeArg {
 
 impl TimeArg {
     /// Converts the argument to an absolute time.
-    pub(super) fn resolve(self, now: Timestamp) -> Timestamp {
+    pub(crate) fn resolve(self, now: Timestamp) -> Timestamp {
         match self {
             Self::Ago(since) => Timestamp(now.0.saturating_sub(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))),
             Self::At(time) => time,

@@ -1,0 +1,176 @@
+//! `labkeeper note` and `labkeeper logbook`: writes, lists, edits and exports notes.
+
+mod entry;
+mod export;
+pub(crate) mod write;
+
+use super::history::time_arg::TimeArg;
+use crate::client::failure::Failure;
+use crate::client::{Client, ClientArgs, Retry};
+use crate::error::CliError;
+use crate::output::{JsonLayout, Output, note};
+use entry::EntryJson;
+use labkeeper_host::clock;
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::logbook_service_client::LogbookServiceClient;
+use tonic::Response;
+
+/// List, search, edit and export the logbook: notes, reasons of commands and comments on alarms
+///
+/// Without a subcommand, lists the latest entries. Use `labkeeper note` to write a note.
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct LogbookArgs {
+    #[command(subcommand)]
+    command: Option<LogbookCommand>,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum LogbookCommand {
+    /// List the latest entries, oldest first
+    #[command(alias = "list")]
+    Ls(ListArgs),
+    /// List the latest entries that contain all given words
+    Search {
+        /// Words to find in the text, the author, or the names of tags and devices
+        #[arg(required = true)]
+        words: Vec<String>,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Show a note with its earlier versions
+    Show(NumberArgs),
+    Edit(write::EditArgs),
+    /// Show a note on its devices and in their setpoint reviews
+    Pin(write::PinArgs),
+    /// Stop showing a note on its devices; it stays in the logbook
+    Unpin(write::PinArgs),
+    Export(export::ExportArgs),
+    Prune(export::PruneArgs),
+}
+
+/// The options that select entries.
+#[derive(Debug, clap::Args)]
+struct FilterArgs {
+    /// Only entries about these tags, devices or segments
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    about: Vec<String>,
+    /// Only entries of these kinds
+    #[arg(long, value_delimiter = ',', value_parser = ["note", "command", "alarm"])]
+    kind: Vec<String>,
+    /// Only entries from this time on, such as -7d or 2026-12-01
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    from: Option<TimeArg>,
+    /// Only entries before this time
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    to: Option<TimeArg>,
+    /// Only pinned notes
+    #[arg(long)]
+    pinned: bool,
+}
+
+impl FilterArgs {
+    fn into_request(self) -> v1::ListLogbookRequest {
+        v1::ListLogbookRequest {
+            about: self.about,
+            kinds: self.kind,
+            from_unix_ms: self.from.map(unix_ms),
+            to_unix_ms: self.to.map(unix_ms),
+            pinned: self.pinned,
+            ..Default::default()
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+struct ListArgs {
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// Maximum number of entries to list
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: u32,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct NumberArgs {
+    /// Number of the note
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    number: u64,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Fails if the site rejects the request, a file cannot be written, or no node responds.
+pub(crate) async fn run(args: LogbookArgs) -> Result<(), CliError> {
+    match args.command.unwrap_or(LogbookCommand::Ls(args.list)) {
+        LogbookCommand::Ls(args) => list(args, String::new()).await,
+        LogbookCommand::Search { words, list: args } => list(args, words.join(" ")).await,
+        LogbookCommand::Show(args) => show(&args).await,
+        LogbookCommand::Edit(args) => write::edit(args).await,
+        LogbookCommand::Pin(args) => write::set_pinned(args, true).await,
+        LogbookCommand::Unpin(args) => write::set_pinned(args, false).await,
+        LogbookCommand::Export(args) => export::export(args).await,
+        LogbookCommand::Prune(args) => export::prune(args).await,
+    }
+}
+
+async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
+    let request = v1::ListLogbookRequest { search, limit: args.limit, ..args.filter.into_request() };
+    let response = fetch_page(&Client::new(&args.client)?, &request).await?;
+    if !response.next_page_token.is_empty() {
+        note("older entries are not shown; raise --limit, or use `labkeeper logbook export`");
+    }
+    let entries: Vec<EntryJson> = response.entries.into_iter().rev().map(EntryJson::from).collect();
+    let output = Output { json: args.client.json };
+    if output.json {
+        return output.json(&entries, JsonLayout::Document);
+    }
+    if entries.is_empty() {
+        note("no entries were found");
+    }
+    entries.iter().try_for_each(|entry| output.line(entry.describe()))
+}
+
+async fn show(args: &NumberArgs) -> Result<(), CliError> {
+    let entry = EntryJson::from(fetch_note(&Client::new(&args.client)?, args.number).await?);
+    let output = Output { json: args.client.json };
+    if output.json { output.json(&entry, JsonLayout::Document) } else { output.line(entry.describe_with_versions()) }
+}
+
+/// Prints the notes that are pinned to a tag's device on standard error, for the review of a write. A failure is only a warning, because
+/// the logbook must never prevent a write.
+pub(crate) async fn print_pinned_notes(client: &Client, tag: &str) {
+    let device = tag.rsplit_once('/').map_or(tag, |(device, _)| device);
+    let request = v1::ListLogbookRequest { about: vec![device.to_owned()], pinned: true, ..Default::default() };
+    let call = async |channel, _| match LogbookServiceClient::new(channel).list_logbook(request.clone()).await {
+        // A node of an earlier version has no logbook, so its site has no notes.
+        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
+        response => response.map(|response| response.into_inner().entries),
+    };
+    match client.call(Retry::Idempotent, call).await {
+        Ok(entries) => entries.into_iter().for_each(|entry| note(EntryJson::from(entry).describe())),
+        Err(failure) => note(format!("the pinned notes of {device} could not be read: {}", CliError::from(failure))),
+    }
+}
+
+async fn fetch_page(client: &Client, request: &v1::ListLogbookRequest) -> Result<v1::ListLogbookResponse, Failure> {
+    let call = async |channel, _| LogbookServiceClient::new(channel).list_logbook(request.clone()).await.map(Response::into_inner);
+    client.call(Retry::Idempotent, call).await
+}
+
+async fn fetch_note(client: &Client, number: u64) -> Result<v1::LogbookEntry, CliError> {
+    let response = fetch_page(client, &v1::ListLogbookRequest { number, ..Default::default() }).await?;
+    response.entries.into_iter().next().ok_or_else(|| CliError::failed(ErrorCode::UnknownNote, format!("the logbook has no note {number}")))
+}
+
+fn unix_ms(time: TimeArg) -> i64 {
+    time.resolve(clock::now()).as_millis()
+}
