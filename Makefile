@@ -66,6 +66,11 @@ ui-shots: ui ## take screenshots of every page at 360, 800 and 1280 px, light an
 	@$(STEP) "browser" tests/browser/setup.sh
 	@$(STEP) "screenshots" npm --prefix tests/browser run shots
 
+pictures: ui ## retake the README's pictures from the demo, into docs/images
+	@$(STEP) "build the node" cargo build --profile demo --features require-ui -p labkeeper
+	@$(STEP) "browser" tests/browser/setup.sh
+	@$(STEP) "pictures" node tests/browser/pictures.mjs target/demo/labkeeper
+
 # The storage tests of `raft` saturate the disk, so nodes that ran beside them would lose their leases.
 test: ## run all checks of CI, then list the failures and skipped tests
 	@scripts/steps.sh setup-system +simulation prepare lint rules unit raft system python browser

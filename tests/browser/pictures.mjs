@@ -1,0 +1,57 @@
+// Retakes the README's two pictures from a new `labkeeper demo`: its start screen, and the same screen during a failover. Run it with
+// `make pictures`. The pictures use this machine's system font.
+
+import { chromium } from '@playwright/test';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
+import { launchOptions } from './chromium.mjs';
+
+const [BINARY = 'labkeeper'] = process.argv.slice(2);
+/** Ports that a demo with the default options does not use. */
+const BASE_PORT = '9600';
+const pathOf = (name) => fileURLToPath(new URL(`../../docs/images/${name}.png`, import.meta.url));
+
+/** Waits until the demo prints the address of its first node. */
+async function addressOf(demo) {
+  for await (const line of createInterface(demo.stderr)) {
+    console.log(line);
+    const [address] = /http:\/\/\S+/.exec(line) ?? [];
+    if (address) return address;
+  }
+  throw new Error('the demo did not start');
+}
+
+async function takePictures(browser, address) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 880 }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
+  await page.goto(address);
+  await page.getByRole('button', { name: 'Gate: open' }).waitFor();
+  await page.getByRole('button', { name: 'Door: closed' }).waitFor();
+  // The plots load their history after the first values have arrived.
+  await page.waitForTimeout(5_000);
+  await page.screenshot({ path: pathOf('demo') });
+
+  // The button "Kill the leader" sends the same request.
+  const { demonstration } = await (await page.request.get(`${address}/api/v1/cluster`)).json();
+  const outage = page.request.post(`${demonstration}/kill-leader`, { headers: { origin: address }, timeout: 0 });
+  await page.locator('[data-state=stale], [data-state=bad]').first().waitFor();
+  await page.screenshot({ path: pathOf('failover') });
+  await outage;
+}
+
+const dir = await mkdtemp(join(tmpdir(), 'labkeeper-pictures-'));
+const browser = await chromium.launch(launchOptions);
+const demo = spawn(BINARY, ['demo', '--dir', dir, '--base-port', BASE_PORT], { stdio: ['ignore', 'ignore', 'pipe'] });
+const exited = once(demo, 'exit');
+try {
+  await takePictures(browser, await addressOf(demo));
+} finally {
+  await browser.close();
+  demo.kill();
+  await exited;
+  await rm(dir, { recursive: true });
+}
