@@ -53,10 +53,11 @@ export class LabPage {
     return titles.map((title) => title.replace(/\d/, '').trim());
   }
 
-  /** Goes to a page with its digit key, because on a phone its tab may be behind "More". */
+  /** Goes to a page with its digit key or a click event, because on a phone its tab may be behind "More". */
   async goTo(title: string): Promise<void> {
     const tab = this.page.getByRole('navigation', { name: 'Pages' }).locator('a').filter({ hasText: title });
-    await this.page.keyboard.press(/\d/.exec((await tab.textContent()) ?? '')?.[0] ?? '');
+    const digit = /\d/.exec((await tab.textContent()) ?? '')?.[0];
+    await (digit ? this.page.keyboard.press(digit) : tab.dispatchEvent('click'));
     await expect(this.page.getByRole('heading', { level: 1 }).first()).toHaveText(title);
   }
 

@@ -9,7 +9,9 @@ interface Module {
   default: Component<{ page: AppState }>;
   title: string;
   /** Its shortcut digit. The navigation is in keyboard order, with 0 last. */
-  digit: number;
+  digit?: number;
+  /** The place of a page without a digit: 1.5 is between the pages 1 and 2. */
+  order?: number;
   /** Whether it goes behind "More" on a phone. */
   isSecondary?: boolean;
   /** Whether it lists alarms itself, and so needs no alarm line. */
@@ -32,13 +34,16 @@ export interface PageEntry extends Module {
 const views = import.meta.glob<Module>('./*/View.svelte', { eager: true });
 const replayViews = import.meta.glob<Module['default']>('./*/ReplayView.svelte', { eager: true, import: 'default' });
 
+/** By default, a page without a digit follows the pages for daily work. */
+const orderOf = ({ digit, order = 6.5 }: Module) => (digit === undefined ? order : digit || 10);
+
 const PAGES: readonly PageEntry[] = Object.entries(views)
   .map(([path, module]) => ({
     ...module,
     name: path.split('/')[1] ?? '',
     ReplayView: replayViews[path.replace('View.', 'ReplayView.')] ?? module.default,
   }))
-  .sort((a, b) => (a.digit || 10) - (b.digit || 10));
+  .sort((a, b) => orderOf(a) - orderOf(b));
 
 /** Returns the pages that the current user can see. */
 export function pagesFor({ isRemote, user }: AppState['access']): PageEntry[] {
