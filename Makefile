@@ -25,7 +25,7 @@ SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time. Three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
 
-.PHONY: help demo clean-demo package package-test package-again ui ui-shots test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-qcodes python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
+.PHONY: help demo clean-demo package package-test package-again ui ui-shots pictures test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-qcodes python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 23
