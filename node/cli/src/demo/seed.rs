@@ -1,12 +1,15 @@
-//! Stores the contents of a new demo: its screens, a preset, and the simulated history. A resumed demo keeps the user's changes.
+//! Stores the contents of a new demo: its screens, a preset, notes, and the simulated history. A resumed demo keeps the user's changes.
 
+use crate::client::identity::new_id;
 use crate::client::{Client, Retry};
 use crate::error::CliError;
 use crate::output::note;
 use futures::stream;
+use labkeeper_host::clock;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::document_service_client::DocumentServiceClient;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
+use labkeeper_proto::v1::logbook_service_client::LogbookServiceClient;
 use prost::Message as _;
 use std::path::Path;
 use tonic::Status;
@@ -16,6 +19,13 @@ const DOCUMENTS: &[(&str, &str, &str)] = &[
     ("screen", "lab", include_str!("../../../../deploy/demo/screens/lab.toml")),
     ("screen", "pumpdown", include_str!("../../../../deploy/demo/screens/pumpdown.toml")),
     ("screen", "furnace", include_str!("../../../../deploy/demo/screens/furnace.toml")),
+    ("preset", "standby", include_str!("../../../../deploy/demo/presets/standby.toml")),
+];
+
+/// The age in minutes, the devices and the text of each note. The ages match the script of the simulated history.
+const NOTES: &[(i64, &[&str], &str)] = &[
+    (47, &["stand-1"], "Turbo pump at speed, gate valve opened (simulated)."),
+    (0, &[], "The demo starts here. The hour before is simulated history."),
 ];
 
 /// Stores everything. The demo also works without these contents, so a failure is only a warning.
@@ -28,6 +38,23 @@ pub(super) async fn store(client: &Client, history_file: &Path) {
             note(format!("warning: the {kind} {name} was not saved: {error}"));
         }
     }
+    for &(age_minutes, about, text) in NOTES {
+        if let Err(error) = add_note(client, age_minutes, about, text).await {
+            note(format!("warning: a note was not added: {error}"));
+        }
+    }
+}
+
+async fn add_note(client: &Client, age_minutes: i64, about: &[&str], text: &str) -> Result<(), CliError> {
+    let content = v1::NoteContent {
+        text: text.to_owned(),
+        at_unix_ms: Some(clock::now().as_millis() - age_minutes * 60_000),
+        about: about.iter().map(ToString::to_string).collect(),
+        ..Default::default()
+    };
+    let request = v1::AddNoteRequest { id: new_id(), content: Some(content), actor: "demo".to_owned(), ..Default::default() };
+    client.call(Retry::Idempotent, async |channel, _| LogbookServiceClient::new(channel).add_note(request.clone()).await).await?;
+    Ok(())
 }
 
 async fn save_document(client: &Client, kind: &str, name: &str, text: &str) -> Result<(), CliError> {
@@ -36,7 +63,7 @@ async fn save_document(client: &Client, kind: &str, name: &str, text: &str) -> R
         name: name.to_owned(),
         text: text.to_owned(),
         expected_revision: Some(0),
-        id: uuid::Uuid::now_v7().to_string(),
+        id: new_id(),
         actor: "demo".to_owned(),
         ..Default::default()
     };
