@@ -109,15 +109,18 @@ impl Cluster {
     /// Transfers leadership to a more suitable voter, because every command passes through the leader. A node with a slow disk is the least
     /// suitable, followed by a witness node. Such a node leads only while no better node can. Leadership never moves to a less healthy node
     /// for this reason.
-    async fn transfer_to_better_leader(&self, view: &MembershipView, ready_checks: &ReadyChecks) -> Result<(), ClusterError> {
+    async fn transfer_to_better_leader(&self, view: &MembershipView, ready_checks: &mut ReadyChecks) -> Result<(), ClusterError> {
         let less_healthy = self.shared.findings.lock().less_healthy.clone();
         let preferred = self.read(|machine| {
             let is_slow = |id: NodeId| machine.nodes().get(&id).is_none_or(|node| machine.has_slow_disk(&node.name));
             let is_unproven = |id: NodeId| is_slow(view.leader) && ready_checks.count(id) < STEADY_CHECKS;
             let is_witness = |id: NodeId| machine.nodes().get(&id).is_none_or(|node| node.reach.is_empty());
-            view.better_leader(|id| (less_healthy.contains(&id), is_slow(id) || is_unproven(id), is_witness(id)))
+            let is_stalled = |id: NodeId| id != view.leader && machine.stall_cause(id).is_some();
+            view.better_leader(|id| (less_healthy.contains(&id) || is_stalled(id), is_slow(id) || is_unproven(id), is_witness(id)))
         });
         let Some(to) = preferred else { return Ok(()) };
+        // A leader accepts no command during a transfer, so a transfer that fails must not be repeated at once.
+        *ready_checks = ReadyChecks::default();
         tracing::info!(to = to.0, "handing leadership to a more suitable node");
         self.transfer(to).await.map(drop)
     }
