@@ -63,7 +63,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ("labkeeper-host", &["labkeeper-model"], "clocks and signals belong to the host, not to their callers"),
     (
         "labkeeper-config",
-        &["labkeeper-expression", "labkeeper-history", "labkeeper-model"],
+        &["labkeeper-expression", "labkeeper-history", "labkeeper-model", "labkeeper-proto"],
         "configuration is parsed without a running node",
     ),
     ("labkeeper-gate", &["labkeeper-model"], "a gate is a proxy in front of a device and is independent of the cluster"),

@@ -50,6 +50,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         }
         E::Overloaded | E::LoginDelayed => (Code::ResourceExhausted, 429),
         E::TooLarge => (Code::ResourceExhausted, 413),
+        E::UnknownDocument => (Code::NotFound, 404),
         E::UnknownTag | E::UnknownCommand | E::UnknownNode | E::UnknownTask | E::UnknownAlarm | E::UnknownScope | E::UnknownInterlock => {
             (Code::NotFound, 404)
         }
@@ -57,6 +58,8 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::AlreadyInitialised
         | E::DuplicateNodeName
         | E::SiteConflict
+        | E::DocumentConflict
+        | E::DocumentLimit
         | E::RevisionConflict
         | E::LastVoter
         | E::OtherSite

@@ -21,6 +21,7 @@ pub mod cluster;
 pub mod commands;
 pub mod commit;
 pub mod control;
+mod documents;
 pub mod drain;
 pub mod error;
 pub mod grpc;

@@ -54,7 +54,8 @@ pub fn get(cluster: &Cluster, request: &v1::GetSiteRequest) -> Result<v1::GetSit
     Ok(v1::GetSiteResponse { site: Some(site), version, next_page_token })
 }
 
-/// Returns the changes that a configuration would make, and warns of the interlocks that it would trip.
+/// Returns the changes that a configuration would make, and warns of the interlocks that it would trip and the documents that it
+/// would break.
 ///
 /// # Errors
 /// Fails if the message is malformed, or if other plans take too long.
@@ -72,9 +73,11 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
         };
         let old = cluster.read(|machine| machine.site().clone());
         let trips = SiteChange { old: &old, new: &site, sample: &sample }.trip_warnings();
+        let broken = crate::documents::broken_by(&cluster.read(|machine| machine.documents().clone()), &old, &site);
         Ok(cluster.read(|machine| {
             let mut plan = machine.plan_site(&site);
             plan.problems.extend(trips);
+            plan.problems.extend(broken);
             if !may_see_secrets {
                 // Redact both sides. Otherwise the plan would reveal whether a guessed URL is correct.
                 plan.changes = labkeeper_machine::diff(&SiteSpec::clone(machine.site()).redacted(), &site.redacted());
@@ -106,7 +109,9 @@ pub async fn apply(cluster: &Proposals, request: v1::ApplySiteRequest) -> Result
             check_cost(owner_lease_terms(machine), replication + thread_cpu_time().saturating_sub(started))
         })?;
         let failover = cluster.read(|machine| machine.failover_warnings(&site));
-        let warnings = labkeeper_model::site::check(&site).iter().chain(&failover).map(Into::into).collect();
+        let (old, documents) = cluster.read(|machine| (machine.site().clone(), machine.documents().clone()));
+        let broken = crate::documents::broken_by(&documents, &old, &site);
+        let warnings = labkeeper_model::site::check(&site).iter().chain(&failover).chain(&broken).map(Into::into).collect();
         Ok::<_, ApiError>((site, warnings))
     })?;
     let command = Operation::ApplySite { site, expected_version: request.expected_version }

@@ -12,7 +12,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Setpoints and actions", &["set", "run", "ramp", "cancel", "select", "countersign", "commands", "control", "why"]),
     ("Alarms and interlocks", &["alarms", "interlocks", "notify"]),
     ("Logbook", &["note", "logbook"]),
-    ("Site configuration and devices", &["site", "profile", "device", "driver"]),
+    ("Site configuration and devices", &["site", "screen", "profile", "device", "driver"]),
     ("Cluster and nodes", &["cluster", "node", "gate", "restart", "rejoin", "backup", "restore"]),
     ("Diagnostics", &["status", "health", "doctor", "tree", "support"]),
     ("Authentication and audit", &["login", "logout", "whoami", "user", "token", "secret", "access", "audit"]),

@@ -66,6 +66,9 @@ enum Command {
     Site(commands::site::SiteCommand),
     #[command(subcommand)]
     Profile(commands::site::profile::ProfileCommand),
+    /// List screens, and keep them as files
+    #[command(subcommand)]
+    Screen(commands::documents::ScreenCommand),
     /// Run a fencing proxy that lets only the current owner reach a device
     Gate(commands::host::gate::GateArgs),
     #[command(subcommand)]
@@ -178,6 +181,7 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Gate(args) => commands::host::gate::run(args).await,
             Command::Device(command) => commands::site::probe::run(command).await,
             Command::Driver(args) => commands::site::driver::run(args).await,
+            Command::Screen(command) => commands::documents::run_screen(command).await,
             Command::Alarms(args) => commands::tags::alarms::run(args).await,
             Command::Get(args) => commands::tags::get::run(args).await,
             Command::History(args) => commands::tags::history::run(args).await,

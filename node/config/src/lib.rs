@@ -9,6 +9,7 @@
 //! writes no files and does not depend on a running node.
 
 mod backup;
+pub mod documents;
 mod drivers;
 mod encoding;
 mod finding;

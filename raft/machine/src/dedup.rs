@@ -105,12 +105,14 @@ impl Machine {
 
 /// Removes password hashes and encrypted secrets from a request. Each node that receives a retry salts and encrypts again, so these bytes
 /// cannot be compared. They should also not be stored for longer than they are needed.
+/// A document is reduced to its hashes, which keeps the table small.
 fn without_secrets(mut request: ClientRequest) -> ClientRequest {
     match &mut request.operation {
         Operation::Access(AccessOp::AddUser { password: Some(password), .. } | AccessOp::SetPassword { password, .. }) => {
             *password = String::new()
         }
         Operation::Access(AccessOp::SetSecret { encrypted, .. }) => *encrypted = Vec::new(),
+        Operation::ChangeDocument(change) => change.reduce_to_hashes(),
         _ => {}
     }
     request
@@ -120,6 +122,7 @@ fn without_secrets(mut request: ClientRequest) -> ClientRequest {
 fn accepts_request_id(operation: &Operation) -> bool {
     match operation {
         Operation::Control(_, operation) => *operation != ControlOp::Renew,
+        Operation::ChangeDocument(_) => true,
         Operation::Alarm(..)
         | Operation::Interlock(..)
         | Operation::Logbook(_)

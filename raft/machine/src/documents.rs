@@ -3,12 +3,12 @@
 //! The state machine does not interpret a text. The API checks it and brings it into canonical form before it is proposed. A deletion is a
 //! revision without content, so a deleted document can be brought back, and its revision numbers do not start again.
 
-use crate::Machine;
-use crate::cluster::feature_level::FeatureLevel;
-use crate::reply::{Rejection, Reply};
-use labkeeper_model::{ErrorCode, Timestamp};
-use sha2::{Digest, Sha256};
-use std::collections::{BTreeMap, BTreeSet};
+mod change;
+
+pub use change::{check_name, hash};
+
+use labkeeper_model::Timestamp;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub const DOCUMENTS_MAX: usize = 200;
 /// Maximum size of a text. It fits about 800 drawing items or preset rows. All current texts of one kind take at most 12.5 MiB.
 pub const TEXT_BYTES_MAX: usize = 64 << 10;
-/// Maximum length of a document's name or an image's file name. Both become file names.
+/// Maximum length of a document's name or an image's file name. It equals the limit of all other names.
 pub const NAME_BYTES_MAX: usize = 64;
 /// Maximum number of stored revisions of a document, including the current one.
 pub const REVISIONS_MAX: usize = 20;
@@ -99,7 +99,7 @@ pub struct DocumentChange {
 /// Images by their [`hash`].
 pub type Images = BTreeMap<String, Arc<[u8]>>;
 
-/// All documents and their images. [`Machine::documents`] shares it, so that a reader can work on it outside the state's lock.
+/// All documents and their images. [`crate::Machine::documents`] shares it, so that a reader can work on it outside the state's lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Documents {
     /// The number of changes so far.

@@ -67,6 +67,8 @@ pub struct Dump {
     pub logbook: crate::logbook::Logbook,
     /// Selections and ramps.
     pub operate: crate::commands::operate::OperateState,
+    /// Screens, presets and their images.
+    pub documents: Arc<crate::documents::Documents>,
     /// The outbox of notifications.
     pub notifications: crate::notifications::Outbox,
     /// The run journals of programs.

@@ -14,6 +14,7 @@
 //!        request       client requests                access         users, tokens and permissions
 //!        logbook       the notes of users
 //!        runs          the run journals of programs
+//!        documents     screens, presets and images
 //! ```
 //!
 //! **Deterministic.** The same entries give a bit-identical state on every node and at every replay. The crate reads no clock (time comes
@@ -37,6 +38,7 @@ mod audit;
 pub mod cluster;
 pub mod commands;
 pub mod dedup;
+pub mod documents;
 pub mod dump;
 pub mod interlocks;
 pub mod invariant;
@@ -131,6 +133,7 @@ pub struct Machine {
     interlocks: interlocks::Interlocks,
     logbook: logbook::Logbook,
     operate: commands::operate::OperateState,
+    documents: std::sync::Arc<documents::Documents>,
     notifications: notifications::Outbox,
     runs: runs::Runs,
     access: access::AccessState,

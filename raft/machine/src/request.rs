@@ -83,6 +83,8 @@ pub enum Operation {
     Control(Scope, ControlOp),
     /// An operator's action on an interlock.
     Interlock(Name, InterlockOp),
+    /// Saves or deletes a screen or preset.
+    ChangeDocument(crate::documents::DocumentChange),
     /// Adds, edits or prunes notes.
     Logbook(crate::logbook::LogbookOp),
     /// Sends a test notification through a route.
@@ -225,6 +227,7 @@ impl Machine {
             Operation::Control(scope, operation) => self.control_op(scope, operation, origin, effects),
             Operation::Interlock(interlock, operation) => self.interlock_op(&interlock, operation, &origin, effects),
             Operation::Logbook(operation) => self.logbook_op(operation, &origin, effects),
+            Operation::ChangeDocument(change) => self.change_document(change, actor, reason),
             Operation::TestRoute { route } => self.test_route(&route, actor, reason),
             Operation::AppendRun(append) => self.append_run(append, actor),
             Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, actor, reason, effects),

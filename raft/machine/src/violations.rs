@@ -149,6 +149,8 @@ impl StateChecker<'_> {
         self.check(logbook_bytes <= crate::logbook::LOGBOOK_BYTES_MAX, Invariant::MemoryBounded, || {
             format!("{logbook_bytes} bytes of notes")
         });
+        let exceeded = machine.documents.exceeded_limit();
+        self.check(exceeded.is_none(), Invariant::MemoryBounded, || format!("documents: {exceeded:?}"));
         let takeovers = machine.takeovers.len();
         self.check(takeovers <= TAKEOVERS_MAX, Invariant::MemoryBounded, || format!("{takeovers} takeovers"));
     }

@@ -90,6 +90,7 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
         Operation::Alarm(alarm, op) => Kind::Alarm(alarms::op_to_wire(alarm.to_string(), *op, actor, reason)),
         Operation::Control(scope, op) => Kind::Authority(control_lock::op_to_wire(scope.to_string(), *op, actor, client, reason)),
         Operation::Interlock(name, op) => Kind::Interlock(interlocks::op_to_wire(name.to_string(), *op, actor, reason)),
+        Operation::ChangeDocument(change) => Kind::ChangeDocument(super::documents::change_to_wire(change, actor, reason)),
         Operation::TestRoute { route } => {
             let test = v1::TestNoticeRoute { route: route.to_string(), actor, reason };
             Kind::Notice(v1::NoticeCommandRecord { kind: Some(Notice::Test(test)) })

@@ -139,6 +139,7 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::AddNote(request) => super::logbook::add_from_wire(request)?,
         Kind::EditNote(request) => super::logbook::edit_from_wire(request),
         Kind::PruneLogbook(request) => super::logbook::prune_from_wire(request),
+        Kind::ChangeDocument(record) => super::documents::change_from_wire(record)?,
         Kind::CorrectTime(v1::CorrectTimeRecord { to_unix_ns, corrections, actor, reason }) => {
             Operation::CorrectTime { to: Timestamp(to_unix_ns), corrections }.into_command(RequestOrigin::new(actor, reason))
         }

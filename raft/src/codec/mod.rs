@@ -14,6 +14,7 @@ mod alarms;
 mod client_request;
 pub mod command;
 mod control_lock;
+mod documents;
 mod field;
 mod interlocks;
 mod keys;

@@ -11,7 +11,7 @@ use labkeeper_proto::Call;
 
 /// Maximum request size for unauthenticated clients. It fits a name and a password, or a joining node with a few hundred segments.
 const UNAUTHENTICATED_BYTES_MAX: usize = 16 << 10;
-/// Maximum request size, except for site configurations and imported samples. It fits the names of 10,000 alarms.
+/// Maximum request size, except for site configurations, screens and imported samples. It fits the names of 10,000 alarms.
 const AUTHENTICATED_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl CallPolicy {
 impl From<Call> for CallPolicy {
     fn from(call: Call) -> Self {
         let (requirement, enforcement) = access_requirement(call);
-        let is_large = matches!(call, Call::PlanSite | Call::ApplySite | Call::IngestHistory);
+        let is_large = matches!(call, Call::SaveScreen | Call::SaveDocument | Call::PlanSite | Call::ApplySite | Call::IngestHistory);
         Self {
             name: call.name(),
             requirement,
@@ -95,6 +95,9 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
 
         ListLogbook => (AccessRequirement::Permission(Permission::View, Anywhere), IfAuthOn),
         PruneLogbook => (AccessRequirement::Permission(Permission::Configure, Site), IfAuthOn),
+
+        ListScreens | GetScreen | GetImage | ListDocuments | GetDocument => (AccessRequirement::Permission(Permission::View, Anywhere), IfAuthOn),
+        SaveScreen | SaveDocument | DeleteDocument => (AccessRequirement::Permission(Permission::Operate, Anywhere), IfAuthOn),
 
         AddNote | EditNote
         | AcknowledgeAlarm | CommentAlarm | ShelveAlarm | UnshelveAlarm => (AccessRequirement::Permission(Permission::Acknowledge, Anywhere), IfAuthOn),

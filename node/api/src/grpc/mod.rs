@@ -8,6 +8,7 @@ mod auth_layer;
 mod client;
 mod control;
 mod device;
+mod documents;
 mod fair_write;
 mod history;
 mod logbook;
@@ -36,6 +37,7 @@ use labkeeper_proto::v1::cluster_service_server::ClusterServiceServer;
 use labkeeper_proto::v1::command_service_server::CommandServiceServer;
 use labkeeper_proto::v1::control_service_server::ControlServiceServer;
 use labkeeper_proto::v1::device_service_server::DeviceServiceServer;
+use labkeeper_proto::v1::document_service_server::DocumentServiceServer;
 use labkeeper_proto::v1::history_service_server::HistoryServiceServer;
 use labkeeper_proto::v1::interlock_service_server::InterlockServiceServer;
 use labkeeper_proto::v1::key_service_server::KeyServiceServer;
@@ -44,6 +46,7 @@ use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
 use labkeeper_proto::v1::recovery_service_server::RecoveryServiceServer;
 use labkeeper_proto::v1::run_service_server::RunServiceServer;
+use labkeeper_proto::v1::screen_service_server::ScreenServiceServer;
 use labkeeper_proto::v1::site_service_server::SiteServiceServer;
 use labkeeper_proto::v1::tag_service_server::TagServiceServer;
 use labkeeper_proto::v1::tree_service_server::TreeServiceServer;
@@ -123,6 +126,16 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .add_service(TreeServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(RecoveryServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(DeviceServiceServer::new(services.clone()).accept_compressed(Gzip))
+        .add_service(
+            DocumentServiceServer::new(services.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(crate::documents::REQUEST_BYTES_MAX),
+        )
+        .add_service(
+            ScreenServiceServer::new(services.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(crate::documents::REQUEST_BYTES_MAX),
+        )
         .add_service(ArrayServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(AlarmServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(AccessServiceServer::new(services.clone()).accept_compressed(Gzip))

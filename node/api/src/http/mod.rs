@@ -14,6 +14,8 @@
 //! | `GET /api/v1/control`, `POST /api/v1/control/take`, `renew`, `give`, `ask`, `break` | control locks |
 //! | `GET /api/v1/interlocks`, `POST /api/v1/interlocks/reset`, `defeat`, `restore` | interlocks |
 //! | `GET /api/v1/explain?tag=TAG&actor=NAME` | why an actor cannot set a tag |
+//! | `GET /api/v1/screens`, `screens/get`, `images`; `POST /api/v1/screens/save` | screens as typed messages |
+//! | `GET /api/v1/documents`, `documents/get`; `POST /api/v1/documents/save`, `delete` | screens and presets as TOML |
 //! | `GET /api/v1/logbook?search=WORDS&about=NAMES`, `POST /api/v1/logbook/add`, `edit`, `prune` | the logbook |
 //! | `GET /api/v1/notices`, `POST /api/v1/notices/test` | alarm notifications, and sending a test |
 //! | `GET /api/v1/runs?device=NAME&from=N&limit=N`, `POST /api/v1/runs/append` | a program's run journal |
@@ -35,6 +37,7 @@ mod assets;
 mod cluster;
 mod control;
 mod cors;
+mod documents;
 mod exposition;
 mod health;
 mod history;
@@ -141,6 +144,7 @@ fn api_routes() -> Routes<HttpState> {
         .merge(alarms::router())
         .merge(cluster::router())
         .merge(control::router())
+        .merge(documents::router())
         .merge(logbook::router())
         .merge(notifications::router())
         .merge(operate::router())

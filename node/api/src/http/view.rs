@@ -15,6 +15,9 @@ pub(super) fn router() -> Router<ReadOnlyApi> {
         .get("/api/v1/access/me", Call::WhoAmI, who_am_i)
         .get("/api/v1/tags", Call::GetTags, routes::tags)
         .get("/api/v1/alarms", Call::ListAlarms, alarms::list)
+        .get("/api/v1/screens", Call::ListScreens, super::documents::list_screens)
+        .get("/api/v1/screens/get", Call::GetScreen, super::documents::get_screen)
+        .get("/api/v1/images", Call::GetImage, super::documents::get_image)
         .get("/api/v1/cluster", Call::GetClusterStatus, async |State(api): State<ReadOnlyApi>| Json(api.cluster()))
         .socket("/api/v1/live", live::CALL, live::upgrade)
         .get("/lite", Call::GetTags, lite::show);

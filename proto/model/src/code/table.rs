@@ -222,6 +222,18 @@ error_codes! {
     StaleRunWriter = 3070, "stale_run_writer",
         "Another process has taken over the program's run journal.",
         "Nothing to do: the newer process continues the run.";
+    DocumentConflict = 3090, "document_conflict",
+        "The screen or preset was changed after it was loaded or pulled.",
+        "Load the current revision, repeat your change on it, and save again.";
+    UnknownDocument = 3091, "unknown_document",
+        "The site has no such screen, preset, revision or image.",
+        "List the names with `labkeeper screen list` or `labkeeper preset list`.";
+    DocumentInvalid = 3092, "document_invalid",
+        "The screen or preset, its name or one of its images is invalid.",
+        "Correct it and save again.";
+    DocumentLimit = 3093, "document_limit",
+        "A limit on the number or size of screens, presets or images would be exceeded.",
+        "Make it smaller, or delete unused screens, presets or images.";
     UnknownNote = 3130, "unknown_note",
         "The logbook has no such note.",
         "List the notes with `labkeeper logbook`; a pruned note is in its export file.";

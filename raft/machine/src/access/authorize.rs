@@ -54,6 +54,8 @@ impl Machine {
             Operation::Ramp { op: RampOp::Pause | RampOp::Stop, .. } => caller.require(Permission::Operate, &AccessTarget::Anywhere),
             Operation::Setpoint(request) => operate(&request.tag),
             Operation::Action(request) => operate(&request.tag),
+            // Screens and presets belong to no area. They write nothing themselves, and their earlier revisions can be brought back.
+            Operation::ChangeDocument(_) => caller.require(Permission::Operate, &AccessTarget::Anywhere),
             Operation::Select(request) => operate(&request.tag),
             Operation::AppendRun(append) => caller.require(Permission::Operate, &device_target(append.device.as_str())),
             Operation::Ramp { tag, op: RampOp::Resume } | Operation::Deselect { tag, .. } | Operation::ReleaseHold { tag, .. } => {

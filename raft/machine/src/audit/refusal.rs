@@ -55,6 +55,9 @@ fn audit_fields(operation: &Operation) -> Option<(&'static str, String, &'static
         Operation::Interlock(name, InterlockOp::Reset) => ("interlock", name.to_string(), "reset"),
         Operation::Interlock(name, InterlockOp::Defeat { .. }) => ("interlock", name.to_string(), "defeat"),
         Operation::Interlock(name, InterlockOp::EndDefeat) => ("interlock", name.to_string(), "end the defeat"),
+        Operation::ChangeDocument(change) => {
+            (change.kind.as_str(), change.target(), if change.content.is_some() { "save" } else { "delete" })
+        }
         Operation::TestRoute { route } => ("notify", route.to_string(), "test"),
         Operation::AppendRun(append) => ("program", format!("device/{}", append.device), "append to the run journal"),
         Operation::ApplySite { .. } => ("site", "site".to_owned(), "apply"),

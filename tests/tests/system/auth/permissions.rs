@@ -107,6 +107,10 @@ async fn grant_applies_only_in_its_scope_and_audit_is_filtered_by_scope() -> any
     let command = setpoint_body(TAG, 5);
     expect_ok(post(&in_scope, "commands", command.clone()).await?)?;
     for (call, row) in permission_table()?.calls.iter().filter(|(_, row)| row.on == "target") {
+        // Screens and presets belong to no area, so an operator of any area may change them.
+        if ["SaveScreen", "SaveDocument", "DeleteDocument"].contains(&call.as_str()) {
+            continue;
+        }
         for (client, is_refused) in [(&out_of_scope, true), (&in_scope, false)] {
             let error_code = if let Some((method, path)) = row.routes().next() {
                 http_error_code(&client.request(method, path, &[], targeted_request(call, &command)?).await?)

@@ -148,6 +148,21 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         DefeatInterlock => request!(DefeatInterlockRequest { interlock: "guard".into(), until_unix_ms: now + 60_000, reason: long_text() }),
         RestoreInterlock => request!(RestoreInterlockRequest { interlock: "guard".into(), reason: long_text() }),
         GetArray => request!(GetArrayRequest { tag: long_text() }).query(format!("tag={}", tag(0))),
+        ListScreens => Request::default().succeeds(),
+        GetScreen => request!(GetScreenRequest { name: long_text() }),
+        GetImage => request!(GetImageRequest { hash: long_text() }),
+        SaveScreen => {
+            let cards = vec![v1::Card { r#type: "alarms".into(), ..Default::default() }; 100_000];
+            request!(SaveScreenRequest { name: "large".into(), screen: Some(v1::Screen { cards, ..Default::default() }) })
+        }
+        ListDocuments => request!(ListDocumentsRequest { kind: "screen".into() }).query("kind=screen").succeeds(),
+        GetDocument => request!(GetDocumentRequest { kind: "screen".into(), name: long_text() }),
+        SaveDocument => {
+            let toml = (0..8).map(|n| format!("[[cards]]\ntype = 'drawing'\nimage = '{n}.jpg'\n")).collect::<Vec<_>>().concat();
+            let image = |n: u8| (format!("{n}.jpg"), [vec![0xFF, 0xD8, 0xFF], vec![n; (512 << 10) - 3]].concat());
+            request!(SaveDocumentRequest { kind: "screen".into(), name: "images".into(), text: toml, images: (0..8).map(image).collect() })
+        }
+        DeleteDocument => request!(DeleteDocumentRequest { kind: "screen".into(), name: "images".into(), reason: long_text() }),
         ProbeDevice => request!(ProbeDeviceRequest { question: long_text() }),
         ListLogbook => request!(ListLogbookRequest { search: "a ".repeat(100), limit: u32::MAX }).query("search=a&limit=1000").succeeds(),
         AddNote => request!(AddNoteRequest { content: Some(v1::NoteContent { text: long_text(), ..Default::default() }) }),

@@ -2,6 +2,7 @@
 //! cannot write.
 
 mod redact;
+mod screens;
 
 use super::HttpState;
 use crate::auth::{Caller, ConcurrencyLimiter, LimiterSlot, caller};

@@ -1,0 +1,226 @@
+//! Applies a change to the document store: compare-and-set, the limits, and the retention of earlier revisions and their images.
+
+use super::{
+    DELETED_MAX, DOCUMENT_IMAGES_MAX, DOCUMENTS_MAX, DocumentChange, DocumentKind, DocumentRevision, Documents, EARLIER_BYTES_MAX,
+    IMAGE_BYTES_MAX, IMAGES_BYTES_MAX, NAME_BYTES_MAX, REVISIONS_MAX, TEXT_BYTES_MAX,
+};
+use crate::audit::AuditEvent;
+use crate::reply::{Rejection, Reply};
+use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, quoted, truncate};
+use crate::{FeatureLevel, Machine};
+use labkeeper_model::ErrorCode;
+use sha2::{Digest as _, Sha256};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Returns the SHA-256 hash of some bytes, in hexadecimal.
+#[must_use]
+pub fn hash(bytes: &[u8]) -> String {
+    let digest: [u8; 32] = Sha256::digest(bytes).into();
+    digest.into_iter().flat_map(|byte| [byte >> 4, byte & 0x0F]).filter_map(|digit| char::from_digit(u32::from(digit), 16)).collect()
+}
+
+/// Checks the name of a document. It must be usable in a URL, and as a file name on a file system that ignores case.
+///
+/// # Errors
+/// Fails if the name is empty, is too long or has another character.
+pub fn check_name(kind: DocumentKind, name: &str) -> Result<(), Rejection> {
+    let is_allowed = |(at, c): (usize, char)| c.is_ascii_lowercase() || c.is_ascii_digit() || (at > 0 && matches!(c, '-' | '_'));
+    if !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.char_indices().all(is_allowed) {
+        return Ok(());
+    }
+    let name = quoted(&truncate(name.to_owned(), 2 * NAME_BYTES_MAX));
+    let rule = format!("use 1 to {NAME_BYTES_MAX} lowercase letters, digits, '-' and '_', and start with a letter or digit");
+    Err(Rejection::new(ErrorCode::DocumentInvalid, format!("{name} is not a valid {kind} name: {rule}")))
+}
+
+fn check_limit(subject: &str, amount: usize, unit: &str, limit: usize) -> Result<(), Rejection> {
+    if amount <= limit {
+        return Ok(());
+    }
+    Err(Rejection::new(ErrorCode::DocumentLimit, format!("{subject} would have {amount} {unit}, and the limit is {limit}")))
+}
+
+fn image_hashes(revision: &DocumentRevision) -> impl Iterator<Item = &str> {
+    revision.content.iter().flat_map(|content| content.images.values().map(String::as_str))
+}
+
+fn text_bytes(revision: &DocumentRevision) -> usize {
+    revision.content.as_ref().map_or(0, |content| content.text.len())
+}
+
+impl DocumentChange {
+    /// Checks the name and the sizes, which do not depend on the state.
+    ///
+    /// # Errors
+    /// Fails if the name is invalid or a limit is exceeded.
+    pub fn check(&self) -> Result<(), Rejection> {
+        check_name(self.kind, &self.name)?;
+        let Some(content) = &self.content else { return Ok(()) };
+        check_limit(&self.target(), content.text.len(), "bytes", TEXT_BYTES_MAX)?;
+        check_limit(&self.target(), content.images.len(), "images", DOCUMENT_IMAGES_MAX)?;
+        for (file, hash) in &content.images {
+            check_len("an image's file name", file, NAME_BYTES_MAX)?;
+            let bytes = self.new_images.get(hash).map_or(0, |image| image.len());
+            check_limit(&format!("image {file}"), bytes, "bytes", IMAGE_BYTES_MAX)?;
+        }
+        Ok(())
+    }
+
+    /// Names the document in messages and in the audit log.
+    pub(crate) fn target(&self) -> String {
+        format!("{} {}", self.kind, self.name)
+    }
+
+    /// Replaces the text by its hash and drops the images. The result still identifies the request.
+    pub(crate) fn reduce_to_hashes(&mut self) {
+        self.new_images.clear();
+        if let Some(content) = &mut self.content {
+            content.text = hash(content.text.as_bytes()).into();
+        }
+    }
+}
+
+impl Documents {
+    /// Rejects a change that was made to another revision than the current one.
+    fn check_revision(&self, change: &DocumentChange) -> Result<(), Rejection> {
+        let current = self.current(change.kind, &change.name).map_or(0, |(revision, _)| revision.number);
+        let Some(expected) = change.expected_revision.filter(|expected| *expected != current) else { return Ok(()) };
+        let target = change.target();
+        let message = match self.history(change.kind, &change.name).last() {
+            None => format!("{target} does not exist"),
+            Some(last) if last.content.is_none() => format!("{target} was deleted by {}", last.author),
+            Some(last) if expected == 0 => format!("{target} already exists: {} saved revision {current}", last.author),
+            Some(last) => format!("{target} was changed by {}: it has revision {current}, and you edited revision {expected}", last.author),
+        };
+        Err(Rejection::new(ErrorCode::DocumentConflict, message))
+    }
+
+    /// Rejects a change after which the current documents would exceed a limit. Earlier revisions do not count, because they are dropped.
+    fn check_capacity(&self, change: &DocumentChange) -> Result<(), Rejection> {
+        let Some(content) = &change.content else { return Ok(()) };
+        let others = self.list(change.kind).filter(|(name, ..)| *name != change.name).count();
+        check_limit("the site", others.saturating_add(1), &format!("{}s", change.kind), DOCUMENTS_MAX)?;
+        let image = |hash: &str| self.images.get(hash).or_else(|| change.new_images.get(hash));
+        if let Some((file, _)) = content.images.iter().find(|(_, hash)| image(hash.as_str()).is_none()) {
+            return Err(Rejection::new(ErrorCode::DocumentInvalid, format!("the site does not have image {file}; add the file again")));
+        }
+        let mut used: BTreeSet<&str> = content.images.values().map(String::as_str).collect();
+        for ((kind, name), revisions) in &self.revisions {
+            if let Some(last) = revisions.last().filter(|_| *kind != change.kind || *name != change.name) {
+                used.extend(image_hashes(last));
+            }
+        }
+        let bytes: usize = used.into_iter().map(|hash| image(hash).map_or(0, |data| data.len())).sum();
+        check_limit("the site's images", bytes, "bytes", IMAGES_BYTES_MAX)
+    }
+
+    /// Drops the documents that were deleted longest ago, the earlier revisions that exceed a limit, and the images that are then unused.
+    fn apply_retention(&mut self) {
+        let lasts = self.revisions.values().filter_map(|revisions| revisions.last());
+        let mut deletions: Vec<u64> = lasts.filter(|last| last.content.is_none()).map(|last| last.version).collect();
+        deletions.sort_unstable_by_key(|version| Reverse(*version));
+        let expired: BTreeSet<u64> = deletions.into_iter().skip(DELETED_MAX).collect();
+        self.revisions.retain(|_, revisions| revisions.last().is_some_and(|last| !expired.contains(&last.version)));
+
+        let (dropped, used) = self.select_revisions();
+        for revisions in self.revisions.values_mut() {
+            revisions.retain(|revision| !dropped.contains(&revision.version));
+        }
+        self.images.retain(|hash, _| used.contains(hash));
+    }
+
+    /// Returns the versions of the earlier revisions to drop, and the images of all other revisions. Newer revisions take precedence.
+    fn select_revisions(&self) -> (BTreeSet<u64>, BTreeSet<String>) {
+        let size_of_image = |hash: &&str| self.images.get(*hash).map_or(0, |image| image.len());
+        let (mut used, mut dropped) = (BTreeSet::<&str>::new(), BTreeSet::<u64>::new());
+        let mut earlier: Vec<&DocumentRevision> = Vec::new();
+        for revisions in self.revisions.values() {
+            for (age, revision) in revisions.iter().rev().enumerate() {
+                if age == 0 {
+                    used.extend(image_hashes(revision));
+                } else if age < REVISIONS_MAX {
+                    earlier.push(revision);
+                } else {
+                    dropped.insert(revision.version);
+                }
+            }
+        }
+        earlier.sort_unstable_by_key(|revision| Reverse(revision.version));
+        let mut image_room = IMAGES_BYTES_MAX.saturating_sub(used.iter().map(size_of_image).sum());
+        let mut text_room = EARLIER_BYTES_MAX;
+        for revision in earlier {
+            let added: BTreeSet<&str> = image_hashes(revision).filter(|hash| !used.contains(hash)).collect();
+            let image_bytes: usize = added.iter().map(size_of_image).sum();
+            if let (Some(images), Some(text)) = (image_room.checked_sub(image_bytes), text_room.checked_sub(text_bytes(revision))) {
+                (image_room, text_room) = (images, text);
+                used.extend(added);
+            } else {
+                dropped.insert(revision.version);
+            }
+        }
+        (dropped, used.into_iter().map(str::to_owned).collect())
+    }
+
+    /// Names a limit that the store exceeds, for the check of the invariants.
+    pub(crate) fn exceeded_limit(&self) -> Option<&'static str> {
+        let (dropped, used) = self.select_revisions();
+        let image_bytes: usize = self.images.values().map(|image| image.len()).sum();
+        let are_images_valid = image_bytes <= IMAGES_BYTES_MAX && used.iter().eq(self.images.keys());
+        let is_count_valid = DocumentKind::ALL.into_iter().all(|kind| self.list(kind).count() <= DOCUMENTS_MAX);
+        let checks = [(dropped.is_empty(), "revisions"), (are_images_valid, "images"), (is_count_valid, "count")];
+        checks.into_iter().find(|(is_valid, _)| !is_valid).map(|(_, limit)| limit)
+    }
+}
+
+impl Machine {
+    /// Returns the screens and presets. Clone the `Arc` to work on them outside the state's lock.
+    #[must_use]
+    pub fn documents(&self) -> &Arc<Documents> {
+        &self.documents
+    }
+
+    /// Saves or deletes a document. Saving the current content again succeeds and changes nothing.
+    pub(crate) fn change_document(&mut self, change: DocumentChange, actor: &str, reason: &str) -> Result<Reply, Rejection> {
+        if self.feature_level < FeatureLevel::Three {
+            return Err(Rejection::new(ErrorCode::LevelNeeded, "screens and presets need feature level 3"));
+        }
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+        check_len("the reason", reason, REASON_LEN_MAX)?;
+        change.check()?;
+        let target = change.target();
+        let current = self.documents.current(change.kind, &change.name).map(|(_, content)| content);
+        let verb = match (current, change.content.as_ref()) {
+            (None, None) => return Err(Rejection::new(ErrorCode::UnknownDocument, format!("{target} does not exist"))),
+            (Some(old), Some(new)) if old == new => return Ok(Reply::Done),
+            (None, Some(_)) => "created",
+            (Some(_), Some(_)) => "saved",
+            (Some(_), None) => "deleted",
+        };
+        self.documents.check_revision(&change)?;
+        self.documents.check_capacity(&change)?;
+
+        let DocumentChange { kind, name, content, new_images, .. } = change;
+        let time = self.time;
+        let documents = Arc::make_mut(&mut self.documents);
+        // Both numbers saturate only after 2^64 changes.
+        documents.version = documents.version.saturating_add(1);
+        let version = documents.version;
+        let revisions = documents.revisions.entry((kind, name)).or_default();
+        let number = revisions.last().map_or(0, |last| last.number).saturating_add(1);
+        revisions.push(Arc::new(DocumentRevision { number, version, author: actor.to_owned(), time, content }));
+        for (hash, image) in new_images {
+            documents.images.entry(hash).or_insert(image);
+        }
+        documents.apply_retention();
+        self.write_audit(AuditEvent {
+            actor,
+            action: kind.as_str(),
+            target: &target,
+            detail: format!("{verb}: revision {number}"),
+            reason,
+        });
+        Ok(Reply::Done)
+    }
+}

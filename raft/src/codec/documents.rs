@@ -1,0 +1,83 @@
+//! Encodes and decodes screens, presets and their images, for the log and for snapshots.
+
+use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, DocumentRevision, Documents, Images};
+use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
+use labkeeper_model::Timestamp;
+use labkeeper_proto::convert::ConvertError;
+use labkeeper_proto::v1;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) fn change_to_wire(change: &DocumentChange, actor: String, reason: String) -> v1::DocumentChangeRecord {
+    v1::DocumentChangeRecord {
+        kind: change.kind.as_str().to_owned(),
+        name: change.name.clone(),
+        expected_revision: change.expected_revision,
+        content: change.content.as_ref().map(content_to_wire),
+        new_images: images_to_wire(&change.new_images),
+        actor,
+        reason,
+    }
+}
+
+pub(super) fn change_from_wire(record: v1::DocumentChangeRecord) -> Result<LogCommand, ConvertError> {
+    let v1::DocumentChangeRecord { kind, name, expected_revision, content, new_images, actor, reason } = record;
+    let (kind, content, new_images) = (kind_from_wire(&kind)?, content.map(content_from_wire), images_from_wire(new_images));
+    let change = DocumentChange { kind, name, expected_revision, content, new_images };
+    Ok(Operation::ChangeDocument(change).into_command(RequestOrigin::new(actor, reason)))
+}
+
+/// Encodes the store. Returns `None` if it has never changed, so that snapshots below feature level 3 lack the field.
+pub(super) fn state_to_wire(store: &Documents) -> Option<v1::DocumentStoreRecord> {
+    let documents = store.revisions.iter().map(|((kind, name), revisions)| v1::DocumentRecord {
+        kind: kind.as_str().to_owned(),
+        name: name.clone(),
+        revisions: revisions.iter().map(|revision| revision_to_wire(revision)).collect(),
+    });
+    let record = v1::DocumentStoreRecord { version: store.version, documents: documents.collect(), images: images_to_wire(&store.images) };
+    (store.version > 0).then_some(record)
+}
+
+pub(super) fn state_from_wire(record: Option<v1::DocumentStoreRecord>) -> Result<Arc<Documents>, ConvertError> {
+    let v1::DocumentStoreRecord { version, documents, images } = record.unwrap_or_default();
+    let mut store = Documents { version, revisions: BTreeMap::new(), images: images_from_wire(images) };
+    for v1::DocumentRecord { kind, name, revisions } in documents {
+        store.revisions.insert((kind_from_wire(&kind)?, name), revisions.into_iter().map(revision_from_wire).collect());
+    }
+    Ok(Arc::new(store))
+}
+
+fn kind_from_wire(text: &str) -> Result<DocumentKind, ConvertError> {
+    DocumentKind::parse(text).ok_or_else(|| ConvertError::new("document.kind", "it must be screen or preset"))
+}
+
+fn revision_to_wire(revision: &DocumentRevision) -> v1::DocumentRevisionRecord {
+    v1::DocumentRevisionRecord {
+        number: revision.number,
+        version: revision.version,
+        author: revision.author.clone(),
+        time_unix_ns: revision.time.0,
+        content: revision.content.as_ref().map(content_to_wire),
+    }
+}
+
+fn revision_from_wire(record: v1::DocumentRevisionRecord) -> Arc<DocumentRevision> {
+    let v1::DocumentRevisionRecord { number, version, author, time_unix_ns, content } = record;
+    Arc::new(DocumentRevision { number, version, author, time: Timestamp(time_unix_ns), content: content.map(content_from_wire) })
+}
+
+fn content_to_wire(content: &Content) -> v1::DocumentContentRecord {
+    v1::DocumentContentRecord { text: content.text.to_string(), images: content.images.clone() }
+}
+
+fn content_from_wire(record: v1::DocumentContentRecord) -> Content {
+    Content { text: record.text.into(), images: record.images }
+}
+
+fn images_to_wire(images: &Images) -> BTreeMap<String, Vec<u8>> {
+    images.iter().map(|(hash, image)| (hash.clone(), image.to_vec())).collect()
+}
+
+fn images_from_wire(images: BTreeMap<String, Vec<u8>>) -> Images {
+    images.into_iter().map(|(hash, image)| (hash, Arc::from(image))).collect()
+}
