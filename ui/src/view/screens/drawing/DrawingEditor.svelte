@@ -177,7 +177,7 @@
     {/if}
   </div>
 
-  <div class="sheet">
+  <div class="sheet" style:max-width="{columns * 360}px">
     <Canvas {page} {card}>
       <!-- svelte-ignore a11y_click_events_have_key_events, a11y_no_static_element_interactions (the palette adds pipes by keyboard) -->
       <div
@@ -274,6 +274,8 @@
     min-height: 56px;
   }
   .sheet {
+    width: 100%;
+    margin: 0 auto;
     border: 1px solid var(--line);
     border-radius: var(--radius-small);
     user-select: none;
