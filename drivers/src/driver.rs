@@ -13,7 +13,7 @@
 
 use crate::array::Array;
 use crate::send_permit::SendPermit;
-use labkeeper_model::{BadReason, Epoch, ErrorCode, Timestamp, Value};
+use labkeeper_model::{BadReason, Epoch, ErrorCode, Quality, Timestamp, Value};
 use std::future::{Future, pending};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -160,6 +160,15 @@ pub enum Reading {
     Array(Arc<Array>),
     /// No value. Holds the reason for the bad quality and a message for users.
     Bad(BadReason, String),
+    /// The result of a computed tag whose quality is not good. It is not a fault of the device.
+    Degraded {
+        value: Option<Value>,
+        quality: Quality,
+        /// The cause, for users.
+        message: String,
+        /// Whether the last good value may still be correct, as after a lost response.
+        keeps_last_good: bool,
+    },
 }
 
 /// An update that a device sent without a request.

@@ -7,7 +7,7 @@
 //!                                 │           └── health.rs         online, offline, backoff   (pure)
 //!                          driver.rs (trait: values per tag), send_permit.rs (last check before a write)
 //!                                 │
-//!                          modbus/, line/, mqtt/, python/: one protocol each; open.rs selects the driver
+//!                          modbus/, line/, mqtt/, python/, computed.rs: one driver each; open.rs selects it
 //!                                 │
 //!                          link.rs, gate.rs, socket.rs ═══════ a device, or sim/ (the simulated plant)
 //! ```
@@ -21,6 +21,7 @@
 pub mod array;
 pub mod bus;
 pub mod clock;
+pub mod computed;
 pub mod driver;
 pub mod gate;
 pub mod health;

@@ -2,6 +2,7 @@
 
 use crate::bus::{BusFactory, BusHandle, BusOptions, BusSpec, SampleSink};
 use crate::clock::Clock;
+use crate::computed::ComputedDriver;
 use crate::gate::GateHandshake;
 use crate::line::LineDriver;
 use crate::link::Link;
@@ -26,6 +27,10 @@ impl BusHandle {
             DriverKind::Python => {
                 let driver_options = options.clone();
                 Self::open_with(move |spec| PythonDriver::new(spec, link.clone(), driver_options.clone()), spec, options, sink, clock)
+            }
+            DriverKind::Computed => {
+                let calculator = options.protocols.calculator.clone();
+                Self::open_with(move |spec| ComputedDriver::new(spec, calculator.clone()), spec, options, sink, clock)
             }
             DriverKind::Mqtt => {
                 let driver_options = options.clone();

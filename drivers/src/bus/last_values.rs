@@ -241,6 +241,16 @@ impl DeviceValues {
                 self.store_value(tag, summary, Some(age))
             }
             Reading::Bad(reason, message) => Some((Quality::Bad(reason), message)),
+            Reading::Degraded { value, quality, message, keeps_last_good } => {
+                if value.is_some() {
+                    self.tags[tag].last.value = value;
+                }
+                self.report(sink, tag, quality, Some(&message), now);
+                if !keeps_last_good {
+                    sink.mark_unreliable(&self.name, &self.tags[tag].name);
+                }
+                return;
+            }
         };
         let is_fault = match &problem {
             _ if is_awaited => age > self.max_age,

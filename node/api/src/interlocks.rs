@@ -62,6 +62,7 @@ pub async fn restore(cluster: &Proposals, request: v1::RestoreInterlockRequest) 
 pub fn explain(tags: &Tags, request: &v1::ExplainTagRequest) -> Result<v1::ExplainTagResponse, ApiError> {
     let tag = tag(&request.tag)?;
     let mut reasons = tags.cluster.read(|machine| machine.explain(&tag, &crate::auth::caller().name(&request.actor)));
+    reasons.extend(tags.cluster.read(|machine| crate::computed::explanation(machine.site(), &tag)));
     reasons.extend(tags.with_readings(|_, readings| read_error_reason(readings, &tag)));
     reasons.extend(tags.cluster.read(|machine| crate::setpoint_origin::explanation(machine, &tag)));
     let refused = reasons.iter().any(|reason| reason.impact == Impact::Refuses);

@@ -20,6 +20,7 @@ pub mod auth;
 pub mod cluster;
 pub mod commands;
 pub mod commit;
+mod computed;
 pub mod control;
 mod documents;
 pub mod drain;

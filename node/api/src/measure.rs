@@ -54,11 +54,7 @@ impl Tags {
         if tags.len() > MEASURE_TAGS_MAX {
             return Err(ApiError::new(ErrorCode::TooLarge, format!("too many tags to measure: {} (limit {MEASURE_TAGS_MAX})", tags.len())));
         }
-        let mut calls = vec![];
-        for batch in batches(&mut tags, |reading| quality(reading) != v1::Quality::BadQuarantined) {
-            calls.push(self.measure_batch(batch, until));
-        }
-        try_join_all(calls).await?;
+        self.measure_readings(&mut tags, until).await?;
         for reading in &mut tags {
             let has_value = matches!(quality(reading), v1::Quality::Good | v1::Quality::UncertainStale | v1::Quality::UncertainOutOfRange);
             if let Some(sample) = reading.sample.as_mut().filter(|_| !has_value) {
@@ -66,6 +62,15 @@ impl Tags {
             }
         }
         Ok(v1::MeasureTagsResponse { tags })
+    }
+
+    /// Replaces the samples of these readings, which are sorted by name, with measured ones.
+    pub(crate) async fn measure_readings(&self, tags: &mut [v1::TagReading], until: Instant) -> Result<(), ApiError> {
+        let mut calls = vec![];
+        for batch in batches(tags, |reading| quality(reading) != v1::Quality::BadQuarantined) {
+            calls.push(self.measure_batch(batch, until));
+        }
+        try_join_all(calls).await.map(drop)
     }
 
     async fn measure_batch(&self, mut pending: Batch<'_>, until: Instant) -> Result<(), ApiError> {
@@ -183,7 +188,13 @@ impl Tags {
     /// Serves `PeerService.ReadOwned`.
     pub(crate) async fn serve_read_owned(&self, request: &v1::ReadOwnedRequest) -> Result<v1::ReadOwnedResponse, ApiError> {
         let site = self.cluster.read(|machine| Arc::clone(machine.site()));
-        read_owned(&site, &self.buses, request).await.map_err(|reason| ApiError::new(ErrorCode::NotOwner, reason))
+        let until = Instant::now() + Duration::from_millis(request.wait_ms_max.into());
+        if request.fresh {
+            self.measure_inputs(&site, &request.tags, until).await?;
+        }
+        let wait_ms_max = u32::try_from(until.saturating_duration_since(Instant::now()).as_millis()).unwrap_or(u32::MAX);
+        let request = v1::ReadOwnedRequest { wait_ms_max, ..request.clone() };
+        read_owned(&site, &self.buses, &request).await.map_err(|reason| ApiError::new(ErrorCode::NotOwner, reason))
     }
 
     async fn wait_for_new_epoch(&self, segment: &str, epoch: Epoch) {

@@ -8,6 +8,7 @@
 //!                                           └──────► control: takeover, one job per command, reachability
 //!  execute                                              └──► runners ──► reporter ──► log
 //!  telemetry   deadband, latest samples, alarm feed, relay
+//!  computed    evaluates computed tags for their buses
 //!  measure     reads devices for clients
 //!  peers       which other nodes respond
 //!  health      stalled nodes and uncontrolled segments, from all of these
@@ -17,6 +18,7 @@
 //!
 //! This crate does not depend on clients. `labkeeper-api` decides what they see.
 
+pub mod computed;
 pub mod execute;
 pub mod health;
 pub mod lease;

@@ -102,7 +102,7 @@ impl Takeover {
     /// Starts the takeover of a segment whose grant was applied on this node at `now`.
     #[must_use]
     pub fn new(site: &SiteSpec, segment: &str, at: Timestamp, now: Moment) -> Self {
-        let segment_devices = site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment);
+        let segment_devices = site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment && !device.is_computed());
         let new_device = |needs_claim| Device { stage: Stage::Connecting, needs_claim, writing: BTreeMap::new(), settled: vec![] };
         let devices =
             segment_devices.map(|(name, device)| (name.clone(), new_device(device.fencing.level() == FencingLevel::F5))).collect();

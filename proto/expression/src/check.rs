@@ -2,10 +2,13 @@
 
 use crate::error::ExpressionError;
 use crate::node::{Comparison, Function, Node, NodeKind, Operator};
+use crate::parse::FunctionSet;
 use crate::unit::{Mismatch, Unit};
 use labkeeper_model::site::Labels;
 use labkeeper_model::{Name, TagPath};
 use std::fmt;
+
+const REMOVE_UNIT: &str = "remove the unit with number(x, UNIT)";
 
 /// Resolves the names that an expression can use.
 pub trait Scope {
@@ -16,6 +19,14 @@ pub trait Scope {
     /// Returns the labels of a tag's codes, or `None` if it has no labels.
     fn labels(&self, _tag: &TagPath) -> Option<&Labels> {
         None
+    }
+    /// Returns the expression of a computed tag, or `None` for any other tag.
+    fn formula(&self, _tag: &TagPath) -> Option<&str> {
+        None
+    }
+    /// Returns the functions that expressions may call.
+    fn functions(&self) -> FunctionSet {
+        FunctionSet::Stateless
     }
 }
 
@@ -74,7 +85,15 @@ pub(crate) fn check(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionEr
         }
         NodeKind::Compare(left, comparison, right) => check_comparison(left, *comparison, right, scope),
         NodeKind::Chain(first, rest) => check_chain(first, rest, scope),
+        NodeKind::Call(Function::If, arguments) => check_if(arguments, scope),
+        NodeKind::Call(function, arguments) if function.is_unitless() => check_unitless(*function, arguments, scope),
         NodeKind::Call(function, arguments) => check_call(*function, arguments, scope),
+        NodeKind::Window(window) => {
+            let tag = Node { offset: node.offset, kind: NodeKind::Tag(window.tag.clone()) };
+            expect_number(&tag, scope).map(|unit| Type::Number(window.unit(unit)))
+        }
+        NodeKind::Table(x, table) => expect_number(x, scope).map(|_| Type::Number(table.y_unit.clone())),
+        NodeKind::Convert(inner, _, unit) => expect_number(inner, scope).map(|_| Type::Number(unit.clone())),
     }
 }
 
@@ -90,7 +109,7 @@ fn expect_bool(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionError> 
     }
 }
 
-fn expect_number(node: &Node, scope: &dyn Scope) -> Result<Unit, ExpressionError> {
+pub(crate) fn expect_number(node: &Node, scope: &dyn Scope) -> Result<Unit, ExpressionError> {
     match check(node, scope)? {
         Type::Number(unit) => Ok(unit),
         other => {
@@ -99,7 +118,7 @@ fn expect_number(node: &Node, scope: &dyn Scope) -> Result<Unit, ExpressionError
     }
 }
 
-fn mismatch_at(offset: usize) -> impl Fn(Mismatch) -> ExpressionError {
+pub(crate) fn mismatch_at(offset: usize) -> impl Fn(Mismatch) -> ExpressionError {
     move |(message, remedy)| ExpressionError::new(offset, message, remedy)
 }
 
@@ -122,9 +141,34 @@ fn check_chain(first: &Node, rest: &[(Operator, Node)], scope: &dyn Scope) -> Re
             Operator::Multiply => unit.product_unit(&right),
             Operator::Divide => unit.quotient_unit(&right).map(|(unit, _)| unit),
         }
-        .map_err(mismatch_at(operand.offset))?;
+        .map_err(|(message, remedy)| {
+            let suggests_number = matches!(operator, Operator::Multiply | Operator::Divide) && scope.functions() == FunctionSet::All;
+            ExpressionError::new(operand.offset, message, if suggests_number { REMOVE_UNIT } else { remedy })
+        })?;
     }
     Ok(Type::Number(unit))
+}
+
+fn check_if(arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionError> {
+    let [condition, yes, no] = arguments else { return Ok(Type::Bool) };
+    expect_bool(condition, scope)?;
+    // `convert.rs` has given two numbers the same unit.
+    let (first, second) = (check(yes, scope)?, check(no, scope)?);
+    if first != second {
+        return Err(ExpressionError::new(no.offset, format!("one result is {first}, and the other is {second}"), "give both one type"));
+    }
+    Ok(first)
+}
+
+fn check_unitless(function: Function, arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionError> {
+    for argument in arguments {
+        let unit = expect_number(argument, scope)?;
+        if !unit.is_any() {
+            let message = format!("{} needs a number without a unit, but this is in {unit}", function.as_str());
+            return Err(ExpressionError::new(argument.offset, message, REMOVE_UNIT));
+        }
+    }
+    Ok(Type::Number(Unit::ANY))
 }
 
 fn check_call(function: Function, arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionError> {

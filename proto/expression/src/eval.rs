@@ -3,11 +3,15 @@
 //! An unusable input makes every subexpression that depends on it unknown. `and` and `or` still have a result if a known operand decides
 //! it.
 
+use crate::formula::Window;
 use crate::node::{Comparison, Function, Node, NodeKind, Operator};
 use crate::unit::{Mismatch, Unit};
 use labkeeper_model::{BadReason, Quality, TagPath, UncertainReason, Value};
 use std::cmp::Ordering;
 use std::time::Duration;
+
+/// The reason for an unknown result after a division by zero or an overflow.
+pub(crate) const NOT_FINITE: &str = "a calculation has no finite result";
 
 /// The reading of one tag, as an input to an expression.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,6 +30,14 @@ pub struct Input {
 pub trait Inputs {
     /// Returns the latest reading of a tag, or `None` if the site has no such tag.
     fn input(&self, tag: &TagPath) -> Option<Input>;
+
+    /// Returns the value of a call of `mean` or `rate`. It is called only while the window's tag has a usable value.
+    ///
+    /// # Errors
+    /// Returns the reason for a bad quality and a message if the window has too few readings.
+    fn window(&self, _window: &Window) -> Result<f64, (BadReason, String)> {
+        Err((BadReason::Configuration, "only a computed tag has windows".into()))
+    }
 }
 
 /// The result of evaluating an expression.
@@ -106,7 +118,18 @@ fn eval_node(node: &Node, inputs: &dyn Inputs) -> Outcome {
         NodeKind::Any(operands) => eval_logic(operands.iter().map(|operand| eval_bool(operand, inputs)), true),
         NodeKind::Compare(left, comparison, right) => compare(eval_node(left, inputs)?, *comparison, eval_node(right, inputs)?),
         NodeKind::Chain(first, rest) => eval_chain(first, rest, inputs),
-        NodeKind::Call(function, arguments) => eval_call(*function, arguments, inputs),
+        NodeKind::Call(Function::If, arguments) => eval_if(arguments, inputs),
+        NodeKind::Call(function, arguments) if function.is_basic() => eval_call(*function, arguments, inputs),
+        NodeKind::Call(function, arguments) => eval_unitless(*function, arguments, inputs),
+        NodeKind::Window(window) => eval_window(window, inputs),
+        NodeKind::Table(x, table) => {
+            let (x, _, quality) = eval_number(x, inputs)?;
+            Ok(Known { term: Term::Number(table.lookup(x).map_err(undefined)?, table.y_unit.clone()), quality })
+        }
+        NodeKind::Convert(inner, conversion, unit) => {
+            let (number, _, quality) = eval_number(inner, inputs)?;
+            Ok(Known { term: Term::Number(conversion.apply(number), unit.clone()), quality })
+        }
     }
 }
 
@@ -117,6 +140,11 @@ const fn good(term: Term) -> Known {
 /// Returns the unknown result for an error that validation should have caught, or for a calculation without a result.
 const fn config_error(reason: String) -> Unknown {
     Unknown { quality: Quality::Bad(BadReason::Configuration), reason }
+}
+
+/// Returns the unknown result for a function that is undefined for its arguments.
+const fn undefined(reason: String) -> Unknown {
+    Unknown { quality: Quality::Bad(BadReason::NoValue), reason }
 }
 
 fn unit_error((reason, _): Mismatch) -> Unknown {
@@ -223,7 +251,7 @@ fn eval_chain(first: &Node, rest: &[(Operator, Node)], inputs: &dyn Inputs) -> O
         }
         .map_err(unit_error)?;
         if !value.is_finite() {
-            return Err(config_error("a calculation has no finite result".into()));
+            return Err(config_error(NOT_FINITE.into()));
         }
     }
     Ok(Known { term: Term::Number(value, unit), quality })
@@ -250,6 +278,46 @@ fn eval_call(function: Function, arguments: &[Node], inputs: &dyn Inputs) -> Out
     }
     let value = if function == Function::Abs { value.abs() } else { value };
     Ok(Known { term: Term::Number(value, unit), quality })
+}
+
+/// Evaluates `if`. The result does not depend on the branch that is not taken.
+fn eval_if(arguments: &[Node], inputs: &dyn Inputs) -> Outcome {
+    let [condition, yes, no] = arguments else { return Err(config_error("if needs three arguments".into())) };
+    let (is_true, condition_quality) = eval_bool(condition, inputs)?;
+    let Known { term, quality } = eval_node(if is_true { yes } else { no }, inputs)?;
+    Ok(Known { term, quality: worse(condition_quality, quality) })
+}
+
+fn eval_unitless(function: Function, arguments: &[Node], inputs: &dyn Inputs) -> Outcome {
+    let mut numbers = [0.0; 2];
+    let mut quality = Quality::Good;
+    for (number, argument) in numbers.iter_mut().zip(arguments) {
+        let (value, _, argument_quality) = eval_number(argument, inputs)?;
+        *number = value;
+        quality = worse(quality, argument_quality);
+    }
+    let [x, exponent] = numbers;
+    let (result, cause) = match function {
+        Function::Sqrt => (x.sqrt(), "its argument is negative"),
+        Function::Exp => (x.exp(), "its argument is too large"),
+        Function::Ln => (x.ln(), "its argument is zero or negative"),
+        Function::Log10 => (x.log10(), "its argument is zero or negative"),
+        Function::Pow => (x.powf(exponent), "the power is infinite or not a real number"),
+        _ => return Err(config_error(format!("{} was not resolved", function.as_str()))),
+    };
+    if !result.is_finite() {
+        return Err(undefined(format!("{} has no result, because {cause}", function.as_str())));
+    }
+    Ok(Known { term: Term::Number(result, Unit::ANY), quality })
+}
+
+/// Evaluates `mean` or `rate`. The result has the quality of the tag's current reading, so old readings cannot hide a failed input.
+fn eval_window(window: &Window, inputs: &dyn Inputs) -> Outcome {
+    let Known { term: Term::Number(_, unit), quality } = eval_tag(&window.tag, inputs.input(&window.tag))? else {
+        return Err(config_error(format!("{} is not a number", window.tag)));
+    };
+    let value = inputs.window(window).map_err(|(bad, reason)| Unknown { quality: Quality::Bad(bad), reason })?;
+    Ok(Known { term: Term::Number(value, window.unit(unit)), quality })
 }
 
 fn compare_with_bound(x: &(f64, Unit, Quality), comparison: Comparison, bound: (f64, Unit, Quality)) -> Result<(bool, Quality), Unknown> {

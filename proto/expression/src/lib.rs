@@ -14,6 +14,11 @@
 //! | `< <= > >= == !=`, `between(x, low, high)` | comparison; `between` includes both bounds, and `=` means `==` |
 //! | `and or not`, `&& \|\| !` | logic; `not` has the highest precedence, then `and`, then `or` |
 //! | `good(tag)`, `age(tag)` | whether the tag has a good value; the seconds since it was read |
+//! | `sqrt(x)`, `exp(x)`, `ln(x)`, `log10(x)`, `pow(x, y)` | functions of numbers without a unit |
+//! | `if(condition, x, y)` | `x` if the condition is true, and otherwise `y` |
+//! | `number(x, UNIT)` | `x` in that unit, as a number without a unit |
+//! | `table(x, x1, y1, x2, y2, ..)` | linear interpolation between constant points |
+//! | `mean(tag, 5 min)`, `rate(tag, 5 min)` | statistics over a window; only in the [`Formula`] of a computed tag |
 //!
 //! Names may contain `-` and paths contain `/`, so the operators `-` and `/` need spaces around them next to a name.
 //!
@@ -30,21 +35,25 @@
 //! This crate does not depend on clocks, networks, alarms or interlocks.
 
 mod check;
+mod convert;
 mod error;
 mod eval;
+mod formula;
 mod node;
 mod parse;
 mod resolve;
 mod site;
+mod table;
 mod token;
 mod unit;
 
 pub use check::{Scope, Type};
 pub use error::ExpressionError;
 pub use eval::{Evaluation, Input, Inputs};
-pub use parse::{DEPTH_MAX, NODES_MAX, TEXT_LEN_MAX};
+pub use formula::{Formula, Statistic, WINDOW_MAX, WINDOW_MIN, Window};
+pub use parse::{DEPTH_MAX, FunctionSet, NODES_MAX, TEXT_LEN_MAX};
 pub use resolve::{RESOLVED_DEPTH_MAX, RESOLVED_NODES_MAX};
-pub use site::check_site;
+pub use site::{CHAIN_MAX, COMPUTED_TAGS_MAX, check_site, check_site_with};
 pub use unit::Unit;
 
 use labkeeper_model::{Name, TagPath};
@@ -66,13 +75,18 @@ impl Expression {
         parse::parse(text).map(|root| Self { root })
     }
 
+    /// Parses an expression that may call the functions of `scope`.
+    fn parse_in(text: &str, scope: &dyn Scope) -> Result<Self, ExpressionError> {
+        parse::parse_with(text, scope.functions()).map(|root| Self { root })
+    }
+
     /// Parses, resolves and type-checks a boolean expression. The result is ready for evaluation.
     ///
     /// # Errors
     /// Returns [`ExpressionError`] if [`Expression::parse`], [`Expression::resolve`] or [`Expression::check`] fails, or if the expression
     /// is not boolean.
     pub fn condition(text: &str, scope: &dyn Scope) -> Result<Self, ExpressionError> {
-        let resolved = Self::parse(text)?.resolve(scope)?;
+        let resolved = Self::parse_in(text, scope)?.resolve(scope)?;
         match check::check(&resolved.root, scope)? {
             Type::Bool => Ok(resolved),
             other => Err(ExpressionError::new(
@@ -112,7 +126,7 @@ impl Expression {
     pub fn tags(&self) -> Vec<TagPath> {
         let mut tags = BTreeSet::new();
         self.root.visit(&mut |node| {
-            if let NodeKind::Tag(tag) | NodeKind::Good(tag) | NodeKind::Age(tag) = &node.kind {
+            if let NodeKind::Tag(tag) | NodeKind::Good(tag) | NodeKind::Age(tag) | NodeKind::Window(Window { tag, .. }) = &node.kind {
                 tags.insert(tag.clone());
             }
         });

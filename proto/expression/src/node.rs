@@ -1,6 +1,8 @@
 //! The syntax tree. A chain of `and`, `or`, sums or products is one node with many operands, so only nesting adds depth.
 
-use crate::Unit;
+use crate::formula::Window;
+use crate::table::Table;
+use crate::unit::{Conversion, Unit};
 use labkeeper_model::{Name, TagPath};
 
 /// A node of the syntax tree.
@@ -33,6 +35,11 @@ pub(crate) enum NodeKind {
     /// Arithmetic operations, applied from left to right.
     Chain(Box<Node>, Vec<(Operator, Node)>),
     Call(Function, Vec<Node>),
+    Window(Window),
+    /// The value of a calibration table at the operand.
+    Table(Box<Node>, Box<Table>),
+    /// A unit conversion, and the unit of its result. It has no syntax: `convert.rs` inserts it.
+    Convert(Box<Node>, Conversion, Unit),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +73,14 @@ pub(crate) enum Function {
     Min,
     Max,
     Between,
+    Sqrt,
+    Exp,
+    Ln,
+    Log10,
+    Pow,
+    If,
+    /// `number(x, UNIT)`. The second argument is the constant 1 in that unit.
+    Number,
 }
 
 impl Function {
@@ -75,8 +90,25 @@ impl Function {
             "min" => Self::Min,
             "max" => Self::Max,
             "between" => Self::Between,
+            "sqrt" => Self::Sqrt,
+            "exp" => Self::Exp,
+            "ln" => Self::Ln,
+            "log10" => Self::Log10,
+            "pow" => Self::Pow,
+            "if" => Self::If,
+            "number" => Self::Number,
             _ => return None,
         })
+    }
+
+    /// Returns whether every feature level has the function.
+    pub(crate) const fn is_basic(self) -> bool {
+        matches!(self, Self::Abs | Self::Min | Self::Max | Self::Between)
+    }
+
+    /// Returns whether the arguments and the result are numbers without a unit.
+    pub(crate) const fn is_unitless(self) -> bool {
+        matches!(self, Self::Sqrt | Self::Exp | Self::Ln | Self::Log10 | Self::Pow)
     }
 
     pub(crate) const fn as_str(self) -> &'static str {
@@ -85,17 +117,31 @@ impl Function {
             Self::Min => "min",
             Self::Max => "max",
             Self::Between => "between",
+            Self::Sqrt => "sqrt",
+            Self::Exp => "exp",
+            Self::Ln => "ln",
+            Self::Log10 => "log10",
+            Self::Pow => "pow",
+            Self::If => "if",
+            Self::Number => "number",
         }
     }
 
     /// Returns a usage hint if the function does not take `count` arguments.
     pub(crate) const fn arity_hint(self, count: usize) -> Option<&'static str> {
         match (self, count) {
-            (Self::Abs, 1) | (Self::Min | Self::Max, 2..) | (Self::Between, 3) => None,
+            (Self::Abs | Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, 1)
+            | (Self::Min | Self::Max, 2..)
+            | (Self::Pow | Self::Number, 2)
+            | (Self::Between | Self::If, 3) => None,
             (Self::Abs, _) => Some("write abs(x)"),
             (Self::Min, _) => Some("write min(x, y), with two or more"),
             (Self::Max, _) => Some("write max(x, y), with two or more"),
             (Self::Between, _) => Some("write between(x, low, high)"),
+            (Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, _) => Some("give it one number"),
+            (Self::Pow, _) => Some("write pow(x, exponent)"),
+            (Self::If, _) => Some("write if(condition, x, y)"),
+            (Self::Number, _) => Some("write number(x, UNIT)"),
         }
     }
 }
@@ -105,7 +151,11 @@ impl Node {
     pub(crate) fn visit(&self, visitor: &mut dyn FnMut(&Self)) {
         visitor(self);
         match &self.kind {
-            NodeKind::Named(_, inner) | NodeKind::Not(inner) | NodeKind::Negate(inner) => inner.visit(visitor),
+            NodeKind::Named(_, inner)
+            | NodeKind::Not(inner)
+            | NodeKind::Negate(inner)
+            | NodeKind::Table(inner, _)
+            | NodeKind::Convert(inner, ..) => inner.visit(visitor),
             NodeKind::All(operands) | NodeKind::Any(operands) | NodeKind::Call(_, operands) => {
                 operands.iter().for_each(|operand| operand.visit(visitor))
             }
@@ -120,6 +170,7 @@ impl Node {
             | NodeKind::Tag(_)
             | NodeKind::Good(_)
             | NodeKind::Age(_)
+            | NodeKind::Window(_)
             | NodeKind::Condition(_) => {}
         }
     }

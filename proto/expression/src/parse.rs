@@ -1,10 +1,13 @@
 //! Recursive descent parser. Precedence from lowest to highest: `or`, `and`, `not`, comparison, sum, product, negation.
 
 use crate::error::ExpressionError;
+use crate::formula::{Statistic, WINDOW_MAX, WINDOW_MIN, Window};
 use crate::node::{Comparison, Function, Node, NodeKind, Operator};
+use crate::table::Table;
 use crate::token::{SpannedToken, Token, tokenize};
 use crate::unit::Unit;
 use labkeeper_model::{Name, TagPath};
+use std::time::Duration;
 
 /// Maximum length of an expression in bytes. Other texts in the site configuration have the same limit, about one paragraph.
 pub const TEXT_LEN_MAX: usize = 2_000;
@@ -21,8 +24,24 @@ const KEYWORDS: [&str; 6] = ["and", "or", "not", "true", "false", "condition"];
 const NOT_A_PATH: &str = "a tag is written segment/device/tag, a named condition as `condition NAME`, a text between quotes; \
                           put spaces around - and / beside a name";
 
-/// Parses a complete expression.
+/// The functions that an expression may call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FunctionSet {
+    /// The functions of conditions below feature level 3: `abs`, `min`, `max`, `between`, `good` and `age`.
+    Basic,
+    /// The functions of conditions from feature level 3: all except `mean` and `rate`.
+    Stateless,
+    /// The functions of computed tags.
+    All,
+}
+
+/// Parses a complete condition.
 pub(crate) fn parse(text: &str) -> Result<Node, ExpressionError> {
+    parse_with(text, FunctionSet::Stateless)
+}
+
+/// Parses a complete expression that may call `functions`.
+pub(crate) fn parse_with(text: &str, functions: FunctionSet) -> Result<Node, ExpressionError> {
     if text.len() > TEXT_LEN_MAX {
         return Err(ExpressionError::new(
             0,
@@ -30,7 +49,7 @@ pub(crate) fn parse(text: &str) -> Result<Node, ExpressionError> {
             "split it into named conditions",
         ));
     }
-    let mut parser = Parser { tokens: tokenize(text)?, next: 0, end: text.len(), nodes: 0, depth: 0 };
+    let mut parser = Parser { tokens: tokenize(text)?, next: 0, end: text.len(), nodes: 0, depth: 0, functions };
     let root = parser.or_expr()?;
     match parser.tokens.get(parser.next) {
         None => Ok(root),
@@ -48,6 +67,7 @@ struct Parser {
     end: usize,
     nodes: usize,
     depth: usize,
+    functions: FunctionSet,
 }
 
 impl Parser {
@@ -217,18 +237,84 @@ impl Parser {
         if let "good" | "age" = word {
             return self.tag_function(offset, word);
         }
-        let Some(function) = Function::parse(word) else {
-            return Err(ExpressionError::new(offset, format!("there is no function {word:?}"), "use abs, min, max, between, good or age"));
+        let is_basic = self.functions == FunctionSet::Basic;
+        match word {
+            "mean" if !is_basic => return self.window(offset, word, Statistic::Mean),
+            "rate" if !is_basic => return self.window(offset, word, Statistic::Rate),
+            "table" if !is_basic => return self.table(offset),
+            _ => {}
+        }
+        let Some(function) = Function::parse(word).filter(|function| function.is_basic() || !is_basic) else {
+            let remedy = if is_basic {
+                "use abs, min, max, between, good or age"
+            } else {
+                "use abs, min, max, between, good, age, sqrt, exp, ln, log10, pow, if, number, table, mean or rate"
+            };
+            return Err(ExpressionError::new(offset, format!("there is no function {word:?}"), remedy));
         };
         let mut arguments = vec![self.nested(Self::or_expr)?];
         while self.take(&[","]).is_some() {
-            arguments.push(self.nested(Self::or_expr)?);
+            arguments.push(if function == Function::Number { self.unit_argument()? } else { self.nested(Self::or_expr)? });
         }
         self.expect_close_paren()?;
         if let Some(remedy) = function.arity_hint(arguments.len()) {
             return Err(ExpressionError::new(offset, format!("{} does not take {} values", function.as_str(), arguments.len()), remedy));
         }
         self.node(offset, NodeKind::Call(function, arguments))
+    }
+
+    /// Parses the unit in `number(x, UNIT)`.
+    fn unit_argument(&mut self) -> Result<Node, ExpressionError> {
+        let offset = self.offset();
+        let unit = self.unit();
+        if unit.is_any() {
+            return Err(ExpressionError::new(offset, "a unit is missing", "write it like number(x, mbar) or number(x, [1/min])"));
+        }
+        self.node(offset, NodeKind::Number(1.0, unit))
+    }
+
+    /// Parses a number with an optional sign and unit.
+    fn constant(&mut self) -> Option<(f64, Unit)> {
+        let sign = if self.take(&["-"]).is_some() { -1.0 } else { 1.0 };
+        let Token::Number(number) = self.tokens.get(self.next)?.token else { return None };
+        self.next += 1;
+        Some((sign * number, self.unit()))
+    }
+
+    /// Parses the arguments of `table`. The points do not count as nodes, so only the length of the text limits them.
+    fn table(&mut self, offset: usize) -> Result<Node, ExpressionError> {
+        let x = self.nested(Self::or_expr)?;
+        let mut constants = Vec::new();
+        while self.take(&[","]).is_some() {
+            let error = ExpressionError::new(self.offset(), "the points of a table must be constants", "write a number there");
+            constants.push(self.constant().ok_or(error)?);
+        }
+        self.expect_close_paren()?;
+        let table = Table::new(&constants).map_err(|(message, remedy)| ExpressionError::new(offset, message, remedy))?;
+        self.node(offset, NodeKind::Table(Box::new(x), Box::new(table)))
+    }
+
+    /// Parses the arguments of `mean` or `rate`. The first must be a tag, because a new owner refills the window from that tag's history.
+    fn window(&mut self, offset: usize, word: &str, statistic: Statistic) -> Result<Node, ExpressionError> {
+        if self.functions != FunctionSet::All {
+            return Err(ExpressionError::new(offset, format!("only a computed tag can use {word}"), "define one, and use that tag here"));
+        }
+        let NodeKind::Tag(tag) = self.nested(Self::or_expr)?.kind else {
+            let message = format!("the first argument of {word} must be a tag");
+            return Err(ExpressionError::new(offset, message, "make the calculation a computed tag, and use that tag here"));
+        };
+        let comma = self.take(&[","]);
+        let length_offset = self.offset();
+        let length = comma
+            .and_then(|_| self.constant())
+            .and_then(|(number, unit)| Duration::try_from_secs_f64(number * unit.seconds_per_unit()?).ok())
+            .filter(|length| (WINDOW_MIN..=WINDOW_MAX).contains(length));
+        let Some(length) = length else {
+            let remedy = format!("write it like {word}({tag}, 5 min)");
+            return Err(ExpressionError::new(length_offset, "the window must be a time from 1 s to 24 h", remedy));
+        };
+        self.expect_close_paren()?;
+        self.node(offset, NodeKind::Window(Window { statistic, tag, length }))
     }
 
     /// Parses a call of `good` or `age`, whose argument is a tag path and not a value.

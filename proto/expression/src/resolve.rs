@@ -1,6 +1,8 @@
 //! Inlines named conditions and replaces labels with their codes, so that evaluation works on one tree of bounded size.
+//! It also inserts the unit conversions of `convert.rs`.
 
 use crate::check::Scope;
+use crate::convert;
 use crate::error::ExpressionError;
 use crate::node::{Node, NodeKind};
 use crate::parse::{self, NODES_MAX};
@@ -49,9 +51,10 @@ impl Resolver<'_> {
                     .collect::<Result<_, ExpressionError>>()?;
                 NodeKind::Chain(first, rest)
             }
+            NodeKind::Table(x, table) => NodeKind::Table(self.resolve_boxed(x)?, table.clone()),
             leaf => leaf.clone(),
         };
-        Ok(Node { offset: node.offset, kind })
+        convert::insert(Node { offset: node.offset, kind }, self.scope)
     }
 
     fn resolve_boxed(&mut self, node: &Node) -> Result<Box<Node>, ExpressionError> {
@@ -96,7 +99,7 @@ impl Resolver<'_> {
         // An error inside the condition is reported at the position of the reference to it.
         let in_condition =
             |error: ExpressionError| ExpressionError::new(offset, format!("in condition {name}: {}", error.message), error.remedy);
-        let root = parse::parse(text).map_err(in_condition)?;
+        let root = parse::parse_with(text, self.scope.functions()).map_err(in_condition)?;
         self.count_nodes(&root, offset)?;
         self.path.push(name.clone());
         let body = self.resolve_node(&root).map_err(in_condition);

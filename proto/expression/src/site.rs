@@ -2,9 +2,16 @@
 
 use crate::check::{Scope, Type};
 use crate::unit::Unit;
-use crate::{Expression, ExpressionError};
-use labkeeper_model::site::{AlarmKind, AlarmSpec, Labels, Problem, Severity, SiteSpec, ValueType};
+use crate::{Expression, ExpressionError, Formula, FunctionSet};
+use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, Labels, Problem, Severity, SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{Name, TagPath};
+use std::collections::BTreeMap;
+
+/// Maximum number of computed tags in a site. It is ten times the design target, and bounds the time that validation takes.
+pub const COMPUTED_TAGS_MAX: usize = 10_000;
+/// Maximum length of a chain of computed tags that read each other. Each link to another segment adds a poll of delay, and each link uses
+/// some stack frames.
+pub const CHAIN_MAX: usize = 10;
 
 impl Scope for SiteSpec {
     fn tag(&self, tag: &TagPath) -> Option<Type> {
@@ -23,15 +30,54 @@ impl Scope for SiteSpec {
     fn condition(&self, name: &Name) -> Option<&str> {
         self.conditions.get(name).map(|condition| condition.expr.as_str())
     }
+
+    fn formula(&self, tag: &TagPath) -> Option<&str> {
+        Self::tag(self, tag)?.1.source.expression()
+    }
 }
 
-/// Returns the errors in a site's expressions: first those of conditions, then interlocks, then alarms. `labkeeper_model::site::check`
-/// validates the rest of the configuration.
+/// A site's names, with an explicit set of functions.
+pub(crate) struct SiteScope<'a> {
+    pub(crate) site: &'a SiteSpec,
+    pub(crate) functions: FunctionSet,
+}
+
+impl Scope for SiteScope<'_> {
+    fn tag(&self, tag: &TagPath) -> Option<Type> {
+        Scope::tag(self.site, tag)
+    }
+
+    fn labels(&self, tag: &TagPath) -> Option<&Labels> {
+        Scope::labels(self.site, tag)
+    }
+
+    fn condition(&self, name: &Name) -> Option<&str> {
+        Scope::condition(self.site, name)
+    }
+
+    fn formula(&self, tag: &TagPath) -> Option<&str> {
+        Scope::formula(self.site, tag)
+    }
+
+    fn functions(&self) -> FunctionSet {
+        self.functions
+    }
+}
+
+/// Returns the errors in a site's expressions: first those of conditions, then interlocks, then alarms, then computed tags.
+/// `labkeeper_model::site::check` validates the rest of the configuration.
 #[must_use]
 pub fn check_site(site: &SiteSpec) -> Vec<Problem> {
+    check_site_with(site, FunctionSet::Stateless)
+}
+
+/// Like [`check_site`], with the functions that conditions may call at the site's feature level.
+#[must_use]
+pub fn check_site_with(site: &SiteSpec, functions: FunctionSet) -> Vec<Problem> {
+    let scope = SiteScope { site, functions };
     let mut problems = Vec::new();
     let mut check_expr = |path: &[&str], text: &str| {
-        if let Err(error) = Expression::condition(text, site) {
+        if let Err(error) = Expression::condition(text, &scope) {
             problems.push(problem(path, text, error));
         }
     };
@@ -51,7 +97,95 @@ pub fn check_site(site: &SiteSpec) -> Vec<Problem> {
             }
         }
     }
+    problems.extend(check_computed(site));
     problems
+}
+
+fn check_computed(site: &SiteSpec) -> Vec<Problem> {
+    let computed: Vec<_> = site.computed_tags().collect();
+    if computed.len() > COMPUTED_TAGS_MAX {
+        let message = format!("{} computed tags are more than {COMPUTED_TAGS_MAX}", computed.len());
+        return vec![Problem { severity: Severity::Error, path: vec!["devices".into()], message, remedy: "remove some of them".into() }];
+    }
+    let mut problems = Vec::new();
+    let mut formulas = BTreeMap::new();
+    for (path, device, tag) in computed {
+        match Formula::new(tag, site) {
+            Ok(formula) => {
+                problems.extend(check_inputs(site, (&path, device, tag), &formula));
+                formulas.insert(path, formula);
+            }
+            Err(error) => {
+                let key = ["devices", path.device(), "tags", path.tag(), "expr"];
+                problems.push(problem(&key, tag.source.expression().unwrap_or_default(), error));
+            }
+        }
+    }
+    let mut chains = Chains { formulas: &formulas, lengths: BTreeMap::new(), path: Vec::new() };
+    problems.extend(formulas.keys().find_map(|tag| chains.length(tag).err()));
+    problems
+}
+
+/// Checks that the inputs of a computed tag are read, and that its windows get enough readings.
+fn check_inputs(site: &SiteSpec, (path, device, tag): (&TagPath, &DeviceSpec, &TagSpec), formula: &Formula) -> Option<Problem> {
+    let is_write_only = |input: &&TagPath| site.tag(input).is_some_and(|(_, spec)| !spec.access.is_readable());
+    if let Some(input) = formula.tags().iter().find(is_write_only) {
+        return Some(formula_problem(path, format!("{input} is write-only, so it has no value"), "use a readable tag"));
+    }
+    formula.windows().iter().find_map(|window| {
+        let (input_device, input) = site.tag(&window.tag)?;
+        if tag.on_request || input.on_request {
+            let message = format!("a window needs regular readings, but this tag or {} has poll = false", window.tag);
+            return Some(formula_problem(path, message, "poll both tags"));
+        }
+        let poll = device.poll_interval(tag).max(input_device.poll_interval(input));
+        (window.length < poll.saturating_mul(2)).then(|| {
+            let message = format!("the window of {:?} over {} is shorter than two polls of {poll:?}", window.length, window.tag);
+            formula_problem(path, message, "choose a longer window, or poll this tag and its input more often")
+        })
+    })
+}
+
+/// Finds cycles and overlong chains of computed tags.
+struct Chains<'a> {
+    formulas: &'a BTreeMap<TagPath, Formula>,
+    lengths: BTreeMap<&'a TagPath, usize>,
+    /// The tags that are being visited, outermost first.
+    path: Vec<&'a TagPath>,
+}
+
+impl<'a> Chains<'a> {
+    /// Returns the number of computed tags in the longest chain that starts at `tag`.
+    fn length(&mut self, tag: &'a TagPath) -> Result<usize, Problem> {
+        let formulas = self.formulas;
+        let Some(formula) = formulas.get(tag) else { return Ok(0) };
+        if self.path.contains(&tag) {
+            let cycle: Vec<&str> = self.path.iter().copied().skip_while(|other| *other != tag).chain([tag]).map(TagPath::as_str).collect();
+            let message = format!("computed tags depend on each other in a cycle: {}", cycle.join(" -> "));
+            return Err(formula_problem(tag, message, "remove one of these references"));
+        }
+        let known = self.lengths.get(tag).copied();
+        if self.path.len() + known.unwrap_or(1) > CHAIN_MAX {
+            let message = format!("the tag is part of a cycle, or of a chain of more than {CHAIN_MAX} computed tags");
+            return Err(formula_problem(tag, message, "combine some of their expressions"));
+        }
+        if let Some(length) = known {
+            return Ok(length);
+        }
+        self.path.push(tag);
+        let mut longest = 0;
+        for input in formula.tags() {
+            longest = longest.max(self.length(input)?);
+        }
+        self.path.pop();
+        self.lengths.insert(tag, longest + 1);
+        Ok(longest + 1)
+    }
+}
+
+fn formula_problem(tag: &TagPath, message: String, remedy: &str) -> Problem {
+    let path = ["devices", tag.device(), "tags", tag.tag(), "expr"].map(str::to_owned).to_vec();
+    Problem { severity: Severity::Error, path, message, remedy: remedy.to_owned() }
 }
 
 /// Returns the expressions of an alarm, each with its configuration key.

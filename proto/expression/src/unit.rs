@@ -5,7 +5,8 @@
 //! either an absolute temperature or a difference. It can therefore be compared with any value in the same unit, but in another unit only
 //! with a difference.
 //!
-//! Compound units are not supported. A product or quotient of two units is rejected, except for a ratio within one dimension.
+//! Compound units are not supported. A product or quotient of two units is rejected, except for a ratio within one dimension. The
+//! result of `rate` is the exception: it converts to any unit that is written as a unit per time, such as `K/min`.
 
 use std::fmt;
 
@@ -21,6 +22,8 @@ enum UnitKind {
     Known { row: &'static Row, is_difference: bool },
     /// A unit that is not in the table. Compatible only with itself.
     Custom(String),
+    /// The change of a unit per second. Only `rate` has this unit.
+    Rate(Box<Unit>),
 }
 
 /// A physical dimension. Units of the same dimension can be converted into each other.
@@ -152,7 +155,7 @@ pub(crate) struct Conversion {
 }
 
 impl Conversion {
-    const IDENTITY: Self = Self { from: (1.0, 0.0), to: (1.0, 0.0) };
+    pub(crate) const IDENTITY: Self = Self { from: (1.0, 0.0), to: (1.0, 0.0) };
 
     const fn scale(from: &Row, to: &Row) -> Self {
         Self { from: (from.scale, 0.0), to: (to.scale, 0.0) }
@@ -195,8 +198,79 @@ impl Unit {
         self.0 == UnitKind::Any
     }
 
+    pub(crate) fn is_temperature(&self) -> bool {
+        matches!(self.0, UnitKind::Known { row, .. } if row.dimension == Dimension::Temperature)
+    }
+
+    /// Returns the same unit, marked as the unit of a difference or of an absolute value.
+    pub(crate) fn with_difference(&self, is_difference: bool) -> Self {
+        match self.0 {
+            UnitKind::Known { row, .. } => Self(UnitKind::Known { row, is_difference }),
+            _ => self.clone(),
+        }
+    }
+
+    pub(crate) fn per_second(self) -> Self {
+        Self(UnitKind::Rate(Box::new(self)))
+    }
+
+    /// Returns the length of a unit of time, or `None` for any other unit.
+    pub(crate) fn seconds_per_unit(&self) -> Option<f64> {
+        match self.0 {
+            UnitKind::Known { row, .. } if row.dimension == Dimension::Time => Some(row.scale),
+            _ => None,
+        }
+    }
+
+    /// Splits a unit such as `K/min` into its numerator and the seconds of its denominator.
+    fn as_rate(&self) -> Option<(Self, f64)> {
+        let split = |name: &str| {
+            let (numerator, time) = name.rsplit_once('/')?;
+            Some((Self::new(numerator), Self::new(time).seconds_per_unit()?))
+        };
+        match &self.0 {
+            UnitKind::Any => None,
+            UnitKind::Known { row, .. } if row.dimension == Dimension::Frequency => Some((Self::ANY, row.scale.recip())),
+            UnitKind::Known { row, .. } => row.names.iter().copied().find_map(split),
+            UnitKind::Custom(name) => split(name),
+            UnitKind::Rate(numerator) => Some(((**numerator).clone(), 1.0)),
+        }
+    }
+
+    /// Returns the conversion from `right` to this unit, if both are rates of the same quantity.
+    fn rate_conversion_from(&self, right: &Self) -> Option<Conversion> {
+        let (to, to_seconds) = self.as_rate()?;
+        let (from, from_seconds) = right.as_rate()?;
+        if to.is_any() != from.is_any() {
+            return None;
+        }
+        let numerator = to.with_difference(true).conversion_from(&from.with_difference(true)).ok()?;
+        Some(Conversion { from: (numerator.from.0 * to_seconds, 0.0), to: (numerator.to.0 * from_seconds, 0.0) })
+    }
+
+    /// Returns the conversion from this unit to `target`. `weight` is the weight of a temperature, which `convert.rs` explains.
+    pub(crate) fn conversion_to(&self, target: &Self, weight: Option<f64>) -> Result<Conversion, Mismatch> {
+        match (&self.0, &target.0) {
+            (UnitKind::Known { row: from, .. }, UnitKind::Known { row: to, .. }) if self.is_temperature() && target.is_temperature() => {
+                match weight {
+                    _ if from.offset == to.offset => Ok(Conversion::scale(from, to)),
+                    Some(weight) => Ok(Conversion { from: (from.scale, from.offset * weight), to: (to.scale, to.offset * weight) }),
+                    None => Err((
+                        format!("a value in {self} that may be a temperature or a temperature difference has no single value in {target}"),
+                        "use one unit throughout, or write constants without a unit",
+                    )),
+                }
+            }
+            _ => target.conversion_from(self).or_else(|mismatch| target.rate_conversion_from(self).ok_or(mismatch)),
+        }
+    }
+
     /// Returns the conversion from `right` to this unit, for comparing two numbers.
     pub(crate) fn conversion_from(&self, right: &Self) -> Result<Conversion, Mismatch> {
+        let has_rate = [self, right].iter().any(|unit| matches!(unit.0, UnitKind::Rate(_)));
+        if has_rate && let Some(conversion) = self.rate_conversion_from(right) {
+            return Ok(conversion);
+        }
         match (&self.0, &right.0) {
             (UnitKind::Any, _) | (_, UnitKind::Any) => Ok(Conversion::IDENTITY),
             (UnitKind::Custom(left), UnitKind::Custom(right)) if left == right => Ok(Conversion::IDENTITY),
@@ -273,6 +347,8 @@ impl fmt::Display for Unit {
             UnitKind::Any => f.write_str("a number without a unit"),
             UnitKind::Known { row, .. } => f.write_str(row.names.first().copied().unwrap_or_default()),
             UnitKind::Custom(text) => f.write_str(text),
+            UnitKind::Rate(numerator) if numerator.is_any() => f.write_str("1/s"),
+            UnitKind::Rate(numerator) => write!(f, "{numerator}/s"),
         }
     }
 }

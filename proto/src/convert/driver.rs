@@ -36,6 +36,7 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
             }
         }
         Source::Method { is_pushed } => v1::Tag { method: Some(v1::Method { pushed: *is_pushed }), ..empty },
+        Source::Expression(text) => v1::Tag { expr: Some(text.clone()), ..empty },
         Source::Mqtt(topic) => {
             let MqttSource { topic, json, time, publish, payload, reply } = (**topic).clone();
             let reply = reply.map(|MqttReply { topic, json }| v1::TopicReply { topic, json });
@@ -46,6 +47,12 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
 
 /// Converts a tag's source. Exactly one kind of source must be set.
 pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
+    if let Some(text) = &tag.expr {
+        if !tag.register.is_empty() || tag.question.is_some() || tag.topic.is_some() || tag.method.is_some() {
+            return Err(ConvertError::new("expr", "a computed tag has no register, question, topic or method"));
+        }
+        return Ok(Source::Expression(text.clone()));
+    }
     match (tag.question.clone(), tag.topic.clone(), tag.method) {
         (None, None, Some(method)) if tag.register.is_empty() => Ok(Source::Method { is_pushed: method.pushed }),
         (None, None, None) => register_source(tag).map(Into::into),

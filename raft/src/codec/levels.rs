@@ -133,6 +133,9 @@ impl Schema {
         if needs_level_two && requirement.level < FeatureLevel::Two {
             *requirement = LevelRequirement { level: FeatureLevel::Two, field: location };
         }
+        if location == ("Device", "driver") && text == b"computed" && requirement.level < FeatureLevel::Three {
+            *requirement = LevelRequirement { level: FeatureLevel::Three, field: location };
+        }
         if location != ("Error", "code") {
             return Ok(());
         }

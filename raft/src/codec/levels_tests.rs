@@ -146,6 +146,14 @@ fn keyword_missing_from_level_1_requires_level_2() {
     assert_eq!(requiring_field(DriverKind::ModbusTcp, ValueType::Bcd16), Ok(("Tag", "type")));
 }
 
+#[test]
+fn computed_device_requires_level_3_even_without_tags() {
+    let device = DeviceSpec { driver: DriverKind::Computed, ..DeviceSpec::default() };
+    let site = SiteSpec { devices: [(Name::new("a").expect("a name"), device)].into(), ..SiteSpec::default() };
+    let command = Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("", ""));
+    assert_eq!(required_level(&encode(&command)).map(|requirement| requirement.level), Ok(FeatureLevel::Three));
+}
+
 /// Version 0.2 rejects an empty terminator and `{label}`. Each needs a field of level 3, so that no such node applies an accepted site.
 #[test]
 fn line_settings_that_version_0_2_rejects_require_level_3() {

@@ -122,18 +122,17 @@ fn prompt_for_fresh(args: &DemoArgs, existing: Plan) -> Result<bool, CliError> {
 /// Returns the device addresses in the text of a site file.
 fn device_addresses(site: &str) -> Result<Vec<String>, CliError> {
     let file = SiteFile::parse(site, "site.toml")?;
-    Ok(file.site.devices.into_values().map(|device| device.address).collect())
+    Ok(file.site.devices.into_values().filter(|device| !device.is_computed()).map(|device| device.address).collect())
 }
 
 fn device_addresses_in(dir: &DemoDir) -> Result<Vec<String>, CliError> {
     let file = SiteFile::load(&dir.file("site.toml"))?;
-    Ok(file.site.devices.into_values().map(|device| device.address).collect())
+    Ok(file.site.devices.into_values().filter(|device| !device.is_computed()).map(|device| device.address).collect())
 }
 
 /// Checks that all ports are free, before any process is started.
 fn check_ports(addresses: &[String]) -> Result<(), CliError> {
-    // A computed device has no address.
-    addresses.iter().filter(|address| !address.is_empty()).try_for_each(|address| match TcpListener::bind(address) {
+    addresses.iter().try_for_each(|address| match TcpListener::bind(address) {
         Ok(_) => Ok(()),
         Err(error) => {
             let remedy = "stop the program that listens there, or choose other ports with --base-port";

@@ -112,6 +112,9 @@ impl Merge<'_> {
             Some(DriverKind::Scpi | DriverKind::Line) => &["line_ask", "line_write"],
             Some(DriverKind::Mqtt) => &["mqtt_topic", "mqtt_publish"],
             Some(DriverKind::Python) => return report_error(format!("the site has no tag {tag}"), "add it with `labkeeper driver tags`"),
+            Some(DriverKind::Computed) => {
+                return report_error(format!("the site has no tag {tag}"), "add it with its expr in the site file");
+            }
             _ => &["register"],
         };
         let is_empty = |header: &&str| row.cell(header).is_none_or(|cell| cell.trim().is_empty());

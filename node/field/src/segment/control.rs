@@ -18,6 +18,7 @@ use futures::future::select_all;
 use labkeeper_drivers::bus::Milestones;
 use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, TakeoverReport};
+use labkeeper_model::site::DriverKind;
 use labkeeper_model::{CommandId, LogIndex, Name, TagPath, Value};
 use labkeeper_ownership::assignment;
 use labkeeper_ownership::reach::{ReachCount, ReachMonitor};
@@ -229,9 +230,12 @@ impl Control {
     /// Counts the reachable devices, and reports the count if it stays too low for too long.
     fn update_reach(&mut self) {
         let now = clock::boot();
-        let total = self.segment.site.devices.values().filter(|device| device.segment.as_str() == self.segment.name).count();
+        let instruments = self.segment.site.devices.values().filter(|device| !device.is_computed());
+        let total = instruments.filter(|device| device.segment.as_str() == self.segment.name).count();
         let (mut reached, mut responding) = (0, 0);
-        for stats in self.segment.buses().map(|(_, handle)| handle.stats()) {
+        for stats in
+            self.segment.buses().filter(|(_, handle)| handle.spec().driver != DriverKind::Computed).map(|(_, handle)| handle.stats())
+        {
             reached += super::bus_registry::reachable_devices(&stats);
             responding += stats.devices.values().filter(|device| !device.is_failing).count() as u64;
         }

@@ -20,6 +20,7 @@ pub mod reconfigure;
 pub(crate) mod setpoint_history;
 pub mod subtree;
 
+use crate::computed::SegmentCalculator;
 use crate::segment::context::OwnerContext;
 use crate::segment::interlock_evaluator::InterlockEvaluator;
 use crate::segment::node_clock::NodeClock;
@@ -28,6 +29,7 @@ use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::{BusSink, Listeners};
 use labkeeper_drivers::bus::{BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, buses};
+use labkeeper_drivers::computed::Calculator;
 use labkeeper_drivers::mqtt::KeptConnections;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::state::TakeoverCause;
@@ -80,8 +82,10 @@ pub(crate) fn open_buses(
     devices: Vec<(Name, DeviceSpec)>,
     listeners: Listeners<'_>,
     kept_connections: &KeptConnections,
+    calculator: SegmentCalculator,
     lease_check: impl Fn(&BusSpec) -> LeaseCheck,
 ) -> Buses {
+    let calculator: Option<Arc<dyn Calculator>> = Some(Arc::new(calculator));
     let open = |spec: BusSpec| {
         let OwnerContext { source, write_timeout, .. } = *context;
         let (node, mqtt) = (context.name.to_string(), context.mqtt.clone());
@@ -93,7 +97,12 @@ pub(crate) fn open_buses(
                 machine.site().devices.get(device).is_some_and(|spec| machine.has_restore_hold(&TagPath::new(&spec.segment, device, tag)))
             })
         });
-        let protocols = labkeeper_drivers::ProtocolSettings { mqtt, kept_connections: kept_connections.clone(), python };
+        let protocols = labkeeper_drivers::ProtocolSettings {
+            mqtt,
+            kept_connections: kept_connections.clone(),
+            python,
+            calculator: calculator.clone(),
+        };
         let options = BusOptions { node, protocols, epoch, session, source, write_timeout, is_held, lease_check: lease_check(&spec) };
         let sink = BusSink::new(&spec, context.latest.clone(), listeners, context.me, context.readings_taken.clone());
         (spec.address.clone(), BusHandle::open(spec, options, Arc::new(sink), Arc::new(NodeClock)))
@@ -132,7 +141,8 @@ impl Segment {
             })
         };
         let listeners = Listeners { raw_readings: &raw_readings, alarm_feed: &alarm_feed, recording: &recording };
-        let buses = open_buses(&context, (epoch, session), devices, listeners, &kept_connections, lease_check);
+        let calculator = SegmentCalculator::new(&context, &site, &name, &raw_readings);
+        let buses = open_buses(&context, (epoch, session), devices, listeners, &kept_connections, calculator, lease_check);
         let inputs = TagInputs::new(context.cluster.clone(), context.latest.clone(), context.peers.clone(), raw_readings.clone());
         let interlocks = InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs);
         Arc::new(Self {

@@ -61,7 +61,9 @@ pub async fn run(context: ProbeContext, ctx: Context) -> Result<(), ChildError> 
 
 async fn probe(context: ProbeContext, segment: String) {
     let devices = context.cluster.read(|machine| {
-        let may_probe = |device: &DeviceSpec| device.allows_other_connections() || matches!(device.fencing, Fencing::Gate { .. });
+        let may_probe = |device: &DeviceSpec| {
+            !device.is_computed() && (device.allows_other_connections() || matches!(device.fencing, Fencing::Gate { .. }))
+        };
         let probed_devices = machine.site().devices.iter().filter(|(_, device)| device.segment.as_str() == segment && may_probe(device));
         probed_devices.map(|(name, device)| (name.clone(), first_hop(device).to_owned())).collect::<BTreeMap<Name, String>>()
     });

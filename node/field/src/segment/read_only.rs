@@ -6,6 +6,7 @@
 
 use super::context::OwnerContext;
 use super::{Buses, open_buses};
+use crate::computed::SegmentCalculator;
 use crate::telemetry::alarm_feed::AlarmFeed;
 use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::Listeners;
@@ -33,7 +34,7 @@ impl ReadOnlySegment {
     /// Opens the buses. They do nothing until they are started.
     #[must_use]
     pub fn open(context: &OwnerContext, name: &str, epoch: Epoch, site: Arc<SiteSpec>) -> Self {
-        let raw_readings = RawReadings::new(&site, name);
+        let raw_readings = Arc::new(RawReadings::new(&site, name));
         let alarm_feed = AlarmFeed::new(std::iter::empty());
         let recording = context.start_recording(name, epoch, READ_ONLY_CAUSE, &site);
         let listeners = Listeners { raw_readings: &raw_readings, alarm_feed: &alarm_feed, recording: &recording };
@@ -44,6 +45,7 @@ impl ReadOnlySegment {
             pollable_devices(&site, name),
             listeners,
             &KeptConnections::default(),
+            SegmentCalculator::new(context, &site, name, &raw_readings),
             reject_writes,
         );
         Self { epoch, site, buses, _recording: recording }

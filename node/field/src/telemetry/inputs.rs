@@ -12,7 +12,7 @@ use super::readings::{Readings, stale_after};
 use crate::peers::Peers;
 use labkeeper_expression::{Input, Inputs};
 use labkeeper_host::clock;
-use labkeeper_model::{BadReason, Quality, Sample, TagPath, UncertainReason, Value};
+use labkeeper_model::{BadReason, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
 use labkeeper_raft::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,24 +48,28 @@ impl TagInputs {
     #[must_use]
     pub fn input_with_max_age(&self, tag: &TagPath, max_age: Duration) -> Option<Input> {
         let input = self.input(tag)?;
-        let good = if let Some(shared) = self.raw_readings.tag(tag) {
-            shared.lock().readings.last_good().map(|good| (good.sample.value.clone(), clock::boot().saturating_since(good.at)))
+        Some(apply_max_age(input, self.last_good(tag), max_age))
+    }
+
+    /// Returns the value and the age of the tag's last good reading, if that may still be correct.
+    pub(crate) fn last_good(&self, tag: &TagPath) -> Option<(Option<Value>, Duration)> {
+        if let Some(shared) = self.raw_readings.tag(tag) {
+            shared.lock().readings.last_good().map(|good| (good.sample.value.clone(), good.age(clock::boot())))
         } else {
             self.latest.last_good(tag).map(|good| (good.value, clock::now().saturating_since(good.time)))
-        };
-        Some(apply_max_age(input, good, max_age))
+        }
     }
-}
 
-impl Inputs for TagInputs {
-    /// Returns the tag's latest value with its current quality.
-    fn input(&self, tag: &TagPath) -> Option<Input> {
+    /// Returns the tag's latest value with its current quality, and the sample's timestamp.
+    pub(crate) fn timed_input(&self, tag: &TagPath) -> Option<(Input, Timestamp)> {
         self.cluster.read(|machine| {
             let (device, spec) = machine.site().tag(tag)?;
             let (sample, age) = if let Some(shared) = self.raw_readings.tag(tag) {
                 let reading = shared.lock().readings.last.clone();
-                let age = reading.as_ref().map_or(Duration::MAX, |reading| clock::boot().saturating_since(reading.at));
-                (mark_if_stale(reading.map(|reading| reading.sample), age, device.poll_interval(spec)), age)
+                let now = clock::boot();
+                let since_arrival = reading.as_ref().map_or(Duration::MAX, |reading| now.saturating_since(reading.at));
+                let age = reading.as_ref().map_or(Duration::MAX, |reading| reading.age(now));
+                (mark_if_stale(reading.map(|reading| reading.sample), since_arrival, device.poll_interval(spec)), age)
             } else {
                 let now = clock::now();
                 let is_reachable = |node| self.peers.is_reachable(node);
@@ -73,8 +77,15 @@ impl Inputs for TagInputs {
                 let age = if sample.value.is_some() { now.saturating_since(sample.time) } else { Duration::MAX };
                 (sample, age)
             };
-            Some(Input { value: sample.value, unit: spec.unit.clone(), quality: sample.quality, age })
+            Some((Input { value: sample.value, unit: spec.unit.clone(), quality: sample.quality, age }, sample.time))
         })
+    }
+}
+
+impl Inputs for TagInputs {
+    /// Returns the tag's latest value with its current quality.
+    fn input(&self, tag: &TagPath) -> Option<Input> {
+        self.timed_input(tag).map(|(input, _)| input)
     }
 }
 
@@ -101,7 +112,6 @@ fn mark_if_stale(sample: Option<Sample>, age: Duration, poll: Duration) -> Sampl
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::Timestamp;
 
     const POLL: Duration = Duration::from_millis(500);
 

@@ -69,7 +69,7 @@ struct Row {
     measured: Option<MeasuredSample>,
     /// The latest good sample, if the latest sample is not good.
     good: Option<Box<MeasuredSample>>,
-    /// Whether an interlock of another segment reads this tag.
+    /// Whether an interlock or a computed tag of another segment reads this tag.
     is_remote_input: bool,
     /// The monitors on this node of the other segments' interlocks that read this tag.
     monitors: Vec<MonitorInput>,
@@ -189,7 +189,8 @@ impl LatestSamples {
         }
     }
 
-    /// Sets the tags that are read by an interlock of another segment. No deadband applies to them, and the relay sends each of their changes.
+    /// Sets the tags that are read by an interlock or a computed tag of another segment. No deadband applies to them, and the relay sends
+    /// each of their changes.
     pub fn set_remote_inputs(&self, inputs: &BTreeSet<TagPath>) {
         let ids: BTreeSet<u32> = inputs.iter().map(|path| self.id(path)).collect();
         for (id, row) in (0u32..).zip(&mut self.tags.write().rows) {
@@ -197,7 +198,7 @@ impl LatestSamples {
         }
     }
 
-    /// Returns whether an interlock of another segment reads the tag.
+    /// Returns whether an interlock or a computed tag of another segment reads the tag.
     #[must_use]
     pub fn is_remote_input(&self, id: u32) -> bool {
         self.tags.read().rows.get(id as usize).is_some_and(|row| row.is_remote_input)

@@ -8,6 +8,7 @@ use labkeeper_model::{Moment, Quality, Sample, TagPath};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A reading with its arrival time on the boot clock, so that its age does not jump when the wall clock is set.
 #[derive(Clone, Debug)]
@@ -15,6 +16,8 @@ pub struct TimedReading {
     pub sample: Sample,
     /// The arrival time.
     pub at: Moment,
+    /// For a computed tag, the age of its oldest input at that time.
+    input_age: Duration,
 }
 
 /// The latest readings of one tag.
@@ -24,17 +27,24 @@ pub struct TagReadings {
     pub last: Option<TimedReading>,
     /// The latest good reading, if the latest reading is not good.
     good: Option<TimedReading>,
+    /// The `input_age` of the next reading.
+    input_age: Duration,
 }
 
 impl TagReadings {
     /// Stores a reading with its arrival time.
     pub fn put(&mut self, sample: &Sample, at: Moment) {
-        let previous = self.last.replace(TimedReading { sample: sample.clone(), at });
+        let previous = self.last.replace(TimedReading { sample: sample.clone(), at, input_age: self.input_age });
         if sample.quality == Quality::Good {
             self.good = None;
         } else if previous.as_ref().is_some_and(TimedReading::is_good) {
             self.good = previous;
         }
+    }
+
+    /// Sets the age of the oldest input of a computed tag. Call it before the result is stored.
+    pub const fn set_input_age(&mut self, input_age: Duration) {
+        self.input_age = input_age;
     }
 
     /// Discards the last good reading. Called when the device itself reports that it has no valid value.
@@ -51,6 +61,12 @@ impl TagReadings {
 }
 
 impl TimedReading {
+    /// Returns the time since the reading was taken. A computed value is as old as its oldest input.
+    #[must_use]
+    pub const fn age(&self, now: Moment) -> Duration {
+        now.saturating_since(self.at).saturating_add(self.input_age)
+    }
+
     fn is_good(&self) -> bool {
         self.sample.quality == Quality::Good
     }

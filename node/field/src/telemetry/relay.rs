@@ -56,14 +56,19 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
     }
 }
 
-/// Returns the tags that are read by an interlock of another segment.
+/// Returns the tags that are read by an interlock or a computed tag of another segment.
 fn remote_inputs(site: &SiteSpec) -> BTreeSet<TagPath> {
     let interlock_remote_inputs = |interlock: &InterlockSpec| {
         let mut inputs = Expression::condition(&interlock.require, site).map(|requirement| requirement.tags()).unwrap_or_default();
         inputs.retain(|input| interlock.tags.iter().all(|guarded| guarded.segment() != input.segment()));
         inputs
     };
-    site.interlocks.values().flat_map(interlock_remote_inputs).collect()
+    let computed_remote_inputs = site.computed_tags().flat_map(|(path, ..)| {
+        let mut inputs = crate::computed::inputs_of(site, &path);
+        inputs.retain(|input| input.segment() != path.segment());
+        inputs
+    });
+    site.interlocks.values().flat_map(interlock_remote_inputs).chain(computed_remote_inputs).collect()
 }
 
 async fn follow(id: NodeId, grpc: String, me: NodeId, cluster: Cluster, latest: Arc<LatestSamples>, peers: Arc<Peers>) {

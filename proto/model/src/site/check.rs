@@ -5,6 +5,7 @@
 mod alarm;
 mod array;
 mod codes;
+mod computed;
 mod display;
 mod driver;
 mod fencing;
@@ -127,7 +128,8 @@ fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name, device: &
         );
     }
     findings.check_text_len("description", "", &device.description);
-    if device.python.as_ref().is_none_or(|python| python.link.has_address()) && !is_host_port(&device.address) {
+    let has_address = !device.is_computed() && device.python.as_ref().is_none_or(|python| python.link.has_address());
+    if has_address && !is_host_port(&device.address) {
         findings.error(&["address"], format!("{:?} is not host:port", device.address), "write it like \"10.1.0.40:502\"");
     }
     if device.poll < POLL_MIN || device.poll > INTERVAL_MAX {

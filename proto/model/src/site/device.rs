@@ -20,11 +20,13 @@ pub enum DriverKind {
     Mqtt,
     /// A Python class that runs in its own process.
     Python,
+    /// Expressions over other tags, which the segment's owner evaluates. There is no instrument and no connection.
+    Computed,
 }
 
 impl DriverKind {
     /// All drivers that this version supports.
-    pub const ALL: [Self; 6] = [Self::ModbusTcp, Self::ModbusRtu, Self::Scpi, Self::Line, Self::Mqtt, Self::Python];
+    pub const ALL: [Self; 7] = [Self::ModbusTcp, Self::ModbusRtu, Self::Scpi, Self::Line, Self::Mqtt, Self::Python, Self::Computed];
 
     /// Returns the keyword in a site file.
     #[must_use]
@@ -36,6 +38,7 @@ impl DriverKind {
             Self::Line => "line",
             Self::Mqtt => "mqtt",
             Self::Python => "python",
+            Self::Computed => "computed",
         }
     }
 
@@ -182,12 +185,24 @@ impl DeviceSpec {
     #[must_use]
     pub fn allows_other_connections(&self) -> bool {
         match self.driver {
-            DriverKind::Mqtt => true,
+            DriverKind::Mqtt | DriverKind::Computed => true,
             // A Python class may send anything when it is opened or read.
             DriverKind::Python => false,
             DriverKind::ModbusRtu | DriverKind::Scpi | DriverKind::Line => matches!(self.fencing, Fencing::Gate { .. }),
             DriverKind::ModbusTcp => self.fencing.allows_other_connections(),
         }
+    }
+
+    /// Returns whether the device's tags are computed. Such a device counts neither for reachability nor for a takeover's progress.
+    #[must_use]
+    pub fn is_computed(&self) -> bool {
+        self.driver == DriverKind::Computed
+    }
+
+    /// Returns the placeholder address of a computed device, because buses are identified by address.
+    #[must_use]
+    pub fn computed_address(device: &Name) -> String {
+        format!("computed:{device}")
     }
 
     /// Returns the poll interval of one of the device's tags.

@@ -136,6 +136,11 @@ impl SiteSpec {
         self.devices.iter().flat_map(tags_of_device)
     }
 
+    /// Iterates over the tags of all computed devices, in the order of [`Self::tags`].
+    pub fn computed_tags(&self) -> impl Iterator<Item = (TagPath, &DeviceSpec, &TagSpec)> {
+        self.devices.iter().filter(|(_, device)| device.is_computed()).flat_map(tags_of_device)
+    }
+
     /// Iterates over the tags of one segment.
     pub fn tags_of(&self, segment: &str) -> impl Iterator<Item = (TagPath, &DeviceSpec, &TagSpec)> {
         self.devices.iter().filter(move |(_, device)| device.segment.as_str() == segment).flat_map(tags_of_device)

@@ -17,6 +17,8 @@ pub enum Source {
         /// Whether the class pushes values instead of being polled.
         is_pushed: bool,
     },
+    /// The expression of a computed tag, which `labkeeper-expression` parses.
+    Expression(String),
 }
 
 impl Source {
@@ -33,6 +35,12 @@ impl Source {
     #[must_use]
     pub fn mqtt(&self) -> Option<&MqttSource> {
         if let Self::Mqtt(topic) = self { Some(topic) } else { None }
+    }
+
+    /// Returns the expression, if the tag is computed.
+    #[must_use]
+    pub fn expression(&self) -> Option<&str> {
+        if let Self::Expression(text) = self { Some(text) } else { None }
     }
 }
 
@@ -66,6 +74,7 @@ impl fmt::Display for Source {
         match self {
             Self::Register(register) => register.fmt(f),
             Self::Line(line) => f.write_str(line.ask.as_deref().or(line.write.as_deref()).unwrap_or_default()),
+            Self::Expression(text) => f.write_str(text),
             Self::Method { is_pushed } => f.write_str(if *is_pushed { "pushed" } else { "method" }),
             Self::Mqtt(topic) => f.write_str(topic.topic.as_deref().or(topic.publish.as_deref()).unwrap_or_default()),
         }

@@ -124,6 +124,7 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
         ("payload", quoted_or_none(payload.as_ref())),
         ("reply.topic", quoted_or_none(reply.as_ref().map(|reply| &reply.topic))),
         ("reply.json", quoted_or_none(reply.as_ref().and_then(|reply| reply.json.as_ref()))),
+        ("expr", or_none(tag.source.expression().map(quoted))),
         ("pushed", (tag.source == Source::Method { is_pushed: true }).to_string()),
         ("poll", if tag.on_request { false.to_string() } else { or_none(tag.poll.map(duration)) }),
         ("labels", list(&tag.labels.0.iter().map(|(code, label)| format!("{code}={}", quoted(label))).collect::<Vec<_>>())),

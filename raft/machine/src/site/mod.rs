@@ -12,6 +12,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::TakeoverCause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, diff};
+use labkeeper_expression::{FunctionSet, check_site_with};
 use labkeeper_model::site::{Problem, Severity, SiteSpec, UnitSharing, ValueType, check_with};
 use labkeeper_model::{CommandState, ErrorCode, Name, TagPath};
 use std::collections::BTreeSet;
@@ -181,5 +182,6 @@ fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
         })
         .collect();
     let units = if level >= FeatureLevel::Two { UnitSharing::Shared } else { UnitSharing::Exclusive };
-    if problems.is_empty() { check_with(site, units).into_iter().chain(labkeeper_expression::check_site(site)).collect() } else { problems }
+    let functions = if level >= FeatureLevel::Three { FunctionSet::Stateless } else { FunctionSet::Basic };
+    if problems.is_empty() { check_with(site, units).into_iter().chain(check_site_with(site, functions)).collect() } else { problems }
 }

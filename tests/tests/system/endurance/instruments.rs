@@ -39,9 +39,13 @@ class = "Valve"
 tags.level = { type = "f64", access = "rw" }
 "#;
 
+fn writable_drivers() -> impl Iterator<Item = DriverKind> {
+    DriverKind::ALL.into_iter().filter(|driver| *driver != DriverKind::Computed)
+}
+
 fn segment(driver: DriverKind) -> &'static str {
     match driver {
-        DriverKind::ModbusTcp | DriverKind::Python => "cryo",
+        DriverKind::ModbusTcp | DriverKind::Python | DriverKind::Computed => "cryo",
         DriverKind::ModbusRtu | DriverKind::Scpi => "furnace",
         DriverKind::Line | DriverKind::Mqtt => "vacuum",
     }
@@ -110,7 +114,7 @@ impl Instruments {
     /// Checks that each device received every level before `next`, in order, and no other. A setpoint may be written more than once.
     pub(super) fn check_writes(&self, cluster: &Cluster, next: u64) -> anyhow::Result<()> {
         let writes = cluster.plant.logged_writes()?;
-        for driver in DriverKind::ALL {
+        for driver in writable_drivers() {
             let device = driver.as_str();
             let mut written: Vec<u64> = match driver {
                 DriverKind::Mqtt => self.command_log.log().lines().skip(1).map(str::parse).collect::<Result<_, _>>()?,
@@ -130,7 +134,7 @@ impl Instruments {
 
 /// Writes increasing levels to all devices, and one more after the scenario is done. Returns the next level.
 pub(super) async fn write_levels(clients: &[Client], mut level: u64, done: &watch::Receiver<bool>) -> anyhow::Result<u64> {
-    let tags = DriverKind::ALL.map(|driver| format!("{}/{}/level", segment(driver), driver.as_str()));
+    let tags: Vec<String> = writable_drivers().map(|driver| format!("{}/{}/level", segment(driver), driver.as_str())).collect();
     loop {
         let is_last = *done.borrow();
         try_join_all(tags.iter().map(|tag| until_controlled_with_retries(clients, tag, level, Instant::now()))).await?;

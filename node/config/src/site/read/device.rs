@@ -21,8 +21,12 @@ pub(crate) fn read(table: Table<'_>, name: &Name) -> Option<DeviceSpec> {
     let segment = table.require("segment", "\"cryo\"", values::name);
     let driver = table.require("driver", "\"modbus-tcp\"", driver);
     let is_python = driver == Some(DriverKind::Python);
-    let (address, python) =
-        if is_python { python::read(&table, name).unzip() } else { (table.require("address", "\"10.1.0.40:502\"", address), None) };
+    let (address, python) = match driver {
+        Some(DriverKind::Python) => python::read(&table, name).unzip(),
+        // Validation explains why a computed device has no `address`.
+        Some(DriverKind::Computed) => (table.get("address", values::text).or_else(|| Some(DeviceSpec::computed_address(name))), None),
+        _ => (table.require("address", "\"10.1.0.40:502\"", address), None),
+    };
     let host = address.clone().filter(|_| python.as_ref().is_some_and(|python| python.link == PythonLink::Host));
     let mut device = DeviceSpec { python, ..common(&table) };
     let mut base = 0;

@@ -18,10 +18,16 @@ pub(crate) fn read(tag: &Table<'_>, driver: Option<DriverKind>, base: u16) -> Op
         Some(DriverKind::Scpi | DriverKind::Line) => Some(line_source(tag).into()),
         Some(DriverKind::Mqtt) => Some(mqtt_source(tag).into()),
         Some(DriverKind::Python) => Some(Source::Method { is_pushed: tag.get("pushed", values::flag).unwrap_or_default() }),
+        Some(DriverKind::Computed) => expression(tag),
+        None if tag.has("expr") => expression(tag),
         None if tag.has("ask") || tag.has("write") => Some(line_source(tag).into()),
         None if tag.has("topic") || tag.has("publish") => Some(mqtt_source(tag).into()),
         Some(DriverKind::ModbusTcp | DriverKind::ModbusRtu) | None => register_source(tag, base).map(Into::into),
     }
+}
+
+fn expression(tag: &Table<'_>) -> Option<Source> {
+    tag.require("expr", "\"cryo/chiller-1/flow * 2\"", values::text).map(Source::Expression)
 }
 
 fn register_source(tag: &Table<'_>, base: u16) -> Option<RegisterSource> {

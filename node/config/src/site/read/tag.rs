@@ -21,7 +21,9 @@ pub(crate) const TAKEOVER: &[(Takeover, &str)] =
 pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> Option<TagSpec> {
     let source = source::read(&table, driver, base);
     let has_exponent = table.has_table("scale") && driver.is_none_or(DriverKind::is_modbus);
-    let (value_type, array) = table.require("type", "\"f32\"", tag_type).unzip();
+    let has_default_type = (driver == Some(DriverKind::Computed) || table.has("expr")) && !table.has("type");
+    let (value_type, array) =
+        if has_default_type { (Some(ValueType::F64), None) } else { table.require("type", "\"f32\"", tag_type).unzip() };
     let poll = table.get("poll", poll_interval);
     let is_bool = value_type == Some(ValueType::Bool);
     let mut spec = TagSpec {

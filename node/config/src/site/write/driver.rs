@@ -14,6 +14,15 @@ use toml_edit::{Array, InlineTable, Item, Table, Value, value};
 pub(crate) fn set_options(table: &mut Table, device: &DeviceSpec) {
     let MqttOptions { login, online, request, is_partial } = &device.mqtt;
     crate::site::read::python::write(table, device);
+    if device.is_computed() {
+        table.remove("address");
+        if device.unit_id == 1 {
+            table.remove("unit_id");
+        }
+        if device.timeout == DeviceSpec::TIMEOUT_DEFAULT {
+            table.remove("timeout");
+        }
+    }
     set_duration(table, "max_age", device.max_age);
     set_login(table, login);
     let availability = |MqttOnline { topic, is }: &MqttOnline| InlineTable::from_iter([("topic", topic), ("is", is)]);
@@ -113,6 +122,7 @@ pub(crate) fn set_source(table: &mut Table, source: &Source) {
                 table["status"] = value(InlineTable::from_iter([("field", Value::from(i64::from(*field))), ("ok", Value::from(ok))]));
             }
         }
+        Source::Expression(text) => table["expr"] = value(text),
         Source::Method { is_pushed: true } => table["pushed"] = value(true),
         Source::Method { is_pushed: false } => {}
         Source::Mqtt(topic) => {

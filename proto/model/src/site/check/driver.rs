@@ -1,6 +1,6 @@
 //! Validates that a device's configuration matches its driver, and that devices with the same address can share it.
 
-use super::{Findings, INTERVAL_MAX, POLL_MIN, UnitSharing, line, modbus, mqtt, python};
+use super::{Findings, INTERVAL_MAX, POLL_MIN, UnitSharing, computed, line, modbus, mqtt, python};
 use crate::site::{
     DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions, OnLeaseLoss, SiteSpec, Source, TagSpec, ValueType,
 };
@@ -19,6 +19,7 @@ pub(super) fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name
         DriverKind::Scpi | DriverKind::Line => line::check_device(findings, device),
         DriverKind::Mqtt => mqtt::check_device(findings, device),
         DriverKind::Python => python::check_device(findings, name, device),
+        DriverKind::Computed => computed::check_device(findings, name, device),
     }
     for (key, is_inapplicable) in [
         ("modbus", !driver.is_modbus() && device.modbus != ModbusOptions::default()),
@@ -46,6 +47,7 @@ pub(super) fn check_source(findings: &mut Findings, device: &DeviceSpec, tag: &T
         Source::Line(line_source) if device.driver.is_line() => line::check_tag(findings, device, tag, line_source),
         Source::Mqtt(topic) if device.driver == DriverKind::Mqtt => mqtt::check_tag(findings, tag, topic),
         Source::Method { .. } if device.driver == DriverKind::Python => python::check_tag(findings, tag),
+        Source::Expression(_) if device.is_computed() => computed::check_tag(findings, tag),
         other => {
             let remedy = "give register for Modbus, ask or write for lines, topic or publish for MQTT";
             findings.error(&[], format!("{other} means nothing to the driver {}", device.driver.as_str()), remedy);

@@ -178,6 +178,7 @@ pub(crate) async fn run(DeviceCommand::Probe(args): DeviceCommand) -> Result<(),
         DriverKind::ModbusTcp | DriverKind::ModbusRtu => registers::run(&args).await,
         DriverKind::Scpi | DriverKind::Line => lines::run(&args).await,
         DriverKind::Mqtt => topics::run(&args).await,
+        DriverKind::Computed => Err(CliError::internal("computed devices cannot be probed")),
         DriverKind::Python => Err(CliError::internal("Python drivers cannot be probed")),
     }
 }

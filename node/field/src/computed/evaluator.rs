@@ -1,0 +1,278 @@
+//! Evaluates the computed tags of one segment, and maintains their windows. The readings and the time are passed in.
+//!
+//! A computed input of the same segment is evaluated first, so a chain of computed tags adds no delay.
+
+use super::window::{Point, SlidingWindow};
+use labkeeper_expression::{Evaluation, Formula, Input, Inputs, Statistic, Window};
+use labkeeper_model::site::{Limits, SiteSpec, TagSpec};
+use labkeeper_model::{BadReason, Quality, TagPath, Timestamp, UncertainReason, Value};
+use parking_lot::Mutex;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The delay before the history is read again for a window that is not full, in seconds. The records of the previous owner may still be on
+/// their way from another node. The delay triples each time, so a window that fills for a day causes ten queries.
+const REFILL_DELAY_S: f64 = 2.0;
+
+/// Supplies the tags that the segment does not compute itself.
+pub(super) trait Sources {
+    /// Returns the latest reading of a tag, and its timestamp.
+    fn reading(&self, tag: &TagPath) -> Option<(Input, Timestamp)>;
+    /// Returns whether the last good reading of a tag may still be correct, as after a lost response.
+    fn has_last_good(&self, tag: &TagPath) -> bool;
+}
+
+/// The window over one input. Computed tags with the same poll interval share it.
+pub(super) struct InputWindow {
+    pub(super) tag: TagPath,
+    pub(super) unit: String,
+    pub(super) readings: SlidingWindow,
+    /// Whether a query of the history is in progress.
+    is_refilling: bool,
+    /// The number of finished queries.
+    refills: i32,
+    next_refill: f64,
+}
+
+pub(super) type SharedWindow = Arc<Mutex<InputWindow>>;
+
+impl InputWindow {
+    /// Ends a query of the history. The refilled window is used if it is more complete than the current one.
+    pub(super) fn finish_refill(&mut self, mut refilled: SlidingWindow) {
+        if let Some(last) = self.readings.last() {
+            refilled.push(last);
+            if refilled.coverage(last.time) > self.readings.coverage(last.time) {
+                self.readings = refilled;
+            }
+            self.next_refill = last.time + REFILL_DELAY_S * 3.0_f64.powi(self.refills);
+        }
+        self.is_refilling = false;
+        self.refills = self.refills.saturating_add(1);
+    }
+
+    /// Adds a good reading. Returns `true` if the caller must refill the window from the history.
+    fn push(&mut self, point: Point) -> bool {
+        self.readings.push(point);
+        let must_refill = !self.is_refilling && point.time >= self.next_refill && self.readings.statistics(point.time).is_err();
+        self.is_refilling |= must_refill;
+        must_refill
+    }
+}
+
+/// The result of one computed tag.
+#[derive(Clone, Debug)]
+pub(super) struct Outcome {
+    pub(super) evaluation: Evaluation,
+    /// The age of the oldest input that the value depends on.
+    pub(super) input_age: Duration,
+    /// Whether the tag's last good value may still be correct. That holds while it holds for all inputs.
+    pub(super) keeps_last_good: bool,
+}
+
+impl Outcome {
+    fn invalid(reason: String) -> Self {
+        let evaluation = Evaluation { value: None, quality: Quality::Bad(BadReason::Configuration), reason: Some(reason) };
+        Self { evaluation, input_age: Duration::ZERO, keeps_last_good: false }
+    }
+}
+
+/// Evaluations at one time. Each tag is evaluated at most once.
+pub(super) struct Round<'a> {
+    sources: &'a dyn Sources,
+    now: Timestamp,
+    outcomes: BTreeMap<usize, Option<Outcome>>,
+    /// The windows that the caller must refill, and then pass to [`InputWindow::finish_refill`].
+    pub(super) refills: Vec<SharedWindow>,
+}
+
+impl<'a> Round<'a> {
+    pub(super) const fn new(sources: &'a dyn Sources, now: Timestamp) -> Self {
+        Self { sources, now, outcomes: BTreeMap::new(), refills: Vec::new() }
+    }
+}
+
+struct ComputedTag {
+    path: TagPath,
+    spec: TagSpec,
+    poll: Duration,
+    compiled: Result<Compiled, String>,
+}
+
+struct Compiled {
+    formula: Formula,
+    /// For each input of the formula, its index if this segment computes it.
+    computed_inputs: Vec<Option<usize>>,
+    /// One entry for each window of the formula.
+    windows: Vec<SharedWindow>,
+}
+
+/// The computed tags of one segment, indexed in the order of [`SiteSpec::computed_tags`].
+pub(super) struct Evaluator {
+    tags: Vec<ComputedTag>,
+    /// The windows by input, unit, length and poll interval.
+    windows: BTreeMap<(TagPath, String, Duration, Duration), SharedWindow>,
+}
+
+impl Evaluator {
+    pub(super) fn new(site: &SiteSpec, segment: &str) -> Self {
+        let tags = site.computed_tags().filter(|(path, ..)| path.segment() == segment).map(|(path, device, spec)| ComputedTag {
+            path,
+            spec: spec.clone(),
+            poll: device.poll_interval(spec),
+            compiled: Err(String::new()),
+        });
+        let mut evaluator = Self { tags: tags.collect(), windows: BTreeMap::new() };
+        evaluator.compile(site);
+        evaluator
+    }
+
+    pub(super) fn paths(&self) -> impl Iterator<Item = &TagPath> {
+        self.tags.iter().map(|tag| &tag.path)
+    }
+
+    /// Resolves the expressions in a site configuration, whose conditions or inputs may have changed. Unchanged windows keep their readings.
+    pub(super) fn compile(&mut self, site: &SiteSpec) {
+        let indexes: BTreeMap<TagPath, usize> = self.paths().cloned().zip(0..).collect();
+        let mut previous = std::mem::take(&mut self.windows);
+        for tag in &mut self.tags {
+            let formula = match Formula::new(&tag.spec, site) {
+                Ok(formula) => formula,
+                Err(error) => {
+                    tag.compiled = Err(error.message);
+                    continue;
+                }
+            };
+            let mut windows = vec![];
+            for Window { tag: input, length, .. } in formula.windows() {
+                let (unit, input_poll) =
+                    site.tag(input).map(|(device, spec)| (spec.unit.clone(), device.poll_interval(spec))).unwrap_or_default();
+                let poll = tag.poll.max(input_poll);
+                let key = (input.clone(), unit.clone(), *length, poll);
+                let kept = previous.remove(&key);
+                let create = || {
+                    let readings = SlidingWindow::new(*length, poll);
+                    let window = InputWindow { tag: input.clone(), unit, readings, is_refilling: false, refills: 0, next_refill: 0.0 };
+                    Arc::new(Mutex::new(window))
+                };
+                windows.push(Arc::clone(self.windows.entry(key).or_insert_with(|| kept.unwrap_or_else(create))));
+            }
+            let computed_inputs = formula.tags().iter().map(|input| indexes.get(input).copied()).collect();
+            tag.compiled = Ok(Compiled { formula, computed_inputs, windows });
+        }
+    }
+
+    /// Returns the result of the tag with this index.
+    pub(super) fn evaluate(&self, index: usize, round: &mut Round<'_>) -> Outcome {
+        match round.outcomes.get(&index) {
+            Some(Some(outcome)) => return outcome.clone(),
+            // A cycle is possible only between a change of the site configuration and the reopening of the segment.
+            Some(None) => return Outcome::invalid("the tag depends on itself".into()),
+            None => {}
+        }
+        round.outcomes.insert(index, None);
+        let outcome = match &self.tags[index].compiled {
+            Ok(compiled) => self.evaluate_compiled(compiled, round),
+            Err(reason) => Outcome::invalid(reason.clone()),
+        };
+        round.outcomes.insert(index, Some(outcome.clone()));
+        outcome
+    }
+
+    fn evaluate_compiled(&self, compiled: &Compiled, round: &mut Round<'_>) -> Outcome {
+        let mut readings = Vec::with_capacity(compiled.computed_inputs.len());
+        let mut keeps_last_good = true;
+        for (tag, index) in compiled.formula.tags().iter().zip(&compiled.computed_inputs) {
+            if let Some(index) = *index {
+                let outcome = self.evaluate(index, round);
+                let keeps = outcome.keeps_last_good;
+                let input = as_input(outcome, &self.tags[index].spec);
+                keeps_last_good &= input.quality == Quality::Good || keeps;
+                readings.push(Some((input, round.now)));
+            } else {
+                let reading = round.sources.reading(tag);
+                let is_good = reading.as_ref().is_some_and(|(input, _)| input.quality == Quality::Good);
+                keeps_last_good &= is_good || round.sources.has_last_good(tag);
+                readings.push(reading);
+            }
+        }
+        let snapshot = Snapshot { compiled, readings, input_age: Cell::new(Duration::ZERO) };
+        // Every window gets its reading, also in a branch of `if` that is not taken.
+        for (window, shared) in compiled.formula.windows().iter().zip(&compiled.windows) {
+            if let Some((input, time)) = snapshot.reading(&window.tag)
+                && let Some(value) = input.value.as_ref().and_then(Value::as_f64)
+                && input.quality == Quality::Good
+                && value.is_finite()
+                && shared.lock().push(Point { time: seconds(*time), value })
+            {
+                round.refills.push(Arc::clone(shared));
+            }
+        }
+        let evaluation = compiled.formula.eval(&snapshot);
+        keeps_last_good &= evaluation.value.is_none() && evaluation.quality != Quality::Bad(BadReason::NoValue);
+        Outcome { evaluation, input_age: snapshot.input_age.get(), keeps_last_good }
+    }
+}
+
+fn seconds(time: Timestamp) -> f64 {
+    time.0 as f64 / 1e9
+}
+
+/// Returns the result of a computed tag as the input of another one. The tag's `valid` range applies, as it does in the bus.
+fn as_input(outcome: Outcome, spec: &TagSpec) -> Input {
+    let Evaluation { value, quality, .. } = outcome.evaluation;
+    let number = value.as_ref().and_then(Value::as_f64);
+    let is_outside = spec.valid.zip(number).is_some_and(|(Limits { min, max }, number)| number < min || number > max);
+    let quality = if is_outside { Quality::Uncertain(UncertainReason::OutOfRange) } else { quality };
+    let age = if value.is_some() { outcome.input_age } else { Duration::MAX };
+    Input { value, unit: spec.unit.clone(), quality, age }
+}
+
+/// The inputs of one evaluation.
+struct Snapshot<'a> {
+    compiled: &'a Compiled,
+    /// One entry for each input of the formula.
+    readings: Vec<Option<(Input, Timestamp)>>,
+    /// The greatest age of the usable inputs that the evaluation has read.
+    input_age: Cell<Duration>,
+}
+
+impl Snapshot<'_> {
+    fn reading(&self, tag: &TagPath) -> Option<&(Input, Timestamp)> {
+        self.readings.get(self.compiled.formula.tags().binary_search(tag).ok()?)?.as_ref()
+    }
+}
+
+impl Inputs for Snapshot<'_> {
+    fn input(&self, tag: &TagPath) -> Option<Input> {
+        let (input, _) = self.reading(tag)?;
+        if matches!(input.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)) {
+            self.input_age.set(self.input_age.get().max(input.age));
+        }
+        Some(input.clone())
+    }
+
+    fn window(&self, window: &Window) -> Result<f64, (BadReason, String)> {
+        let found = self.compiled.formula.windows().iter().zip(&self.compiled.windows).find(|(other, _)| *other == window);
+        let (Some((_, shared)), Some((_, time))) = (found, self.reading(&window.tag)) else {
+            return Err((BadReason::Configuration, format!("there is no window over {}", window.tag)));
+        };
+        let state = shared.lock();
+        match (state.readings.statistics(seconds(*time)), window.statistic) {
+            (Ok(statistics), Statistic::Mean) => Ok(statistics.mean()),
+            (Ok(statistics), Statistic::Rate) => Ok(statistics.slope()),
+            (Err(_), _) if state.is_refilling && state.refills == 0 => {
+                Err((BadReason::NotYetRead, format!("the window over {} is being read from the history", window.tag)))
+            }
+            (Err(coverage), _) => {
+                let percent = (coverage * 100.0).floor();
+                Err((BadReason::NoValue, format!("the window over {} is not full: {percent} % of it has good readings", window.tag)))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "evaluator_tests.rs"]
+mod tests;

@@ -1,0 +1,160 @@
+//! Computed tags at the owner of their segment. A computed device is an ordinary bus, whose driver calls the calculator of this module.
+//!
+//! ```text
+//!   own buses, relay ─► TagInputs ─► evaluator ─► bus ─► alarms, interlocks, history, latest samples
+//!                                        │
+//!   history ─► refill ───────────────► windows
+//! ```
+
+mod evaluator;
+mod refill;
+mod window;
+
+use crate::segment::context::OwnerContext;
+use crate::telemetry::inputs::TagInputs;
+use crate::telemetry::raw_readings::{RawReadings, SharedReadings};
+use evaluator::{Evaluator, InputWindow, Outcome, Round, SharedWindow, Sources};
+use labkeeper_drivers::computed::Calculator;
+use labkeeper_drivers::driver::Reading;
+use labkeeper_expression::{Evaluation, Formula, Input};
+use labkeeper_history::query::QueryContext;
+use labkeeper_history::series::Series;
+use labkeeper_host::clock;
+use labkeeper_model::site::SiteSpec;
+use labkeeper_model::{Name, Quality, TagPath, Timestamp};
+use labkeeper_raft::Cluster;
+use labkeeper_recorder::{QueryOptions, Recorder};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use tokio::sync::Semaphore;
+
+/// The maximum number of samples that are read for one window. It allows for a day at 20 Hz, and takes 35 MB during the query.
+const REFILL_ROWS_MAX: usize = 2_000_000;
+/// One thread of the process refills windows at a time, so that a takeover leaves the other cores to control.
+static REFILL_THREAD: Semaphore = Semaphore::const_new(1);
+
+/// Returns the tags that a computed tag reads directly. Any other tag has none.
+#[must_use]
+pub fn inputs_of(site: &SiteSpec, path: &TagPath) -> Vec<TagPath> {
+    let computed = site.tag(path).filter(|(_, tag)| tag.source.expression().is_some());
+    computed.and_then(|(_, tag)| Formula::new(tag, site).ok()).map(|formula| formula.tags().to_vec()).unwrap_or_default()
+}
+
+/// The calculator of one segment. It outlives restarts of the segment's buses.
+pub(crate) struct SegmentCalculator {
+    cluster: Cluster,
+    recorder: Arc<Recorder>,
+    inputs: TagInputs,
+    /// The index of each device's first tag in the evaluator.
+    first_tags: BTreeMap<String, usize>,
+    /// The raw readings of each computed tag.
+    raw_readings: Vec<Option<SharedReadings>>,
+    /// The evaluator, and the site configuration in which its expressions were resolved.
+    state: Mutex<(Evaluator, Arc<SiteSpec>)>,
+}
+
+impl SegmentCalculator {
+    /// Creates the calculator of a segment whose buses store their readings in `raw_readings`.
+    pub(crate) fn new(context: &OwnerContext, site: &Arc<SiteSpec>, segment: &str, raw_readings: &Arc<RawReadings>) -> Self {
+        let evaluator = Evaluator::new(site, segment);
+        let mut first_tags = BTreeMap::new();
+        for (index, path) in evaluator.paths().enumerate() {
+            first_tags.entry(path.device().to_owned()).or_insert(index);
+        }
+        let own_readings = evaluator.paths().map(|path| raw_readings.tag(path).cloned()).collect();
+        Self {
+            cluster: context.cluster.clone(),
+            recorder: Arc::clone(&context.recorder),
+            inputs: TagInputs::new(context.cluster.clone(), context.latest.clone(), context.peers.clone(), Arc::clone(raw_readings)),
+            first_tags,
+            raw_readings: own_readings,
+            state: Mutex::new((evaluator, Arc::clone(site))),
+        }
+    }
+
+    /// Refills windows in the background. It skips those that have been dropped in the meantime.
+    fn start_refill(&self, windows: &[SharedWindow]) {
+        let windows: Vec<_> = windows.iter().map(Arc::downgrade).collect();
+        let cluster = self.cluster.clone();
+        let recorder = Arc::clone(&self.recorder);
+        tokio::spawn(async move {
+            let _thread = REFILL_THREAD.acquire().await;
+            let refill_all =
+                move || windows.iter().filter_map(Weak::upgrade).for_each(|window| refill_window(&window, &cluster, &recorder));
+            if let Err(error) = tokio::task::spawn_blocking(refill_all).await {
+                tracing::warn!(%error, "windows of computed tags were not refilled from the history");
+            }
+        });
+    }
+}
+
+/// Reads the history of a window's tag. It blocks, but not while it holds the window's lock.
+fn refill_window(shared: &Mutex<InputWindow>, cluster: &Cluster, recorder: &Recorder) {
+    let state = shared.lock();
+    let tag = state.tag.clone();
+    let unit = state.unit.clone();
+    let current = state.readings.last();
+    let mut window = state.readings.emptied();
+    drop(state);
+    if let Some(current) = current {
+        let (epoch, owner) = cluster.read(|machine| {
+            let ownership = machine.ownership(tag.segment());
+            (ownership.epoch, ownership.owner.map(|owner| machine.node_name(owner)).unwrap_or_default())
+        });
+        let context = QueryContext { now_ms: clock::now().as_millis(), epoch, owner, ..QueryContext::default() };
+        let [from_ms, to_ms] = [current.time - window.length(), current.time].map(|seconds| (seconds * 1e3) as i64);
+        let options = QueryOptions { rows_max: REFILL_ROWS_MAX, interval_ms: 0 };
+        match recorder.query(&Series::readings(tag.clone()), from_ms, to_ms, &context, options) {
+            Ok(history) => refill::fill(&mut window, &history, &unit, current),
+            Err(_) => tracing::warn!(%tag, "a window has too many recorded samples to be refilled, so it fills from new readings"),
+        }
+    }
+    shared.lock().finish_refill(window);
+}
+
+impl Sources for TagInputs {
+    fn reading(&self, tag: &TagPath) -> Option<(Input, Timestamp)> {
+        self.timed_input(tag)
+    }
+
+    fn has_last_good(&self, tag: &TagPath) -> bool {
+        self.last_good(tag).is_some()
+    }
+}
+
+impl Calculator for SegmentCalculator {
+    fn evaluate(&self, device: &Name, tags: &[usize]) -> Vec<Reading> {
+        let site = self.cluster.read(|machine| Arc::clone(machine.site()));
+        let mut state = self.state.lock();
+        let (evaluator, compiled_in) = &mut *state;
+        if !Arc::ptr_eq(&site, compiled_in) {
+            evaluator.compile(&site);
+            *compiled_in = site;
+        }
+        let Some(first) = self.first_tags.get(device.as_str()) else { return vec![] };
+        let mut round = Round::new(&self.inputs, clock::now());
+        let mut readings = Vec::with_capacity(tags.len());
+        for index in tags.iter().map(|tag| first + tag) {
+            let outcome = evaluator.evaluate(index, &mut round);
+            if let Some(raw) = &self.raw_readings[index] {
+                raw.lock().readings.set_input_age(outcome.input_age);
+            }
+            readings.push(to_reading(outcome));
+        }
+        if !round.refills.is_empty() {
+            self.start_refill(&round.refills);
+        }
+        readings
+    }
+}
+
+fn to_reading(Outcome { evaluation, keeps_last_good, .. }: Outcome) -> Reading {
+    match evaluation {
+        Evaluation { value: Some(value), quality: Quality::Good, .. } => Reading::Value(value),
+        Evaluation { value, quality, reason } => {
+            let message = reason.unwrap_or_else(|| "an input is outside its valid range".into());
+            Reading::Degraded { value, quality, message, keeps_last_good }
+        }
+    }
+}
