@@ -27,7 +27,7 @@ const DEVICES_OFFSET: u16 = 100;
 const BASE_MAX: u16 = u16::MAX - DEVICES_OFFSET - 1_000;
 
 /// The template of the site file. Its device addresses and home nodes are replaced.
-const SITE: &str = include_str!("../../../../deploy/demo/site.toml");
+const SITE: &str = concat!(include_str!("../../../../deploy/demo/site.toml"), include_str!("../../../../deploy/demo/computed.toml"));
 
 /// The parameters of a demo. They are stored in its directory, so that a later run can resume it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
