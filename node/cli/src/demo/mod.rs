@@ -29,7 +29,6 @@ use children::Process;
 use dir::{DemoDir, DirContents, HISTORY_FILE};
 use labkeeper_config::SiteFile;
 use labkeeper_model::ErrorCode;
-use labkeeper_model::site::DriverKind;
 use plan::Plan;
 use std::io::IsTerminal as _;
 use std::net::TcpListener;
@@ -129,11 +128,6 @@ fn device_addresses(site: &str) -> Result<Vec<String>, CliError> {
 fn device_addresses_in(dir: &DemoDir) -> Result<Vec<String>, CliError> {
     let file = SiteFile::load(&dir.file("site.toml"))?;
     Ok(file.site.devices.into_values().filter(|device| !device.is_computed()).map(|device| device.address).collect())
-}
-
-/// Returns the addresses at which the simulator listens. A computed device has no connection.
-fn listening_addresses(file: SiteFile) -> Vec<String> {
-    file.site.devices.into_values().filter(|device| device.driver != DriverKind::Computed).map(|device| device.address).collect()
 }
 
 /// Checks that all ports are free, before any process is started.

@@ -177,10 +177,9 @@ mod tests {
 
     #[test]
     fn each_device_has_its_own_port_above_the_base() {
-        let mut devices = site(Plan::new(3, 20_000).expect("a plan")).devices;
-        devices.remove("chamber").expect("the computed device, which has no port");
+        let devices = site(Plan::new(3, 20_000).expect("a plan")).devices;
         let addresses: Vec<&str> = devices.values().filter(|device| !device.is_computed()).map(|device| device.address.as_str()).collect();
-        let expected: Vec<String> = (0..devices.len()).map(|i| format!("127.0.0.1:{}", 20_100 + i)).collect();
+        let expected: Vec<String> = (0..8).map(|i| format!("127.0.0.1:{}", 20_100 + i)).collect();
         assert_eq!(addresses, expected);
     }
 
