@@ -17,6 +17,7 @@ inputs:
       - ../proto/labkeeper/v1/history.proto
       - ../proto/labkeeper/v1/interlock.proto
       - ../proto/labkeeper/v1/live.proto
+      - ../proto/labkeeper/v1/logbook.proto
       - ../proto/labkeeper/v1/run.proto
       - ../proto/labkeeper/v1/screen.proto
       - ../proto/labkeeper/v1/site.proto
@@ -93,11 +94,13 @@ inputs:
       - labkeeper.v1.ListDocumentsRequest
       - labkeeper.v1.ListDocumentsResponse
       - labkeeper.v1.ListInterlocksRequest
+      - labkeeper.v1.ListLogbookRequest
       - labkeeper.v1.ListPeopleRequest
       - labkeeper.v1.ListScreensRequest
       - labkeeper.v1.ListSecretsRequest
       - labkeeper.v1.ListSecretsResponse
       - labkeeper.v1.ListTokensRequest
+      - labkeeper.v1.LogbookService
       - labkeeper.v1.LoginRequest
       - labkeeper.v1.LogoutRequest
       - labkeeper.v1.Mail
@@ -108,6 +111,8 @@ inputs:
       - labkeeper.v1.MqttRequest
       - labkeeper.v1.PlanSiteRequest
       - labkeeper.v1.PlanSiteResponse
+      - labkeeper.v1.PruneLogbookRequest
+      - labkeeper.v1.PruneLogbookResponse
       - labkeeper.v1.PythonOptions
       - labkeeper.v1.QueryHistoryRequest
       - labkeeper.v1.Question

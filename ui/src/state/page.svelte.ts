@@ -17,6 +17,7 @@ import { SiteConfig } from './config.svelte';
 import { Operations } from './operations.svelte';
 import { ControlHolders } from './holders.svelte';
 import { AuditFeed } from './audit-feed.svelte';
+import { Notes } from './notes.svelte';
 import { Operator } from './operator.svelte';
 import type { StatePart } from './part';
 import { ReplayState } from './replay.svelte';
@@ -51,6 +52,7 @@ export class AppState {
   readonly log: AuditFeed;
   readonly holders: ControlHolders;
   readonly absence: Absence;
+  readonly notes: Notes;
   readonly trends: Trends;
   /** The replay time (UTC, ms), or undefined for live data. */
   readonly replayMs: number | undefined;
@@ -83,11 +85,24 @@ export class AppState {
     this.log = new AuditFeed(this.sockets);
     this.holders = new ControlHolders(this.client.operations.listControl, this.timer, this.log);
     this.absence = new Absence(this.client, this.timer, browser, this.log);
+    this.notes = new Notes(this.client, this.timer, browser, () => access.user ?? '');
     this.commands = new Commands(this.client, this.timer, this.site.isLive, (tag) => this.config.tagOf(tag));
     this.operations = new Operations(this.timer);
     this.trends = new Trends(this.client, this.timer, this.tags, browser, () => !access.isRemote);
     // Order matters: `trends` reads from `tags`, and `holders` reads from `log`.
-    this.parts = [access, this.site, this.tags, this.commands, this.alarms, this.config, this.log, this.holders, this.absence, this.trends];
+    this.parts = [
+      access,
+      this.site,
+      this.tags,
+      this.commands,
+      this.alarms,
+      this.config,
+      this.log,
+      this.holders,
+      this.absence,
+      this.notes,
+      this.trends,
+    ];
   }
 
   start(): void {

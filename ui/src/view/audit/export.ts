@@ -19,14 +19,18 @@ export function toJsonl(rows: readonly Row[]): string {
 }
 
 export function toCsv(rows: readonly Row[]): string {
+  const hasCredentialColumns = rows.some(({ entry }) => entry.proof || entry.from);
+  return csvOf(rows.map((row) => fieldsOf(row, hasCredentialColumns)));
+}
+
+/** Returns a CSV file with one line for each object. The keys of the first object are the header. */
+export function csvOf(all: readonly object[]): string {
   const cell = (value: unknown) => {
     // An apostrophe keeps a spreadsheet from evaluating a text as a formula. A negative number stays a number.
     const text = String(value ?? '').replace(/^(?!-[\d.]+$)[-=+@\t\r']/, "'$&");
     return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
   };
   const line = (cells: readonly unknown[]) => `${cells.map(cell).join(',')}\n`;
-  const hasCredentialColumns = rows.some(({ entry }) => entry.proof || entry.from);
-  const all = rows.map((row) => fieldsOf(row, hasCredentialColumns));
   return all.length === 0 ? '' : line(Object.keys(all[0] ?? {})) + all.map((fields) => line(Object.values(fields))).join('');
 }
 

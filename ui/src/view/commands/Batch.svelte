@@ -6,6 +6,7 @@
   import { nameOf } from '../../command/progress';
   import { formatUnit } from '../../format/number';
   import type { AppState } from '../../state/page.svelte';
+  import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
   import Path from '../parts/Path.svelte';
@@ -80,6 +81,7 @@
       {/each}
     </ol>
     {#if ready.length > 0}
+      <PinnedNotes {page} tags={ready.map(({ tag }) => tag)} />
       <div class="all">
         <ReasonFields {page} {reason} onreason={(text) => (reason = text)} bind:this={fields} />
         <p class="quiet">

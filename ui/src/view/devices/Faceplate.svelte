@@ -5,6 +5,8 @@
   import { isAnnunciated } from '../../data/alarms';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import AddNote from '../logbook/AddNote.svelte';
+  import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import ArrayPlot from '../parts/ArrayPlot.svelte';
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
@@ -77,6 +79,8 @@
         : ''}
   </span>
   <span class="links">
+    {#if readings.length > 0}<AddNote {page} about={[path]} />{/if}
+    <Link {page} to={{ page: 'logbook', subject: path }}>Logbook</Link>
     <Link {page} to={{ page: 'audit', filter: `/${name}` }}>Audit log</Link>
     <Link {page} to={{ page: 'supervision', filter: `/${path.split('/')[0]}/` }}>Its supervisor</Link>
     <Link {page} to={{ subject: '' }}>All devices</Link>
@@ -85,6 +89,7 @@
 {#if readings.length === 0}
   <p class="quiet">{page.tags.loaded ? 'The site has no such device.' : 'Not received yet.'}</p>
 {:else}
+  <PinnedNotes {page} device={path} />
   <div class="face">
     <div>
       <Panel title="Readings">
@@ -142,6 +147,7 @@
   .links {
     display: flex;
     flex-wrap: wrap;
+    align-items: baseline;
     gap: 4px 14px;
     margin-left: auto;
   }

@@ -60,6 +60,9 @@
     return isOperable ? explanation.start() : undefined;
   });
 
+  // The pinned notes must be loaded before the review opens.
+  $effect(() => (isOperable ? page.notes.watchPinned() : undefined));
+
   /** The current selection, if the tag needs two users. */
   const twoPersonSelection = $derived(
     explanation.data?.twoPerson && page.site.ms < (explanation.data.selection?.untilUnixMs ?? 0) ? explanation.data.selection : undefined,

@@ -8,6 +8,7 @@
   import { formatAge } from '../../format/time';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import Link from '../parts/Link.svelte';
   import ReasonFields from './ReasonFields.svelte';
 
@@ -86,6 +87,7 @@
       />
     </div>
   {/if}
+  <PinnedNotes {page} tag={reading.tag} />
   {#if warning}<p class="warning">{warning}</p>{/if}
   {#if isConflict}
     <p class="warning">

@@ -1,0 +1,149 @@
+<!-- One logbook entry: a note with its earlier versions, the reason of a command, or a comment on an alarm. -->
+<script lang="ts">
+  import { ANYWHERE } from '../../access/permissions';
+  import { formatDate, formatMoment } from '../../format/time';
+  import type { LogbookEntry } from '../../gen/labkeeper/v1/logbook_pb.js';
+  import type { AppState } from '../../state/page.svelte';
+  import Icon from '../parts/Icon.svelte';
+  import Link from '../parts/Link.svelte';
+  import OperationButton from '../parts/OperationButton.svelte';
+  import { formatUrlTime, routeOf } from '../route';
+  import NoteDialog from './NoteDialog.svelte';
+
+  interface Props {
+    page: AppState;
+    entry: LogbookEntry;
+    isNew?: boolean;
+    /** Omits the links, the buttons and the earlier versions. */
+    isBrief?: boolean;
+  }
+  let { page, entry, isNew = false, isBrief = false }: Props = $props();
+
+  /** The trend that a tag's link opens shows an hour, with the entry in its middle. */
+  const HALF_HOUR = 1_800_000;
+
+  let isEditing = $state(false);
+
+  const isNote = $derived(entry.kind === 'note');
+  const about = $derived(entry.content?.about ?? []);
+  const atMs = $derived(Number(entry.content?.atUnixMs ?? 0));
+  const endMs = $derived(Number(entry.content?.endUnixMs ?? NaN));
+  const on = $derived(about.length > 0 ? about : entry.author === page.access.name ? ANYWHERE : []);
+  const canEdit = $derived(isNote && !isBrief && page.isOperable && !page.access.denial('EditNote', on));
+  /** Only the parameters of the stored reference are used, so it cannot lead to another page or site. */
+  const trend = $derived(entry.content?.trend && routeOf(`${page.base}/trends?${entry.content.trend}`));
+
+  function routeTo(path: string) {
+    if (entry.kind === 'alarm') return { page: 'alarms', subject: path };
+    if (!page.config.tagOf(path)) return page.config.site?.devices[path.split('/')[1] ?? ''] && { page: 'devices', subject: path };
+    return { page: 'trends', subject: path, window: '1h', at: atMs + HALF_HOUR < page.site.ms ? formatUrlTime(atMs + HALF_HOUR) : '' };
+  }
+
+  const unpin = (id: string) => page.notes.api.edit({ id, number: entry.number, pinned: false, actor: page.operator.actor });
+</script>
+
+<li data-kind={entry.kind}>
+  <span class="kind" class:pinned={entry.pinned}>
+    <Icon name={entry.pinned ? 'pin' : isNote ? 'note' : entry.kind === 'alarm' ? 'alarm' : 'command'} />
+  </span>
+  <div class="body">
+    <p class="meta small quiet">
+      <b>{entry.author}</b>
+      <span>
+        {formatMoment(atMs, page.site.ms)}
+        {#if endMs >= 0}to {formatMoment(endMs, atMs)}{entry.pinned && endMs < page.site.ms ? ' (ended)' : ''}{/if}
+      </span>
+      <span
+        >{isNote ? `${entry.pinned ? 'Pinned note' : 'Note'} ${entry.number}` : entry.kind === 'alarm' ? 'Alarm comment' : 'Command'}</span
+      >
+      {#if isNew}<b class="chip">New</b>{/if}
+    </p>
+    <p class="text">{entry.content?.text}</p>
+    {#if !isBrief}
+      <p class="meta small quiet">
+        {#each about as path (path)}
+          {@const to = routeTo(path)}
+          {#if to}<Link {page} {to}>{path}</Link>{:else}<span>{path}</span>{/if}
+        {/each}
+        {#if trend}<Link {page} to={{ ...trend, page: 'trends', kiosk: '', past: '' }}><Icon name="trend" /> Open the trend</Link>{/if}
+        {#if entry.detail}<span>{entry.detail}</span>{/if}
+      </p>
+      {#if entry.earlier.length > 0}
+        <details class="small quiet">
+          <summary>Edited by {entry.writtenBy}, {formatMoment(Number(entry.writtenUnixMs), page.site.ms)}</summary>
+          {#each entry.earlier as version, index (index)}
+            <p>Revision {index + 1} by {version.author}, {formatDate(Number(version.writtenUnixMs))}</p>
+            <p class="text">{version.content?.text}</p>
+          {/each}
+        </details>
+      {/if}
+    {/if}
+  </div>
+  {#if canEdit}
+    <div class="toolbar">
+      {#if entry.pinned}
+        <OperationButton {page} call="EditNote" {on} name="unpin {entry.number}" send={unpin} ondone={page.notes.refresh}
+          >Unpin</OperationButton
+        >
+      {/if}
+      <button class="ghost icon" aria-label="Edit note {entry.number}" title="Edit" onclick={() => (isEditing = true)}>
+        <Icon name="edit" />
+      </button>
+    </div>
+  {/if}
+  {#if isEditing}<NoteDialog {page} note={entry} onclose={() => (isEditing = false)} />{/if}
+</li>
+
+<style>
+  li {
+    display: flex;
+    flex-wrap: wrap;
+    align-items: flex-start;
+    justify-content: flex-end;
+    gap: 0 10px;
+    padding: 8px 0;
+    overflow-wrap: anywhere;
+  }
+  li:not(:first-child) {
+    border-top: 1px solid var(--line);
+  }
+  .kind {
+    display: flex;
+    padding: 6px;
+    border-radius: 50%;
+    color: var(--ink2);
+    background: var(--hover);
+  }
+  .pinned {
+    color: var(--bg);
+    background: var(--ink);
+  }
+  .body {
+    flex: 1 1 170px;
+    min-width: 0;
+  }
+  .meta {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 0 10px;
+  }
+  .meta :global(a),
+  summary {
+    line-height: 24px;
+  }
+  b,
+  .text {
+    color: var(--ink);
+  }
+  .text {
+    white-space: pre-wrap;
+  }
+  summary {
+    width: fit-content;
+    cursor: pointer;
+  }
+  details p {
+    padding-left: 10px;
+    border-left: 2px solid var(--line);
+  }
+</style>

@@ -1,0 +1,178 @@
+<!-- The logbook: notes, reasons of commands and comments on alarms, newest first. The URL holds the search and the filters. -->
+<script lang="ts" module>
+  export const title = 'Logbook';
+  export const isSecondary = true;
+</script>
+
+<script lang="ts">
+  import { describeError } from '../../api/client';
+  import { formatLocalInput, formatMoment } from '../../format/time';
+  import type { LogbookEntry } from '../../gen/labkeeper/v1/logbook_pb.js';
+  import { PAGE_ENTRIES_MAX, watchLogbook } from '../../state/notes.svelte';
+  import type { AppState } from '../../state/page.svelte';
+  import Check from '../parts/Check.svelte';
+  import Empty from '../parts/Empty.svelte';
+  import Icon from '../parts/Icon.svelte';
+  import QueryResult from '../parts/QueryResult.svelte';
+  import { save } from '../parts/save';
+  import Tabs from '../parts/Tabs.svelte';
+  import AddNote from './AddNote.svelte';
+  import { toCsv, toJsonl } from './entries';
+  import Entry from './Entry.svelte';
+
+  let { page }: { page: AppState } = $props();
+
+  const TABS = [
+    { name: '', text: 'All' },
+    { name: 'note', text: 'Notes' },
+    { name: 'pinned', text: 'Pinned' },
+    { name: 'command', text: 'Commands' },
+    { name: 'alarm', text: 'Alarms' },
+  ];
+  /** The search starts after this pause in typing, in ms. */
+  const TYPING_MS = 200;
+  /** A node accepts 200 bytes, and a character of an input field takes at most three. */
+  const SEARCH_LENGTH_MAX = 66;
+
+  const route = $derived(page.address.route);
+  const about = $derived(route.subject.split(',').filter(Boolean));
+  const isSinceVisit = $derived(route.window === 'new');
+
+  // svelte-ignore state_referenced_locally
+  let search = $state(route.filter);
+  let lastVisitMs = $state<number>();
+  let pages = $state(1);
+  let isExporting = $state(false);
+  let exportError = $state('');
+
+  $effect(() => {
+    const typed = route.filter;
+    return page.timer.after(TYPING_MS, () => ([search, pages] = [typed, 1]));
+  });
+
+  const filter = $derived({
+    ...(route.tab === 'pinned' ? { pinned: true } : { kinds: route.tab }),
+    about,
+    search,
+    to: page.replayMs,
+    written_after: isSinceVisit ? lastVisitMs : undefined,
+  });
+  const isFiltered = $derived(route.tab !== '' || search !== '' || about.length > 0);
+  // svelte-ignore state_referenced_locally (`page` never changes)
+  const query = watchLogbook(
+    page,
+    () => filter,
+    () => pages,
+  );
+
+  $effect(() => {
+    const shownMs = query.data?.timeMs;
+    if (shownMs && page.replayMs === undefined) page.notes.recordVisit(shownMs, (ms) => (lastVisitMs = ms));
+  });
+  // Commands and comments arrive as audit entries.
+  $effect(() => {
+    if (page.log.batch?.entries.some(({ reason }) => reason)) return page.timer.after(TYPING_MS, page.notes.refresh);
+    return undefined;
+  });
+
+  /** Groups the entries by the day of their time. */
+  function byDay(entries: readonly LogbookEntry[]): Map<string, LogbookEntry[]> {
+    const days = new Map<string, LogbookEntry[]>();
+    for (const entry of entries) {
+      const day = formatLocalInput(Number(entry.content?.atUnixMs ?? 0)).slice(0, 10);
+      if (!days.get(day)?.push(entry)) days.set(day, [entry]);
+    }
+    return days;
+  }
+
+  /** Saves all entries that match the filters, including those that are not loaded. */
+  async function exportAll(name: string, encode: typeof toCsv) {
+    [isExporting, exportError] = [true, ''];
+    try {
+      save(name, encode((await page.notes.api.list({ ...filter, limit: PAGE_ENTRIES_MAX }, Infinity)).entries));
+    } catch (error) {
+      exportError = describeError(error).message;
+    }
+    isExporting = false;
+  }
+</script>
+
+<div class="logbook">
+  <div class="toolbar">
+    <input
+      type="search"
+      aria-label="Search the logbook"
+      placeholder="Search text, people and tags …"
+      maxlength={SEARCH_LENGTH_MAX}
+      value={route.filter}
+      oninput={(event) => page.address.go({ filter: event.currentTarget.value })}
+    />
+    <AddNote {page} about={about.filter((path) => path.includes('/'))} primary />
+  </div>
+  <div class="toolbar">
+    <Tabs label="Kind" options={TABS} chosen={route.tab} onchoose={(tab) => page.address.go({ tab })} />
+    <Check text="Since my last visit" checked={isSinceVisit} onchange={(isOn) => page.address.go({ window: isOn ? 'new' : '' })} />
+    {#if about.length > 0}
+      <button class="about" title="Show all" onclick={() => page.address.go({ subject: '' })}>
+        About {about.join(', ')}<Icon name="close" />
+      </button>
+    {/if}
+    <span class="push quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
+    <button class="ghost" disabled={isExporting} onclick={() => exportAll('logbook.csv', toCsv)}><Icon name="download" />CSV</button>
+    <button class="ghost" disabled={isExporting} onclick={() => exportAll('logbook.jsonl', toJsonl)}>
+      <Icon name="download" />JSON lines
+    </button>
+  </div>
+  {#if exportError}<p class="error-text" role="alert">The export failed: {exportError}</p>{/if}
+  <QueryResult {query} subject="The logbook">
+    {#snippet children({ entries, hasMore })}
+      {#each byDay(entries) as [day, ofDay] (day)}
+        <h2 class="caption">{day === formatLocalInput(page.site.ms).slice(0, 10) ? `Today, ${day}` : day}</h2>
+        <ul class="card">
+          {#each ofDay as entry (`${entry.kind} ${entry.number}`)}
+            {@const isNew = entry.writtenUnixMs > (lastVisitMs ?? Infinity) && entry.writtenBy !== page.operator.actor}
+            <Entry {page} {entry} {isNew} />
+          {/each}
+        </ul>
+      {:else}
+        <div class="card">
+          {#if isFiltered}<Empty icon="search" title="No entry matches" />
+          {:else if isSinceVisit && lastVisitMs}<Empty
+              icon="check"
+              title="Nothing is new since {formatMoment(lastVisitMs, page.site.ms)}"
+            />
+          {:else}
+            <Empty icon="logbook" title="The logbook is empty">
+              Write down what the instruments cannot record, such as a refill or a new sample. Notes appear as marks in trends. Reasons for
+              commands and comments on alarms are listed here too.
+            </Empty>
+          {/if}
+        </div>
+      {/each}
+      {#if hasMore}<button onclick={() => (pages += 1)}>Show older entries</button>{/if}
+    {/snippet}
+  </QueryResult>
+</div>
+
+<style>
+  .logbook {
+    display: flex;
+    flex-direction: column;
+    gap: 8px;
+    width: min(100%, 920px);
+    margin: 0 auto;
+  }
+  input {
+    flex: 1;
+  }
+  h2 {
+    margin-top: 6px;
+  }
+  ul {
+    padding-block: 2px;
+  }
+  .about {
+    white-space: normal;
+    overflow-wrap: anywhere;
+  }
+</style>

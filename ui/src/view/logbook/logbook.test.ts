@@ -1,0 +1,50 @@
+import { create } from '@bufbuild/protobuf';
+import { expect, test } from 'vitest';
+import type { Client } from '../../api/client';
+import { LogbookEntrySchema } from '../../gen/labkeeper/v1/logbook_pb.js';
+import { Notes } from '../../state/notes.svelte';
+import { notesOfDevices, subjectsOf, toCsv, toJsonl } from './entries';
+
+const about = ['cryo/chiller-1/flow'];
+const note = create(LogbookEntrySchema, {
+  kind: 'note',
+  number: 7n,
+  author: 'ann',
+  content: { text: 'leak test,\n"until five"', atUnixMs: 10_000n, about },
+  writtenBy: 'bob',
+  writtenUnixMs: 30_500n,
+  earlier: [{ content: { text: '=1+1', atUnixMs: 10_000n, about }, author: 'ann', writtenUnixMs: 20_000n }],
+});
+
+test('a note about a tag appears on every tag of its device, in any segment', () => {
+  const paths = ['cryo/chiller-1/setpoint', 'hall/chiller-1', 'chiller-1', 'cryo/chiller-10/flow', ''];
+  expect(paths.map((path) => notesOfDevices([note], [path]).length)).toEqual([1, 1, 1, 0, 0]);
+});
+
+test('the globs of a card become names of devices and segments', () => {
+  expect(subjectsOf(['cryo/a/t', 'cryo/b/*', 'cryo/b/p?', 'hall/**', '*/pump/*'])).toEqual(['cryo/a/t', 'cryo/b', 'hall', 'pump']);
+  expect(subjectsOf(['cryo/a', '**'])).toEqual([]);
+});
+
+test('an export has every version, and no cell is a formula', () => {
+  expect(toCsv([note])).toBe(
+    'time,end,kind,number,revision,written_by,written,about,pinned,text,detail,trend\n' +
+      "1970-01-01T00:00:10Z,,note,7,1,ann,1970-01-01T00:00:20Z,cryo/chiller-1/flow,false,'=1+1,,\n" +
+      '1970-01-01T00:00:10Z,,note,7,2,bob,1970-01-01T00:00:30.5Z,cryo/chiller-1/flow,false,"leak test,\n""until five""",,\n',
+  );
+  expect(JSON.parse(toJsonl([note]))).toMatchObject({ revision: 2, author: 'ann', written_by: 'bob', earlier: [{ text: '=1+1' }] });
+});
+
+test('drafts and visits belong to one user, and a visit ends after ten minutes away', () => {
+  const storage = new Map<string, string>();
+  let user = 'ann';
+  const browser = { load: storage.get.bind(storage), save: storage.set.bind(storage), nextFrame: (run: () => void) => run() };
+  const notes = new Notes({} as Client, { after: () => () => {}, siteMs: () => 0 }, browser, () => user);
+  const lastVisits: number[] = [];
+  for (const minute of [1, 5, 30, 31]) notes.recordVisit(minute * 60_000, (ms) => lastVisits.push(ms / 60_000));
+  expect(lastVisits).toEqual([1, 1, 5, 5]);
+  notes.saveDraft(0n, { text: 'refilled', about: [], trend: '', pinned: false, revision: 0 });
+  expect(notes.loadDraft(0n)?.text).toBe('refilled');
+  user = 'bob';
+  expect(notes.loadDraft(0n)).toBeUndefined();
+});
