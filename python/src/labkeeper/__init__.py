@@ -9,6 +9,7 @@
 
 from ._devices import Device, Tag
 from ._follow import Batch, Sample
+from ._logbook import Note, NoteVersion
 from ._program_runs import ProgramRun, ProgramStep
 from ._sync import Control, Lab, Subscription, connect
 from .errors import (
@@ -51,6 +52,8 @@ __all__ = [
     "Lab",
     "LabError",
     "NoMatchWarning",
+    "Note",
+    "NoteVersion",
     "Outcome",
     "OutcomeUnknown",
     "ProgramRun",

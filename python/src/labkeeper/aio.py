@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iter
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _arrays, _commands, _control, _devices, _follow, _history, _measure, _program_runs, _tags, _until
+from . import _alarms, _arrays, _commands, _control, _devices, _follow, _history, _logbook, _measure, _program_runs, _tags, _until
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._devices import AsyncDevice as Device
 from ._devices import AsyncTag as Tag
@@ -136,6 +136,9 @@ class Lab(Shell[_Connection]):
     alarms = _call(_alarms.alarms)
     holders = _call(_control.holders)
     ask_for_control = _call(_control.ask_for_control)
+    note = _call(_logbook.note)
+    notes = _call(_logbook.notes)
+    edit_note = _call(_logbook.edit_note)
     program_run = _call(_program_runs.program_run)
     history = _call(_history.history)
     export = _call(_history.export)
