@@ -90,6 +90,18 @@ async fn is_live(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Checks that a new demo has its screens, its preset and the pump-down of its simulated history.
+async fn has_contents(demo: &Demo) -> anyhow::Result<()> {
+    for (kind, names) in [("screen", &["furnace", "lab", "pumpdown"][..]), ("preset", &["standby"][..])] {
+        let listed = reqwest::get(format!("http://{}/api/v1/documents?kind={kind}", demo.ports[80].address())).await?.text().await?;
+        ensure!(names.iter().all(|name| listed.contains(&format!("\"{name}\""))), "{listed}");
+    }
+    let args = ["history", "vacuum/chamber/pressure", "--from", "-2h", "--to", "-50m", "--csv"];
+    let history = cli::run(&demo.ports[0].address().to_string(), &args).await?.with_code(0)?;
+    ensure!(history.out.contains(",1013"), "the chamber must start at air pressure: {}", history.out);
+    Ok(())
+}
+
 /// Returns the command lines of running processes that mention `dir`.
 fn processes_of(dir: &Path) -> anyhow::Result<Vec<String>> {
     let name = dir.display().to_string();
@@ -119,6 +131,7 @@ async fn demo_stops_cleanly_resumes_and_starts_fresh() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
+    wait::until("the demo's screens and history", STARTUP_TIMEOUT, || has_contents(&demo)).await?;
     let command = client.set(setpoint(SETPOINT, Kind::Number(17.5))).await?;
     assert_eq!(command.revision, 1);
     demo.stop(Signal::INT).await?;
