@@ -27,6 +27,7 @@ const FILES: &[&str] = &[
     "document",
     "screen",
     "notice",
+    "preset",
     "recovery",
     "run",
     "record",
@@ -40,6 +41,7 @@ const FILES: &[&str] = &[
     "record_notice",
     "record_operate",
     "record_reply",
+    "record_restore",
     "snapshot",
 ];
 const PEER: &str = "peer";

@@ -54,6 +54,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::UnknownTag | E::UnknownCommand | E::UnknownNode | E::UnknownTask | E::UnknownAlarm | E::UnknownScope | E::UnknownInterlock => {
             (Code::NotFound, 404)
         }
+        E::UnknownRestore => (Code::NotFound, 404),
         E::NotInitialised => (Code::FailedPrecondition, 503),
         E::AlreadyInitialised
         | E::DuplicateNodeName
@@ -85,6 +86,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::NoRamp
         | E::NoteConflict
         | E::LogbookFull
+        | E::RestoreRunning
         | E::SelectionNeeded
         | E::StaleSelection
         | E::SelectionOfOther

@@ -36,6 +36,7 @@ pub mod metrics;
 pub mod notifications;
 pub mod operate;
 mod pagination;
+mod presets;
 pub mod ramp;
 mod replace;
 pub mod request;

@@ -9,7 +9,7 @@ use clap::Command;
 pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Getting started", &["demo", "sim", "setup"]),
     ("Values and history", &["get", "watch", "history", "export"]),
-    ("Setpoints and actions", &["set", "run", "ramp", "cancel", "select", "countersign", "commands", "control", "why"]),
+    ("Setpoints and actions", &["set", "run", "ramp", "preset", "cancel", "select", "countersign", "commands", "control", "why"]),
     ("Alarms and interlocks", &["alarms", "interlocks", "notify"]),
     ("Logbook", &["note", "logbook"]),
     ("Site configuration and devices", &["site", "screen", "profile", "device", "driver"]),
@@ -59,6 +59,15 @@ const EXAMPLES: &[(&str, &[Example])] = &[
                 "labkeeper set cryo/chiller-1/temperature_setpoint 12.5 --wait verified --reason cooldown",
             ),
             ("Ramp to a value at 0.5 units per second", "labkeeper set cryo/chiller-1/temperature_setpoint 20 --ramp 0.5"),
+        ],
+    ),
+    (
+        "labkeeper preset",
+        &[
+            ("Save the setpoints of a segment", "labkeeper preset save night 'cryo/**'"),
+            ("Compare them with the lab", "labkeeper preset diff night"),
+            ("Review and write them", "labkeeper preset restore night --reason evening"),
+            ("Write back the earlier values", "labkeeper preset undo"),
         ],
     ),
     (

@@ -84,6 +84,8 @@ enum Command {
     Cancel(commands::tags::cancel::CancelArgs),
     #[command(subcommand)]
     Ramp(commands::tags::ramp::RampCommand),
+    #[command(subcommand)]
+    Preset(commands::presets::PresetCommand),
     Select(commands::tags::select::SelectArgs),
     Countersign(commands::tags::countersign::CountersignArgs),
     Commands(commands::tags::list_commands::CommandsArgs),
@@ -191,6 +193,7 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Run(args) => commands::tags::run::run(args).await,
             Command::Cancel(args) => commands::tags::cancel::run(args).await,
             Command::Ramp(command) => commands::tags::ramp::run(command).await,
+            Command::Preset(command) => commands::presets::run(command).await,
             Command::Select(args) => commands::tags::select::run(args).await,
             Command::Countersign(args) => commands::tags::countersign::run(args).await,
             Command::Commands(args) => commands::tags::list_commands::run(args).await,

@@ -13,8 +13,8 @@
 //!        dedup         idempotent operations          feature_level  the format of log and state
 //!        request       client requests                access         users, tokens and permissions
 //!        logbook       the notes of users
-//!        runs          the run journals of programs
 //!        documents     screens, presets and images
+//!        runs          the run journals of programs   restores       restores of presets
 //! ```
 //!
 //! **Deterministic.** The same entries give a bit-identical state on every node and at every replay. The crate reads no clock (time comes
@@ -48,6 +48,7 @@ pub mod notifications;
 pub mod ownership;
 pub mod reply;
 mod request;
+pub mod restores;
 mod running_hash;
 pub mod runs;
 mod site;
@@ -136,6 +137,7 @@ pub struct Machine {
     documents: std::sync::Arc<documents::Documents>,
     notifications: notifications::Outbox,
     runs: runs::Runs,
+    restores: restores::Restores,
     access: access::AccessState,
     /// The authenticated caller of the command that is being applied; `None` between commands.
     audit_identity: Option<audit::AuditIdentity>,
@@ -167,6 +169,7 @@ impl Machine {
         if let (Some(since), Ok(_)) = (outage_start, &reply) {
             self.record_quorum_loss(since, &mut effects);
         }
+        self.update_restores(&mut effects);
         self.update_system_alarms(&mut effects);
         self.update_route_alarms(&mut effects);
         self.commands.evict(self.time);

@@ -87,6 +87,10 @@ pub enum Operation {
     ChangeDocument(crate::documents::DocumentChange),
     /// Adds, edits or prunes notes.
     Logbook(crate::logbook::LogbookOp),
+    /// Starts to restore rows of a preset.
+    StartRestore(crate::restores::RestoreRequest),
+    /// Cancels a restore.
+    CancelRestore { id: CommandId },
     /// Sends a test notification through a route.
     TestRoute { route: Name },
     /// Changes a program's run journal.
@@ -228,6 +232,8 @@ impl Machine {
             Operation::Interlock(interlock, operation) => self.interlock_op(&interlock, operation, &origin, effects),
             Operation::Logbook(operation) => self.logbook_op(operation, &origin, effects),
             Operation::ChangeDocument(change) => self.change_document(change, actor, reason),
+            Operation::StartRestore(request) => self.start_restore(request, origin, effects),
+            Operation::CancelRestore { id } => self.cancel_restore(&id, &origin, effects),
             Operation::TestRoute { route } => self.test_route(&route, actor, reason),
             Operation::AppendRun(append) => self.append_run(append, actor),
             Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, actor, reason, effects),

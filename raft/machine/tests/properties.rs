@@ -7,7 +7,7 @@ mod steps;
 
 use generate::{
     StampedCommand, alarm_history, control_history, corruption, dedup_history, history, hostile_history, operate_history,
-    ownership_history, run_history,
+    ownership_history, restore_history, run_history,
 };
 use labkeeper_alarm::Transition;
 use labkeeper_machine::commands::control_lock::LockLossCause;
@@ -153,6 +153,12 @@ proptest! {
         })?;
     }
 
+    /// All invariants hold while presets are restored. Each row waits for the one before, and no restore is stuck (`steps/restores.rs`).
+    #[test]
+    fn restore_history_keeps_every_invariant(entries in restore_history()) {
+        check_history(entries, |_, _| Ok(()))?;
+    }
+
     /// All invariants hold while client requests are repeated many times.
     #[test]
     fn repeated_request_history_keeps_every_invariant(entries in dedup_history()) {
@@ -204,7 +210,7 @@ proptest! {
         entries in prop_oneof![
             history(MILLIS_STEP_WITH_EVICTION), ownership_history(), control_history(), alarm_history(), operate_history(), dedup_history(),
             generate::logbook_history(),
-            run_history()
+            run_history(), restore_history()
         ],
         cut in any::<prop::sample::Index>(),
     ) {
@@ -433,6 +439,22 @@ fn histories_cover_command_states_takeover_causes_and_refusals() {
     for (transition, _) in Transition::ALL.iter().filter(|row| row.0 != Transition::OutOfServiceRequested) {
         assert!(transitions.get(transition).is_some_and(|count| *count >= 3), "{}: {transitions:?}", transition.as_str());
     }
+}
+
+/// Checks that the generated histories reach every state of a restore with several rows.
+#[test]
+fn restore_histories_reach_every_state() {
+    let mut runner = TestRunner::deterministic();
+    let entries = restore_history();
+    let mut reached = BTreeSet::new();
+    for _ in 0..200 {
+        let mut machine = Machine::new();
+        for (stamp, command) in entries.new_tree(&mut runner).expect("a history").current() {
+            machine.apply(stamp, command);
+        }
+        reached.extend(machine.restores().iter().filter(|restore| restore.request.rows.len() > 1).map(|restore| restore.state));
+    }
+    assert_eq!(reached, BTreeSet::from(labkeeper_machine::restores::RestoreState::ALL));
 }
 
 /// Checks that the generated histories fill a run journal, and change its writer.

@@ -140,6 +140,8 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::EditNote(request) => super::logbook::edit_from_wire(request),
         Kind::PruneLogbook(request) => super::logbook::prune_from_wire(request),
         Kind::ChangeDocument(record) => super::documents::change_from_wire(record)?,
+        Kind::StartRestore(record) => super::restores::start_from_wire(record)?,
+        Kind::CancelRestore(record) => super::restores::cancel_from_wire(record)?,
         Kind::CorrectTime(v1::CorrectTimeRecord { to_unix_ns, corrections, actor, reason }) => {
             Operation::CorrectTime { to: Timestamp(to_unix_ns), corrections }.into_command(RequestOrigin::new(actor, reason))
         }

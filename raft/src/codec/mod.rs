@@ -25,6 +25,7 @@ mod notifications;
 mod operate;
 mod ownership;
 pub mod reply;
+mod restores;
 pub mod rpc;
 pub mod runs;
 pub mod snapshot;

@@ -16,6 +16,7 @@ mod notifications;
 mod offload;
 mod peer;
 mod pre_encoded;
+mod presets;
 mod recovery;
 mod runs;
 mod tree;
@@ -44,6 +45,7 @@ use labkeeper_proto::v1::key_service_server::KeyServiceServer;
 use labkeeper_proto::v1::logbook_service_server::LogbookServiceServer;
 use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
+use labkeeper_proto::v1::preset_service_server::PresetServiceServer;
 use labkeeper_proto::v1::recovery_service_server::RecoveryServiceServer;
 use labkeeper_proto::v1::run_service_server::RunServiceServer;
 use labkeeper_proto::v1::screen_service_server::ScreenServiceServer;
@@ -140,6 +142,7 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .add_service(AlarmServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(AccessServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(KeyServiceServer::new(services.clone()).accept_compressed(Gzip))
+        .add_service(PresetServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(AuditServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(LogbookServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(NoticeServiceServer::new(services.clone()).accept_compressed(Gzip))

@@ -17,6 +17,7 @@
 //! | `GET /api/v1/screens`, `screens/get`, `images`; `POST /api/v1/screens/save` | screens as typed messages |
 //! | `GET /api/v1/documents`, `documents/get`; `POST /api/v1/documents/save`, `delete` | screens and presets as TOML |
 //! | `GET /api/v1/logbook?search=WORDS&about=NAMES`, `POST /api/v1/logbook/add`, `edit`, `prune` | the logbook |
+//! | `/api/v1/presets`, `restores` | presets and their restores; `proto/rights.json` lists the routes |
 //! | `GET /api/v1/notices`, `POST /api/v1/notices/test` | alarm notifications, and sending a test |
 //! | `GET /api/v1/runs?device=NAME&from=N&limit=N`, `POST /api/v1/runs/append` | a program's run journal |
 //! | `GET /api/v1/array?tag=TAG` | the latest array of an array tag: a line of JSON, then the raw bytes |
@@ -48,6 +49,7 @@ mod logbook;
 mod middleware;
 mod notifications;
 mod operate;
+mod presets;
 mod read_only;
 mod route_table;
 mod routes;
@@ -147,6 +149,7 @@ fn api_routes() -> Routes<HttpState> {
         .merge(documents::router())
         .merge(logbook::router())
         .merge(notifications::router())
+        .merge(presets::router())
         .merge(operate::router())
         .merge(runs::router())
         .get("/array", Call::GetArray, arrays::get)

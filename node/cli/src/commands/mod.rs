@@ -3,5 +3,6 @@
 pub(crate) mod cluster;
 pub(crate) mod documents;
 pub(crate) mod host;
+pub(crate) mod presets;
 pub(crate) mod site;
 pub(crate) mod tags;

@@ -41,6 +41,10 @@ pub fn check(kind: &str, file: &str, text: &str) -> Result<CheckedDocument, Conf
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     match kind {
         "screen" => screen::parse(file, &text).map(|parsed| screen::describe(&parsed)),
+        "preset" => crate::Preset::parse(file, &text).map(|preset| {
+            let tags: BTreeSet<String> = preset.rows.iter().map(|row| row.tag.to_string()).collect();
+            CheckedDocument { text: preset.to_toml(), images: BTreeSet::new(), written_tags: tags.clone(), tags }
+        }),
         _ => Err(ConfigError::unreadable(ErrorCode::DocumentInvalid, file, "is not a known kind of document")),
     }
 }

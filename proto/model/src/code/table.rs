@@ -219,6 +219,12 @@ error_codes! {
     BadControlTime = 3044, "bad_control_time",
         "The duration of a control lock must be between five seconds and ten minutes.",
         "Give a duration within that range, and renew the lock for as long as you need it.";
+    UnknownRestore = 3065, "unknown_restore",
+        "The site has no restore with that id. It retains the last 20 restores of presets.",
+        "List the restores with `labkeeper preset list --restores`.";
+    RestoreRunning = 3066, "restore_running",
+        "A running restore of a preset has one of the same tags, or too many restores are running.",
+        "Wait until it ends, or cancel it with `labkeeper preset cancel`.";
     StaleRunWriter = 3070, "stale_run_writer",
         "Another process has taken over the program's run journal.",
         "Nothing to do: the newer process continues the run.";

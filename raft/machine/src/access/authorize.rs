@@ -3,9 +3,9 @@
 
 use super::{AccessOp, Credential, Identity};
 use crate::reply::Rejection;
-use crate::{AlarmOp, ClientRequest, ControlOp, InterlockOp, LogCommand, Machine, Operation, RampOp, SetpointRequest};
+use crate::{AlarmOp, ClientRequest, ControlOp, InterlockOp, LogCommand, Machine, Operation, RampOp};
 use labkeeper_model::access::{AccessTarget, Permission, Role};
-use labkeeper_model::{AlarmId, ErrorCode, Name, Scope, TagPath, Timestamp};
+use labkeeper_model::{AlarmId, ErrorCode, Name, Scope, TagPath, Timestamp, Value};
 use std::time::Duration;
 
 /// The longest shelving time for which the `acknowledge` permission is enough: one shift.
@@ -50,12 +50,19 @@ impl Machine {
             _ if !self.requires_auth() => Ok(()),
             // In an emergency there is no time to get permissions: `operate` anywhere is enough to set a safe value, or to pause or stop a
             // ramp.
-            Operation::Setpoint(request) if self.is_to_safe_value(request) => caller.require(Permission::Operate, &AccessTarget::Anywhere),
+            Operation::Setpoint(request) if self.is_safe_value(&request.tag, &request.value) => {
+                caller.require(Permission::Operate, &AccessTarget::Anywhere)
+            }
             Operation::Ramp { op: RampOp::Pause | RampOp::Stop, .. } => caller.require(Permission::Operate, &AccessTarget::Anywhere),
             Operation::Setpoint(request) => operate(&request.tag),
             Operation::Action(request) => operate(&request.tag),
             // Screens and presets belong to no area. They write nothing themselves, and their earlier revisions can be brought back.
             Operation::ChangeDocument(_) => caller.require(Permission::Operate, &AccessTarget::Anywhere),
+            Operation::CancelRestore { .. } => caller.require(Permission::Operate, &AccessTarget::Anywhere),
+            Operation::StartRestore(request) => {
+                caller.require(Permission::Operate, &AccessTarget::Anywhere)?;
+                request.rows.iter().filter(|row| !self.is_safe_value(&row.tag, &row.value)).try_for_each(|row| operate(&row.tag))
+            }
             Operation::Select(request) => operate(&request.tag),
             Operation::AppendRun(append) => caller.require(Permission::Operate, &device_target(append.device.as_str())),
             Operation::Ramp { tag, op: RampOp::Resume } | Operation::Deselect { tag, .. } | Operation::ReleaseHold { tag, .. } => {
@@ -89,8 +96,8 @@ impl Machine {
         }
     }
 
-    fn is_to_safe_value(&self, request: &SetpointRequest) -> bool {
-        self.site.tag(&request.tag).is_some_and(|(_, spec)| spec.accept(&request.value).is_ok_and(|value| spec.is_safe(&value)))
+    fn is_safe_value(&self, tag: &TagPath, value: &Value) -> bool {
+        self.site.tag(tag).is_some_and(|(_, spec)| spec.accept(value).is_ok_and(|value| spec.is_safe(&value)))
     }
 
     /// Requires a permission on every device that an interlock guards.

@@ -121,12 +121,17 @@ impl Machine {
             Authentication::Credential(id) => self.access.credentials.get(id).ok_or_else(unknown_token)?,
         };
         check_valid(credential, now.max(self.time))?;
+        self.credential_identity(credential)
+    }
+
+    /// Returns the identity that a credential stands for, without checking that the credential is still valid.
+    pub(crate) fn credential_identity<'a>(&'a self, credential: &'a Credential) -> Result<Identity<'a>, Rejection> {
         let (name, user) = match (&credential.user, &credential.label) {
             (Some(name), _) => (name.to_string(), Some(self.user(name)?)),
             (None, Some(label)) => (format!("token:{label}"), None),
             (None, None) => return Err(unknown_token()),
         };
-        Ok(Identity { name, user, credential: Some(credential), site })
+        Ok(Identity { name, user, credential: Some(credential), site: &self.site })
     }
 }
 

@@ -20,7 +20,7 @@
 //! | `system/connections/NODE` | the node reports that a port is full, or that it has no file descriptors; from feature level 3 on |
 //! | `system/certificate/NODE` | the node reports that its `http_cert` expires soon; from feature level 3 on |
 //!
-//! The alarms about interlocks, notifications, access, ramps and the logbook are raised by their own modules.
+//! The alarms about interlocks, notifications, access, ramps, restores and the logbook are raised by their own modules.
 
 use super::health::{NODE_STALLED, NOT_CONTROLLED};
 use crate::reply::{Effect, Rejection, Reply};
@@ -45,6 +45,8 @@ const NO_OWNER: &str = "no-keeper";
 const NO_FAILOVER: &str = "no-failover";
 pub(super) const QUARANTINED: &str = "quarantined";
 const OUTCOME_UNKNOWN: &str = "outcome-unknown";
+/// The restore of a preset has failed. From feature level 3 on.
+pub(crate) const RESTORE_FAILED: &str = "restore-failed";
 pub(super) const NO_QUORUM: &str = "no-quorum";
 /// Most clocks disagree with the site time.
 const CLOCK_JUMP: &str = "clock-jump";
@@ -82,7 +84,7 @@ pub(super) fn priority(id: &AlarmId) -> Priority {
 
 pub(super) fn rules(id: &AlarmId, priority: Priority) -> Rules {
     let on_delay = if matches!(kind(id), NO_OWNER | NO_FAILOVER) { NO_OWNER_DELAY } else { Duration::ZERO };
-    Rules { on_delay, clears_on_ack: kind(id) == OUTCOME_UNKNOWN, ..Rules::plain(priority) }
+    Rules { on_delay, clears_on_ack: matches!(kind(id), OUTCOME_UNKNOWN | RESTORE_FAILED), ..Rules::plain(priority) }
 }
 
 pub(super) fn id(kind: &str, subject: &str) -> Option<AlarmId> {

@@ -58,6 +58,8 @@ fn audit_fields(operation: &Operation) -> Option<(&'static str, String, &'static
         Operation::ChangeDocument(change) => {
             (change.kind.as_str(), change.target(), if change.content.is_some() { "save" } else { "delete" })
         }
+        Operation::StartRestore(request) => ("preset", request.audit_target(), "restore"),
+        Operation::CancelRestore { id } => ("preset", format!("restore {id}"), "cancel"),
         Operation::TestRoute { route } => ("notify", route.to_string(), "test"),
         Operation::AppendRun(append) => ("program", format!("device/{}", append.device), "append to the run journal"),
         Operation::ApplySite { .. } => ("site", "site".to_owned(), "apply"),

@@ -99,6 +99,7 @@ impl Machine {
         self.nodes.insert(NodeId(self.applied), node);
         self.reset_keys(authority);
         self.review_placement(effects);
+        self.fail_restores_after_recovery(effects);
         if is_stale {
             self.end_outstanding_commands(effects);
             self.hold_tags_after_restore();
@@ -109,6 +110,7 @@ impl Machine {
             self.access.credentials.retain(|_, credential| !credential.is_session());
             (self.control_locks, self.operate) = (ControlLocks::default(), OperateState::default());
         }
+        self.update_restores(effects);
         self.update_system_alarms(effects);
     }
 

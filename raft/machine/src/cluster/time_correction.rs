@@ -117,6 +117,7 @@ impl Machine {
         self.adjust_ownership(step);
         self.adjust_operations(step);
         self.adjust_alarms(step, effects);
+        self.restores.iter_mut().for_each(|restore| Arc::make_mut(restore).step_back(step));
         self.notifications.step_back(step);
         self.runs.values_mut().for_each(|run| run.step_back(step));
         self.adjust_access(step, actor, effects);

@@ -44,7 +44,7 @@ pub const RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// How far in the future a deadline may be. Commands are not meant for scheduling work days ahead.
 pub const DEADLINE_AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Maximum number of tag commands that one log command evicts because of their age. Each log command inserts at most one tag command, so
+/// Maximum number of tag commands that one log command evicts because of their age. Most log commands insert at most one tag command, so
 /// evicting two shrinks the table whenever it holds old commands. The limit keeps one entry from doing all the work after a jump in time.
 const EVICT_PER_ENTRY_MAX: usize = 2;
 

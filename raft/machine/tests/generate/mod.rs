@@ -7,6 +7,7 @@ pub(crate) mod corruption;
 pub(crate) mod logbook;
 pub(crate) mod operate;
 pub(crate) mod ownership;
+pub(crate) mod restores;
 pub(crate) mod runs;
 pub(crate) mod site;
 
@@ -86,6 +87,15 @@ pub(crate) fn alarm_history() -> BoxedStrategy<Vec<StampedCommand>> {
     let command = prop_oneof![12 => alarms::command(), 4 => Just(LogCommand::FireTimers), 3 => alarms::notification(), 1 => ownership::command(), 1 => command()];
     (start(), vec(entry(20_000, command), 0..80))
         .prop_map(|(site, entries)| resolve_history(initial_entries(site, 2).chain(entries)))
+        .boxed()
+}
+
+/// Generates a history mostly of restores of presets, in steps of up to 2 s.
+pub(crate) fn restore_history() -> BoxedStrategy<Vec<StampedCommand>> {
+    let command = prop_oneof![12 => restores::command(), 1 => operate::command(), 3 => command()];
+    let level = prop_oneof![9 => Just(FeatureLevel::NEWEST), 1 => level()];
+    ((site::valid(), level), vec(entry(2_000, command), 0..60))
+        .prop_map(|(site, entries)| resolve_history(initial_entries(site, 1).chain(entries)))
         .boxed()
 }
 
@@ -180,7 +190,11 @@ fn resolve_history(entries: impl Iterator<Item = GeneratedEntry>) -> Vec<Stamped
         match &mut entry.command {
             LogCommand::Request(request) => resolve_operation(&mut request.operation, &machine, stamp.time, &mut ids),
             LogCommand::ReportCommands { node, reports } => {
-                reports.iter_mut().for_each(|report| resolve_report(report, stamp, &ids));
+                for report in reports.iter_mut() {
+                    if !restores::resolve_report(report, &machine) {
+                        resolve_report(report, stamp, &ids);
+                    }
+                }
                 attribute_to_owner(node, reports, &machine);
             }
             LogCommand::Operate(command) => operate::resolve(command, &machine),
@@ -200,6 +214,8 @@ fn resolve_operation(op: &mut Operation, machine: &Machine, now: Timestamp, ids:
             ids.push(request.id);
         }
         Operation::AppendRun(append) => runs::resolve(append, machine),
+        Operation::StartRestore(request) => restores::resolve(request, machine),
+        Operation::CancelRestore { id } => restores::resolve_cancel(id, machine),
         Operation::SetDraining { node, .. } => *node = ownership::pick_live_node(*node, machine),
         Operation::RaiseFeatureLevel { members, .. } => members.extend(machine.nodes().keys()),
         Operation::Alarm(alarm, AlarmOp::Acknowledge { occurrence }) if *occurrence == ownership::CURRENT => {

@@ -4,6 +4,7 @@ mod control;
 mod interlocks;
 mod operate;
 mod ownership;
+mod restores;
 
 use control::check_control;
 use interlocks::check_interlocks;
@@ -103,12 +104,16 @@ fn check_transition(before: &Dump, command: &LogCommand, applied: &ApplyResult, 
         for effect in &applied.effects {
             let Effect::CommandChanged { id } = effect else { continue };
             let Some(record) = machine.command(id) else { continue };
+            if restores::is_changed_by_new_row(before, record, machine) {
+                continue;
+            }
             let ownership = after.ownerships[record.tag.segment()];
             let is_reported = reports.iter().any(|report| report.id == *id && report.epoch == ownership.epoch);
             prop_assert!(is_reported && ownership.owner == Some(*node), "a report from node {:?} was accepted for {:?}", node, record);
         }
     }
     check_control(before, command, applied.reply.as_ref().ok(), machine)?;
+    restores::check_restores(before, machine)?;
     check_operate(before, command, applied, machine)?;
     check_interlocks(before, command, applied.reply.as_ref().ok(), machine)?;
     check_ownership(before, command, applied, &after)

@@ -13,6 +13,8 @@ pub(crate) fn check_operate(before: &Dump, command: &LogCommand, applied: &Apply
         let previous =
             before.operate.ramps.get(tag).filter(|previous| previous.command == ramp.command && previous.revision == ramp.revision);
         let is_ramp_op = matches!(command.operation(), Some(Operation::Ramp { tag: target, .. }) if target == tag) && applied.reply.is_ok();
+        let is_ramp_op =
+            is_ramp_op || (matches!(command.operation(), Some(Operation::CancelRestore { .. })) && ramp.state != RampState::Done);
         let is_stopped = matches!(command, LogCommand::Operate(OperateCommand::ReportRamp { progress: RampProgress::Stopped(_), .. }));
         let is_unchanged = previous.map_or(RampState::Ramping, |previous| previous.state) == ramp.state;
         let is_completed = ramp.state == RampState::Done && matches!(command, LogCommand::ReportCommands { .. });

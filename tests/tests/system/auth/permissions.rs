@@ -87,6 +87,7 @@ fn targeted_request(call: &str, command: &Value) -> anyhow::Result<String> {
         "DeselectTag" | "ConfirmHold" => json!({ "id": id, "tag": TAG }),
         "AppendRun" => json!({ "device": "pump" }),
         "AddNote" | "EditNote" => json!({ "content": { "text": "refilled", "about": [TAG] } }),
+        "StartRestore" => json!({ "id": id, "name": "night", "rows": [{ "tag": TAG, "value": { "unsigned": 7 } }] }),
         "CancelCommand" => json!({ "id": command["id"] }),
         "SteerRamp" => json!({ "tag": TAG, "how": "RAMP_STEER_RESUME" }),
         _ if call.contains("Alarm") => json!({ "alarm": ALARM }),
@@ -107,8 +108,8 @@ async fn grant_applies_only_in_its_scope_and_audit_is_filtered_by_scope() -> any
     let command = setpoint_body(TAG, 5);
     expect_ok(post(&in_scope, "commands", command.clone()).await?)?;
     for (call, row) in permission_table()?.calls.iter().filter(|(_, row)| row.on == "target") {
-        // Screens and presets belong to no area, so an operator of any area may change them.
-        if ["SaveScreen", "SaveDocument", "DeleteDocument"].contains(&call.as_str()) {
+        // Screens and presets belong to no area, so an operator of any area may change them, and may stop a restore like a ramp.
+        if ["SaveScreen", "SaveDocument", "DeleteDocument", "SavePreset", "CancelRestore"].contains(&call.as_str()) {
             continue;
         }
         for (client, is_refused) in [(&out_of_scope, true), (&in_scope, false)] {

@@ -92,6 +92,16 @@ fn samples() -> Request {
     Request { message: message.encode_to_vec(), body, ..Request::default() }
 }
 
+/// Returns the largest number of rows of a preset. Every row is checked, and the last one is refused.
+fn preset_rows() -> Vec<v1::PresetRow> {
+    let value = Some(v1::Value { kind: Some(v1::value::Kind::Unsigned(1)) });
+    (0..499)
+        .map(tag)
+        .chain(["no/such/tag".to_owned()])
+        .map(|tag| v1::PresetRow { tag, value: value.clone(), ..Default::default() })
+        .collect()
+}
+
 /// Returns the most expensive request for a call on this site. Returns `None` if the call has no input of variable size and would change
 /// the cluster.
 pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
@@ -171,6 +181,16 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         TestNoticeRoute => request!(TestNoticeRouteRequest { route: "pager".into(), reason: long_text() }),
         GetRun => request!(GetRunRequest { device: long_text() }),
         AppendRun => request!(AppendRunRequest { device: "anneal".into(), code: long_text() }),
+        ListPresets => Request::of(&v1::ListPresetsRequest {}).succeeds(),
+        GetPreset => request!(GetPresetRequest { name: long_text() }),
+        CapturePreset => request!(CapturePresetRequest { selectors: selectors() }),
+        SavePreset => {
+            request!(SavePresetRequest { name: "large".into(), preset: Some(v1::Preset { rows: preset_rows(), ..Default::default() }) })
+        }
+        ComparePreset => request!(ComparePresetRequest { name: "large".into() }).query("name=large"),
+        StartRestore => request!(StartRestoreRequest { id: id(), name: "large".into(), rows: preset_rows() }),
+        ListRestores => request!(ListRestoresRequest { name: long_text() }),
+        CancelRestore => request!(CancelRestoreRequest { id: id(), reason: long_text() }),
         GetTask => request!(GetTaskRequest { path: long_text() }),
         ControlChild => request!(ControlChildRequest { path: long_text() }),
         JoinCluster => request!(JoinClusterRequest { replaces: long_text() }),

@@ -22,9 +22,9 @@ use std::path::PathBuf;
 #[derive(Debug, clap::Args)]
 pub(crate) struct DirArgs {
     /// Directory with the TOML files
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
     #[command(flatten)]
-    client: ClientArgs,
+    pub(crate) client: ClientArgs,
 }
 
 #[derive(Debug, clap::Args)]

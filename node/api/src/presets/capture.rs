@@ -1,0 +1,154 @@
+//! Collects the current or past setpoints of the selected tags as a preset, and lists the tags that it omits.
+
+use super::lab::{is_equal, lab_values, without_noise};
+use super::{load, preset_to_wire, try_catch_up};
+use crate::error::ApiError;
+use crate::history::History;
+use crate::services::Services;
+use crate::tags::selectors;
+use labkeeper_config::{PRESET_ROWS_MAX, Preset, PresetRow};
+use labkeeper_history::series::Series;
+use labkeeper_host::clock;
+use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec, ValueType};
+use labkeeper_model::{ErrorCode, Quality, TagPath, Value};
+use labkeeper_proto::v1;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Number of series in one history query, which accepts 64 selectors.
+const QUERY_SERIES_MAX: usize = 64;
+
+/// The value of each tag, or the reason why it has none.
+type Values = BTreeMap<TagPath, Result<Value, String>>;
+
+/// # Errors
+/// Fails if a glob is malformed or selects no writable tag, if there are too many tags, or if the history cannot be queried.
+pub(crate) async fn capture(services: &Services, request: v1::CapturePresetRequest) -> Result<v1::CapturePresetResponse, ApiError> {
+    let _ = try_catch_up(&services.cluster).await;
+    let (previous, revision) = match load(&services.cluster, &request.name) {
+        Ok((preset, revision)) => (preset, revision.revision),
+        Err(error) if request.selectors.is_empty() => return Err(error),
+        Err(_) => (Preset::default(), 0),
+    };
+    let site = services.cluster.read(|machine| machine.site().clone());
+    let mut values = Values::new();
+    let mut wanted = BTreeSet::new();
+    for tag in selected_tags(&site, &request.selectors, &previous)? {
+        if let Some(reason) = site.tag(&tag).map_or(Some("the site has no such tag"), |(device, spec)| exclusion(&tag, device, spec)) {
+            values.insert(tag, Err(reason.to_owned()));
+        } else {
+            wanted.insert(tag);
+        }
+    }
+    if wanted.len() > PRESET_ROWS_MAX {
+        let message = format!("{} writable tags are selected, and a preset has at most {PRESET_ROWS_MAX} rows", wanted.len());
+        return Err(ApiError::new(ErrorCode::TooLarge, message));
+    }
+    if request.at_unix_ms == 0 {
+        for (tag, value) in lab_values(&services.tags, wanted).await {
+            let reason = format!("it has no valid setpoint, and {}", value.describe_missing_reading());
+            values.insert(tag, value.setpoint.or(value.reading).ok_or(reason));
+        }
+    } else {
+        values.extend(past_values(&services.history, &site, wanted, request.at_unix_ms).await?);
+    }
+    let (preset, omitted) = assemble(&site, values, previous);
+    Ok(v1::CapturePresetResponse { preset: Some(preset_to_wire(&preset)), omitted, revision })
+}
+
+/// Returns the writable tags that the globs select, or the tags of the previous revision if there is no glob.
+fn selected_tags(site: &SiteSpec, texts: &[String], previous: &Preset) -> Result<Vec<TagPath>, ApiError> {
+    if texts.is_empty() {
+        return Ok(previous.rows.iter().map(|row| row.tag.clone()).collect());
+    }
+    let globs = selectors(texts)?;
+    let writable: Vec<TagPath> = site.tags().filter(|(.., spec)| spec.access.is_writable()).map(|(tag, ..)| tag).collect();
+    if let Some((text, _)) = texts.iter().zip(&globs).find(|(_, glob)| !writable.iter().any(|tag| glob.matches(tag))) {
+        return Err(ApiError::new(ErrorCode::UnknownTag, format!("{text} selects no writable tag")));
+    }
+    Ok(writable.into_iter().filter(|tag| globs.iter().any(|glob| glob.matches(tag))).collect())
+}
+
+/// Returns why a preset cannot contain a tag.
+fn exclusion(tag: &TagPath, device: &DeviceSpec, spec: &TagSpec) -> Option<&'static str> {
+    if !spec.access.is_writable() {
+        Some("it is read-only")
+    } else if spec.action.is_some() {
+        Some("it is an action")
+    } else if spec.select.is_some() {
+        Some("it needs select-before-operate")
+    } else if device.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.tag.as_str() == tag.tag()) {
+        Some("it is the device's heartbeat")
+    } else {
+        None
+    }
+}
+
+/// Builds the preset. Rows of the previous revision keep their order and their `wait`, and new rows follow by name.
+fn assemble(site: &SiteSpec, values: Values, previous: Preset) -> (Preset, Vec<v1::OmittedTag>) {
+    let earlier: BTreeMap<&TagPath, (usize, bool)> = previous.rows.iter().enumerate().map(|(at, row)| (&row.tag, (at, row.wait))).collect();
+    let (mut rows, mut omitted) = (Vec::new(), Vec::new());
+    for (tag, value) in values {
+        let accepted = value.and_then(|value| {
+            let (_, spec) = site.tag(&tag).ok_or_else(|| "the site has no such tag".to_owned())?;
+            let accepted = spec.accept(&value).map_err(|error| format!("its value {value} cannot be set: {error}"))?;
+            Ok((accepted, spec.unit.clone()))
+        });
+        match accepted {
+            Ok((value, unit)) => rows.push(PresetRow { wait: earlier.get(&tag).is_none_or(|(_, wait)| *wait), tag, value, unit }),
+            Err(reason) => omitted.push(v1::OmittedTag { tag: tag.to_string(), reason }),
+        }
+    }
+    rows.sort_by_key(|row| earlier.get(&row.tag).map_or(usize::MAX, |(at, _)| *at));
+    omitted.truncate(PRESET_ROWS_MAX);
+    (Preset { description: previous.description.clone(), rows }, omitted)
+}
+
+/// Returns the values at a past time. The history does not show whether a write has failed. A reading that differs from the setpoint
+/// therefore takes precedence, unless the tag is ramped.
+async fn past_values(history: &History, site: &SiteSpec, tags: BTreeSet<TagPath>, at_ms: i64) -> Result<Values, ApiError> {
+    if at_ms > clock::now().as_millis() {
+        return Err(ApiError::new(ErrorCode::BadRequest, "the time of the values is in the future"));
+    }
+    let mut names = Vec::new();
+    for tag in &tags {
+        names.push(Series::setpoints(tag.clone()).to_string());
+        if site.tag(tag).is_some_and(|(_, spec)| spec.access.is_readable()) {
+            names.push(tag.to_string());
+        }
+    }
+    let mut recorded: BTreeMap<String, Vec<v1::TagHistory>> = BTreeMap::new();
+    for chunk in names.chunks(QUERY_SERIES_MAX) {
+        let query = v1::QueryHistoryRequest { selectors: chunk.to_vec(), from_unix_ms: at_ms, to_unix_ms: at_ms + 1, ..Default::default() };
+        let mut responses = history.query(&query).await?;
+        while let Some(response) = responses.recv().await {
+            for message in response?.tags {
+                recorded.entry(message.tag.clone()).or_default().push(message);
+            }
+        }
+    }
+    let value_of = |tag: &TagPath| -> Option<Value> {
+        let (_, spec) = site.tag(tag)?;
+        let last = |series: Series| recorded_value(recorded.get(&series.to_string())?, spec, at_ms);
+        let reading = last(Series::readings(tag.clone())).map(|reading| without_noise(spec, reading));
+        let agrees = |setpoint: &Value| reading.as_ref().is_none_or(|reading| is_equal(tag, spec, setpoint, reading));
+        last(Series::setpoints(tag.clone())).filter(|setpoint| spec.ramp_per_s.is_some() || agrees(setpoint)).or(reading)
+    };
+    let missing = || "the history has no good value in its present unit at that time".to_owned();
+    Ok(tags.iter().map(|tag| (tag.clone(), value_of(tag).ok_or_else(missing))).collect())
+}
+
+/// Returns the good value of a series at a time. An hourly rollup counts only if the value was constant.
+fn recorded_value(messages: &[v1::TagHistory], spec: &TagSpec, at_ms: i64) -> Option<Value> {
+    if messages.iter().flat_map(|message| &message.gaps).any(|gap| (gap.from_unix_ms..gap.to_unix_ms).contains(&at_ms)) {
+        return None;
+    }
+    let message = messages.iter().rfind(|message| !message.quality.is_empty()).filter(|message| message.unit == spec.unit)?;
+    let row = labkeeper_history::wire::rows(message)?.pop().filter(|row| row.quality == Quality::Good)?;
+    let number = row.min_max.map_or(Some(row.value), |(min, max)| (min >= max).then_some(min)).filter(|number| number.is_finite());
+    match (spec.value_type, row.text) {
+        (ValueType::Text(_), text) => text.map(|text| Value::Text(text.to_owned())),
+        (ValueType::Bool, _) => number.map(|number| Value::Bool(number > 0.5)),
+        (_, Some(digits)) => digits.parse().map(Value::I64).or_else(|_| digits.parse().map(Value::U64)).ok(),
+        (_, None) => number.map(Value::F64),
+    }
+}

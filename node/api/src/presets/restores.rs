@@ -1,0 +1,133 @@
+//! Starts, lists and cancels restores. The state machine runs them (ADR 0045).
+
+use super::lab::lab_values;
+use super::{label, row_from_wire, try_catch_up};
+use crate::commit::{Proposals, commit_and_wait};
+use crate::error::ApiError;
+use crate::pagination::PageBudget;
+use crate::request;
+use crate::services::Services;
+use labkeeper_config::PresetRow;
+use labkeeper_host::clock;
+use labkeeper_machine::restores::{RESTORE_ROWS_MAX, Restore, RestoreRequest, RestoreRow};
+use labkeeper_machine::{FeatureLevel, Machine, Operation, RampState, RequestOrigin};
+use labkeeper_model::{CommandId, ErrorCode, Name, TagPath};
+use labkeeper_proto::v1;
+use prost::Message as _;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A restore starts only if it is committed within this time. It equals the default deadline of a setpoint.
+const START_DEADLINE: Duration = Duration::from_secs(10);
+
+/// Reads the current values for a later undo, and commits the start of the restore.
+///
+/// # Errors
+/// Fails if the request is malformed, a row is refused, or no quorum commits the request in time.
+pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest) -> Result<v1::StartRestoreResponse, ApiError> {
+    let cluster = &services.cluster;
+    let id = request::id(&request.id)?;
+    let preset = Name::new(&request.name).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("name: {error}")))?;
+    let undoes = if request.undo.is_empty() { None } else { Some(request::id(&request.undo)?) };
+    if request.rows.len() > RESTORE_ROWS_MAX {
+        return Err(ApiError::new(ErrorCode::TooLarge, format!("too many rows: {} (limit {RESTORE_ROWS_MAX})", request.rows.len())));
+    }
+    let rows = request.rows.into_iter().map(row_from_wire).collect::<Result<Vec<PresetRow>, ApiError>>()?;
+    try_catch_up(cluster).await?;
+    if cluster.read(Machine::feature_level) < FeatureLevel::Three {
+        return Err(ApiError::new(ErrorCode::LevelNeeded, "restoring a preset needs feature level 3"));
+    }
+    let paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
+    let lab = lab_values(&services.tags, paths).await;
+    let site = cluster.read(|machine| machine.site().clone());
+    let mut restore = RestoreRequest { id, preset, undoes, deadline: clock::now().saturating_add(START_DEADLINE), rows: Vec::new() };
+    for PresetRow { tag, value, unit, wait } in rows {
+        let known = lab.get(&tag).cloned().unwrap_or_default();
+        let before = site.tag(&tag).and_then(|(_, spec)| known.current(&tag, spec)).or(known.setpoint.as_ref()).cloned();
+        restore.rows.push(RestoreRow { tag, value, unit, wait, before, revision: known.revision });
+    }
+    commit_and_wait(cluster, Operation::StartRestore(restore).into_command(RequestOrigin::new(request.actor, request.reason))).await?;
+    Ok(v1::StartRestoreResponse { restore: read(cluster, &id) })
+}
+
+/// # Errors
+/// Fails if the restore is unknown, or if no quorum commits the request in time.
+pub(crate) async fn cancel(cluster: &Proposals, request: v1::CancelRestoreRequest) -> Result<v1::CancelRestoreResponse, ApiError> {
+    let id = request::id(&request.id)?;
+    commit_and_wait(cluster, Operation::CancelRestore { id }.into_command(RequestOrigin::new(request.actor, request.reason))).await?;
+    Ok(v1::CancelRestoreResponse { restore: read(cluster, &id) })
+}
+
+/// # Errors
+/// Fails if the request names an unknown restore.
+pub(crate) async fn list(cluster: &Proposals, request: v1::ListRestoresRequest) -> Result<v1::ListRestoresResponse, ApiError> {
+    let mut ids: Vec<CommandId> = Vec::new();
+    if request.id.is_empty() {
+        let _ = try_catch_up(cluster).await;
+        let all = cluster.read(|machine| machine.restores().to_vec());
+        let is_wanted = |restore: &&Arc<Restore>| request.name.is_empty() || restore.request.preset.as_str() == request.name;
+        ids.extend(all.iter().rev().filter(is_wanted).map(|restore| restore.request.id));
+    } else {
+        ids.push(find(cluster, &request.id).await?.request.id);
+    }
+    let mut budget = PageBudget::new(u32::MAX);
+    let restores = ids.iter().filter_map(|id| read(cluster, id)).take_while(|restore| budget.try_add(restore.encoded_len())).collect();
+    Ok(v1::ListRestoresResponse { restores })
+}
+
+/// Returns a restore. A node that cannot reach the leader fails, so that a client which follows the restore asks another node.
+pub(super) async fn find(cluster: &Proposals, id: &str) -> Result<Arc<Restore>, ApiError> {
+    let id = request::id(id)?;
+    try_catch_up(cluster).await?;
+    let found = cluster.read(|machine| machine.find_restore(&id).cloned());
+    found.ok_or_else(|| ApiError::new(ErrorCode::UnknownRestore, format!("no restore {id} is known")))
+}
+
+fn read(cluster: &Proposals, id: &CommandId) -> Option<v1::PresetRestore> {
+    let (restore, site) = cluster.read(|machine| Some((Arc::clone(machine.find_restore(id)?), machine.site().clone())))?;
+    let mut rows = Vec::new();
+    for (number, row) in restore.request.rows.iter().enumerate() {
+        let saved =
+            v1::PresetRow { tag: row.tag.to_string(), value: Some((&row.value).into()), unit: row.unit.clone(), no_wait: !row.wait };
+        let mut wire = v1::RestoredRow {
+            row: Some(saved),
+            before: row.before.as_ref().map(v1::Value::from),
+            label: label(&site, &row.tag, Some(&row.value)),
+            ..Default::default()
+        };
+        if let Some(result) = restore.results.get(number) {
+            let command = restore.request.command_id(number);
+            wire.command_id = command.to_string();
+            wire.state = v1::CommandState::from(result.state).into();
+            wire.ended = result.is_ended;
+            wire.error = result.error.as_ref().map(v1::Error::from);
+            if !result.is_ended {
+                (wire.ramp, wire.ramp_left_ms) = cluster.read(|machine| ramp_progress(machine, &row.tag, &command)).unwrap_or_default();
+            }
+        }
+        rows.push(wire);
+    }
+    Some(v1::PresetRestore {
+        id: id.to_string(),
+        name: restore.request.preset.to_string(),
+        undo: restore.request.undoes.map(|undone| undone.to_string()).unwrap_or_default(),
+        state: restore.state.as_str().to_owned(),
+        error: restore.error.as_ref().map(v1::Error::from),
+        actor: restore.actor.clone(),
+        reason: restore.reason.clone(),
+        started_unix_ms: restore.started.as_millis(),
+        ended_unix_ms: restore.ended.map_or(0, labkeeper_model::Timestamp::as_millis),
+        rows,
+    })
+}
+
+/// Returns the state of a command's ramp and the time left, in milliseconds.
+fn ramp_progress(machine: &Machine, tag: &TagPath, command: &CommandId) -> Option<(String, u64)> {
+    let ramp = machine.ramp(tag).filter(|ramp| ramp.command == *command && ramp.state != RampState::Done)?;
+    if ramp.state == RampState::Ramping && machine.hold(tag).is_some() {
+        return Some(("stalled".to_owned(), 0));
+    }
+    let left = ramp.arrival().map_or(Duration::ZERO, |arrival| arrival.saturating_since(clock::now()));
+    Some((ramp.state.as_str().to_owned(), u64::try_from(left.as_millis()).unwrap_or(u64::MAX)))
+}

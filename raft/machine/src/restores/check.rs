@@ -1,0 +1,107 @@
+//! Finds the reasons for which a restore would be refused. It only reads the state, and uses the same checks as a setpoint command.
+
+use super::{ACTIVE_RESTORES_MAX, RESTORE_ROWS_MAX, RestoreRequest, RestoreRow, RestoreState};
+use crate::Machine;
+use crate::commands::admission::AdmissionError;
+use crate::ownership::reconcile::is_storable;
+use crate::reply::Rejection;
+use crate::text;
+use labkeeper_expression::Unit;
+use labkeeper_model::{ErrorCode, Revision, TagPath};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Machine {
+    /// Returns all refusals of each row, except those for permissions. A setpoint command would name only the first.
+    #[must_use]
+    pub fn restore_refusals(&self, rows: &[RestoreRow], actor: &str) -> Vec<Vec<(ErrorCode, String)>> {
+        let running = self.restores.iter().filter(|restore| restore.state == RestoreState::Running);
+        let in_use: BTreeMap<&TagPath, _> =
+            running.flat_map(|restore| restore.request.rows.iter().map(move |row| (&row.tag, restore))).collect();
+        let refusals_of = |row: &RestoreRow| {
+            let mut refusals = self.row_refusals(row, actor);
+            if let Some(restore) = in_use.get(&row.tag) {
+                let message = format!("{} is in the running restore of {} by {}", row.tag, restore.request.preset, restore.actor);
+                refusals.push((ErrorCode::RestoreRunning, message));
+            }
+            refusals
+        };
+        rows.iter().map(refusals_of).collect()
+    }
+
+    fn row_refusals(&self, row: &RestoreRow, actor: &str) -> Vec<AdmissionError> {
+        let tag = &row.tag;
+        let Some((_, spec)) = self.site.tag(tag) else { return vec![(ErrorCode::UnknownTag, format!("the site has no tag {tag}"))] };
+        if spec.action.is_some() {
+            return vec![(ErrorCode::TagIsAction, format!("{tag} is an action, which a preset cannot run"))];
+        }
+        if let Some(refusal) = self.unit_refusal(row).filter(|_| !row.unit.is_empty()) {
+            return vec![refusal];
+        }
+        let value = spec.accept(&row.value).unwrap_or_else(|_| row.value.clone());
+        let needs_selection = spec.select.is_some() && !spec.is_safe(&value);
+        let revision = self.setpoints.get(tag).map_or(Revision(0), |setpoint| setpoint.revision);
+        let checks = [
+            self.admit_write((tag, spec), &row.value, actor).err(),
+            self.describe_hold(tag).map(|message| (ErrorCode::Held, message)),
+            self.check_control_lock(tag, &value, actor).err(),
+            self.check_interlocks(tag, &value).err(),
+            needs_selection.then(|| (ErrorCode::SelectionNeeded, format!("{tag} needs select-before-operate, which a preset cannot do"))),
+            (revision != row.revision).then(|| (ErrorCode::RevisionConflict, format!("{tag} was set while the restore was starting"))),
+        ];
+        let mut refusals = Vec::new();
+        for refusal in checks.into_iter().flatten() {
+            // `admit_write` returns the first of the next three refusals, unless the value itself is invalid.
+            if !refusals.contains(&refusal) {
+                refusals.push(refusal);
+            }
+        }
+        refusals
+    }
+
+    /// Returns a refusal if the tag exists and its unit differs from the row's.
+    pub(super) fn unit_refusal(&self, row: &RestoreRow) -> Option<AdmissionError> {
+        let (_, spec) = self.site.tag(&row.tag)?;
+        if spec.unit == row.unit || Unit::new(&spec.unit) == Unit::new(&row.unit) {
+            return None;
+        }
+        let [current, saved] = [&spec.unit, &row.unit].map(|unit| text::quoted(&text::truncate(unit.clone(), 40)));
+        Some((ErrorCode::WrongUnit, format!("{} has the unit {current}, and the saved value has the unit {saved}", row.tag)))
+    }
+
+    /// Checks a whole request before its first row is submitted.
+    pub(super) fn check_restore(&self, request: &RestoreRequest, actor: &str) -> Result<(), Rejection> {
+        let rows = &request.rows;
+        if !(1..=RESTORE_ROWS_MAX).contains(&rows.len()) {
+            let message = format!("a restore has 1 to {RESTORE_ROWS_MAX} rows, and this one has {}", rows.len());
+            return Err(Rejection::new(ErrorCode::BadRequest, message));
+        }
+        // The commands of a restore are usually retained for longer than the restore itself.
+        let is_used = |row: usize| self.commands.get(&request.command_id(row)).is_some();
+        if self.find_restore(&request.id).is_some() || (0..rows.len()).any(is_used) {
+            return Err(Rejection::new(ErrorCode::CommandIdReused, format!("the id {} belongs to an earlier restore", request.id)));
+        }
+        if request.deadline <= self.time {
+            return Err(Rejection::new(ErrorCode::Expired, "the deadline had passed when the restore was committed"));
+        }
+        if self.restores.iter().filter(|restore| restore.is_active()).count() >= ACTIVE_RESTORES_MAX {
+            return Err(Rejection::new(
+                ErrorCode::RestoreRunning,
+                format!("{ACTIVE_RESTORES_MAX} restores are running, which is the limit"),
+            ));
+        }
+        let mut tags = BTreeSet::new();
+        for row in rows {
+            if !tags.insert(&row.tag) {
+                return Err(Rejection::new(ErrorCode::BadRequest, format!("{} has more than one row", row.tag)));
+            }
+            if row.before.as_ref().is_some_and(|before| !is_storable(before)) {
+                return Err(Rejection::new(ErrorCode::BadRequest, format!("the current value of {} cannot be stored", row.tag)));
+            }
+        }
+        let refused: Vec<AdmissionError> =
+            self.restore_refusals(rows, actor).into_iter().filter_map(|all| all.into_iter().next()).collect();
+        refused.first().map_or(Ok(()), |(code, message)| {
+            Err(Rejection::new(*code, format!("{} row(s) refused and nothing written; the first: {message}", refused.len())))
+        })
+    }
+}
