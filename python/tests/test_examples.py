@@ -30,6 +30,7 @@ def run_page(page, site, monkeypatch, directory):
             r"^1.00 V at .*\n2.00 V at .*\n3.00 V at .*degC good.*\nverified\n.*cooldown 42.*bad:gap.*Update of 1 tags",
         ),
         ("docs/guides/bluesky.md", r"3\.000 \| +3\.000"),
+        ("docs/guides/screens.md", r"revision \d+ by "),
         ("docs/guides/logbook.md", r"^refilled LN2\n.*refilled LN2, 80 litres"),
         ("docs/guides/python-processing.md", WATER),
     ],

@@ -11,6 +11,7 @@ from ._devices import Device, Tag
 from ._follow import Batch, Sample
 from ._logbook import Note, NoteVersion
 from ._program_runs import ProgramRun, ProgramStep
+from ._screens import SavedScreen, Screen, ScreenRevision
 from ._sync import Control, Lab, Subscription, connect
 from .errors import (
     BadQuality,
@@ -64,6 +65,9 @@ __all__ = [
     "Readings",
     "Rejected",
     "Sample",
+    "SavedScreen",
+    "Screen",
+    "ScreenRevision",
     "Setpoint",
     "StillGoing",
     "Subscription",

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iter
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _arrays, _commands, _control, _devices, _follow, _history, _logbook, _measure, _program_runs, _tags, _until
+from . import _alarms, _arrays, _commands, _control, _devices, _follow, _history, _logbook, _measure, _program_runs, _screens, _tags, _until
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._devices import AsyncDevice as Device
 from ._devices import AsyncTag as Tag
@@ -140,6 +140,11 @@ class Lab(Shell[_Connection]):
     notes = _call(_logbook.notes)
     edit_note = _call(_logbook.edit_note)
     program_run = _call(_program_runs.program_run)
+    screens = _call(_screens.screens)
+    screen = _call(_screens.screen)
+    screen_revisions = _call(_screens.screen_revisions)
+    save_screen = _call(_screens.save_screen)
+    delete_screen = _call(_screens.delete_screen)
     history = _call(_history.history)
     export = _call(_history.export)
     follow = _batches(_follow.follow)

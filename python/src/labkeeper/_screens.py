@@ -1,0 +1,98 @@
+"""The plans that list, read, save and delete screens, and their result types. A plan is a generator that yields I/O steps (see `_core`)."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from ._core import Plan
+from ._session import Session, make_id
+from ._time import from_ns
+from ._wire import Message
+
+
+@dataclass(frozen=True)
+class ScreenRevision:
+    """One saved revision of a screen."""
+
+    revision: int
+    author: str
+    time: datetime
+    is_deletion: bool
+
+
+@dataclass(frozen=True)
+class Screen:
+    """One revision of a screen, as canonical TOML. `tomllib.loads(screen.text)` parses it."""
+
+    name: str
+    revision: int
+    text: str = field(repr=False)
+    images: Mapping[str, bytes] = field(repr=False)
+    """The images that the text names, by file name."""
+
+
+@dataclass(frozen=True)
+class SavedScreen:
+    """The result of a save."""
+
+    revision: int
+    warnings: tuple[str, ...]
+    """One message for each tag that the screen names and cannot use."""
+
+
+def screens(session: Session) -> Plan[dict[str, ScreenRevision]]:
+    """Returns the current revision of each screen, by name."""
+    response = yield from session.call("DocumentService/ListDocuments", kind="screen", linearizable=True)
+    return {name: _revision(response.documents[name]) for name in sorted(response.documents)}
+
+
+def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[Screen | None]:
+    """Returns the current or an earlier revision of a screen with its images, or None if that revision deleted the screen.
+
+    Raises `Rejected` if the site has no such screen or revision.
+    """
+    response = yield from session.call("DocumentService/GetDocument", kind="screen", name=name, revision=revision, linearizable=True)
+    if response.revision.deleted:
+        return None
+    images = {}
+    for file, digest in sorted(response.images.items()):
+        images[file] = (yield from session.call("ScreenService/GetImage", hash=digest)).data
+    return Screen(name, response.revision.revision, response.text, images)
+
+
+def screen_revisions(session: Session, name: str) -> Plan[list[ScreenRevision]]:
+    """Returns the stored revisions of a screen, newest first."""
+    response = yield from session.call("DocumentService/GetDocument", kind="screen", name=name, linearizable=True)
+    return [_revision(revision) for revision in response.revisions]
+
+
+def save_screen(
+    session: Session,
+    name: str,
+    text: str,
+    *,
+    images: Mapping[str, bytes] | None = None,
+    expected_revision: int | None = 0,
+    reason: str = "",
+    key: str | None = None,
+) -> Plan[SavedScreen]:
+    """Saves a screen from its TOML text. An image that is not in `images` is taken from the current revision.
+
+    `expected_revision` is the revision that was edited: 0 for a new screen, or None to replace any revision. If another revision is
+    current, the call raises `Rejected` with its author.
+    """
+    fields = {"name": name, "text": text, "images": dict(images or {}), "expected_revision": expected_revision, "reason": reason}
+    response = yield from session.mutate("DocumentService/SaveDocument", id=make_id(key), kind="screen", **fields)
+    return SavedScreen(response.revision, tuple(response.warnings))
+
+
+def delete_screen(
+    session: Session, name: str, *, expected_revision: int | None = None, reason: str = "", key: str | None = None
+) -> Plan[None]:
+    """Deletes a screen. Its earlier revisions stay available."""
+    fields = {"name": name, "expected_revision": expected_revision, "reason": reason}
+    yield from session.mutate("DocumentService/DeleteDocument", id=make_id(key), kind="screen", **fields)
+
+
+def _revision(revision: Message) -> ScreenRevision:
+    return ScreenRevision(revision.revision, revision.author, from_ns(revision.time_unix_ns), revision.deleted)
