@@ -217,7 +217,12 @@ fn every_configuration_key_is_on_its_reference_page() -> anyhow::Result<()> {
         if !file.path.starts_with("node/config/src/") || file.path.ends_with("_tests.rs") || !is_parser {
             continue;
         }
-        let path = if file.path.contains("/src/site/") { "docs/reference/site-toml.md" } else { "docs/reference/node-toml.md" };
+        let path = match file.path.as_str() {
+            "node/config/src/documents/screen.rs" => "docs/guides/screens.md",
+            "node/config/src/preset.rs" => "docs/guides/presets.md",
+            other if other.contains("/src/site/") => "docs/reference/site-toml.md",
+            _ => "docs/reference/node-toml.md",
+        };
         checked_pages.insert(path);
         let page = read(path)?;
         for key in text::string_literals(&code) {
@@ -227,7 +232,7 @@ fn every_configuration_key_is_on_its_reference_page() -> anyhow::Result<()> {
             }
         }
     }
-    ensure!(checked_pages.len() == 2, "found parsers only for {checked_pages:?}: update this test");
+    ensure!(checked_pages.len() == 4, "found parsers only for {checked_pages:?}: update this test");
     assert_no_violations("Document each key in backticks, or add a string that is not a key to NOT_ACCEPTED.", &Vec::from_iter(violations));
     Ok(())
 }
