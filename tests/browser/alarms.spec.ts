@@ -1,8 +1,9 @@
 // Alarms, from raising and sound to acknowledgement and shelving.
 
 import type { Locator } from '@playwright/test';
+import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
-import { getJson, nodeUrls, inject } from './nodes';
+import { clearAlarms, getJson, post, nodeUrls, inject, isMock, withSite } from './nodes';
 
 // Each test uses its own alarm, because one that is raised three times in a minute chatters and is announced only once.
 const HELIUM = 'magnet/magnet-1/helium_level/low';
@@ -118,16 +119,44 @@ test('alarms sound after the first user interaction, and m silences them for a m
   await expect(lab.page.getByText(/^Silent for \d+ s$/)).toBeVisible();
 });
 
-test('alarms are read-only on a phone', async ({ lab }) => {
+test('a phone acknowledges an alarm with a comment, and shelves it', async ({ lab }) => {
   await lab.page.setViewportSize({ width: 360, height: 720 });
   await inject('raise', OXYGEN);
-  await lab.open(NODE, `alarms?of=${OXYGEN}`);
-  await expect(lab.page.locator('main').getByText('Leave the room.')).toBeVisible();
-  await expect(button(lab.page, /^Acknowledge|^Shelve until|^Out of service$|comment/)).toHaveCount(0);
-  await lab.page.keyboard.press('a');
-  await expect(row(lab, OXYGEN)).toContainText('not yet');
-  expect(await stateOf(OXYGEN)).toBe('unacknowledged');
-  await lab.goTo('Overview');
-  await expect(lab.page.getByRole('region', { name: 'Active alarms, worst first' })).toContainText('not yet');
-  await expect(button(lab.page, /^Acknowledge/)).toHaveCount(0);
+  await lab.open(NODE, 'alarms');
+  await expect(lab.page).toHaveTitle(/^\(\d+ alarms?\) Alarms/);
+  await button(row(lab, OXYGEN), 'With a comment').click();
+  await lab.page.getByRole('dialog').getByLabel('Action taken').fill('opened the door');
+  await button(lab.page.getByRole('dialog'), 'Acknowledge').click();
+  await expect.poll(() => stateOf(OXYGEN)).toBe('acknowledged');
+  await button(row(lab, OXYGEN), /Oxygen/).click();
+  await expect(lab.page.getByText('operator: opened the door')).toBeVisible();
+  await lab.page.getByLabel('Reason').fill('calibration');
+  await button(lab.page, /^Shelve until/).click();
+  await expect.poll(() => stateOf(OXYGEN)).toBe('shelved');
+  await post('alarms/unshelve', { alarm: OXYGEN });
+});
+
+test('the alarm line asks for the comment that an alarm’s class needs', async ({ lab }) => {
+  test.skip(isMock, 'the mock has one site configuration');
+  const GAUGE = 'vacuum/stand-1/gauge_high/high';
+  await clearAlarms();
+  await withSite(
+    (site) => {
+      site.classes = { vacuum: { needsComment: true, shelvable: true, maxShelveMs: 60_000 } };
+      site.devices['stand-1']!.tags['gauge_high']!.alarms![0]!.class = 'vacuum';
+    },
+    async () => {
+      await lab.open(NODE, 'audit');
+      await inject('raise', GAUGE);
+      await button(lab.page.locator('footer'), 'Acknowledge').click();
+      const dialog = lab.page.getByRole('dialog');
+      await expect(dialog).toContainText('Close the gate valve');
+      await expect(button(dialog, 'Acknowledge')).toBeDisabled();
+      expect(await violations(lab)).toEqual([]);
+      await dialog.getByLabel('Action taken (required)').fill('closed it');
+      await lab.page.keyboard.press('Enter');
+      await expect.poll(() => stateOf(GAUGE)).toBe('acknowledged');
+      await inject('clear', GAUGE);
+    },
+  );
 });

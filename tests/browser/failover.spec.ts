@@ -37,7 +37,7 @@ test('values stay, a notice reports the failover, and the UI continues without a
     await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeDisabled();
     expect(await lab.cell(WRITABLE_TAG, 'value').textContent()).toBe(before);
   }
-  await expect(lab.page.getByTestId('notice-switched')).toContainText(/Now on \S+ \(term \d+\).*live again after \d\.\d s/);
+  await expect(lab.page.getByTestId('notice-switched')).toContainText(/Now on \S+.*live again after \d\.\d s/);
   await expect(lab.link).not.toContainText(`term ${term},`);
   await expect(lab.page.getByTestId('notice-origin')).toContainText(`This page came from ${leader}`);
   await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeEnabled();

@@ -3,7 +3,7 @@
 import type { Locator } from '@playwright/test';
 import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
-import { hasHarness, nodeUrls, WRITABLE_TAG } from './nodes';
+import { hasHarness, isMock, nodeUrls, withSite, WRITABLE_TAG } from './nodes';
 
 /** Tags whose values and setpoints are −115.5 and 45 000. Nodes that the tests did not start may not have them. */
 const LONG_VALUE_TAGS = hasHarness ? ['magnet/magnet-1/current', 'vacuum/stand-1/turbo_speed'] : [WRITABLE_TAG];
@@ -108,6 +108,43 @@ test('no number, sign or state is truncated at any width', async ({ lab }) => {
   await lab.open(nodeUrls()[0] as string, `devices?of=${LONG_VALUE_TAGS[0]}`);
   await expect(lab.rows.first()).toBeVisible();
   await checkAllWidths('a device');
+});
+
+/** Returns the texts that end in an ellipsis. Descriptions, comments and the details of log entries may. */
+function cutNames(lab: LabPage): Promise<string[]> {
+  return lab.page.evaluate(() =>
+    [...document.querySelectorAll('main *')]
+      .filter((each) => getComputedStyle(each).textOverflow === 'ellipsis' && each.scrollWidth > each.clientWidth)
+      .filter((each) => !each.closest('[data-prose]'))
+      .map((each) => each.textContent ?? ''),
+  );
+}
+
+test('no name is cut at 1280 px, also with a panel open', async ({ lab }) => {
+  test.skip(isMock || !hasHarness, 'it changes the site configuration');
+  await withSite(
+    ({ devices }) => {
+      for (const { tags } of Object.values(devices))
+        for (const [name, tag] of Object.entries(tags)) tag.display = { title: `Second stage of the cold head, ${name}` };
+      const { tags } = devices['cryostat-1']!;
+      tags['radiation_shield_temperature_of_the_second_stage'] = { ...tags['shield'], alarms: [] };
+    },
+    async () => {
+      await lab.open(nodeUrls()[0] as string);
+      await resize(lab, 1280);
+      for (const at of await lab.pages()) {
+        await lab.goTo(at);
+        await resize(lab, 1280);
+        expect(await cutNames(lab), at).toEqual([]);
+      }
+      for (const at of ['', 'tags', 'devices', 'trends']) {
+        await lab.open(nodeUrls()[0] as string, `${at}?of=${WRITABLE_TAG}`);
+        await expect(lab.page.getByText('Second stage of the cold head, temperature_setpoint').first()).toBeVisible();
+        await resize(lab, 1280);
+        expect(await cutNames(lab), `${at} with a selected tag`).toEqual([]);
+      }
+    },
+  );
 });
 
 test('a phone shows the whole trend of a tag', async ({ lab }) => {

@@ -147,3 +147,24 @@ export async function setpointAt(fraction: number): Promise<number> {
   const { min = 0, max } = tag.limits;
   return Math.round((min + (max - min) * fraction) * 10) / 10;
 }
+
+/** The parts of the site configuration that tests change. */
+export interface SiteConfig {
+  timezone?: string;
+  phoneWrites?: boolean;
+  classes?: Record<string, object>;
+  devices: Record<string, { tags: Record<string, { display?: object; alarms?: { class?: string }[] }> }>;
+}
+
+/** Runs `body` with a changed site configuration, and restores the configuration afterwards. */
+export async function withSite(change: (site: SiteConfig) => void, body: () => Promise<void>): Promise<void> {
+  const { site } = await getJson<{ site: SiteConfig }>('/api/v1/site');
+  const changed = structuredClone(site);
+  change(changed);
+  await post('site/apply', { site: changed });
+  try {
+    await body();
+  } finally {
+    await post('site/apply', { site });
+  }
+}

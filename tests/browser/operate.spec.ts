@@ -2,7 +2,7 @@
 
 import type { Locator } from '@playwright/test';
 import { expect, type LabPage, test } from './lab-page';
-import { getJson, cluster, isMock, nodeUrls, post, restore, setpointAt, inject } from './nodes';
+import { getJson, cluster, isMock, nodeUrls, post, restore, setpointAt, inject, withSite } from './nodes';
 
 const [NODE = ''] = nodeUrls();
 
@@ -234,5 +234,28 @@ test.describe('on a phone', () => {
     const card = lab.page.getByRole('region', { name: 'Temperature setpoint', exact: true }).last();
     await expect(card).toContainText('Read-only on a phone');
     await expect(card.getByRole('button')).toHaveCount(0);
+  });
+
+  test('with phone_writes a ramp is started at a typed rate, and without it the ramp can only be held', async ({ lab }) => {
+    test.skip(isMock, 'the mock has one site configuration');
+    const card = lab.page.getByRole('region', { name: 'Temperature setpoint', exact: true }).last();
+    await withSite(
+      (site) => (site.phoneWrites = true),
+      async () => {
+        await lab.open(NODE, 'devices?of=furnace/furnace-1');
+        await card.getByRole('button', { name: /^Set/ }).click();
+        await card.getByLabel('New value').fill('1100');
+        await card.getByLabel('Rate').fill('90');
+        await card.getByLabel('Per', { exact: true }).selectOption('h');
+        await card.getByRole('button', { name: 'Review' }).click();
+        await expect(card.getByRole('group', { name: 'Review' })).toContainText('Ramps at 90.00 °C/h');
+        await card.getByRole('button', { name: /^Confirm/ }).click();
+        await expect(card.getByTestId('ramp')).toContainText('1.500 °C/min');
+      },
+    );
+    await expect(card.getByRole('button')).toHaveText(['Hold']);
+    await card.getByRole('button').click();
+    await expect(card.getByTestId('ramp')).toContainText('Held by operator');
+    await post('commands/steer', { tag: 'furnace/furnace-1/temperature_setpoint', how: 'RAMP_STEER_STOP' });
   });
 });

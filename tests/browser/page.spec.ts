@@ -28,6 +28,8 @@ test('values of every segment change, with unit, quality, age and owner', async 
 
 test('shows the leader, the nodes and each node’s segments', async ({ lab }) => {
   await lab.open(nodeUrls()[0] as string, 'cluster');
+  await expect(lab.page.getByRole('columnheader', { name: 'Epoch' })).toHaveCount(0);
+  await lab.page.getByLabel('Show terms, epochs and log indexes').check();
   // Retry, because the leader may change between the API request and the check.
   await expect(async () => {
     const { leader, term, nodes, segments } = await cluster();

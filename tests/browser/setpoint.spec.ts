@@ -1,7 +1,7 @@
 // A setpoint's steps: requested, committed, written and verified, or refused with a reason.
 
 import { expect, type LabPage, test } from './lab-page';
-import { leaderAndFollower, nodeUrls, setpointAt, WRITABLE_TAG } from './nodes';
+import { isMock, leaderAndFollower, nodeUrls, setpointAt, WRITABLE_TAG } from './nodes';
 
 /** Checks that the table shows the committed setpoint as verified, and the value that was read back. */
 async function expectSettled(lab: LabPage, target: number): Promise<void> {
@@ -25,6 +25,8 @@ test('a setpoint is written by mouse, at the leader', async ({ lab }) => {
   await lab.panel.getByRole('button', { name: /^Confirm/ }).click();
   await lab.isVerified();
   await expectSettled(lab, target);
+  // The mock does not record the time.
+  await expect(lab.panel.getByTestId('setpoint')).toContainText(isMock ? 'by operator' : /by operator at \d\d:\d\d:\d\d \S+: browser test/);
   await expect(lab.page.getByRole('region', { name: 'Recent commands' }).getByRole('listitem').first()).toContainText('verified');
 });
 
@@ -100,7 +102,8 @@ test('the second of two operators is notified of the conflict', async ({ lab, co
   await draft(other, target + 0.1);
   await other.panel.getByRole('button', { name: /^Confirm/ }).click();
   await other.isVerified();
-  await expect(lab.panel).toContainText('changed while you were typing');
+  await expect(lab.panel).toContainText(/changed while you were typing: it is [\d.]+\s+°C, set by operator/);
   await lab.panel.getByRole('button', { name: /^Confirm/ }).click();
   await expect(lab.panel.getByTestId('progress')).toContainText('LAB3007');
+  if (!isMock) await expect(lab.panel.getByTestId('progress')).toContainText('operator set it to');
 });

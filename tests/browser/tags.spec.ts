@@ -1,7 +1,7 @@
 // Sorting, columns and pins in the tag table, and shortcuts to devices.
 
 import { expect, type LabPage, test } from './lab-page';
-import { nodeUrls, WRITABLE_TAG } from './nodes';
+import { isMock, nodeUrls, withSite, WRITABLE_TAG } from './nodes';
 
 const [NODE = ''] = nodeUrls();
 const [COLD_HEAD, SHIELD] = ['cryo/cryostat-1/cold_head', 'cryo/cryostat-1/shield'];
@@ -28,7 +28,7 @@ test('clicking a heading sorts the table, keeps the selection, and stores the or
 test('columns are chosen, and this browser remembers them', async ({ lab }) => {
   await lab.open(NODE);
   await lab.page.getByRole('button', { name: 'Columns' }).press('Enter');
-  for (const name of ['Age', 'Setpoint', 'Fence']) await lab.page.getByRole('checkbox', { name }).press('Space');
+  for (const name of ['Age', 'Setpoint', 'Title']) await lab.page.getByRole('checkbox', { name }).press('Space');
   await lab.page.getByLabel('Sort by').selectOption('Tag, descending');
   await expect(lab.rows.first()).toHaveAttribute('data-row', /^vacuum/);
   await lab.page.reload();
@@ -56,7 +56,7 @@ test('several tags are ticked and drawn together', async ({ lab }) => {
   await lab.row(SHIELD).click();
   await lab.page.keyboard.press('Space');
   await lab.row(COLD_HEAD).click({ modifiers: ['Control'] });
-  await expect(lab.page.getByRole('button', { name: 'Draw 2' })).toBeEnabled();
+  await expect(lab.page.getByRole('button', { name: 'Open in Trends 2' })).toBeEnabled();
   await lab.page.keyboard.press('t');
   await expect(lab.page).toHaveURL(`${NODE}/trends?of=${SHIELD},${COLD_HEAD}`);
 });
@@ -66,7 +66,7 @@ test('g followed by a letter opens a segment’s devices, and a device links to 
   await expect(lab.page.getByRole('region', { name: 'Segment furnace' })).toBeVisible();
   // After g, other shortcuts are disabled.
   await lab.page.keyboard.type('g3');
-  await expect(lab.page).toHaveTitle(/^Overview/);
+  await expect(lab.page).toHaveTitle(/Overview · /);
   await lab.page.keyboard.type('f');
   await expect.poll(() => order(lab)).toEqual(['furnace/furnace-1']);
   await lab.rows.getByRole('link').click();
@@ -77,12 +77,53 @@ test('g followed by a letter opens a segment’s devices, and a device links to 
 test.describe('in another time zone', () => {
   test.use({ timezoneId: 'Asia/Kolkata' });
 
-  test('the clock can show local time', async ({ lab }) => {
-    await lab.open(NODE);
-    await lab.page.getByRole('button', { name: 'Your name?' }).click();
-    await lab.page.getByLabel('local time beside UTC').check();
-    await lab.open(NODE);
-    const [, utc, local] = /(\d\d:\d\d):\d\d\s+UTC\s+(\S+) local/.exec(await lab.page.getByRole('banner').innerText()) ?? [];
-    expect(new Date(`2026-01-01T${local}+05:30`).toISOString().slice(11, 16)).toBe(utc);
+  test('times are shown and typed in the zone of the site, of the browser, or in UTC', async ({ lab }) => {
+    test.skip(isMock, 'the mock has one site configuration');
+    const { page } = lab;
+    const [banner, field] = [page.getByRole('banner'), page.getByLabel('See all pages as they were at')];
+    await withSite(
+      (site) => (site.timezone = 'Europe/Berlin'),
+      async () => {
+        await lab.open(NODE);
+        await expect(banner).toContainText(/\d\d:\d\d:\d\d\sCES?T/);
+        await page.keyboard.press('r');
+        await field.fill('2025-03-30T02:30');
+        await expect(page.getByRole('dialog')).toContainText('The clocks skip this time');
+        await field.fill('2025-10-26T02:30');
+        await page.getByLabel('This time occurs twice').selectOption('CET (second)');
+        await page.getByRole('button', { name: 'Show', exact: true }).click();
+        await expect(page).toHaveURL(/past=2025-10-26T01(:|%3A)30/);
+        for (const [choice, time, label] of [
+          ['This browser', '07:00:00', 'UTC+5:30'],
+          ['UTC', '01:30:00', 'UTC'],
+        ] as const) {
+          await page.getByRole('button', { name: 'Your name?' }).click();
+          await page.getByRole('group', { name: 'Time zone' }).getByRole('button', { name: choice }).click();
+          await page.reload();
+          await expect(page.getByTestId('notice-past')).toContainText(time);
+          await expect(banner.locator('button:has(time)')).toHaveText(new RegExp(`\\d\\s${label.replace('+', '\\+')}\\s*$`));
+        }
+      },
+    );
   });
+});
+
+test('a tag is shown with its title, its decimals and the labels of a bool', async ({ lab }) => {
+  test.skip(isMock, 'the mock has one site configuration');
+  const VALVE = 'vacuum/stand-1/gate_valve_open';
+  await withSite(
+    ({ devices }) => {
+      devices['cryostat-1']!.tags['cold_head']!.display = { title: 'Second stage', decimals: 5 };
+      devices['stand-1']!.tags['gate_valve_open']!.display = { falseLabel: 'shut', trueLabel: 'open' };
+    },
+    async () => {
+      await lab.open(NODE, 'tags?filter=second');
+      await expect(lab.row(COLD_HEAD)).toContainText('Second stage');
+      await expect(lab.cell(COLD_HEAD, 'value')).toHaveText(/^\d\.\d{5}$/);
+      await lab.open(NODE, `tags?of=${VALVE}`);
+      await expect(lab.panel.getByTestId('chosen-value')).toHaveText(/^(shut|open)$/);
+      await lab.panel.getByRole('button', { name: 'Shut', exact: true }).click();
+      await expect(lab.panel.getByTestId('review')).toContainText('→ shut');
+    },
+  );
 });

@@ -21,6 +21,7 @@ export function siteConfig(cluster) {
       create(AlarmSchema, { name, type, limit, lo, hi, priority, guidance, consequence, class: className, ...(responseTimeMs && { responseTimeMs: BigInt(responseTimeMs) }) })); // prettier-ignore
   const tag = ({ description, type, access, unit, limits, dangerous, alarms: tagAlarms, action, rampPerS, selectMs, safe }) => ({
     ...{ description, type, access, unit, limits, dangerous, alarms: alarms(tagAlarms), action, rampPerS },
+    display: displayOf({ description, action }),
     ...(selectMs && { selectMs: BigInt(selectMs) }),
     ...(safe !== undefined && { safe: { kind: kindOf({ type, value: safe }) } }),
   });
@@ -61,6 +62,7 @@ export function readings(tags, cluster) {
       owner: cluster.ownerOf(tag.device),
       access: tag.access,
       description: tag.description,
+      display: displayOf(tag),
       type: tag.type,
       pollMs: BigInt(POLL_MS),
       rung: tag.device.startsWith('furnace/') ? 'F5' : 'F1',
@@ -101,4 +103,9 @@ export function frame(all, term, generation, now) {
 /** Encodes a message for the live socket. */
 export function encode(kind, value) {
   return toBinary(LiveResponseSchema, create(LiveResponseSchema, { kind: { case: kind, value } }));
+}
+
+/** The mock's short descriptions also serve as titles. */
+function displayOf({ description, action }) {
+  return { title: description.length <= 18 && !action ? description : '' };
 }

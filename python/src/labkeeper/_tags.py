@@ -7,6 +7,7 @@ import sys
 from array import array
 from collections.abc import Iterable
 from itertools import repeat
+from datetime import UTC, datetime
 from typing import Any
 
 from . import _wire
@@ -225,9 +226,8 @@ def _metadata(reading: Message) -> dict[str, Any]:
     setpoint = None
     if reading.HasField("setpoint"):
         raw = reading.setpoint
-        setpoint = Setpoint(
-            from_value(raw.value), raw.revision, enum_name("CommandState", raw.state), raw.actor, raw.reason, raw.command_id
-        )
+        state, time = enum_name("CommandState", raw.state), datetime.fromtimestamp(raw.set_unix_ms / 1000, UTC) if raw.set_unix_ms else None
+        setpoint = Setpoint(from_value(raw.value), raw.revision, state, raw.actor, raw.reason, raw.command_id, time=time)
     return {
         "unit": reading.unit,
         "owner": reading.owner,
@@ -242,4 +242,12 @@ def _metadata(reading: Message) -> dict[str, Any]:
         "is_array": reading.is_array,
         "x": reading.x,
         "parameters": tuple(reading.parameters),
+        "title": reading.display.title,
+        "number_format": _number_format(reading.display),
     }
+
+
+def _number_format(display: Message) -> str:
+    if display.HasField("digits"):
+        return f"#.{display.digits}g"
+    return f".{display.decimals}f" if display.HasField("decimals") else ""

@@ -71,6 +71,8 @@ class Setpoint:
     actor: str
     reason: str
     command_id: str
+    time: datetime | None = field(default=None, kw_only=True)
+    """When it was set; `None` if that is not known."""
 
 
 @dataclass(frozen=True)
@@ -112,6 +114,10 @@ class Reading:
     """The array tag that holds the x values of this array; empty if there is none."""
     parameters: tuple[str, ...] = field(default=(), repr=False, kw_only=True)
     """The names of an action's parameters, in order."""
+    title: str = field(default="", repr=False, kw_only=True)
+    """The tag's `title` in the site file; empty if it has none."""
+    number_format: str = field(default="", repr=False, kw_only=True)
+    """The format for the tag's `digits` or `decimals`, such as ".2f"; empty if it has neither."""
 
     @property
     def is_good(self) -> bool:
@@ -191,7 +197,7 @@ class Reading:
     def _shown(self) -> object:
         if self.is_array and hasattr(array := cast(Any, self.value), "shape"):
             return f"{array.dtype}[{'x'.join(map(str, array.shape))}]"
-        return self.label or (f"{self.value:.7g}" if isinstance(self.value, float) else self.value)
+        return self.label or (format(self.value, self.number_format or ".7g").removesuffix(".") if isinstance(self.value, float) else self.value)
 
 
 def readings_html(readings: Iterable[Reading], count: int) -> str:

@@ -3,11 +3,13 @@
 // The UI only warns about limits. The site enforces them at commit, in one place for all clients.
 
 import { create } from '@bufbuild/protobuf';
-import { formatBound, formatDelta, formatExact, formatNumber, formatUnit } from '../format/number';
+import { formatBound, formatDelta, formatExact, formatNumber, formatUnit, formatTagValue, type TagFormat } from '../format/number';
+import type { Setpoint } from '../gen/labkeeper/v1/command_pb.js';
 import { Access, type Limits, type Tag } from '../gen/labkeeper/v1/site_pb.js';
 import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import { type Value, ValueSchema } from '../gen/labkeeper/v1/value_pb.js';
 import { numberOf } from '../data/store';
+import { formatMoment } from '../format/time';
 
 /** A tag's labels by numeric code. */
 export type Labels = TagReading['labels'];
@@ -34,7 +36,7 @@ export function parseEntry(text: string, type: string, labels: Labels = {}): Ent
   const trimmed = text.trim();
   if (type.startsWith('string')) return { value: valueOf({ case: 'text', value: text }), problem: '' };
   if (trimmed === '') return { value: undefined, problem: 'Type a value.' };
-  if (type === 'bool') return parseBoolean(trimmed);
+  if (type === 'bool') return parseBoolean(trimmed, labels);
   const codes = Object.keys(labels);
   const code = codes.find((code) => labels[code]?.toLowerCase() === trimmed.toLowerCase());
   if (code) return parseEntry(code, type);
@@ -72,6 +74,17 @@ export function formatSetpoint(value: Value | undefined, labels?: Labels): strin
   return formatValue(value, labels, formatExact);
 }
 
+/** Formats a reading with its tag's labels, digits or decimals. */
+export function formatMeasured(value: Value | undefined, tag: TagFormat | undefined): string {
+  return formatValue(value, tag?.labels, (number) => formatTagValue(number, tag));
+}
+
+/** Says who set a setpoint, when and why: "by ann at 16:24:05 CET: cool down". Unknown parts are left out. */
+export function describeOrigin({ actor, setUnixMs, reason }: Setpoint, nowMs: number): string {
+  const origin = [actor && `by ${actor}`, setUnixMs > 0n && `at ${formatMoment(Number(setUnixMs), nowMs)}`].filter(Boolean).join(' ');
+  return reason ? `${origin}: ${reason}` : origin;
+}
+
 /** Formats a value, using its label if it has one. A missing value is an em dash. */
 export function formatValue(value: Value | undefined, labels?: Labels, format = formatNumber): string {
   const label = labels?.[numberOf(value)];
@@ -91,8 +104,10 @@ export function formatValue(value: Value | undefined, labels?: Labels, format = 
   }
 }
 
-function parseBoolean(text: string): Entry {
+function parseBoolean(text: string, { 0: whenFalse = 'off', 1: whenTrue = 'on' }: Labels): Entry {
   const value = new Map([
+    [whenTrue.toLowerCase(), true],
+    [whenFalse.toLowerCase(), false],
     ['on', true],
     ['true', true],
     ['1', true],
@@ -101,7 +116,7 @@ function parseBoolean(text: string): Entry {
     ['0', false],
   ]).get(text.toLowerCase());
   return value === undefined
-    ? { value: undefined, problem: 'Type on or off.' }
+    ? { value: undefined, problem: `Type ${whenTrue} or ${whenFalse}.` }
     : { value: valueOf({ case: 'boolean', value }), problem: '' };
 }
 

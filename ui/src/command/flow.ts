@@ -27,7 +27,7 @@ import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import type { Value } from '../gen/labkeeper/v1/value_pb.js';
 import { formatSetpoint, type Labels, parseEntry, takesSetpoint } from './entry';
 import { isFinished, later } from './progress';
-import { isRampActive } from './ramp';
+import { isRampActive, RATE_UNITS, type RateUnit } from './ramp';
 
 /** How long a command stays valid, in ms: three times an election (1 s) plus a takeover (2 s). It is never executed later. */
 export const DEADLINE_MS = 10_000;
@@ -55,6 +55,9 @@ interface Draft {
   config: TagConfig | undefined;
   text: string;
   reason: string;
+  /** The typed ramp rate, or an empty string for the tag's own. */
+  rate: string;
+  rateUnit: RateUnit;
   /** The setpoint (or else the readback) that the operator saw at the start. A different revision later is a conflict. */
   seen: { value: Value | undefined; revision: bigint };
 }
@@ -116,11 +119,11 @@ export function begin({ tag, type, labels, setpoint }: TagReading, readback?: Va
   const kind = kindOf(type, config);
   const seen = { value: setpoint?.value ?? readback, revision: setpoint?.revision ?? 0n };
   const text = kind === 'action' ? defaultActionValue(type) : setpoint?.value ? editable(setpoint.value, labels) : '';
-  return { stage: 'editing', tag, type, labels, kind, config, text, reason: '', seen, problem: '' };
+  return { stage: 'editing', tag, type, labels, kind, config, text, reason: '', rate: '', rateUnit: 'min', seen, problem: '' };
 }
 
 /** Applies the operator's input. During review, only the reason can change. */
-export function edit(flow: Flow, change: { text?: string; reason?: string }): Flow {
+export function edit(flow: Flow, change: Partial<Pick<Draft, 'text' | 'reason' | 'rate' | 'rateUnit'>>): Flow {
   if (flow.stage === 'review') return change.reason === undefined ? flow : { ...flow, reason: change.reason };
   return flow.stage === 'editing' ? { ...flow, ...change, problem: '' } : flow;
 }
@@ -130,7 +133,15 @@ export function review(flow: Flow): Flow {
   if (flow.stage !== 'editing') return flow;
   const { problem: _, ...draft } = flow;
   const entry = parseEntry(flow.text, flow.type, flow.labels);
+  if (entry.value && Number.isNaN(requestedRate(flow))) return { ...flow, problem: 'Type a rate above 0, or leave it empty.' };
   return entry.value ? { ...draft, stage: 'review', value: entry.value } : { ...flow, problem: entry.problem };
+}
+
+/** Returns the typed ramp rate in units per second. It is undefined if none was typed, and NaN if it is invalid. */
+export function requestedRate({ rate, rateUnit }: Draft): number | undefined {
+  if (rate.trim() === '') return undefined;
+  const perS = numberOf(parseEntry(rate, 'f64').value) / RATE_UNITS[rateUnit];
+  return perS > 0 ? perS : NaN;
 }
 
 /** Returns from review to editing, keeping the input. */
@@ -191,7 +202,7 @@ export function confirm(flow: Flow, context: RequestContext): Flow {
     request:
       kind === 'action'
         ? create(RunActionRequestSchema, fields)
-        : create(SetSetpointRequestSchema, { ...fields, expectedRevision: seen.revision }),
+        : create(SetSetpointRequestSchema, { ...fields, expectedRevision: seen.revision, rampPerS: requestedRate(flow) }),
     isVerified: config?.verify !== undefined || (kind !== 'action' && config?.access !== Access.WRITE),
     requestedMs: context.siteMs,
     command: undefined,

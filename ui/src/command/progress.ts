@@ -117,6 +117,6 @@ function detailOf(command: Command, state: CommandState, done: boolean): string 
   return '';
 }
 
-function capitalised(text: string): string {
+export function capitalised(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

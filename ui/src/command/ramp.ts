@@ -4,8 +4,9 @@ import { numberOf } from '../data/store';
 import { formatNumber, formatUnit } from '../format/number';
 import { type Ramp, RampState, RampSteer } from '../gen/labkeeper/v1/command_pb.js';
 
-/** Rates below this, in units per second, are shown per minute. */
-const PER_SECOND_MIN = 1;
+/** The units of time for a rate, with their lengths in seconds. */
+export const RATE_UNITS = { s: 1, min: 60, h: 3_600 } as const;
+export type RateUnit = keyof typeof RATE_UNITS;
 
 /** Checks whether the ramp is still active: running, paused or stopping. */
 export function isRampActive(ramp: Ramp | undefined): boolean {
@@ -29,9 +30,8 @@ export function rampProgress({ start, target }: Ramp, value: number): number {
 }
 
 /** Formats a ramp rate, such as "5.000 °C/min". */
-export function formatRate(perS: number, unit: string): string {
-  const isPerSecond = perS >= PER_SECOND_MIN;
-  return `${formatNumber(isPerSecond ? perS : perS * 60)} ${formatUnit(unit)}/${isPerSecond ? 's' : 'min'}`;
+export function formatRate(perS: number, unit: string, per: RateUnit = perS >= 1 ? 's' : perS * 60 >= 0.1 ? 'min' : 'h'): string {
+  return `${formatNumber(perS * RATE_UNITS[per])} ${formatUnit(unit)}/${per}`;
 }
 
 /** Returns the duration of a ramp in ms, or NaN if either end is unknown. */

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
 import { TagSchema } from '../gen/labkeeper/v1/site_pb.js';
-import { scaleOf } from './bands';
+import { positionOn, scaleOf } from './bands';
 
 const scale = (tag: object) => scaleOf(create(TagSchema, tag));
 
@@ -25,4 +25,15 @@ it('is normal between the inner limits, and extends beyond the outer ones', () =
 it('is undefined if nothing indicates the range of values', () => {
   expect(scale({})).toBeUndefined();
   expect(scale({ alarms: [{ type: 'rate', limit: 3, priority: 'high' }] })).toBeUndefined();
+});
+
+it('starts at zero if there are only high limits', () => {
+  expect(scale({ alarms: [{ type: 'levels', hi: 30, hihi: 35, priority: 'high' }] })).toMatchObject({ min: 0, max: 37.5, normal: [0, 30] });
+  expect(scale({ alarms: [{ type: 'levels', lolo: 2, lo: 4, priority: 'high' }] })).toMatchObject({ min: 0, max: 12, normal: [4, 12] });
+});
+
+it('follows the display settings', () => {
+  const gauge = scale({ limits: { min: 0, max: 1 }, display: { min: 1e-9, max: 1e3, log: true } });
+  expect(gauge).toMatchObject({ min: 1e-9, max: 1e3, log: true });
+  expect([1e-3, 0, 1e9].map((value) => gauge && Number(positionOn(gauge, value).toFixed(3)))).toEqual([0.5, 0, 1]);
 });

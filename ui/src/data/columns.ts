@@ -11,6 +11,8 @@ export interface Column<Name extends string = string> {
   digits: number;
   /** For names: the width at which none is truncated. */
   fullDigits?: number;
+  /** For the first column: it gets a line of its own if it does not fit in full. */
+  isNeverCut?: boolean;
   /** The order in which columns are hidden, 1 first. A column without it is never hidden. */
   hideOrder?: number;
   /** Whether the column holds numbers, which are right-aligned. */
@@ -38,7 +40,8 @@ export function layOut<Name extends string>(columns: readonly Column<Name>[], wi
     const max = column.fullDigits === undefined ? `${column.digits}fr` : `${fullPx(column)}px`;
     return `minmax(${px(column)}px, ${max})`;
   };
-  const isStacked = width > 0 && width < STACKED_BELOW * digit;
+  const essentialWidth = columns.reduce((sum, column) => sum + (column.hideOrder === undefined ? fullPx(column) : 0), 0);
+  const isStacked = width > 0 && (width < STACKED_BELOW * digit || (columns[0]?.isNeverCut === true && width < essentialWidth));
   const sharesLine = (column: Column<Name>) => !(isStacked && column === columns[0]);
   const neededWidth = (subset: readonly Column<Name>[]) => subset.filter(sharesLine).reduce((sum, column) => sum + fullPx(column), 0);
   let shown = columns;

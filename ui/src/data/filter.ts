@@ -1,6 +1,6 @@
 // Parses the filter of the tag table. A filter is a list of words separated by spaces, and a tag must match all of them:
 //
-//   temp              its name, its description or its device's description contains "temp" (any case)
+//   temp              its name, title or description, or its device's description contains "temp" (any case)
 //   cryo/*/outlet_?   its name matches the glob: * is any run of characters, ? is one
 //   segment:cryo      its segment is cryo
 //   group:cooling     its device is in that group of the site file
@@ -25,7 +25,7 @@ export interface TagContext {
 }
 
 /** A predicate on a tag. */
-export type Test = (reading: Pick<TagReading, 'tag' | 'description' | 'owner'>, context: TagContext) => boolean;
+export type Test = (reading: Pick<TagReading, 'tag' | 'description' | 'owner' | 'display'>, context: TagContext) => boolean;
 
 /** A parsed filter. */
 export interface Filter {
@@ -57,7 +57,8 @@ function parseWord(word: string): Test {
   if (key === 'name') return ({ tag }) => matches(tag.slice(tag.lastIndexOf('/') + 1));
   return /[*?]/.test(word)
     ? ({ tag }) => matches(tag)
-    : ({ tag, description }, { device }) => matches(tag) || matches(description) || matches(device());
+    : ({ tag, description, display }, { device }) =>
+        matches(tag) || matches(display?.title ?? '') || matches(description) || matches(device());
 }
 
 /** Returns a predicate that matches a glob, or a substring if the word has no wildcards. */

@@ -6,10 +6,10 @@ import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 
 export function inferSite(readings: readonly TagReading[]): GetSiteResponse {
   const devices: Site['devices'] = Object.create(null);
-  for (const { tag, description, type, unit, access, limits, labels } of readings) {
+  for (const { tag, description, type, unit, access, limits, labels, display } of readings) {
     const [segment = '', device = '', name = ''] = tag.split('/');
     devices[device] ??= create(DeviceSchema, { segment });
-    devices[device].tags[name] = create(TagSchema, { description, type, unit, access, limits, labels });
+    devices[device].tags[name] = create(TagSchema, { description, type, unit, access, limits, labels, display });
   }
   return create(GetSiteResponseSchema, { site: { devices } });
 }

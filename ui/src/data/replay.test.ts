@@ -70,6 +70,15 @@ describe('alarms at the replay time', () => {
     expect(alarmsAt(AT - 2_500, present, journal, config).map(({ alarm }) => alarm)).toEqual(['a/b/c/old']);
   });
 
+  it('are unacknowledged again after an escalation', () => {
+    const steps = [[-100, 'ESCALATED', 'unacknowledged'], [-200, 'ACK', 'acknowledged'], [-300, 'RAISED', 'unacknowledged']] as const; // prettier-ignore
+    const escalated = [
+      entry('a/b/c/hi', 500, 'ACK', 'acknowledged'),
+      ...steps.map(([at, transition, state]) => entry('a/b/c/hi', at, transition, state)),
+    ];
+    expect([-150, 0].map((ms) => alarmsAt(AT + ms, [], escalated, config)[0]?.acknowledged)).toEqual([true, false]);
+  });
+
   it('include the expiry of a shelved alarm', () => {
     const shelf = [entry('a/b/c/hi', 7_000, 'UNSHELVED-AUTO', 'normal'), entry('a/b/c/hi', -100, 'SHELVED', 'shelved', { actor: 'ben', text: 'tests' })]; // prettier-ignore
     expect(alarmsAt(AT, [], shelf, config)[0]?.shelf).toMatchObject({ by: 'ben', reason: 'tests', untilUnixNs: ns(AT + 7_000) });

@@ -55,7 +55,8 @@ export function readingsAt(
       owner: ownerOf(segment),
       pollMs: device?.pollMs ?? 0n,
       description: config?.description ?? '',
-      ...(config && { access: config.access }),
+      ...(config && { access: config.access, labels: config.labels }),
+      ...(config?.display && { display: config.display }),
       ...(config?.limits && { limits: config.limits }),
       ...(messages.length > 0 && { sample: sampleAt(ms, messages) ?? { quality: Quality.UNSPECIFIED } }),
       ...(setpoint?.value && { setpoint: { value: setpoint.value } }),
@@ -97,9 +98,9 @@ export function clusterAt(ms: number, cluster: GetClusterStatusResponse, moves: 
     return create(SegmentStatusSchema, { name, devices, owner, sinceUnixMs: BigInt(Math.floor(ms)), leaseRemainingMs: 1n });
   });
   const owners = [...new Set(segments.map(({ owner }) => owner))].filter((name) => name !== '');
-  const { siteName, siteVersion, initialised } = cluster;
+  const { siteName, siteVersion, initialised, timezone } = cluster;
   const nodes = owners.map((name) => create(NodeStatusSchema, { name, role: NodeRole.FOLLOWER }));
-  return create(GetClusterStatusResponseSchema, { siteName, siteVersion, initialised, segments, nodes, takeovers });
+  return create(GetClusterStatusResponseSchema, { siteName, siteVersion, initialised, timezone, segments, nodes, takeovers });
 }
 
 /** Returns a segment's owner at `ms`, or an empty string if it had none. `isComplete` means that no later takeover is missing. */
@@ -165,7 +166,9 @@ function statusOf(entries: readonly AlarmJournalEntry[], config: ReturnType<Alar
   const [last] = entries as [AlarmJournalEntry];
   const latest = (...transitions: string[]) => entries.find(({ transition }) => transitions.includes(transition));
   const raised = latest('RAISED');
-  const acknowledgement = [latest('ACK')].find((ack) => ack && ack.timeUnixNs >= (raised?.timeUnixNs ?? 0n));
+  // An escalation or a repeated announcement makes the alarm unacknowledged again.
+  const decisive = entries.find(({ transition, state }) => ['ACK', 'RAISED'].includes(transition) || state.endsWith('unacknowledged'));
+  const acknowledgement = decisive?.transition === 'ACK' ? decisive : undefined;
   const previousStateIndex = entries.findIndex((entry) => entry.state !== last.state);
   const since = entries.at(previousStateIndex < 0 ? -1 : previousStateIndex - 1) ?? last;
   const { alarm, state, priority, occurrence, severity, value } = last;

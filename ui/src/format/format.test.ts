@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { Quality } from '../gen/labkeeper/v1/value_pb.js';
-import { formatBound, formatDelta, formatInteger, formatNumber, formatUnit } from './number';
+import { formatBound, formatDelta, formatInteger, formatNumber, formatUnit, formatTagValue } from './number';
 import { trustOf } from './quality';
 import { formatAge, formatClock, formatDate, formatDay, formatSpan } from './time';
 
@@ -73,4 +73,16 @@ describe('trust', () => {
     const texts = numbers.map((quality) => trustOf(quality, 0, 100).text);
     expect(new Set(texts).size).toBe(numbers.length);
   });
+});
+
+it('formats a value with its tag’s digits, decimals or labels', () => {
+  const withDigits = (digits: number, value: number) => formatTagValue(value, { type: 'f32', display: { digits } });
+  expect([withDigits(4, 0.01249), withDigits(3, 9.996), withDigits(2, 1013.4), withDigits(3, -3.2e-7)]).toEqual([
+    '0.01249',
+    '10.0',
+    '1013',
+    '−3.20e−7',
+  ]);
+  expect([21.46, -0.01, NaN].map((value) => formatTagValue(value, { display: { decimals: 1 } }))).toEqual(['21.5', '0.0', '—']);
+  expect(formatTagValue(1, { type: 'bool', labels: { 0: 'closed', 1: 'open' } })).toBe('open');
 });

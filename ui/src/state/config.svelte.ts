@@ -42,6 +42,11 @@ export class SiteConfig implements StatePart {
     return name === undefined ? undefined : this.tagOf(path)?.alarms.find((alarm) => alarm.name === name);
   }
 
+  /** Checks whether an acknowledgement of this alarm needs a comment. */
+  needsComment(alarm: string): boolean {
+    return this.site?.classes[this.alarmOf(alarm)?.class ?? '']?.needsComment === true;
+  }
+
   /** Returns the scale of a tag's indicator, or undefined if the tag has no usable limits. */
   scaleOf(path: string): Scale | undefined {
     const tag = this.tagOf(path);

@@ -2,6 +2,7 @@
 
 import type { Browser } from '../browser';
 import { toggled } from '../data/toggled';
+import { zone, ZONE_CHOICES, type ZoneChoice } from '../format/zone.svelte';
 
 export const THEMES = ['system', 'light', 'dark'] as const;
 export type Theme = (typeof THEMES)[number];
@@ -19,8 +20,8 @@ export class Operator {
   hasSound = $state.raw(true);
   /** Whether the first unacknowledged alarm is shown below each page. */
   hasAlarmLine = $state.raw(true);
-  /** Whether the clock shows local time beside UTC. */
-  hasLocalTime = $state.raw(false);
+  /** Whether terms, epochs, fencing levels and log indexes are shown. */
+  hasInternals = $state.raw(false);
   /** Tags pinned to the top of the tag table, and that table's hidden columns. */
   pinned = $state.raw<readonly string[]>([]);
   hidden = $state.raw<readonly string[]>([]);
@@ -34,7 +35,8 @@ export class Operator {
     this.hasKeys = browser.load('keys') !== 'off';
     this.hasSound = browser.load('sound') !== 'off';
     this.hasAlarmLine = browser.load('line') !== 'off';
-    this.hasLocalTime = browser.load('local') === 'on';
+    this.hasInternals = browser.load('internals') === 'on';
+    zone.choice = ZONE_CHOICES.find((choice) => choice === browser.load('zone')) ?? 'site';
     for (const list of ['pinned', 'hidden'] as const) this[list] = browser.load(list)?.match(/\S+/g) ?? [];
   }
 
@@ -68,9 +70,14 @@ export class Operator {
     this.browser.save('line', hasAlarmLine ? 'on' : 'off');
   }
 
-  setLocalTime(hasLocalTime: boolean): void {
-    this.hasLocalTime = hasLocalTime;
-    this.browser.save('local', hasLocalTime ? 'on' : 'off');
+  setInternals(hasInternals: boolean): void {
+    this.hasInternals = hasInternals;
+    this.browser.save('internals', hasInternals ? 'on' : 'off');
+  }
+
+  setZone(choice: ZoneChoice): void {
+    zone.choice = choice;
+    this.browser.save('zone', choice);
   }
 
   toggle(list: 'pinned' | 'hidden', names: readonly string[]): void {

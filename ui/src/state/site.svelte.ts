@@ -10,6 +10,7 @@ import { Pace } from '../live/pace';
 import { ServerClock } from '../live/server-clock';
 import type { Sockets } from '../live/sockets';
 import type { StatePart } from './part';
+import { zone } from '../format/zone.svelte';
 
 /** How long a cluster status counts as fresh, in ms. It arrives every second, or every two seconds without a leader. */
 const FRESH_MS = 5_000;
@@ -75,6 +76,7 @@ export class Site implements StatePart {
   /** Stores a cluster status from any node. */
   load(cluster: GetClusterStatusResponse): void {
     this.cluster = cluster;
+    zone.site = cluster.timezone;
     this.clusterMs = this.live();
     this.known = updateLastStatus(this.known, cluster.nodes, this.clusterMs);
   }

@@ -10,7 +10,6 @@
   import Acknowledge from './parts/Acknowledge.svelte';
   import Link from './parts/Link.svelte';
   import PriorityMark from './parts/PriorityMark.svelte';
-  import { canOperate } from './parts/phone';
 
   /** `isReplay`: the page above shows a past time. */
   let { page, isReplay }: { page: AppState; isReplay: boolean } = $props();
@@ -32,7 +31,7 @@
       {#if tag}<Value {page} {tag} />{` ${formatUnit(alarm.unit)}`.trimEnd()},{/if}
       {alarm.active ? `for ${age}` : `${age} ago, now normal`}
     </span>
-    {#if !isReplay && canOperate(page)}<Acknowledge {page} {alarm} />{/if}
+    {#if !isReplay && page.isOperable}<Acknowledge {page} {alarm} />{/if}
     {#if target === 'cluster'}
       <Link {page} to={{ page: 'cluster', past: '' }} class="button">Go</Link>
     {:else if target}

@@ -3,6 +3,7 @@
   import type { AppState } from '../state/page.svelte';
   import Login from './access/Login.svelte';
   import AlarmLine from './AlarmLine.svelte';
+  import BrowserTab from './BrowserTab.svelte';
   import CriticalAlert from './CriticalAlert.svelte';
   import GoTo from './GoTo.svelte';
   import Help from './Help.svelte';
@@ -64,12 +65,10 @@
     const next = nextPage(pages, current).name;
     return isKiosk ? page.timer.after(ROTATE_MS, () => page.address.go({ page: next })) : undefined;
   });
-  $effect(() => {
-    document.title = `${current.title} · ${page.site.cluster?.siteName || 'Labkeeper'}`;
-  });
 </script>
 
 <svelte:window onkeydown={onKey} />
+<BrowserTab {page} title={current.title} />
 
 <!-- Re-create the UI for each user, so that one user's data is not shown to the next. -->
 {#key user}{#if !isLocked || user !== undefined}

@@ -1,6 +1,6 @@
 <!-- Notices about the connection, the session and replay, one per row. It has no height if there are none. -->
 <script lang="ts">
-  import { formatClock } from '../format/time';
+  import { formatZonedClock } from '../format/time';
   import {
     expiryNotice,
     noticesOf,
@@ -28,7 +28,7 @@
     void page.site.ms;
     if (page.tags.snapshots === 0) return '';
     const newest = page.tags.store.times.reduce((a, b) => Math.max(a, b), 0);
-    return newest > 0 ? `${formatClock(newest)} UTC` : '';
+    return newest > 0 ? `${formatZonedClock(newest)}` : '';
   });
   // An uninitialized site has no leader to lose. The page shows setup instructions instead.
   const isUninitialized = $derived(page.site.cluster?.initialised === false);
@@ -59,7 +59,8 @@
     <b>{title}</b>
     <span
       >{detail}
-      {#if link}<a href={new URL(link.url, `${page.base}/`).href} onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a>.{/if}</span
+      {#if link}<a href={new URL(link.url, `${page.base}/`).href} onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a
+        >.{/if}</span
     >
     {#if id === 'idle' || id === 'ending'}
       <span class="gap"></span>

@@ -1,6 +1,7 @@
 <!-- A dialog that asks for the replay time. -->
 <script lang="ts">
   import type { AppState } from '../state/page.svelte';
+  import TimeField from './parts/TimeField.svelte';
   import { formatUrlTime } from './route';
 
   let { page }: { page: AppState } = $props();
@@ -9,24 +10,28 @@
   const DEFAULT_AGE_MS = 600_000;
 
   let dialog = $state<HTMLDialogElement>();
-  let latest = $state('');
-  let timeInput = $state('');
-
-  /** Formats a time for the input field: "2026-12-17T16:24:07". */
-  const formatInput = (ms: number) => formatUrlTime(ms).slice(0, -1);
+  let latest = $state<number>();
+  let chosen = $state<number>();
 
   export function open(): void {
     const now = page.site.live();
-    latest = formatInput(now - 1_000);
-    timeInput = page.address.route.past.replace('Z', '') || formatInput(now - DEFAULT_AGE_MS);
+    latest = now;
+    chosen = page.address.replayMs ?? Math.floor((now - DEFAULT_AGE_MS) / 1_000) * 1_000;
     dialog?.showModal();
   }
 </script>
 
 <dialog aria-label="Replay" bind:this={dialog}>
-  <form method="dialog" onsubmit={() => page.address.go({ past: formatUrlTime(Date.parse(`${timeInput}Z`)) })}>
+  <form method="dialog" onsubmit={() => chosen !== undefined && page.address.go({ past: formatUrlTime(chosen) })}>
     <label for="past-moment">See all pages as they were at</label>
-    <span><input id="past-moment" type="datetime-local" step="1" max={latest} required bind:value={timeInput} /> UTC</span>
+    <TimeField
+      id="past-moment"
+      label="See all pages as they were at"
+      value={chosen}
+      max={latest}
+      required
+      onchange={(ms) => (chosen = ms)}
+    />
     <span class="buttons">
       <button class="primary">Show</button>
       <button type="button" onclick={() => dialog?.close()}>Cancel</button>

@@ -1,7 +1,7 @@
 <!-- The top bar: site name, alarm counts, controlled segments, leader, site time and user. -->
 <script lang="ts">
   import { isControlled } from '../data/controlled';
-  import { formatClock, formatDate, formatSpan } from '../format/time';
+  import { formatClock, formatDate, formatSpan, zoneLabel } from '../format/time';
   import type { AppState } from '../state/page.svelte';
   import Icon from './parts/Icon.svelte';
   import PriorityMark from './parts/PriorityMark.svelte';
@@ -35,7 +35,8 @@
     return {
       isNormal: !slowHz && !isSlow,
       label: `${node} leads`,
-      term: `, term ${term}${via && `, via ${via}`}`,
+      term: `, term ${term}`,
+      via: via && `, via ${via}`,
       detail: `, ${slowHz ? `slow link, receiving at ${slowHz.toFixed(1)} Hz` : latency}`,
     };
   });
@@ -64,18 +65,16 @@
     <button class="who muted" title="The browser blocks alarm sounds until you click on the page">Muted</button>
   {/if}
   <span class="gap"></span>
-  <span
-    class="link"
-    class:short={page.site.link.phase === 'lost'}
-    data-testid="link"
-    title="The leader, its election term, and the age of its last message"
-    >{leader.label}<span class="quiet"><span class="term">{leader.term}</span><span class:ms={leader.isNormal}>{leader.detail}</span></span
+  <span class="link" class:short={page.site.link.phase === 'lost'} data-testid="link" title="The leader, and the age of its last message"
+    >{leader.label}<span class="quiet"
+      ><span class="term"><span hidden={!page.operator.hasInternals}>{leader.term}</span>{leader.via}</span><span class:ms={leader.isNormal}
+        >{leader.detail}</span
+      ></span
     ></span
   >
   <button class="who" title="{formatDate(page.site.ms)}{page.access.isRemote ? '' : '. See all pages at a past time'}" onclick={onreplay}
-    ><Icon name="history" /><time>{formatClock(page.site.ms)}</time> UTC</button
+    ><Icon name="history" /><time>{formatClock(page.site.ms)}</time> {zoneLabel(page.site.ms)}</button
   >
-  {#if page.operator.hasLocalTime}<span class="quiet">{new Date(page.site.ms).toTimeString().slice(0, 5)} local</span>{/if}
   <button class="who" title="Your name, the theme and the keys" onclick={onoperator}
     ><Icon name="user" />{page.operator.name || (page.access.isRemote ? 'Guest' : 'Your name?')}<span class="wide quiet">{roles}</span
     ></button

@@ -4,8 +4,16 @@
   import { THEMES } from '../state/operator.svelte';
   import Check from './parts/Check.svelte';
   import Tabs from './parts/Tabs.svelte';
+  import { currentZone, isKnownZone } from '../format/time';
+  import { zone } from '../format/zone.svelte';
 
   let { page, onhelp, onlogin }: { page: AppState; onhelp: () => void; onlogin: () => void } = $props();
+
+  const ZONES = [
+    { name: 'site', text: 'Site' },
+    { name: 'own', text: 'This browser' },
+    { name: 'utc', text: 'UTC' },
+  ] as const;
 
   let dialog = $state<HTMLDialogElement>();
 
@@ -47,8 +55,18 @@
       chosen={page.operator.theme}
       onchoose={(theme) => page.operator.setTheme(theme)}
     />
-    <span>Clock</span>
-    <Check text="local time beside UTC" checked={page.operator.hasLocalTime} onchange={(isOn) => page.operator.setLocalTime(isOn)} />
+    <span>Time zone</span>
+    <Tabs label="Time zone" options={ZONES} chosen={zone.choice} onchoose={(choice) => page.operator.setZone(choice)} />
+    <p class="quiet small" data-testid="zone">
+      Times are shown and typed in {currentZone()}.
+      {#if zone.site && !isKnownZone(zone.site)}This browser does not know the site’s zone, {zone.site}.{/if}
+    </p>
+    <span>Internals</span>
+    <Check
+      text="terms, epochs, fences and log indexes"
+      checked={page.operator.hasInternals}
+      onchange={(isOn) => page.operator.setInternals(isOn)}
+    />
     <span>Alarm line</span>
     <Check text="below every page" checked={page.operator.hasAlarmLine} onchange={(isOn) => page.operator.setAlarmLine(isOn)} />
     <span>Sound</span>

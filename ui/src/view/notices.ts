@@ -3,7 +3,7 @@
 
 import type { Flow } from '../command/flow';
 import { isFinished, nameOf } from '../command/progress';
-import { formatClock, formatDate, formatSpan } from '../format/time';
+import { formatClock, formatDate, formatSpan, formatZonedClock } from '../format/time';
 import type { WhoAmIResponse } from '../gen/labkeeper/v1/access_pb.js';
 import { ELECTION_MS_MAX, type LinkView } from '../live/link-view';
 import { DAY } from './windows';
@@ -74,7 +74,7 @@ export function remoteNotice(valuesAt: string): Notice {
 export function expiryNotice({ endsUnixMs, endsAtLastUnixMs }: WhoAmIResponse, nowMs: number): Notice | undefined {
   const leftMs = Number(endsUnixMs) - nowMs;
   if (endsUnixMs === 0n || leftMs > EXPIRY_WARNING_MS) return undefined;
-  const title = `You will be logged out at ${formatClock(Number(endsUnixMs))} UTC.`;
+  const title = `You will be logged out at ${formatZonedClock(Number(endsUnixMs))}.`;
   return { kind: 'warning', id: endsUnixMs < endsAtLastUnixMs ? 'idle' : 'ending', title, detail: 'Values and alarms will stop updating.' };
 }
 
@@ -147,7 +147,7 @@ function relayNotice({ phase, node, via }: LinkView): Notice | undefined {
 
 function switchNotice({ switched, phase }: LinkView, now: number): Notice | undefined {
   if (!switched || phase !== 'live' || now - switched.at > LEADER_CHANGE_NOTICE_MS) return undefined;
-  const { from, to, term, outageMs } = switched;
-  const title = from === to ? `Back on ${to} (term ${term})` : `Now on ${to} (term ${term})`;
+  const { from, to, outageMs } = switched;
+  const title = from === to ? `Back on ${to}` : `Now on ${to}`;
   return { kind: 'info', id: 'switched', title, detail: `${from} was lost; live again after ${formatSpan(outageMs)}.` };
 }

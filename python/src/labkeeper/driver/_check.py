@@ -92,7 +92,8 @@ def _check_setter(bench: Bench, name: str) -> str:
     if current is None:
         raise CheckFailed("it has no value that could be written back")
     if bench.twin and kind is not str:
-        others = list(keys.get("labels", ())) or list(keys.get("limits", {}).values()) or [not current if kind is bool else current + 1]
+        codes = [] if kind is bool else list(keys.get("labels", ()))
+        others = codes or list(keys.get("limits", {}).values()) or [not current if kind is bool else current + 1]
         values[:0] = [other for other in map(kind, others) if other != current][:1]
     tolerance = keys.get("verify", {}).get("tolerance", 0)
     for value in values:

@@ -13,7 +13,11 @@ class TagKeys(TypedDict, total=False):
     """A tag's keys in site.toml. `tolerance` is short for a `verify` table with the tag itself as the readback."""
 
     type: str
+    title: str
     description: str
+    digits: int
+    decimals: int
+    display: Mapping[str, float | bool]
     access: str
     unit: str
     deadband: float

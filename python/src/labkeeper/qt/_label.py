@@ -42,7 +42,7 @@ def value_text(reading: Reading, value: Value | None, spec: str) -> str:
         return reading.labels[value]
     if isinstance(value, bool):
         return "on" if value else "off"
-    return "" if value is None else format(value, spec) if isinstance(value, float) else str(value)
+    return "" if value is None else format(value, spec).removesuffix(".") if isinstance(value, float) else str(value)
 
 
 def state_name(reading: Reading | None, is_on: bool, on_text: str, off_text: str) -> str:

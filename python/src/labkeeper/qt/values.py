@@ -46,8 +46,10 @@ class ValueLabel(MessageLabel):
         if reading is None or reading.value is None:
             self.say(f"({self._feed.problem(tag)})", GREY, tag)
             return
-        text = f"{value_text(reading, reading.value, self._format)} {reading.unit}".rstrip()
-        tip = "\n".join(filter(None, (tag, reading.description, reading.why)))
+        # The tag's digits or decimals replace the default format.
+        spec = reading.number_format if reading.number_format and self._format == ".5g" else self._format
+        text = f"{value_text(reading, reading.value, spec)} {reading.unit}".rstrip()
+        tip = "\n".join(filter(None, (tag, reading.title, reading.description, reading.why)))
         if reading.is_good:
             self.say(text, tip=tip)
         else:

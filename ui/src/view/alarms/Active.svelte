@@ -31,6 +31,7 @@
   let ticked = $state.raw<ReadonlyMap<string, AlarmStatus>>(new Map());
   let inView = $state.raw<ReadonlySet<string>>(new Set());
   let hasMoved = $state(false);
+  let bulkComment = $state('');
 
   const annunciated = $derived(page.alarms.all.filter(isAnnunciated));
   const choice = $derived(parseMatrixFilter(page.address.route.filter));
@@ -63,7 +64,8 @@
   async function acknowledge(alarms: readonly AlarmStatus[]) {
     if (hasMoved) return;
     ticked = new Map();
-    await Promise.all(alarms.map((alarm) => page.alarms.acknowledge(alarm, page.operator.actor)));
+    const results = await Promise.all(alarms.map((alarm) => page.alarms.acknowledge(alarm, page.operator.actor, bulkComment)));
+    if (results.every(Boolean)) bulkComment = '';
   }
 
   function choose(subject: string) {
@@ -115,6 +117,7 @@
   <section class="card list" aria-label="Active alarms">
     {#if !isReadOnly && bulk.alarms.length > 1}
       <div class="several">
+        <input aria-label="Action taken for all" placeholder="Action taken" autocomplete="off" maxlength="500" bind:value={bulkComment} />
         <button onclick={() => void acknowledge(bulk.alarms)}>Acknowledge the {bulk.alarms.length} {bulk.scopeLabel}</button>
       </div>
     {/if}
@@ -156,7 +159,9 @@
   }
   .several {
     display: flex;
+    flex-wrap: wrap;
     justify-content: flex-end;
+    gap: 6px;
   }
   .moved .list :global(button) {
     pointer-events: none;

@@ -35,7 +35,7 @@
   const op = $derived(page.alarms.operations.get(alarm.alarm));
   const isBusy = $derived(page.site.link.phase !== 'live' || op?.error === '');
   const denial = $derived(page.access.denial('AcknowledgeAlarm', alarm.alarm));
-  const needsComment = $derived(page.config.site?.classes[config?.class ?? '']?.needsComment === true);
+  const needsComment = $derived(page.config.needsComment(alarm.alarm));
   const target = $derived(alarmTargetOf(alarm, page.config.site));
   const owner = $derived(controllingNode(alarm.alarm, page.site.cluster));
   const timeLeftText = $derived(timeLeft(alarm, page.site.ms));

@@ -31,7 +31,7 @@
   const { filter, window, subject } = $derived(page.address.route);
   const span = $derived(longWindowNamed(window));
   const nowMs = $derived(Math.floor(page.site.ms / 10_000) * 10_000);
-  const found = $derived(search(entries, nowMs - span.ms, filter));
+  const found = $derived(search(entries, nowMs - span.ms, filter, page.config.site));
 </script>
 
 <section class="card" aria-label="History">

@@ -1,7 +1,7 @@
 <!-- The last ten minutes of an alarm's tag, with its limit. -->
 <script lang="ts">
   import { curve } from '../../data/trend';
-  import { formatTyped, formatUnit } from '../../format/number';
+  import { formatUnit, formatTagValue } from '../../format/number';
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
   import Curve from '../parts/Curve.svelte';
@@ -34,11 +34,11 @@
   });
   $effect(() => query.start());
 
-  const format = (value: number) => formatTyped(value, '', page.config.tagOf(tag)?.labels);
+  const format = (value: number) => formatTagValue(value, page.config.tagOf(tag));
   const range = $derived(
     query.data && !Number.isNaN(query.data.lowest)
       ? `lowest ${format(query.data.lowest)}, highest ${format(query.data.highest)} ${formatUnit(unit)}`
-      : 'nothing recorded',
+      : 'no data',
   );
 </script>
 

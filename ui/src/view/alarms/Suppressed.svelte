@@ -23,7 +23,7 @@
     {#each alarms as alarm (alarm.alarm)}
       {@const description = describeAlarm(alarm.alarm, page.config.site)}
       {@const priority = priorityOf(alarm.priority)}
-      {@const { statusText, by, reason, op } = suppressionOf(alarm, page.site.ms)}
+      {@const { statusText, by, reason, op } = suppressionOf(alarm, page.site.ms, page.config.alarmOf(alarm.alarm)?.suppressWhen)}
       {@const pending = page.alarms.operations.get(alarm.alarm)}
       <li data-alarm={alarm.alarm}>
         {#if priority}<PriorityMark {priority} />{/if}

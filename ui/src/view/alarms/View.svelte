@@ -1,4 +1,4 @@
-<!-- The alarms page: active, shelved and out-of-service alarms, history and performance. It is read-only on a phone. -->
+<!-- The alarms page: active, shelved and out-of-service alarms, history and performance. -->
 <script lang="ts" module>
   import { ALARMS } from '../keys';
 
@@ -14,7 +14,6 @@
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
-  import { canOperate } from '../parts/phone';
   import Tabs from '../parts/Tabs.svelte';
   import Active from './Active.svelte';
   import Suppressed from './Suppressed.svelte';
@@ -28,7 +27,7 @@
 
   /** Polling interval of the journal, which is also used to detect floods. */
   const EVERY_MS = 2_000;
-  const isReadOnly = $derived(!canOperate(page));
+  const isReadOnly = $derived(!page.isOperable);
 
   const alarms = $derived(page.alarms.all);
   const shelved = $derived(alarms.filter(({ state }) => state === 'shelved'));

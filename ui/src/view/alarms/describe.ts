@@ -79,13 +79,22 @@ export interface Suppression {
   op?: { name: AlarmOp; text: string; reason: string };
 }
 
-export function suppressionOf({ shelf, outOfService, outOfServiceAsked: requested, suppressed }: AlarmStatus, nowMs: number): Suppression {
+export function suppressionOf(
+  { shelf, outOfService, outOfServiceAsked: requested, suppressed }: AlarmStatus,
+  nowMs: number,
+  condition = '',
+): Suppression {
   if (outOfService) {
     const { by, reason, sinceUnixNs } = outOfService;
     const op = { name: 'return-to-service', text: 'Return to service', reason: '' } as const;
     return { statusText: `since ${formatWhen(msOf(sinceUnixNs), nowMs)}`, by, reason, op };
   }
-  if (suppressed) return { statusText: 'suppressed', by: '', reason: 'Suppressed by a site rule or a takeover.' };
+  if (suppressed)
+    return {
+      statusText: 'suppressed',
+      by: '',
+      reason: condition ? `Suppressed by ${condition}, or by a takeover.` : 'Suppressed by a site rule or a takeover.',
+    };
   if (shelf) {
     const { by, reason, untilUnixNs, oneShot } = shelf;
     const until = msOf(untilUnixNs);

@@ -1,11 +1,11 @@
 // Formats and searches alarm journal entries. This module does no I/O.
 
-import { formatValue } from '../../command/entry';
+import { formatMeasured } from '../../command/entry';
 import { timeOf } from '../../data/journal';
 import { describeAlarm } from '../../format/alarm';
 import { formatUnit } from '../../format/number';
 import type { AlarmJournalEntry } from '../../gen/labkeeper/v1/alarm_pb.js';
-import type { Tag } from '../../gen/labkeeper/v1/site_pb.js';
+import type { Site, Tag } from '../../gen/labkeeper/v1/site_pb.js';
 
 const TRANSITION_LABELS = new Map([
   ['RAISED', 'raised'],
@@ -35,20 +35,23 @@ export function describeTransition({ transition }: AlarmJournalEntry): string {
 }
 
 /** Returns the entry's text. For a raised alarm, the tag's value or label comes first. */
-export function describeEntry({ text, value, transition }: AlarmJournalEntry, tag: Pick<Tag, 'labels' | 'unit'> | undefined): string {
+export function describeEntry(
+  { text, value, transition }: AlarmJournalEntry,
+  tag: Pick<Tag, 'labels' | 'unit' | 'display'> | undefined,
+): string {
   const isRaised = ['RAISED', 'ESCALATED'].includes(transition);
-  const valueText = isRaised && value ? `${formatValue(value, tag?.labels)} ${formatUnit(tag?.unit ?? '')}`.trim() : '';
+  const valueText = isRaised && value ? `${formatMeasured(value, tag)} ${formatUnit(tag?.unit ?? '')}`.trim() : '';
   return [valueText, text].filter(Boolean).join(': ');
 }
 
 /** Returns the entries since `fromMs` that contain each word in the alarm's name, the user or the text. `by:` matches only the user. */
-export function search(entries: readonly AlarmJournalEntry[], fromMs: number, filter: string): AlarmJournalEntry[] {
+export function search(entries: readonly AlarmJournalEntry[], fromMs: number, filter: string, site?: Site): AlarmJournalEntry[] {
   const words = filter.toLowerCase().split(/\s+/);
   return entries.filter((entry) => {
     if (timeOf(entry) < fromMs) return false;
     const actor = entry.actor.toLowerCase();
     const searchText =
-      `${entry.alarm} ${describeAlarm(entry.alarm).displayName} ${entry.text} ${describeTransition(entry)} ${actor}`.toLowerCase();
+      `${entry.alarm} ${describeAlarm(entry.alarm, site).displayName} ${entry.text} ${describeTransition(entry)} ${actor}`.toLowerCase();
     return words.every((word) => (word.startsWith('by:') ? actor.startsWith(word.slice(3)) : searchText.includes(word)));
   });
 }

@@ -15,7 +15,7 @@
   import Table from '../parts/Table.svelte';
   import Tabs from '../parts/Tabs.svelte';
   import { firstBrokenEntry } from './chain';
-  import { COLUMNS } from './columns';
+  import { auditColumns } from './columns';
   import Entry from './Entry.svelte';
   import { type Row, toCsv, toJsonl } from './export';
   import { filterOf, parse, print, type AuditTerms } from './filter';
@@ -112,7 +112,7 @@
         <button disabled={shown.length === 0} onclick={() => save('audit.jsonl', toJsonl(exportRows()))}>JSON lines</button>
         <button disabled={shown.length === 0} onclick={() => save('audit.csv', toCsv(exportRows()))}>CSV</button>{/if}
     </div>
-    <Table label="Audit entries" columns={COLUMNS} rows={shown} {idOf} chosen={subject} onchoose={choose} onopen={() => {}}>
+    <Table label="Audit entries" columns={auditColumns()} rows={shown} {idOf} chosen={subject} onchoose={choose} onopen={() => {}}>
       {#snippet cells(entry)}
         {@const member = memberOf(entry.reason)}
         <span role="rowheader" class="text" title="{entry.action} {entry.target}"><b>{entry.action}</b> {entry.target}</span>

@@ -6,7 +6,7 @@
   import GuardedButton from '../parts/GuardedButton.svelte';
   import OperationButton from '../parts/OperationButton.svelte';
   import Panel from '../parts/Panel.svelte';
-  import { canOperate } from '../parts/phone';
+  import { canAdminister } from '../parts/phone';
 
   let { page, cluster, onraise }: { page: AppState; cluster: GetClusterStatusResponse; onraise: () => void } = $props();
 
@@ -25,12 +25,12 @@
       {#if page.access.me?.caFingerprint}To add a node, run the command that <code>labkeeper cluster invite</code> prints on that node.{:else}
         To add a node, start it, open Cluster in its web UI, and join {nodes.find(({ name }) => name === answeredBy)?.grpc}.{/if}
     </p>
-    {#if level < newestLevel && canOperate(page)}<div>
+    {#if level < newestLevel && canAdminister(page)}<div>
         <GuardedButton {page} call="RaiseLevel" onclick={onraise}>Raise the feature level</GuardedButton>
       </div>{/if}
   {:else}
     <p>{answeredBy} belongs to no site yet.</p>
-    {#if canOperate(page)}
+    {#if canAdminister(page)}
       <div>
         <label>A node of the site <input placeholder="lab-a:7600" autocomplete="off" spellcheck="false" bind:value={to} /></label>
         <OperationButton

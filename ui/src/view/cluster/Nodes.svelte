@@ -6,7 +6,7 @@
   import type { AppState } from '../../state/page.svelte';
   import GuardedButton from '../parts/GuardedButton.svelte';
   import PriorityMark from '../parts/PriorityMark.svelte';
-  import { canOperate } from '../parts/phone';
+  import { canAdminister } from '../parts/phone';
   import type { ClusterOp } from './preview';
   import { summarizeNode, summarizeLastStatus, describeHost } from './node-summary';
 
@@ -23,8 +23,8 @@
   const isResponding = (node: NodeStatus) => page.site.isFresh && node.role !== NodeRole.UNREACHABLE && !isLost(node);
 
   function currentSummary(node: NodeStatus) {
-    if (isResponding(node)) return summarizeNode(node, { term: cluster?.term ?? 0n, leaderIndex });
-    const summary = summarizeLastStatus(node, page.site.known.get(node.name));
+    if (isResponding(node)) return summarizeNode(node, { term: cluster?.term ?? 0n, leaderIndex }, page.operator.hasInternals);
+    const summary = summarizeLastStatus(node, page.site.known.get(node.name), page.operator.hasInternals);
     return node.role === NodeRole.UNREACHABLE ? summary : { ...summary, role: isLost(node) ? 'Connection lost' : 'Status unknown' };
   }
   const alarmsOf = ({ name }: NodeStatus) =>
@@ -53,7 +53,7 @@
           {#if priority}<PriorityMark {priority} small />{/if}{describeAlarm(alarm.alarm, page.config.site).displayName}
         </p>
       {/each}
-      {#if page.site.isFresh && canOperate(page)}
+      {#if page.site.isFresh && canAdminister(page)}
         <div class="actions">
           {#if isResponding(node)}
             <GuardedButton {page} call="DrainNode" disabled={!isLive} onclick={() => onoperation(node.draining ? 'undrain' : 'drain', node)}

@@ -31,7 +31,7 @@
   <th scope="row">{segment.name}</th>
   <td data-head="Node">{segment.owner || 'none'}{segment.home && segment.home !== segment.owner ? `, home ${segment.home}` : ''}</td>
   <td data-head="Devices">{devicesOf(segment)}</td>
-  <td data-head="Epoch">{segment.epoch}</td>
+  {#if page.operator.hasInternals}<td data-head="Epoch">{segment.epoch}</td>{/if}
   <td data-head="Since" title={segment.sinceUnixMs > 0n ? formatDate(Number(segment.sinceUnixMs)) : undefined}>{ownershipAge(segment)}</td>
   <td data-head="Cause">{causeOf(segment)}</td>
   <td data-head="Health">
@@ -52,7 +52,7 @@
 <Panel title="Segment owners">
   <InfoTable
     label="Segment owners"
-    heads={['Segment', 'Node', 'Devices', 'Epoch', 'Since', 'Cause', 'Health']}
+    heads={['Segment', 'Node', 'Devices', ...(page.operator.hasInternals ? ['Epoch'] : []), 'Since', 'Cause', 'Health']}
     rows={cluster?.segments ?? []}
     idOf={({ name }) => name}
     {cells}

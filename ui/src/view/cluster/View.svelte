@@ -11,6 +11,7 @@
 
 <script lang="ts">
   import type { AppState } from '../../state/page.svelte';
+  import Check from '../parts/Check.svelte';
   import type { ClusterOp } from './preview';
   import DemoPanel from './DemoPanel.svelte';
   import Members from './Members.svelte';
@@ -40,6 +41,11 @@
       {#if !page.access.isRemote}<Takeovers {page} />{/if}
     {/if}
     <LeaderChanges {page} />
+    <Check
+      text="Show terms, epochs and log indexes"
+      checked={page.operator.hasInternals}
+      onchange={(isOn) => page.operator.setInternals(isOn)}
+    />
     {#if !page.access.isRemote}<Members {page} cluster={page.site.cluster} onraise={() => (pending = { op: 'raise', node: '' })} />{/if}
   </div>
 {/if}

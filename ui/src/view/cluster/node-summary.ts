@@ -24,14 +24,22 @@ const ROLES: Record<NodeRole, string> = {
 };
 
 /** Summarizes a responding node. `leaderIndex` is the leader's applied index, or 0 if there is no leader. */
-export function summarizeNode(node: NodeStatus, { term, leaderIndex }: { term: bigint; leaderIndex: bigint }): NodeSummary {
+export function summarizeNode(
+  node: NodeStatus,
+  { term, leaderIndex }: { term: bigint; leaderIndex: bigint },
+  hasInternals = true,
+): NodeSummary {
   const behind = leaderIndex - node.appliedIndex;
   const entry = `entry ${formatInteger(node.appliedIndex)}`;
-  const progress = node.role === NodeRole.LEADER ? `term ${term}, ${entry}` : `${entry}, ${describeLag(leaderIndex, behind)}`;
-  const roundTrip = node.roundTripMs === undefined ? '' : `, round trip ${formatCompact(node.roundTripMs)} ms`;
+  const isLeader = node.role === NodeRole.LEADER;
+  const progress = [
+    hasInternals && (isLeader ? `term ${term}, ${entry}` : entry),
+    !isLeader && describeLag(leaderIndex, behind),
+    node.roundTripMs !== undefined && `round trip ${formatCompact(node.roundTripMs)} ms`,
+  ];
   return {
     role: roleOf(node),
-    progress: progress + roundTrip,
+    progress: progress.filter(Boolean).join(', '),
     more: [`${formatInteger(node.samplesPerS)} samples/s`, ...versionAndUptime(node)].join(', '),
   };
 }
@@ -44,9 +52,11 @@ export function describeHost({ clockAheadMs, disk }: NodeStatus): string {
 }
 
 /** Summarizes a node that is unreachable, or whose status is stale. */
-export function summarizeLastStatus(node: NodeStatus, last: LastStatus | undefined): NodeSummary {
+export function summarizeLastStatus(node: NodeStatus, last: LastStatus | undefined, hasInternals = true): NodeSummary {
   const seenMs = Math.max(last?.ms ?? 0, Number(node.session?.renewedUnixMs ?? 0n));
-  const lastKnown = last ? [`entry ${formatInteger(last.status.appliedIndex)}`, ...versionAndUptime(last.status)] : [];
+  const lastKnown = last
+    ? [...(hasInternals ? [`entry ${formatInteger(last.status.appliedIndex)}`] : []), ...versionAndUptime(last.status)]
+    : [];
   return {
     role: roleOf(node),
     progress: seenMs > 0 ? `last seen ${formatClock(seenMs)}` : 'not seen since this page was opened',

@@ -59,7 +59,11 @@
       {#each sent as flow (flow.tag)}
         <li>
           <Link {page} to={{ page: 'devices', subject: flow.tag }}><Path path={flow.tag} /></Link>
-          <b>{flow.kind === 'action' ? 'run' : `${formatSetpoint(flow.request.value)} ${formatUnit(unitOf(flow.tag))}`}</b>
+          <b
+            >{flow.kind === 'action'
+              ? 'run'
+              : `${formatSetpoint(flow.request.value, page.config.tagOf(flow.tag)?.labels)} ${formatUnit(unitOf(flow.tag))}`}</b
+          >
           <span role="status" class:warning={(flow.error ?? flow.command?.error) !== undefined}>{outcomeOf(flow)}</span>
         </li>
       {/each}

@@ -28,7 +28,9 @@
   <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
   <span><Link {page} to={{ page: 'devices', subject: command.tag }}><Path path={command.tag} /></Link></span>
   <span>
-    {command.kind === CommandKind.ACTION ? 'run' : command.value && `${command.label || formatSetpoint(command.value)} ${unit}`}
+    {command.kind === CommandKind.ACTION
+      ? 'run'
+      : command.value && `${command.label || formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${unit}`}
     <b class="state" class:failed={isFailure(command.state)} class:moving={isPending(command)}>{nameOf(command.state)}</b>
   </span>
   <span class="quiet">{command.actor}{command.reason ? `: ${command.reason}` : ''}</span>

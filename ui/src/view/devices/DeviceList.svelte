@@ -9,7 +9,7 @@
   import PriorityMark from '../parts/PriorityMark.svelte';
   import Table from '../parts/Table.svelte';
   import { trustNow } from '../tags/reading';
-  import { devicesOf } from './devices';
+  import { type Device, devicesOf } from './devices';
 
   interface Props {
     page: AppState;
@@ -22,8 +22,9 @@
   type Name = 'device' | 'health' | 'alarm' | 'owner' | 'about';
 
   /** Width of a letter relative to a bold digit, which is the unit of column widths. */
-  const LETTER_WIDTH = 0.77;
-  const NAME_DIGITS_MAX = 30;
+  const LETTER_WIDTH = 0.85;
+  /** Width of the alarm marker beside a name. */
+  const MARK_DIGITS = 3;
 
   let table = $state<Table<(typeof devices)[number], Name>>();
 
@@ -61,16 +62,18 @@
     event.preventDefault();
   }
 
+  const alarmNameOf = ({ alarm }: Device) => (alarm ? describeAlarm(alarm.alarm, page.config.site).displayName : '');
   const longest = (texts: readonly string[]) => texts.reduce((max, { length }) => Math.max(max, length), 0);
   const columns = $derived<Column<Name>[]>([
     {
       name: 'device',
       title: 'Device',
       digits: 14,
-      fullDigits: Math.min(NAME_DIGITS_MAX, 1 + longest(all.map(({ path }) => path)) * LETTER_WIDTH),
+      fullDigits: MARK_DIGITS + longest(all.map(({ path }) => path)) * LETTER_WIDTH,
+      isNeverCut: true,
     },
     { name: 'health', title: 'Connection', digits: 2.7 + 'Garbled answer'.length * LETTER_WIDTH },
-    { name: 'alarm', title: 'Worst alarm', digits: 20, hideOrder: 2 },
+    { name: 'alarm', title: 'Worst alarm', digits: Math.max(20, MARK_DIGITS + longest(all.map(alarmNameOf)) * LETTER_WIDTH), hideOrder: 2 },
     {
       name: 'owner',
       title: 'Owner',
@@ -105,7 +108,7 @@
         </span>
       {/if}
       {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet">{owner || 'none'}</span>{/if}
-      {#if visibleColumns.has('about')}<span role="gridcell" class="quiet cut">{descriptionOf(path)}</span>{/if}
+      {#if visibleColumns.has('about')}<span role="gridcell" class="quiet cut" data-prose>{descriptionOf(path)}</span>{/if}
     {/snippet}
     {#snippet none()}{page.tags.loaded ? 'No device matches.' : 'Not received yet.'}{/snippet}
   </Table>

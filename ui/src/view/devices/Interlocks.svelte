@@ -1,6 +1,6 @@
 <!-- The interlocks on a device's tags, and their states. -->
 <script lang="ts">
-  import { formatClock } from '../../format/time';
+  import { formatClock, formatZonedClock } from '../../format/time';
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
   import OperationButton from '../parts/OperationButton.svelte';
@@ -32,7 +32,7 @@
           {description || name} <span class="quiet">for {tags.map((tag) => tag.split('/')[2]).join(', ')}</span>
         </p>
         <p class="quiet">{state === 'healthy' ? require : why}</p>
-        {#if defeat}<p>Defeated until {formatClock(Number(defeat.untilUnixMs))} UTC, by {defeat.by}: {defeat.reason}</p>{/if}
+        {#if defeat}<p>Defeated until {formatZonedClock(Number(defeat.untilUnixMs))}, by {defeat.by}: {defeat.reason}</p>{/if}
         {#if state === 'latched' && canOperate(page)}
           <OperationButton
             {page}

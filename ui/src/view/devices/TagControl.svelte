@@ -1,6 +1,6 @@
 <!-- One writable tag of a device: its value, its setpoint and its controls. -->
 <script lang="ts">
-  import { formatSetpoint } from '../../command/entry';
+  import { formatSetpoint, describeOrigin } from '../../command/entry';
   import { nameOf } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
@@ -48,12 +48,10 @@
         {#if reading.setpoint}
           <span class="quiet set">
             set to {formatSetpoint(reading.setpoint.value, reading.labels)}
-            {formatUnit(reading.unit)}{reading.setpoint.actor ? ` by ${reading.setpoint.actor}` : ''}{[
-              CommandState.UNSPECIFIED,
-              CommandState.VERIFIED,
-            ].includes(reading.setpoint.state)
+            {formatUnit(reading.unit)}{[CommandState.UNSPECIFIED, CommandState.VERIFIED].includes(reading.setpoint.state)
               ? ''
-              : `, ${nameOf(reading.setpoint.state)}`}
+              : ` (${nameOf(reading.setpoint.state)})`}
+            {describeOrigin(reading.setpoint, page.site.ms)}
           </span>
         {:else}<span class="quiet set">never set</span>{/if}
       {/if}
@@ -75,6 +73,7 @@
   }
   .set {
     flex-basis: 100%;
+    overflow-wrap: anywhere;
   }
   .stale,
   .uncertain {

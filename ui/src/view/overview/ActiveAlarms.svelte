@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
-  import { formatClock } from '../../format/time';
+  import { formatClock, formatZonedClock } from '../../format/time';
   import { describeAlarm } from '../../format/alarm';
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
@@ -22,7 +22,7 @@
   const title = $derived(query.data === undefined ? 'Alarms' : alarms.length > 0 ? 'Active alarms, worst first' : 'No active alarms');
 </script>
 
-<Panel {title} subtitle={query.error && query.data ? `as of ${formatClock(query.fetchedMs)} UTC` : ''}>
+<Panel {title} subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}>
   {#if query.data === undefined}
     <p class="quiet">{query.error ? 'Unknown. Retrying.' : 'Loading …'}</p>
   {:else if alarms.length > 0}

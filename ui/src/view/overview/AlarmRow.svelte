@@ -1,7 +1,7 @@
 <!-- One row of the alarm list. Its tag opens beside the list, or on its own page on a phone. -->
 <script lang="ts">
   import { numberOf } from '../../data/store';
-  import { formatValue } from '../../command/entry';
+  import { formatMeasured } from '../../command/entry';
   import { describeAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
   import { describeLimit } from '../../format/limit';
   import { formatUnit } from '../../format/number';
@@ -25,7 +25,7 @@
 
   /** Show the live value if it is good, and otherwise the value that raised the alarm. */
   const isLive = $derived(live.shown?.trust === 'good');
-  const value = $derived(isLive ? live.shown?.value : alarm.value && (alarm.label || formatValue(alarm.value)));
+  const value = $derived(isLive ? live.shown?.value : alarm.value && formatMeasured(alarm.value, page.config.tagOf(tag)));
   const config = $derived(page.config.tagOf(tag)?.alarms.find(({ name }) => alarm.alarm.endsWith(`/${name}`)));
   const limit = $derived(config && describeLimit(config, isLive ? live.number : numberOf(alarm.value), '', alarm.active));
 </script>

@@ -28,7 +28,7 @@
     {:else if trust === 'bad'}<span class="mark bad" aria-hidden="true">?</span>{/if}
   </span>
   <Link {page} to={{ subject: isChosen && phone.current ? '' : tag }} class="name" aria-current={isChosen ? 'true' : undefined}>
-    <!-- The device comes first, because it distinguishes tags with the same name and the end may be truncated. -->
+    <!-- The device comes first, because it distinguishes tags with the same name. -->
     {#if device}{device} <span class="quiet">{name}</span>{:else}{name}{/if}
   </Link>
   {#if trust !== 'good'}
@@ -52,9 +52,9 @@
     min-height: 23px;
   }
   .row > :global(.name) {
-    overflow: hidden;
-    white-space: nowrap;
-    text-overflow: ellipsis;
+    padding: 2px 0;
+    line-height: 1.2;
+    overflow-wrap: anywhere;
     text-decoration: none;
   }
   /* The whole row is the link. */

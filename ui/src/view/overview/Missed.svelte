@@ -28,7 +28,7 @@
     </p>
     {#if isOpen}
       <ol class="card">
-        {#each missedEvents(missed, takeovers).slice(0, SHOWN_MAX) as { ms, text, actor }, i (i)}
+        {#each missedEvents(missed, takeovers, page.config.site).slice(0, SHOWN_MAX) as { ms, text, actor }, i (i)}
           <li><time class="quiet">{formatTime(ms)}</time> <span>{text}</span> <span class="quiet">{actor}</span></li>
         {/each}
       </ol>

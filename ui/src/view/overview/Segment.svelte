@@ -70,9 +70,7 @@
   }
   h2 {
     min-width: 0;
-    overflow: hidden;
-    white-space: nowrap;
-    text-overflow: ellipsis;
+    overflow-wrap: anywhere;
   }
   h2 span {
     margin-left: 4px;
@@ -87,7 +85,7 @@
   /* All rows share their columns, so that values are aligned and never truncated. */
   .tags {
     display: grid;
-    grid-template-columns: 20px minmax(0, 1fr) minmax(84px, max-content) minmax(64px, max-content) minmax(40px, max-content);
+    grid-template-columns: 20px minmax(0, 1fr) minmax(56px, max-content) minmax(52px, max-content) max-content;
     gap: 0 7px;
   }
   .past {

@@ -29,7 +29,7 @@
   const drawn = $derived(query.data);
   const placed = $derived(drawn && placeOn(page.config.scaleOf(tag), drawn));
   const range = $derived(
-    drawn && !Number.isNaN(drawn.lowest) ? `${formatNumber(drawn.lowest)} to ${formatNumber(drawn.highest)}` : 'nothing recorded',
+    drawn && !Number.isNaN(drawn.lowest) ? `${formatNumber(drawn.lowest)} to ${formatNumber(drawn.highest)}` : 'no data',
   );
 </script>
 
@@ -54,13 +54,12 @@
     display: grid;
     grid-template-columns: subgrid;
     align-items: center;
-    height: 22px;
+    min-height: 22px;
   }
   .small {
     grid-column: 2;
-    overflow: hidden;
-    white-space: nowrap;
-    text-overflow: ellipsis;
+    line-height: 1.2;
+    overflow-wrap: anywhere;
   }
   .line {
     grid-column: 3 / -1;

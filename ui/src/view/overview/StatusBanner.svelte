@@ -5,7 +5,6 @@
   import Acknowledge from '../parts/Acknowledge.svelte';
   import Link from '../parts/Link.svelte';
   import PriorityMark from '../parts/PriorityMark.svelte';
-  import { canOperate } from '../parts/phone';
   import { statusOf } from './status';
 
   let { page }: { page: AppState } = $props();
@@ -28,7 +27,7 @@
       nowMs: page.site.ms,
     });
   });
-  const alarm = $derived(canOperate(page) && status.alarm?.acknowledged === false ? status.alarm : undefined);
+  const alarm = $derived(page.isOperable && status.alarm?.acknowledged === false ? status.alarm : undefined);
   const target = $derived(status.target);
 
   /** Keeps a number on the same line as its unit. */

@@ -5,6 +5,7 @@ import { formatList } from '../../format/list';
 import { formatSpan } from '../../format/time';
 import type { TakeoverStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
 import type { Missed } from '../../state/absence.svelte';
+import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 
 export interface MissedEvent {
   /** UTC, ms. */
@@ -38,9 +39,9 @@ export function summarizeMissed(missed: Missed, takeovers: readonly TakeoverStat
 }
 
 /** Returns the missed events, newest first. */
-export function missedEvents(missed: Missed, takeovers: readonly TakeoverStatus[]): MissedEvent[] {
+export function missedEvents(missed: Missed, takeovers: readonly TakeoverStatus[], site?: Site): MissedEvent[] {
   const alarms = raisedIn(missed).map(({ alarm, timeUnixNs }) => {
-    const { displayName, source } = describeAlarm(alarm);
+    const { displayName, source } = describeAlarm(alarm, site);
     return { ms: msOf(timeUnixNs), text: `${displayName}, ${source}`, actor: '' };
   });
   const commands = commandsIn(missed).map(({ timeUnixNs, target, detail, actor }) => ({

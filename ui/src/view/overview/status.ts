@@ -3,7 +3,7 @@
 // It reports the first of these that applies: no leader, a restore rehearsal, a segment without an owner, an alarm flood, the worst alarm,
 // normal operation. An unknown state is never reported as normal.
 
-import { formatValue } from '../../command/entry';
+import { formatMeasured } from '../../command/entry';
 import { worstFirst } from '../../data/alarms';
 import { isControlled } from '../../data/controlled';
 import { numberOf } from '../../data/store';
@@ -11,7 +11,7 @@ import { describeAlarm, priorityOf, type Priority, tagOfAlarm } from '../../form
 import { describeLimit } from '../../format/limit';
 import { formatList } from '../../format/list';
 import { formatUnit } from '../../format/number';
-import { formatAge, formatClock } from '../../format/time';
+import { formatAge, formatClock, formatZonedClock } from '../../format/time';
 import type { AlarmStatus, FloodStatus, ListAlarmsResponse } from '../../gen/labkeeper/v1/alarm_pb.js';
 import { type GetClusterStatusResponse, NodeRole } from '../../gen/labkeeper/v1/cluster_pb.js';
 import type { Control } from '../../gen/labkeeper/v1/control_pb.js';
@@ -83,7 +83,7 @@ export function statusOf(input: StatusInput): Status {
 function withoutLeader({ link, nowMs }: StatusInput): Status {
   const { phase, sinceMs, reachable, known } = link;
   if (phase === 'connecting' && sinceMs <= ELECTION_MS_MAX) return { kind: 'unknown', title: 'Loading …', advice: '', context: '' };
-  const since = `No leader since ${formatClock(nowMs - sinceMs)} UTC. The data below is stale.`;
+  const since = `No leader since ${formatZonedClock(nowMs - sinceMs)}. The data below is stale.`;
   if (reachable === 0)
     return {
       kind: 'dead',
@@ -110,7 +110,7 @@ function withoutOwner({ names, since }: ReturnType<typeof unownedSegments>, { no
   const advice = lost.length > 0 ? `Start ${formatList(lost)}.` : 'See Cluster for the cause.';
   return {
     kind: 'dead',
-    title: since ? `No node has controlled ${formatList(names)} since ${since} UTC.` : `No node controls ${formatList(names)}.`,
+    title: since ? `No node has controlled ${formatList(names)} since ${since}.` : `No node controls ${formatList(names)}.`,
     advice: `${advice} Until then its values are stale, and nothing can be set.`,
     context: homeNodes.length > 0 ? `Home: ${formatList(homeNodes)}.` : '',
     target: 'cluster',
@@ -187,7 +187,7 @@ function valueAndLimit(alarm: AlarmStatus, { site, goodValueOf }: StatusInput): 
   if (!tag) return [];
   const value = goodValueOf(tag) ?? alarm.value;
   const [, device = '', name = '', alarmName = ''] = alarm.alarm.split('/');
-  const shown = value ? `${formatValue(value, site?.devices[device]?.tags[name]?.labels)} ${formatUnit(alarm.unit)}`.trim() : '';
+  const shown = value ? `${formatMeasured(value, site?.devices[device]?.tags[name])} ${formatUnit(alarm.unit)}`.trim() : '';
   const config = site?.devices[device]?.tags[name]?.alarms.find((each) => each.name === alarmName);
   const limit = config ? describeLimit(config, numberOf(value), alarm.unit, alarm.active) : '';
   return [shown && (goodValueOf(tag) ? shown : `last known ${shown}`), limit].filter((part) => part !== '');
@@ -209,7 +209,7 @@ function describeAcknowledgement({ acknowledged, acknowledgedBy, acknowledgedUni
 }
 
 function asOf({ alarmsAsOfMs }: StatusInput): string {
-  return alarmsAsOfMs === undefined ? '' : `As of ${formatClock(alarmsAsOfMs)} UTC.`;
+  return alarmsAsOfMs === undefined ? '' : `As of ${formatZonedClock(alarmsAsOfMs)}.`;
 }
 
 /** Formats an age without seconds, so that the sentence does not keep changing. */

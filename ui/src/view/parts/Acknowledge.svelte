@@ -1,20 +1,24 @@
-<!-- A button that acknowledges the displayed occurrence of an alarm. After acknowledgement, the user's name is shown instead. -->
+<!-- Buttons that acknowledge the displayed occurrence of an alarm, with or without a comment. Afterwards, the user's name is shown. -->
 <script lang="ts">
   import { formatClock } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import AcknowledgeDialog from './AcknowledgeDialog.svelte';
   import GuardedButton from './GuardedButton.svelte';
-  import { canOperate } from './phone';
+  import Icon from './Icon.svelte';
 
   interface Props {
     page: AppState;
     alarm: AlarmStatus;
-    /** A comment to send with the acknowledgement. */
+    /** The comment, if the parent has a field for it. */
     comment?: string;
     /** Show only the button. The parent then displays any error. */
     isCompact?: boolean;
   }
-  let { page, alarm, comment = '', isCompact = false }: Props = $props();
+  let { page, alarm, comment, isCompact = false }: Props = $props();
+
+  /** The alarm for which the dialog is open. It stays the same when `alarm` changes. */
+  let commented = $state.raw<AlarmStatus>();
 
   const op = $derived(page.alarms.operations.get(alarm.alarm));
   const isPending = $derived(op !== undefined && op.error === '');
@@ -24,32 +28,42 @@
   const acknowledgedAt = $derived(
     alarm.acknowledgedUnixNs === undefined ? '' : formatClock(Number(alarm.acknowledgedUnixNs / 1_000_000n)).slice(0, 5),
   );
+
+  function acknowledge() {
+    if (page.config.needsComment(alarm.alarm) && !comment?.trim()) commented = alarm;
+    else void page.alarms.acknowledge(alarm, page.operator.actor, comment);
+  }
 </script>
 
 {#if alarm.acknowledged}
   <span class="quiet">{alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${acknowledgedAt}` : acknowledgedAt}</span>
   {#if savedComment && !isCompact}<span class="remark" title={savedComment}>“{savedComment}”</span>{/if}
-{:else if !canOperate(page)}
+{:else if !page.isOperable}
   <span class="quiet unseen">not yet</span>
 {:else}
   <span class="action">
-    {#if op?.error && !isCompact}<span class="error" role="alert">{op.error}</span>{/if}
-    <GuardedButton
-      {page}
-      call="AcknowledgeAlarm"
-      on={alarm.alarm}
-      disabled={isPending || isOffline}
-      onclick={() => void page.alarms.acknowledge(alarm, page.operator.actor, comment)}>Acknowledge</GuardedButton
+    {#if op?.error && !isCompact && !commented}<span class="error" role="alert">{op.error}</span>{/if}
+    <GuardedButton {page} call="AcknowledgeAlarm" on={alarm.alarm} disabled={isPending || isOffline} onclick={acknowledge}
+      >Acknowledge</GuardedButton
     >
+    {#if comment === undefined && !page.access.denial('AcknowledgeAlarm', alarm.alarm)}
+      <button title="With a comment" disabled={isPending || isOffline} onclick={() => (commented = alarm)}
+        ><Icon name="note" /><span class="sr-only">With a comment</span></button
+      >
+    {/if}
   </span>
 {/if}
+{#if commented}<AcknowledgeDialog {page} alarm={commented} onclose={() => (commented = undefined)} />{/if}
 
 <style>
   .action {
     display: inline-flex;
-    flex-wrap: wrap;
     align-items: center;
-    gap: 4px 8px;
+    gap: 4px;
+  }
+  .action:has(.error) {
+    flex-wrap: wrap;
+    max-width: 22em;
   }
   .remark {
     display: inline-block;
@@ -69,6 +83,8 @@
     }
   }
   .error {
+    flex-basis: 100%;
+    white-space: normal;
     padding-left: 8px;
     border-left: 4px solid var(--p2);
   }

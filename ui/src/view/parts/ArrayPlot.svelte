@@ -3,7 +3,7 @@
   import { describeError } from '../../api/client';
   import { curveOf, HEIGHT, imageOf, type TagArray, WIDTH } from '../../data/array';
   import { formatBound, formatInteger, formatUnit } from '../../format/number';
-  import { formatClock } from '../../format/time';
+  import { formatZonedClock } from '../../format/time';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
   import { LiveTag } from './live.svelte';
@@ -74,7 +74,8 @@
 
 <div class="array" data-testid="array">
   <div class="bar">
-    <span class="quiet">{array ? `${size} points, read at ${formatClock(array.timeMs)} UTC` : query.fetchedMs ? 'No array yet.' : ''}</span>
+    <span class="quiet">{array ? `${size} points, read at ${formatZonedClock(array.timeMs)}` : query.fetchedMs ? 'No array yet.' : ''}</span
+    >
     {#if page.isOperable}<button disabled={isMeasuring} onclick={measure}>{isMeasuring ? 'Reading …' : 'Read now'}</button>{/if}
   </div>
   <div class:unreliable={live.shown?.trust !== 'good' || query.error}>

@@ -22,7 +22,7 @@
     type="search"
     autocomplete="off"
     spellcheck="false"
-    {placeholder}
+    placeholder="e.g. {placeholder.replaceAll(/ {2,}/g, ', ')}"
     value={page.address.route.filter}
     oninput={(event) => page.address.go({ filter: event.currentTarget.value })}
     {onkeydown}

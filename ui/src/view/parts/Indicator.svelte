@@ -1,6 +1,6 @@
 <!-- An analog indicator: a pointer on a scale, with the normal range, the exceeded limit and the setpoint. -->
 <script lang="ts">
-  import type { Scale } from '../../data/bands';
+  import { positionOn, type Scale } from '../../data/bands';
   import { formatBound, formatNumber } from '../../format/number';
 
   interface Props {
@@ -14,7 +14,7 @@
   }
   let { value, scale, setpoint = NaN, ends = false }: Props = $props();
 
-  const percent = (position: number) => Math.max(0, Math.min(100, ((position - scale.min) / (scale.max - scale.min)) * 100));
+  const percent = (position: number) => positionOn(scale, position) * 100;
   /** The side on which the value is off the scale, if any. */
   const beyond = $derived(value < scale.min ? 'below' : value > scale.max ? 'above' : '');
   /** The most urgent limit that the value has reached. */

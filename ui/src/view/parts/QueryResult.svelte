@@ -1,7 +1,7 @@
 <!-- Renders a query's result, with a message while it is loading, stale or failed. -->
 <script lang="ts" generics="T">
   import type { Snippet } from 'svelte';
-  import { formatClock } from '../../format/time';
+  import { formatZonedClock } from '../../format/time';
   import type { Query } from '../../state/query.svelte';
 
   interface Props {
@@ -15,7 +15,7 @@
 
 {#if query.data !== undefined}
   {#if query.error}
-    <p class="old" title={query.error}>{subject} is as of {formatClock(query.fetchedMs)} UTC: the last update failed. Retrying.</p>
+    <p class="old" title={query.error}>{subject} is as of {formatZonedClock(query.fetchedMs)}: the last update failed. Retrying.</p>
   {/if}
   {@render children(query.data)}
 {:else if query.error}

@@ -8,7 +8,7 @@
     id?: string;
     /** Unix time in ms. */
     value: number | undefined;
-    max?: number;
+    max?: number | undefined;
     required?: boolean;
     /** Receives undefined while the field is empty or its time does not exist. */
     onchange: (unixMs: number | undefined) => void;

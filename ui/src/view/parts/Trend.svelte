@@ -1,8 +1,8 @@
 <!-- A tag's recent history: a curve, and the reasons for its gaps. -->
 <script lang="ts">
   import { curve } from '../../data/trend';
-  import { formatTyped, formatUnit } from '../../format/number';
-  import { formatClock, formatDay, formatSpan } from '../../format/time';
+  import { formatUnit, formatTagValue } from '../../format/number';
+  import { formatClock, formatDay, formatSpan, zoneLabel } from '../../format/time';
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
   import { DAY, windowNamed, WINDOWS } from '../windows';
@@ -48,11 +48,11 @@
     return longest.sort((a, b) => a.from - b.from);
   });
   const formatTime = $derived(chosen.ms < DAY ? formatClock : formatDay);
-  const format = (value: number) => formatTyped(value, '', page.config.tagOf(tag)?.labels);
+  const format = (value: number) => formatTagValue(value, page.config.tagOf(tag));
   const range = $derived(
     shown && !Number.isNaN(shown.lowest)
       ? `lowest ${format(shown.lowest)}, highest ${format(shown.highest)} ${formatUnit(unit)}`
-      : 'nothing recorded',
+      : 'no data',
   );
 </script>
 
@@ -77,7 +77,7 @@
     <div class="bar quiet">
       <span>{formatTime(shown.span.from)}</span>
       <Link {page} to={{ ...page.trends.with(tag), window: chosen.name }}>Open in Trends</Link>
-      <span>{formatTime(shown.span.to)} UTC</span>
+      <span>{formatTime(shown.span.to)} {zoneLabel(shown.span.to)}</span>
     </div>
     {#each describedGaps as gap, i (i)}
       <p class="quiet" data-testid="gap">{formatTime(gap.from)}, {formatSpan(gap.to - gap.from)}: {gap.why}</p>

@@ -12,3 +12,8 @@ export const phone = new MediaQuery('(max-width: 499px), (max-height: 499px) and
 export function canOperate(page: AppState): boolean {
   return page.isOperable && (!phone.current || page.config.site?.phoneWrites === true);
 }
+
+/** Checks whether nodes and tasks can be managed here. They never can on a phone. */
+export function canAdminister(page: AppState): boolean {
+  return page.isOperable && !phone.current;
+}

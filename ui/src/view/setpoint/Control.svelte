@@ -1,7 +1,7 @@
 <!-- Shows who has control of a device, with buttons to request, take or release it. -->
 <script lang="ts">
   import { controlOf } from '../../command/control';
-  import { formatClock } from '../../format/time';
+  import { formatZonedClock } from '../../format/time';
   import type { AppState } from '../../state/page.svelte';
   import OperationButton from '../parts/OperationButton.svelte';
 
@@ -24,7 +24,7 @@
   const control = $derived(query.data && controlOf(query.data.held, tag, page.config.site));
   const isMine = $derived(control?.holder === actor);
   const takeableFromMs = $derived(control?.asked && Number(control.asked.yieldsAtUnixMs));
-  const formatTime = (unixMs: bigint | number) => `${formatClock(Number(unixMs))} UTC`;
+  const formatTime = (unixMs: bigint | number) => `${formatZonedClock(Number(unixMs))}`;
 
   function ondone() {
     query.start();

@@ -5,6 +5,7 @@
   import { ANYWHERE } from '../../access/permissions';
   import { formatSetpoint, isWritable } from '../../command/entry';
   import { back, editable, kindOf, canStart, needsSelection, selectedMs } from '../../command/flow';
+  import { capitalised } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import { Query } from '../../state/query.svelte';
@@ -142,7 +143,7 @@
     {#if kind === 'switch'}
       {#each ['on', 'off'] as state (state)}
         <button disabled={!isEnabled} data-entry={state === oppositeState ? '' : undefined} onclick={() => propose(state)}>
-          {state === 'on' ? 'On' : 'Off'}
+          {capitalised(reading?.labels[state === 'on' ? 1 : 0] ?? state)}
         </button>
       {/each}
     {:else if !needsInput}
@@ -181,12 +182,13 @@
         bind:this={reviewPanel}
       />
     {:else}
-      {#if flow && !isRamping}<SetpointProgress {flow} labels={reading?.labels} />{/if}
+      {#if flow && !isRamping}<SetpointProgress {flow} labels={reading?.labels} hasInternals={page.operator.hasInternals} />{/if}
       {#if !isRamping && (!flow || flow.finished)}{@render choices()}{/if}
     {/if}
     {#if twoPersonSelection}<Countersign {page} {reading} selection={twoPersonSelection} ondone={explanation.start} />{/if}
-  {:else if reading && isWritable(reading) && phone.current}
-    <p class="quiet">Read-only on a phone.</p>
+  {:else if reading && isWritable(reading) && phone.current && page.isOperable}
+    {#if isRamping}<RampProgress {page} {reading} />{/if}
+    <p class="quiet">Read-only on a phone, unless the site file has <code>phone_writes = true</code>.</p>
   {/if}
   {@render below?.()}
 </section>

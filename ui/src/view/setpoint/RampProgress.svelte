@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import { ANYWHERE } from '../../access/permissions';
-  import { formatSetpoint, formatValue } from '../../command/entry';
+  import { formatSetpoint, formatMeasured } from '../../command/entry';
   import { formatRate, rampProgress, rampControls } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import { formatAge, formatClock } from '../../format/time';
@@ -50,10 +50,10 @@
       {#if !Number.isNaN(progress)}<i style:width="{progress * 100}%"></i><b style:left="{progress * 100}%"></b>{/if}
     </div>
     <div class="line quiet small">
-      <span>{ramp.start ? `from ${formatValue(ramp.start)}` : ''}</span><span>to {formatSetpoint(ramp.target)} {unit}</span>
+      <span>{ramp.start ? `from ${formatMeasured(ramp.start, reading)}` : ''}</span><span>to {formatSetpoint(ramp.target)} {unit}</span>
     </div>
-    {#if canOperate(page)}<div class="actions">
-        {#each rampControls(ramp) as { how, text, isEnabled } (how)}
+    {#if page.isOperable}<div class="actions">
+        {#each rampControls(ramp).filter(({ how }) => how === RampSteer.HOLD || canOperate(page)) as { how, text, isEnabled } (how)}
           <OperationButton
             {page}
             call="SteerRamp"

@@ -29,7 +29,8 @@
           <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link>
           <span class="outcome">
             {command.label ||
-              (command.value && `${formatSetpoint(command.value)} ${formatUnit(page.config.tagOf(command.tag)?.unit ?? '')}`)}
+              (command.value &&
+                `${formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${formatUnit(page.config.tagOf(command.tag)?.unit ?? '')}`)}
             <span class:failed={isFailure(command.state)} class:moving={isPending(command)} class="state">{nameOf(command.state)}</span>
           </span>
           <span class="quiet">{command.actor}</span>

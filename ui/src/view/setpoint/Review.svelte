@@ -1,7 +1,7 @@
 <!-- The review of a value before it is written. Only Confirm writes. -->
 <script lang="ts">
-  import { deltaOf, formatSetpoint, warningOf } from '../../command/entry';
-  import { begin, edit, type Flow, hasConflict, isSelecting, needsSelection, review, selectedMs } from '../../command/flow';
+  import { deltaOf, formatSetpoint, warningOf, describeOrigin } from '../../command/entry';
+  import { begin, edit, type Flow, hasConflict, isSelecting, needsSelection, review, selectedMs, requestedRate } from '../../command/flow';
   import { formatRate, rampDurationMs } from '../../command/ramp';
   import { numberOf } from '../../data/store';
   import { formatUnit } from '../../format/number';
@@ -33,7 +33,10 @@
   const offline = $derived(page.site.link.phase !== 'live');
   const [segment, , name] = $derived(reading.tag.split('/'));
 
-  const rate = $derived(flow.kind === 'setpoint' ? page.config.tagOf(reading.tag)?.rampPerS : undefined);
+  const rateMax = $derived(flow.kind === 'setpoint' ? page.config.tagOf(reading.tag)?.rampPerS : undefined);
+  const requested = $derived(requestedRate(flow));
+  const rate = $derived(requested === undefined ? rateMax : Math.min(requested, rateMax ?? Infinity));
+  const origin = $derived(reading.setpoint ? describeOrigin(reading.setpoint, page.site.ms) : '');
   const durationMs = $derived(
     rate === undefined
       ? NaN
@@ -55,7 +58,7 @@
 
   async function restart() {
     const fresh = begin(reading, page.tags.store.goodValueOf(reading.tag), flow.config);
-    const draft = edit(fresh, { text: flow.text, reason: flow.reason });
+    const draft = edit(fresh, { text: flow.text, reason: flow.reason, rate: flow.rate, rateUnit: flow.rateUnit });
     page.commands.setFlow(reading.tag, flow.kind === 'switch' ? review(draft) : draft);
     await focusEntry();
   }
@@ -65,7 +68,9 @@
   <p class="change">
     <span data-testid="review">
       {#if flow.kind === 'action'}
-        Run <b>{name}</b>{reading.type === 'bool' ? '' : ` with ${formatSetpoint(flow.value, reading.labels)} ${unit}`.trimEnd()}
+        Run <b>{reading.display?.title || name}</b>{reading.type === 'bool'
+          ? ''
+          : ` with ${formatSetpoint(flow.value, reading.labels)} ${unit}`.trimEnd()}
       {:else}
         {formatSetpoint(flow.seen.value, reading.labels)} →
         <b>{`${formatSetpoint(flow.value, reading.labels)} ${unit}`.trim()}</b>{#if delta}{' '}<span class="quiet">({delta})</span>{/if}
@@ -73,8 +78,14 @@
     </span><span class="quiet">, {segment} on {reading.owner || 'whichever node takes it over'}</span>
   </p>
   {#if rate !== undefined}
-    <p class="quiet">Ramps at {formatRate(rate, reading.unit)}{Number.isNaN(durationMs) ? '' : `, for ${formatAge(durationMs)}`}.</p>
+    <p class="quiet">
+      Ramps at {formatRate(rate, reading.unit, requested ? flow.rateUnit : undefined)}{Number.isNaN(durationMs)
+        ? ''
+        : `, for ${formatAge(durationMs)}`}.
+      {#if requested && rate < requested}This is the tag’s highest rate.{/if}
+    </p>
   {/if}
+  {#if origin && !isConflict}<p class="quiet" data-testid="origin">Last set {origin}</p>{/if}
   {#if flow.kind === 'setpoint'}
     <p class="quiet">{flow.reason ? `Reason: ${flow.reason}` : 'No reason given.'}</p>
   {:else}
@@ -92,7 +103,7 @@
   {#if isConflict}
     <p class="warning">
       The setpoint changed while you were typing: it is {formatSetpoint(reading.setpoint?.value, reading.labels)}
-      {unit}. The site will refuse this.
+      {unit}{origin && `, set ${origin}`}. The site will refuse this.
     </p>
   {/if}
   {#if flow.error}<p class="warning" role="alert">{flow.error.code} {flow.error.message} {flow.error.remedy}</p>{/if}

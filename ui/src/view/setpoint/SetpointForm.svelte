@@ -2,6 +2,7 @@
 <script lang="ts">
   import { deltaOf, parseEntry, warningOf } from '../../command/entry';
   import { edit, type Flow, review } from '../../command/flow';
+  import { RATE_UNITS, type RateUnit } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -22,6 +23,7 @@
 
   const unit = $derived(formatUnit(reading.unit));
   const labels = $derived(Object.values(flow.labels));
+  const canRamp = $derived(flow.kind === 'setpoint' && labels.length === 0 && !flow.type.startsWith('string'));
   const entry = $derived(parseEntry(flow.text, flow.type, flow.labels));
   const step = $derived(entry.value && flow.kind !== 'action' ? deltaOf(flow.seen.value, entry.value) : '');
   const warning = $derived(entry.value ? warningOf(entry.value, reading.limits, reading.unit) : '');
@@ -57,6 +59,25 @@
     <span class="quiet">{unit}</span>
     <span class="step">{step && `step ${step}`}</span>
   </span>
+  {#if canRamp}
+    <label for="{idPrefix}-rate">Rate</label>
+    <span class="entry">
+      <input
+        id="{idPrefix}-rate"
+        inputmode="decimal"
+        placeholder="optional"
+        value={flow.rate}
+        oninput={(event) => set(edit(flow, { rate: event.currentTarget.value }))}
+      />
+      <select
+        aria-label="Per"
+        value={flow.rateUnit}
+        onchange={(event) => set(edit(flow, { rateUnit: event.currentTarget.value as RateUnit }))}
+      >
+        {#each Object.keys(RATE_UNITS) as per (per)}<option value={per}>{unit}/{per}</option>{/each}
+      </select>
+    </span>
+  {/if}
   <ReasonFields {page} reason={flow.reason} onreason={(reason) => set(edit(flow, { reason }))} bind:this={fields} />
   <div id="{idPrefix}-notes" class="notes">
     {#if flow.problem}<p class="problem">{flow.problem}</p>{/if}
@@ -88,6 +109,9 @@
     width: 9em;
     text-align: right;
     font-weight: 600;
+  }
+  .entry input::placeholder {
+    font-weight: 400;
   }
   .step {
     margin-left: auto;

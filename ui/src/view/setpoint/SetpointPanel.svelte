@@ -1,10 +1,10 @@
 <!-- The selected tag's value, limits, controls and history. -->
 <script lang="ts">
-  import { formatRange, formatSetpoint, hasSetpoint, isWritable } from '../../command/entry';
+  import { formatRange, formatSetpoint, hasSetpoint, isWritable, describeOrigin } from '../../command/entry';
   import { nameOf } from '../../command/progress';
   import { scaleOf } from '../../data/bands';
   import { numberOf } from '../../data/store';
-  import { describeTag } from '../../format/alarm';
+  import { titleOf } from '../../format/alarm';
   import { formatUnit } from '../../format/number';
   import ArrayPlot from '../parts/ArrayPlot.svelte';
   import Indicator from '../parts/Indicator.svelte';
@@ -28,7 +28,9 @@
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => tag);
   const { reading, shown } = $derived(live);
-  const scale = $derived(page.config.scaleOf(tag) ?? (reading && scaleOf({ limits: reading.limits, alarms: [] })));
+  const scale = $derived(
+    page.config.scaleOf(tag) ?? (reading && scaleOf({ limits: reading.limits, alarms: [], display: reading.display })),
+  );
   const writable = $derived(reading !== undefined && isWritable(reading));
   const isAction = $derived(page.config.tagOf(tag)?.action !== undefined);
 
@@ -47,13 +49,18 @@
   <Operate {page} {tag} label="Setpoint" {onleave} bind:this={operate}>
     {#snippet above()}
       <div class="title">
-        <h2><Path path={tag} /></h2>
+        <h2>
+          {#if reading?.display?.title}<div>{reading.display.title}</div>{/if}<span
+            class:quiet={reading?.display?.title}
+            class:small={reading?.display?.title}><Path path={tag} /></span
+          >
+        </h2>
         <button onclick={onclose}>Close</button>
       </div>
       {#if !reading || !shown}
         <p class="quiet">{page.tags.loaded ? 'The site has no such tag.' : 'Not received yet.'}</p>
       {:else}
-        {#if reading.description && reading.description !== describeTag(tag).displayName}<p class="quiet">{reading.description}</p>{/if}
+        {#if reading.description && reading.description !== titleOf(tag, page.config.site)}<p class="quiet">{reading.description}</p>{/if}
         <p class="now {shown.trust}">
           <span class="big" class:summary={reading.isArray} data-testid="chosen-value">{shown.value}</span>
           <span class="quiet">{shown.unit}</span>
@@ -71,7 +78,8 @@
               {#if reading.setpoint}
                 {formatSetpoint(reading.setpoint.value, reading.labels)}
                 {formatUnit(reading.unit)}{reading.setpoint.state ? ` · ${nameOf(reading.setpoint.state)}` : ''}
-                {#if reading.setpoint.actor}<span class="quiet">by {reading.setpoint.actor}</span>{/if}
+                {@const origin = describeOrigin(reading.setpoint, page.site.ms)}
+                {#if origin}<div class="quiet origin">Set {origin}</div>{/if}
               {:else}<span class="quiet">never set</span>{/if}
             </dd>
             {#if reading.limits}
@@ -80,7 +88,7 @@
             {/if}
             <dt>Owner</dt>
             <dd>{reading.owner || 'none'}</dd>
-            {#if reading.rung}
+            {#if reading.rung && page.operator.hasInternals}
               <dt>Fence</dt>
               <dd title={describeFencing(reading.rung)}>{describeFencing(reading.rung).split(': ').slice(0, 2).join(': ')}</dd>
             {/if}
@@ -153,6 +161,9 @@
     display: grid;
     grid-template-columns: 70px 1fr;
     gap: 2px 8px;
+  }
+  .origin {
+    overflow-wrap: anywhere;
   }
   dt {
     color: var(--ink2);

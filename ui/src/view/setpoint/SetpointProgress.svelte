@@ -7,7 +7,8 @@
   import { CommandSchema, CommandState } from '../../gen/labkeeper/v1/command_pb.js';
   import Steps from './Steps.svelte';
 
-  let { flow, labels }: { flow: Extract<Flow, { stage: 'sent' }>; labels: Labels | undefined } = $props();
+  let { flow, labels, hasInternals }: { flow: Extract<Flow, { stage: 'sent' }>; labels: Labels | undefined; hasInternals: boolean } =
+    $props();
 
   // Until a node responds, only the request is known.
   const command = $derived(flow.command ?? create(CommandSchema, { id: flow.request.id, state: CommandState.RECEIVED }));
@@ -16,7 +17,7 @@
 
 <div class="progress" data-testid="progress" data-command={flow.request.id}>
   {#if flow.kind !== 'action'}<p>{formatSetpoint(flow.from, labels)} → <b>{formatSetpoint(flow.request.value, labels)}</b></p>{/if}
-  <Steps steps={stepsOf(command, flow.requestedMs, flow.isVerified)} />
+  <Steps steps={stepsOf(hasInternals ? command : { ...command, logIndex: 0n }, flow.requestedMs, flow.isVerified)} />
   {#if error}
     <div class="error" class:final={flow.finished}>
       <p>

@@ -6,7 +6,7 @@
   import GuardedButton from '../parts/GuardedButton.svelte';
   import Panel from '../parts/Panel.svelte';
   import Path from '../parts/Path.svelte';
-  import { canOperate } from '../parts/phone';
+  import { canAdminister } from '../parts/phone';
   import Review from '../parts/Review.svelte';
   import TaskHistory from './TaskHistory.svelte';
   import { ageOf, describeFailure, describeRestarts, describeStrategy, type Task } from './tasks';
@@ -82,7 +82,7 @@
         <dd>{formatInteger(depth)} of {formatInteger(capacity)}{dropped > 0n ? `, ${formatInteger(dropped)} dropped` : ''}</dd>
       {/if}
     </dl>
-    {#if task.level > 1 && canOperate(page)}
+    {#if task.level > 1 && canAdminister(page)}
       <div class="actions">
         {#each actions as action (action)}<GuardedButton {page} call="ControlChild" onclick={() => (pending = action)}
             >{ACTION_LABELS[action]}</GuardedButton

@@ -47,6 +47,7 @@
     <span class="why {shown.trust}">{shown.trust === 'stale' ? `${shown.age} old` : shown.quality}</span>
   {/if}
 </span>
+{#if visibleColumns.has('title')}<span role="gridcell">{reading?.display?.title}</span>{/if}
 <span role="gridcell" class="value {shown.trust}" data-testid="value">{shown.value}</span>
 <span role="gridcell" class="unit quiet">{shown.unit}</span>
 {#if visibleColumns.has('quality')}

@@ -25,7 +25,7 @@
   const chosen = $derived(page.address.route.subject);
   const filter = $derived(parseFilter(text));
   const readings = $derived(page.tags.snapshots >= 0 ? page.tags.store.readings : []);
-  const allColumns = $derived(columnsOf(readings));
+  const allColumns = $derived(columnsOf(readings).filter(({ name }) => name !== 'fence' || page.operator.hasInternals));
   const columns = $derived(allColumns.filter((column) => !(isOptional(column) && page.operator.hidden.includes(column.name))));
   const sort = $derived(page.address.route.sort || 'tag');
   const names = $derived(readings.map(({ tag }) => tag).join());
@@ -54,7 +54,7 @@
   });
   const pinned = $derived(names ? page.operator.pinned.flatMap((tag) => page.tags.store.idOf(tag) ?? []) : []);
   const rows = $derived(pinned.length > 0 ? [...new Set([...pinned, ...ids])] : ids);
-  /** The tags that Pin and Draw act on. */
+  /** The tags that Pin and "Open in Trends" act on. */
   const targets = $derived(ticked.length > 0 || !chosen ? ticked : [chosen]);
   const isPinned = $derived(targets.length > 0 && targets.every((tag) => page.operator.pinned.includes(tag)));
 
@@ -114,7 +114,7 @@
         >{/if}
       <button class="bulk" disabled={targets.length === 0} onclick={pin}>{isPinned ? 'Unpin' : 'Pin'} {ticked.length || ''}</button>
       <button class="bulk" disabled={targets.length === 0} title="Ctrl+click or Space ticks several" onclick={draw}
-        >Draw {ticked.length || ''}</button
+        >Open in Trends {ticked.length || ''}</button
       >
       <button aria-expanded={showsColumnMenu} onclick={() => (showsColumnMenu = !showsColumnMenu)}>Columns</button>
     </span>

@@ -5,7 +5,7 @@ import type { Column } from '../../data/columns';
 import { formatUnit } from '../../format/number';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 
-export type TagColumn = 'tag' | 'value' | 'unit' | 'quality' | 'age' | 'setpoint' | 'owner' | 'fence';
+export type TagColumn = 'tag' | 'title' | 'value' | 'unit' | 'quality' | 'age' | 'setpoint' | 'owner' | 'fence';
 
 /** Width of a letter relative to a bold digit, which is the unit of column widths. */
 const LETTER_WIDTH = 0.77;
@@ -15,10 +15,10 @@ const NAME_LETTER_WIDTH = 0.82;
 const REGULAR_DIGIT_WIDTH = 0.92;
 /** Enough for −115.5 and most typed values. */
 const SETPOINT_DIGITS = 6;
-/** Longer names are truncated, however much room there is. */
-const NAME_DIGITS_MAX = 36;
 /** The longest real number: −1.23e−10. */
 const REAL_DIGITS = 9;
+/** The width that a number needs besides its configured digits or decimals: a sign, a point, and an exponent or an integer part. */
+const AROUND_DIGITS = 6;
 /** Width of an integer by its number of bits, including the sign and the thin spaces between groups. */
 const INTEGER_DIGITS: Record<string, number> = { 8: 4, 16: 7, 32: 14, 64: 26 };
 /** Width of the alarm marker before a name. */
@@ -34,13 +34,16 @@ export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] 
   const longest = (of: (reading: TagReading) => number) => readings.reduce((max, reading) => Math.max(max, of(reading)), 0);
   const widest = (min: number, of: (reading: TagReading) => number) => Math.min(TEXT_DIGITS_MAX, Math.max(min, longest(of)));
   const setpointDigits = widest(SETPOINT_DIGITS, ({ setpoint, labels }) => (setpoint ? formatSetpoint(setpoint.value, labels).length : 0));
+  const titleDigits = longest(({ display }) => display?.title.length ?? 0) * NAME_LETTER_WIDTH;
   return [
     {
       name: 'tag',
       title: 'Tag',
       digits: 20,
-      fullDigits: Math.min(NAME_DIGITS_MAX, MARK_DIGITS + longest(({ tag }) => tag.length) * NAME_LETTER_WIDTH),
+      fullDigits: MARK_DIGITS + longest(({ tag }) => tag.length) * NAME_LETTER_WIDTH,
+      isNeverCut: true,
     },
+    ...(titleDigits > 0 ? [{ name: 'title', title: 'Title', digits: Math.max(5, titleDigits), hideOrder: 2.5 } as const] : []),
     { name: 'value', title: 'Value', digits: widest(REAL_DIGITS, digitsOf), isNumeric: true },
     { name: 'unit', title: 'Unit', digits: widest('Unit'.length, ({ unit }) => formatUnit(unit).length) * LETTER_WIDTH },
     { name: 'quality', title: 'Quality', digits: QUALITY_DIGITS, hideOrder: 3 },
@@ -57,9 +60,10 @@ export function isOptional({ name }: Column<TagColumn>): boolean {
 }
 
 /** Returns the width of a tag's longest value, in digits. */
-function digitsOf({ type, labels }: TagReading): number {
+function digitsOf({ type, labels, display }: TagReading): number {
   const [, textLength] = /^string\((\d+)\)$/.exec(type) ?? [];
   if (textLength) return Number(textLength) * LETTER_WIDTH;
   const [, bits = ''] = /^[iu](\d+)$/.exec(type) ?? [];
-  return Math.max(INTEGER_DIGITS[bits] ?? 0, ...Object.values(labels).map((label) => label.length));
+  const configured = (display?.digits ?? display?.decimals ?? -Infinity) + AROUND_DIGITS;
+  return Math.max(configured, INTEGER_DIGITS[bits] ?? 0, ...Object.values(labels).map((label) => label.length));
 }

@@ -6,7 +6,7 @@ import { isFailure, isFinal, nameOf } from '../../command/progress';
 import type { TagStore } from '../../data/store';
 import { formatTagValue, formatUnit } from '../../format/number';
 import { GLYPHS, type Trust, trustOf } from '../../format/quality';
-import { formatAge, formatClock } from '../../format/time';
+import { formatAge, formatZonedClock } from '../../format/time';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import { ReconcileOutcome, TagHoldReason, type TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 
@@ -94,5 +94,5 @@ const OUTCOMES: Record<ReconcileOutcome, string> = {
 };
 
 function hintOf(text: string, last: string, unit: string, at: number): string {
-  return at === 0 || last === '—' ? text : `${text}. Last: ${`${last} ${unit}`.trim()} at ${formatClock(at)} UTC`;
+  return at === 0 || last === '—' ? text : `${text}. Last: ${`${last} ${unit}`.trim()} at ${formatZonedClock(at)}`;
 }
