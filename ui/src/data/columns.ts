@@ -32,6 +32,11 @@ const PADDING = 12;
 /** Below this width, in digits, a name does not fit beside its values. A typical phone has about 40. */
 const STACKED_BELOW = 68;
 
+/** Width of the alarm marker before a name. */
+export const MARK_DIGITS = 3;
+/** Width of a letter of a name relative to a bold digit. Half of a name is bold. */
+export const NAME_LETTER_WIDTH = 0.82;
+
 /** Lays out the columns. The first is the row's name. `width` and `digit` are in pixels; a width of 0 means not yet known. */
 export function layOut<Name extends string>(columns: readonly Column<Name>[], width: number, digit: number): Layout<Name> {
   const px = ({ digits }: Column<Name>) => Math.ceil(digits * digit) + PADDING;
@@ -54,4 +59,12 @@ export function layOut<Name extends string>(columns: readonly Column<Name>[], wi
     ? [...shown.slice(2).map(() => 'max-content'), 'minmax(max-content, 1fr)'].join(' ')
     : shown.map(track).join(' ');
   return { shown, tracks, isStacked };
+}
+
+/** Widens the first column so that the longest of these names fits, after a marker. */
+export function fitNames<Name extends string>(columns: readonly Column<Name>[], names: readonly string[]): Column<Name>[] {
+  const fullDigits = MARK_DIGITS + names.reduce((max, { length }) => Math.max(max, length), 0) * NAME_LETTER_WIDTH;
+  return columns.map((column, at) =>
+    at === 0 ? { ...column, fullDigits: Math.max(fullDigits, column.fullDigits ?? 0), isNeverCut: true } : column,
+  );
 }

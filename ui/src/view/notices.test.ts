@@ -44,9 +44,9 @@ describe('the strip', () => {
   });
   it('reports a failover for 30 s', () => {
     const switched = { from: 'n1', to: 'n2', term: 9, outageMs: 840, at: 5_000 };
-    check({ switched }, ['info: Now on n2 (term 9). n1 was lost; live again after 0.8 s.'], 35_000);
+    check({ switched }, ['info: Now on n2. n1 was lost; live again after 0.8 s.'], 35_000);
     check({ switched }, [], 35_001);
-    check({ switched: { ...switched, from: 'n2' } }, ['info: Back on n2 (term 9). n2 was lost; live again after 0.8 s.'], 5_000);
+    check({ switched: { ...switched, from: 'n2' } }, ['info: Back on n2. n2 was lost; live again after 0.8 s.'], 5_000);
   });
   it('offers a link to another node when the origin node is down', () => {
     const [notice] = noticesOf({ ...live, originDown: 'n1' }, 0, '');

@@ -155,7 +155,7 @@ describe('the live table', () => {
       SETPOINT,
       'vacuum/stand-1/gauge_high',
     ]);
-    expect(cells(SETPOINT)).toEqual(['20.00', '°C', 'Good', '< 1 s', '20.00 verified', 'n1', 'F1']);
+    expect(cells(SETPOINT)).toEqual(['20.00', '°C', 'Good', '< 1 s', '20.00 verified', 'n1']);
     expect(document.querySelector('[data-testid=link]')?.textContent).toContain('n1 leads, term 3');
   });
 
@@ -183,7 +183,7 @@ describe('the live table', () => {
     browser.emit(N2, frame(4n, 21));
     await browser.advance(500);
     expect(cells(SETPOINT)[0]).toBe('21.00');
-    expect(document.querySelector('[data-testid=notice-switched]')?.textContent).toContain('Now on n2 (term 4)');
+    expect(document.querySelector('[data-testid=notice-switched]')?.textContent).toContain('Now on n2');
   });
 
   it('reports when the next leader runs another version', async () => {
@@ -230,7 +230,7 @@ describe('a takeover', () => {
       [...document.querySelectorAll(`table[aria-label^="${table}"] tbody tr > *`)].map((cell) =>
         cell.textContent?.trim().replace(/\s+/g, ' '),
       );
-    expect(rowOf('Segment owners')).toEqual(['cryo', 'n2', '2', '3', '', 'n1 was lost', 'taking over']);
+    expect(rowOf('Segment owners')).toEqual(['cryo', 'n2', '2', '', 'n1 was lost', 'taking over']);
     expect(rowOf('Takeover at')).toEqual(['cryo', 'n2', '16:23:53.000', '1 810 ms', '–', '–', '–', '']);
     expect(text('[aria-label="Node n2"] h2')).toContain('Draining, 1 left');
     browser.emit(N1, cluster(3n, { enabledMs: 1_911n }));

@@ -17,6 +17,7 @@
   import { describeAlarm, priorityOf } from '../../format/alarm';
   import type { AlarmJournalEntry } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import { fitNames } from '../../data/columns';
   import Filter from '../parts/Filter.svelte';
   import PriorityMark from '../parts/PriorityMark.svelte';
   import ReplayLink from '../parts/ReplayLink.svelte';
@@ -32,6 +33,13 @@
   const span = $derived(longWindowNamed(window));
   const nowMs = $derived(Math.floor(page.site.ms / 10_000) * 10_000);
   const found = $derived(search(entries, nowMs - span.ms, filter, page.config.site));
+  const names = $derived([...new Set(found.map(({ alarm }) => alarm))].map((alarm) => describeAlarm(alarm, page.config.site)));
+  const columns = $derived(
+    fitNames(
+      COLUMNS,
+      names.map(({ displayName, source }) => `${displayName} ${source}`),
+    ),
+  );
 </script>
 
 <section class="card" aria-label="History">
@@ -46,7 +54,7 @@
   </Filter>
   <Table
     label="Alarm journal"
-    columns={COLUMNS}
+    {columns}
     rows={found}
     idOf={({ number }) => String(number)}
     chosen={subject}
@@ -68,7 +76,7 @@
       <span role="gridcell"><ReplayLink {page} ms={timeOf(entry)} text={formatWhen(timeOf(entry), page.site.ms)} /></span>
       <span role="gridcell">{describeTransition(entry)}</span>
       <span role="gridcell" class="cut" title={entry.actor}>{entry.actor}</span>
-      {#if visibleColumns.has('text')}<span role="gridcell" class="cut" title={comment}>{comment}</span>{/if}
+      {#if visibleColumns.has('text')}<span role="gridcell" class="cut" data-prose title={comment}>{comment}</span>{/if}
     {/snippet}
     {#snippet none()}No entry in this span matches.{/snippet}
   </Table>

@@ -15,6 +15,7 @@
   import Table from '../parts/Table.svelte';
   import Tabs from '../parts/Tabs.svelte';
   import { firstBrokenEntry } from './chain';
+  import { fitNames } from '../../data/columns';
   import { auditColumns } from './columns';
   import Entry from './Entry.svelte';
   import { type Row, toCsv, toJsonl } from './export';
@@ -112,7 +113,18 @@
         <button disabled={shown.length === 0} onclick={() => save('audit.jsonl', toJsonl(exportRows()))}>JSON lines</button>
         <button disabled={shown.length === 0} onclick={() => save('audit.csv', toCsv(exportRows()))}>CSV</button>{/if}
     </div>
-    <Table label="Audit entries" columns={auditColumns()} rows={shown} {idOf} chosen={subject} onchoose={choose} onopen={() => {}}>
+    <Table
+      label="Audit entries"
+      columns={fitNames(
+        auditColumns(),
+        shown.map(({ action, target }) => `${action} ${target}`),
+      )}
+      rows={shown}
+      {idOf}
+      chosen={subject}
+      onchoose={choose}
+      onopen={() => {}}
+    >
       {#snippet cells(entry)}
         {@const member = memberOf(entry.reason)}
         <span role="rowheader" class="text" title="{entry.action} {entry.target}"><b>{entry.action}</b> {entry.target}</span>
@@ -120,7 +132,7 @@
         <span role="gridcell" class="who" title="{entry.actor}{entry.proof && `, authenticated by ${entry.proof}`}"
           >{entry.proof && '✓ '}{entry.actor}</span
         >
-        <span role="gridcell" class="text" title={entry.detail}
+        <span role="gridcell" class="text" data-prose title={entry.detail}
           >{#if entry.refused}<b class="refused">Refused, {entry.refused}:</b
             >{:else if entry.action !== 'outcome' && outcomes.has(entry.commandId)}<b class="refused"
               >Outcome {outcomes.get(entry.commandId)}:</b

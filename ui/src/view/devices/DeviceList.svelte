@@ -1,6 +1,6 @@
 <!-- All devices by segment, with their worst alarm, connection state and owner. -->
 <script lang="ts">
-  import type { Column } from '../../data/columns';
+  import { type Column, MARK_DIGITS } from '../../data/columns';
   import { describeAlarm, priorityOf } from '../../format/alarm';
   import { GLYPHS } from '../../format/quality';
   import type { AppState } from '../../state/page.svelte';
@@ -23,8 +23,6 @@
 
   /** Width of a letter relative to a bold digit, which is the unit of column widths. */
   const LETTER_WIDTH = 0.85;
-  /** Width of the alarm marker beside a name. */
-  const MARK_DIGITS = 3;
 
   let table = $state<Table<(typeof devices)[number], Name>>();
 

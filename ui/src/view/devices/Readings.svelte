@@ -40,7 +40,13 @@
   const nameOf = (tag: string) => describeTag(tag, page.config.site).displayName;
   const normalOf = (tag: string) => describeNormalRange(page.config.scaleOf(tag));
   const columns = $derived<Column<Name>[]>([
-    { name: 'name', title: 'Reading', digits: 12, fullDigits: MARK_DIGITS + longest(({ tag }) => nameOf(tag).length) * LETTER },
+    {
+      name: 'name',
+      title: 'Reading',
+      digits: 12,
+      fullDigits: MARK_DIGITS + longest(({ tag }) => nameOf(tag).length) * LETTER,
+      isNeverCut: true,
+    },
     { name: 'scale', title: 'Scale', digits: 22, hideOrder: 1 },
     { name: 'value', title: 'Value', digits: columnsOf(readings).find(({ name }) => name === 'value')?.digits ?? 0, isNumeric: true },
     {

@@ -1,7 +1,7 @@
 // Describes a segment's owner. This module does no I/O.
 
 import { isControlled, pendingTakeover } from '../../data/controlled';
-import { formatClock } from '../../format/time';
+import { formatZonedClock } from '../../format/time';
 import type { GetClusterStatusResponse, SegmentStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
 
 /** How long a segment may be without an owner before the banner reports it, in ms. A takeover is complete by then. */
@@ -25,5 +25,5 @@ export function describeOwner(segment: SegmentStatus, cluster: GetClusterStatusR
 export function unownedSegments({ segments }: GetClusterStatusResponse, nowMs: number): { names: string[]; since: string } {
   const unowned = segments.filter(({ owner, sinceUnixMs }) => owner === '' && nowMs - Number(sinceUnixMs) > TAKEOVER_MS_MAX);
   const since = Math.min(...unowned.map(({ sinceUnixMs }) => Number(sinceUnixMs)));
-  return { names: unowned.map(({ name }) => name), since: since > 0 && Number.isFinite(since) ? formatClock(since) : '' };
+  return { names: unowned.map(({ name }) => name), since: since > 0 && Number.isFinite(since) ? formatZonedClock(since) : '' };
 }

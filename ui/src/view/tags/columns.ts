@@ -1,7 +1,7 @@
 // Computes the tag table's column widths, so that no value of these tags is truncated. This module does no I/O.
 
 import { formatSetpoint } from '../../command/entry';
-import type { Column } from '../../data/columns';
+import { type Column, MARK_DIGITS, NAME_LETTER_WIDTH } from '../../data/columns';
 import { formatUnit } from '../../format/number';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 
@@ -9,8 +9,6 @@ export type TagColumn = 'tag' | 'title' | 'value' | 'unit' | 'quality' | 'age' |
 
 /** Width of a letter relative to a bold digit, which is the unit of column widths. */
 const LETTER_WIDTH = 0.77;
-/** Relative width of a letter in a name. It is larger than `LETTER_WIDTH` because half of a name is bold. */
-const NAME_LETTER_WIDTH = 0.82;
 /** Relative width of a digit that is not bold. */
 const REGULAR_DIGIT_WIDTH = 0.92;
 /** Enough for −115.5 and most typed values. */
@@ -21,8 +19,6 @@ const REAL_DIGITS = 9;
 const AROUND_DIGITS = 6;
 /** Width of an integer by its number of bits, including the sign and the thin spaces between groups. */
 const INTEGER_DIGITS: Record<string, number> = { 8: 4, 16: 7, 32: 14, 64: 26 };
-/** Width of the alarm marker before a name. */
-const MARK_DIGITS = 3;
 /** Longer texts are truncated. The panel shows them in full. */
 const TEXT_DIGITS_MAX = 24;
 /** Width of the longest setpoint state, with the space before it. */

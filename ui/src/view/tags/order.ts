@@ -15,6 +15,7 @@ export function orderOf(store: TagStore, sort: string, nowMs: number): number[] 
   const trustOf = (id: number) => trustNow(store, id, nowMs).trust;
   const keys: Record<TagColumn, (reading: TagReading, id: number) => string | number> = {
     tag: ({ tag }) => tag,
+    title: ({ display }) => display?.title.toLowerCase() ?? '',
     // A bad value is not displayed, so it sorts as missing.
     value: (_, id) => (trustOf(id) === 'bad' ? NaN : (store.values[id] ?? NaN)),
     unit: ({ unit }) => unit.toLowerCase(),
