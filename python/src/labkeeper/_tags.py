@@ -6,8 +6,8 @@ import math
 import sys
 from array import array
 from collections.abc import Iterable
-from itertools import repeat
 from datetime import UTC, datetime
+from itertools import repeat
 from typing import Any
 
 from . import _wire

@@ -197,7 +197,9 @@ class Reading:
     def _shown(self) -> object:
         if self.is_array and hasattr(array := cast(Any, self.value), "shape"):
             return f"{array.dtype}[{'x'.join(map(str, array.shape))}]"
-        return self.label or (format(self.value, self.number_format or ".7g").removesuffix(".") if isinstance(self.value, float) else self.value)
+        return self.label or (
+            format(self.value, self.number_format or ".7g").removesuffix(".") if isinstance(self.value, float) else self.value
+        )
 
 
 def readings_html(readings: Iterable[Reading], count: int) -> str:

@@ -70,7 +70,9 @@ class Lamp(QWidget):
         text = "" if value is None else state_name(reading, bool(value), self._on_text, self._off_text)
         self.state = None if problem or value is None else bool(value)
         self.label.say(f"{text} ({problem})".lstrip() if problem else text, GREY if problem else "")
-        self.setToolTip(as_tip("\n".join(filter(None, (tag, reading.title, reading.description, reading.why))) if reading is not None else tag))
+        self.setToolTip(
+            as_tip("\n".join(filter(None, (tag, reading.title, reading.description, reading.why))) if reading is not None else tag)
+        )
         fill = f"border: 2px solid {GREY}" if self.state is None else f"background: {self._on_colour if self.state else self._off_colour}"
         sheet = f"{fill}; border-radius: {self.light.width() // 2}px"
         if sheet != self.light.styleSheet():
