@@ -92,6 +92,7 @@ test('only the login is shown at first; a session survives reloads, reaches new 
   expect(urls.filter((url) => /\/api\/v1\/(?!access\/)/.test(url))).toEqual([]);
   await fill(loginDialog(lab), { Password: PASSWORD });
   await lab.isLive();
+  await page.getByRole('button', { name: 'Export' }).click();
   expect(await lab.saved('Save CSV')).toContain(WRITABLE_TAG);
   await page.reload();
   await lab.isLive();

@@ -7,12 +7,16 @@ const [NODE = ''] = nodeUrls();
 const COLD_HEAD = 'cryo/cryostat-1/cold_head';
 const SHIELD = 'cryo/cryostat-1/shield';
 
+const button = (lab: LabPage, name: string) => lab.page.getByRole('button', { name, exact: true });
 const statistics = (lab: LabPage) => lab.page.getByRole('table');
 const row = (lab: LabPage, name: string) => statistics(lab).getByRole('row').filter({ hasText: name });
 
 /** Returns the maximum of the last hour, from the CSV export. */
 async function csvMaximum(lab: LabPage): Promise<number> {
+  await button(lab, 'Export').click();
+  await lab.page.getByLabel('Rows of the CSV file').selectOption({ label: 'One for each sample, with its quality' });
   const lines = (await lab.saved('Save CSV')).trim().split('\n').slice(1);
+  await button(lab, 'Close').click();
   expect(lines.length).toBeGreaterThan(1_000);
   return Math.max(...lines.map((line) => Number(line.split(',')[2])));
 }

@@ -200,10 +200,11 @@ export class Client {
     return { read: await this.getHistory(tag, span, points), commanded: await commanded };
   };
 
-  /** Returns history as CSV. Negative times are relative to now, and 0 is now. */
-  getCsv = (tags: readonly string[], { from, to }: Span, points: number) => {
+  /** Returns history as CSV: a row per sample up to `points` rows, or a column per tag with a row each `every` ms. */
+  getCsv = (tags: readonly string[], { from, to }: Span, rows: { points: number } | { every: number }) => {
     const params = new URLSearchParams(tags.map((tag) => ['selector', tag]));
-    for (const [name, value] of Object.entries({ from, to, points, format: 'csv' })) params.set(name, String(value));
+    const query = { from: Math.floor(from), to: Math.ceil(to), ...rows, format: 'every' in rows ? 'wide' : 'csv' };
+    for (const [name, value] of Object.entries(query)) params.set(name, String(value));
     return callAny(this.caller, { method: 'GET', path: `api/v1/history?${params}`, waitMs: CSV_MS_MAX, isText: true }) as Promise<string>;
   };
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { axisOf, heightOf, ticksOf } from './axis';
+import { axisOf, heightOf } from './axis';
 
 const bound = (at: number) => ({ at, side: 'above', priority: 1 }) as const;
 const ends = (...args: Parameters<typeof axisOf>) => {
@@ -19,13 +19,4 @@ it('a pump-down gets a logarithmic axis', () => {
   const axis = axisOf([2e-7, 1013]);
   expect(axis).toMatchObject({ isLog: true });
   expect(heightOf(1e-2, axis)).toBeCloseTo(5 / 11);
-});
-
-it('time ticks fall on round clock times', () => {
-  const at = (clock: string) => Date.parse(`2026-12-17T${clock}Z`);
-  const { times, kind } = ticksOf({ from: at('16:14:07'), to: at('16:24:07') });
-  expect([kind, times]).toEqual(['minute', ['16:16', '16:18', '16:20', '16:22', '16:24'].map((clock) => at(`${clock}:00`))]);
-  for (const minutes of [1, 60, 480, 1440, 10_080, 43_200]) {
-    expect(ticksOf({ from: at('16:14:07'), to: at('16:14:07') + minutes * 60_000 }).times.length).toBeLessThan(9);
-  }
 });

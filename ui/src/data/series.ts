@@ -8,7 +8,7 @@
 // Each instant has one source: recorded history up to the cut, and live samples after it.
 
 import { qualityLabel } from '../format/quality';
-import type { TagHistory } from '../gen/labkeeper/v1/history_pb.js';
+import { HistoryGapReason, type TagHistory } from '../gen/labkeeper/v1/history_pb.js';
 import { Quality } from '../gen/labkeeper/v1/value_pb.js';
 
 /** A time span, UTC in ms. */
@@ -29,6 +29,8 @@ export interface Row extends Span {
 /** A span without data, and the reason. */
 export interface Gap extends Span {
   why: string;
+  /** Whether the gap is no fault: the time is before the history begins, or the tag was not recorded. */
+  isExpected?: boolean;
 }
 
 export interface Series {
@@ -55,7 +57,10 @@ const NUMBER_BYTES = 8;
 /** Builds a series from one tag's history messages, up to the end of the span. */
 export function seriesOf(messages: readonly TagHistory[], { to }: Span): Series {
   const reportedGaps = messages.flatMap(({ gaps }) =>
-    gaps.map(({ fromUnixMs, toUnixMs, why }) => ({ from: Number(fromUnixMs), to: Number(toUnixMs), why })),
+    gaps.map(({ fromUnixMs, toUnixMs, why, reason }) => ({
+      ...{ from: Number(fromUnixMs), to: Number(toUnixMs), why },
+      ...((reason === HistoryGapReason.EXPIRED || reason === HistoryGapReason.NOT_RECORDED) && { isExpected: true }),
+    })),
   );
   return toSeries(messages.flatMap(samplesOf), reportedGaps, to);
 }

@@ -1,5 +1,5 @@
-// The history of the plotted tags, joined with their live samples. The state is kept when the user leaves the page. History that was missed
-// meanwhile, or without a leader, is fetched again.
+// The history of the plotted tags, joined with their live samples. Each plot has a feed. The feed of the trends page is kept when the user
+// leaves the page. History that was missed meanwhile, or without a leader, is fetched again.
 
 import { type Client, describeError } from '../api/client';
 import { Refusal } from '../api/nodes';
@@ -18,9 +18,10 @@ const POINTS = 600;
 /** History is fetched again after a 60th of the displayed span, within these bounds in ms. Live samples cover the time between. */
 const EVERY_MS_MIN = 10_000;
 const EVERY_MS_MAX = 60_000;
-/** A live plot scrolls in steps of one pixel of a wide screen, but no more often than this, in ms. */
+/** A live plot scrolls at most this often, in ms. */
 const STEP_MS_MIN = 100;
-const PIXELS = 1_000;
+/** A plot that scrolls rarely also fetches rarely, but before the buffer of live samples is full at 10 Hz. */
+const SLOW_EVERY_MS_MAX = 240_000;
 
 export interface TrendQuery {
   tags: readonly { tag: string; isWritable: boolean }[];
@@ -39,18 +40,73 @@ export interface TagTrend extends Series, Span {
 
 type TrendHistory = ReadonlyMap<string, TagTrend>;
 
-/** A named set of tags. */
+/** A plot that is saved in this browser. */
 export interface Preset {
   name: string;
+  /** Its traces, as in a URL. */
   tags: readonly string[];
 }
 
 export class Trends implements StatePart {
-  /** The right edge of a live plot, in site time (UTC, ms). */
-  now = $state.raw(0);
+  /** The feed of the trends page. */
+  readonly feed: TrendFeed;
   presets = $state.raw<readonly Preset[]>([]);
   /** The route at the time when the user left the page. */
-  lastRoute: Pick<Route, 'subject' | 'window' | 'at'> | undefined;
+  lastRoute: Pick<Route, 'subject' | 'window' | 'at' | 'from' | 'to'> | undefined;
+
+  /** The feeds of the plots on screen. */
+  private readonly active = new Set<TrendFeed>();
+
+  constructor(
+    private readonly client: Client,
+    private readonly timer: Timer,
+    private readonly tags: Tags,
+    private readonly browser: Pick<Browser, 'load' | 'save'>,
+    private readonly hasHistory: () => boolean,
+  ) {
+    this.presets = presetsOf(browser.load('trends'));
+    this.feed = this.createFeed();
+  }
+
+  createFeed(): TrendFeed {
+    return new TrendFeed(this.client, this.timer, this.tags, this.hasHistory, this.active);
+  }
+
+  onStreamStart(): void {
+    for (const feed of this.active) feed.onStreamStart();
+  }
+
+  handle(message: LiveResponse): void {
+    for (const feed of this.active) feed.handle(message);
+  }
+
+  paint(): void {
+    for (const feed of this.active) feed.paint();
+  }
+
+  /** Returns the route of the trends page with these tags added to the previous ones. It ends a zoom. */
+  with(...tags: string[]): Partial<Route> {
+    const previous = (this.lastRoute?.subject ?? '').split(',').filter((trace) => trace !== '');
+    const tagOf = (trace: string) => trace.split(':')[0] ?? '';
+    const added = tags.map((tag) => previous.find((trace) => tagOf(trace) === tag)?.replace(':hidden', '') ?? tag);
+    const subject = [...previous.filter((trace) => !tags.includes(tagOf(trace))), ...added].join();
+    return { ...this.lastRoute, page: 'trends', subject, from: '', to: '' };
+  }
+
+  /** Saves a preset in this browser. An empty list of tags deletes it. */
+  savePreset(name: string, tags: readonly string[]): void {
+    const others = this.presets.filter((preset) => preset.name !== name);
+    this.presets = tags.length > 0 ? [...others, { name, tags }] : others;
+    this.browser.save('trends', JSON.stringify(this.presets));
+  }
+}
+
+/** The data of one plot. */
+export class TrendFeed implements StatePart {
+  /** The right edge of a live plot, in site time (UTC, ms). */
+  now = $state.raw(0);
+  /** A live plot scrolls in steps of this length, in ms. A step shorter than a pixel would redraw the same picture. */
+  stepMs = STEP_MS_MIN;
 
   private query = $state.raw<Query<TrendHistory>>();
   /** The latest result of any query. */
@@ -59,33 +115,31 @@ export class Trends implements StatePart {
   readonly error = $derived.by(() => this.query?.error ?? '');
 
   private readonly live = new Map<string, LiveSamples>();
-  private stepMs = STEP_MS_MIN;
   private needsRefetch = false;
 
   constructor(
     private readonly client: Client,
     private readonly timer: Timer,
     private readonly tags: Tags,
-    private readonly browser: Pick<Browser, 'load' | 'save'>,
     /** Without history, only live samples are shown. */
     private readonly hasHistory: () => boolean,
-  ) {
-    this.presets = presetsOf(browser.load('trends'));
-  }
+    private readonly active: Set<TrendFeed>,
+  ) {}
 
   /** Fetches the history of some tags and collects their live samples, until the returned function is called. */
   follow(request: TrendQuery): () => void {
-    const everyMs = Math.max(EVERY_MS_MIN, Math.min(EVERY_MS_MAX, request.lengthMs / 60));
-    this.stepMs = Math.max(STEP_MS_MIN, request.lengthMs / PIXELS);
+    const everyMs = Math.max(EVERY_MS_MIN, Math.min(EVERY_MS_MAX, request.lengthMs / 60), Math.min(SLOW_EVERY_MS_MAX, this.stepMs));
     const names = request.tags.map(({ tag }) => tag);
     for (const tag of this.live.keys()) if (!names.includes(tag)) this.live.delete(tag);
     for (const tag of names) if (!this.live.has(tag)) this.live.set(tag, new LiveSamples());
     const query = new Query(() => this.fetchAll(request), this.timer, everyMs);
     this.query = query;
-    this.paint();
+    this.now = this.timer.siteMs();
+    this.active.add(this);
     const stop = query.start();
     return () => {
       stop();
+      this.active.delete(this);
       this.interrupt();
     };
   }
@@ -118,20 +172,7 @@ export class Trends implements StatePart {
   /** Scrolls the plot if it would move by at least one step. */
   paint(): void {
     const now = this.timer.siteMs();
-    if (Math.abs(now - this.now) >= this.stepMs) this.now = now;
-  }
-
-  /** Returns the route of the trends page with these tags added to the previous ones. */
-  with(...tags: string[]): Partial<Route> {
-    const others = (this.lastRoute?.subject ?? '').split(',').filter((each) => each !== '' && !tags.includes(each));
-    return { ...this.lastRoute, page: 'trends', subject: [...others, ...tags].join() };
-  }
-
-  /** Saves a preset in this browser. An empty list of tags deletes it. */
-  savePreset(name: string, tags: readonly string[]): void {
-    const others = this.presets.filter((preset) => preset.name !== name);
-    this.presets = tags.length > 0 ? [...others, { name, tags }] : others;
-    this.browser.save('trends', JSON.stringify(this.presets));
+    if (Math.abs(now - this.now) >= Math.max(STEP_MS_MIN, this.stepMs)) this.now = now;
   }
 
   private interrupt(): void {
@@ -144,6 +185,8 @@ export class Trends implements StatePart {
     const span = { from: to - lengthMs, to };
     const trends = await Promise.all(tags.map(({ tag, isWritable }) => this.fetchTag(tag, span, isWritable)));
     if (until === undefined) for (const live of this.live.values()) live.trim(to);
+    // The plot must reach the end of the new history, or a change that was just recorded would stay hidden for a step.
+    if (until === undefined) this.now = Math.max(this.now, to);
     this.latest = new Map(tags.map(({ tag }, i) => [tag, trends[i] as TagTrend]));
     return this.latest;
   }

@@ -59,6 +59,11 @@ export const TRENDS = keysOf('Trends', [
   { action: 'back', keys: ['ArrowLeft'], help: 'in the plot: move the cursor back' },
   { action: 'forth', keys: ['ArrowRight'], help: 'in the plot: move the cursor forward' },
   { action: 'leave', keys: ['Escape'], help: 'in the plot: hide the cursor' },
+  { action: 'zoom in', keys: ['+'], help: 'in the plot: zoom in' },
+  { action: 'zoom out', keys: ['-'], help: 'in the plot: zoom out' },
+  { action: 'earlier', keys: ['PageUp'], help: 'in the plot: show earlier times' },
+  { action: 'later', keys: ['PageDown'], help: 'in the plot: show later times' },
+  { action: 'reset', keys: ['Home'], help: 'in the plot: reset the zoom' },
 ]);
 
 export const TAGS = keysOf('Tags', [

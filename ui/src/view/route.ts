@@ -22,6 +22,9 @@ export interface Route {
   window: string;
   /** The end of the time span, such as "2026-12-17T16:24:07Z". Empty for the present. */
   at: string;
+  /** The start and the end of a zoomed trend, in the same format. They take precedence over `window` and `at`. */
+  from?: string;
+  to?: string;
   /** The replay time for all pages, in the same format. Empty for live data. */
   past: string;
   /** "1" for kiosk mode, otherwise empty. */
@@ -38,6 +41,8 @@ const PARAMS = {
   sort: 'sort',
   window: 'window',
   at: 'at',
+  from: 'from',
+  to: 'to',
   past: 'past',
   kiosk: 'kiosk',
 } as const;
@@ -54,6 +59,7 @@ export function routeOf(address: string): Route {
   return {
     ...{ page, tab: part('tab'), subject: part('subject'), filter: part('filter'), sort: part('sort') },
     ...{ window: part('window'), at: part('at'), past: part('past'), kiosk: part('kiosk') },
+    ...(part('from') && { from: part('from'), to: part('to') }),
   };
 }
 

@@ -12,10 +12,8 @@
     normal?: readonly [number, number] | undefined;
     /** The alarm limit, or NaN for none. It is not drawn if it lies outside the box. */
     limit?: number;
-    /** Draw no frame or gaps, because the curve shares a box with others. */
-    bare?: boolean;
   }
-  let { curve, label, small = false, normal, limit = NaN, bare = false }: Props = $props();
+  let { curve, label, small = false, normal, limit = NaN }: Props = $props();
 
   const heightOf = (value: number) => ((curve.highest - value) / (curve.highest - curve.lowest)) * 100;
   const limitY = $derived(heightOf(limit));
@@ -26,9 +24,9 @@
   });
 </script>
 
-<svg class:small class:bare viewBox="0 0 1000 100" preserveAspectRatio="none" role="img" aria-label={label}>
+<svg class:small viewBox="0 0 1000 100" preserveAspectRatio="none" role="img" aria-label={label}>
   {#if band}<rect class="normal" y={band.top} width="1000" height={band.height}><title>Normal</title></rect>{/if}
-  {#each bare ? [] : curve.gaps as gap, i (i)}
+  {#each curve.gaps as gap, i (i)}
     <rect class="gap" x={gap.left * 1000} width={Math.max(2, gap.width * 1000)} y="-5" height="110"><title>{gap.why}</title></rect>
   {/each}
   <path class="band" d={curve.band} />
@@ -55,14 +53,6 @@
   .small {
     height: 16px;
     background: linear-gradient(transparent 25%, var(--track) 25% 75%, transparent 75%);
-    border: 0;
-  }
-  .bare {
-    position: absolute;
-    inset: 0;
-    height: 100%;
-    padding: 0;
-    background: none;
     border: 0;
   }
   .line,

@@ -1,9 +1,8 @@
 <!-- A timeline of the day's alarms, with a frame around the displayed span. Dragging the frame navigates the history. -->
 <script lang="ts">
   import type { Span } from '../../data/series';
-  import { formatClock } from '../../format/time';
-  import { DAY } from '../windows';
-  import { countsByBucket, dayOf, BUCKET_MS } from './day';
+  import { formatClock, formatLocalInput, formatZonedClock, parseLocalInput, startOfDay } from '../../format/time';
+  import { countsByBucket, BUCKET_MS } from './day';
   import type { Mark } from './marks';
 
   interface Props {
@@ -26,39 +25,41 @@
   /** Bars are capped at this many alarms in ten minutes, which is a flood. */
   const FLOOD_COUNT = 10;
 
-  const day = $derived(dayOf(span.to - 1));
-  const date = $derived(new Date(day).toISOString().slice(0, 10));
+  const day = $derived(startOfDay(span.to - 1));
+  /** A day has 23 or 25 hours when the clocks change. */
+  const dayMs = $derived(startOfDay(day, 1) - day);
+  const date = $derived(formatLocalInput(day).slice(0, 10));
   const counts = $derived(
     countsByBucket(
       raised.map(({ from }) => from),
       day,
     ),
   );
-  const percentOfDay = (time: number) => Math.max(0, Math.min(100, ((time - day) / DAY) * 100));
+  const percentOfDay = (time: number) => Math.max(0, Math.min(100, ((time - day) / dayMs) * 100));
 
   /** Goes to the same time on another day. */
   function goTo(event: Event) {
-    const selectedDay = Date.parse((event.currentTarget as HTMLInputElement).value);
+    const selectedDay = parseLocalInput((event.currentTarget as HTMLInputElement).value);
     if (!Number.isNaN(selectedDay)) onseek(selectedDay + (span.to - day));
   }
 </script>
 
 <section class="card" aria-label="The day">
   <div class="bar">
-    <b>{day === dayOf(now) ? 'Today' : date}</b>
+    <b>{day === startOfDay(now) ? 'Today' : date}</b>
     <span class="quiet description"
       >New alarms per 10 min{knownMs > day ? `, known from ${formatClock(knownMs).slice(0, 5)}` : ''}. Drag the frame to see the past.</span
     >
     {#if cursorMs !== undefined}<button onclick={() => onreplay(cursorMs)}>Replay {formatClock(cursorMs)} on all pages</button>{/if}
-    <input type="date" aria-label="Day" value={date} max={new Date(now).toISOString().slice(0, 10)} onchange={goTo} />
+    <input type="date" aria-label="Day" value={date} max={formatLocalInput(now).slice(0, 10)} onchange={goTo} />
   </div>
   <div class="day">
     <input
       type="range"
       aria-label="Until when"
-      aria-valuetext="until {formatClock(span.to)} UTC"
+      aria-valuetext="until {formatZonedClock(span.to)}"
       min="0"
-      max={DAY / MINUTE}
+      max={dayMs / MINUTE}
       value={Math.round((span.to - day) / MINUTE)}
       oninput={(event) => onseek(day + Number(event.currentTarget.value) * MINUTE)}
     />
@@ -73,7 +74,7 @@
     <i class="frame" style:left="{percentOfDay(span.from)}%" style:width="{percentOfDay(span.to) - percentOfDay(span.from)}%"></i>
   </div>
   <div class="hours small quiet">
-    {#each HOURS as hour (hour)}<span>{String(hour).padStart(2, '0')}:00</span>{/each}
+    {#each HOURS as hour (hour)}<span>{hour < 24 ? formatClock(day + (hour / 24) * dayMs).slice(0, 5) : '24:00'}</span>{/each}
   </div>
 </section>
 

@@ -1,5 +1,6 @@
 <!-- Event markers above the plot. If a label does not fit, the line below the curves shows it at the cursor. -->
 <script lang="ts">
+  import Icon from '../parts/Icon.svelte';
   import PriorityMark from '../parts/PriorityMark.svelte';
   import type { Mark } from './marks';
 
@@ -33,6 +34,7 @@
       >
         {#if mark.priority}<PriorityMark priority={mark.priority} small />
         {:else if mark.kind === 'command'}<svg viewBox="0 0 24 24" aria-hidden="true"><path d="M3 4h18l-9 17z" /></svg>
+        {:else if mark.kind === 'note'}<Icon name="note" size={13} />
         {/if}
         {#if labelWidth > LABEL_WIDTH_MIN}<span class="description">{mark.text}</span>{/if}
       </button>

@@ -1,271 +1,262 @@
-<!-- Stacked lanes on a shared time axis, with event markers and a cursor that shows all values at one time. -->
+<!-- Stacked lanes on a shared time axis, with event markers, zoom and pan, and a cursor that shows all values at one time. -->
 <script lang="ts">
-  import { ticksOf } from '../../data/axis';
-  import type { Scale } from '../../data/bands';
+  import type { Snippet } from 'svelte';
   import { rowAt, type Span } from '../../data/series';
-  import { formatTyped, formatUnit } from '../../format/number';
-  import { formatClock, formatDay, formatSpan } from '../../format/time';
+  import { formatTagValue, formatUnit } from '../../format/number';
+  import { formatClock, formatDay } from '../../format/time';
   import { actionOf, TRENDS } from '../keys';
   import { DAY } from '../windows';
-  import type { PlottedTrace } from './trace';
-  import Lane from './Lane.svelte';
+  import { marginsOf, TIME_AXIS_HEIGHT } from './chart';
+  import { describeGap } from './gap-labels';
+  import { Gesture } from './gesture';
+  import LanePlot from './LanePlot.svelte';
+  import Legend from './Legend.svelte';
   import Marks from './Marks.svelte';
   import type { Mark } from './marks';
+  import { panned, timeAt, zoomed } from './period';
+  import { curvesOf, type Lane } from './value-axis';
 
   interface Props {
-    lanes: readonly (readonly PlottedTrace[])[];
+    lanes: readonly Lane[];
     span: Span;
     marks: readonly Mark[];
-    scaleOf: (tag: string) => Scale | undefined;
-    isLive: boolean;
-    /** The error of the history query, or an empty string. */
-    error: string;
+    /** Whether the plot is a card of a screen. Its lanes are lower, and the wheel scrolls the screen unless Ctrl is held. */
+    isCompact?: boolean;
+    /** Receives the span to show, or undefined to end the zoom. A preview is followed by a final span. */
+    onzoom: (span: Span | undefined, isPreview?: boolean) => void;
     onisolate: (tag: string, isAdditive: boolean) => void;
+    onedit?: (tag: string) => void;
+    /** Shows a tag's current value in the legend. */
+    current?: Snippet<[tag: string]> | undefined;
+    /** The line below the plot. It receives the texts of the events and gaps at the cursor. */
+    footer: Snippet<[atCursor: string]>;
     /** The cursor time set by a click or a key (UTC, ms). It stays at that time while the plot scrolls. */
     pinnedMs: number | undefined;
   }
-  let { lanes, span, marks, scaleOf, isLive, error, onisolate, pinnedMs = $bindable() }: Props = $props();
+  let { lanes, span, marks, isCompact = false, onzoom, onisolate, onedit, current, footer, pinnedMs = $bindable() }: Props = $props();
 
   /** Number of cursor steps across the plot. Events within half a step count as being at the cursor. */
   const STEPS = 100;
+  /** Scrolling by this many pixels doubles or halves the span. One notch of a wheel is about 100 pixels. */
+  const WHEEL_PIXELS = 300;
+  /** The wheel has stopped after this pause, in ms. Only then is finer data fetched. */
+  const WHEEL_PAUSE_MS = 200;
 
   let area = $state<HTMLElement>();
   /** The time under the pointer (UTC, ms). */
   let hoverMs = $state.raw<number>();
+  let selection = $state.raw<Span>();
+  let gesture: Gesture | undefined;
+  let wheelTimer: ReturnType<typeof setTimeout> | undefined;
+  $effect(() => () => clearTimeout(wheelTimer));
 
   const length = $derived(span.to - span.from);
   const cursor = $derived([hoverMs, pinnedMs].find((time) => time !== undefined && time >= span.from && time <= span.to));
   /** Maps a time to a percentage of the width. */
-  const xOf = (time: number) => ((time - span.from) / length) * 100;
-  const ticks = $derived(ticksOf(span));
-  const formatTime = $derived(length < DAY ? formatClock : formatDay);
-  const tickText = (time: number) =>
-    ticks.kind === 'second' ? formatClock(time) : ticks.kind === 'minute' ? formatClock(time).slice(0, 5) : formatDay(time).slice(0, 5);
+  const xOf = (time: number) => Math.max(0, Math.min(100, ((time - span.from) / length) * 100));
+  const formatTime = $derived(length >= DAY ? formatDay : (time: number) => formatClock(time, length < 30_000));
+  const margins = $derived(marginsOf(lanes));
+  const lastDrawn = $derived(lanes.findLast((lane) => curvesOf(lane).length > 0));
 
   /** The events and gaps at the cursor. */
-  const notes = $derived.by(() => {
+  const atCursor = $derived.by(() => {
     if (cursor === undefined) return [];
     const toleranceMs = length / STEPS / 2;
-    const marksAtCursor = marks.filter(({ from, to }) => from - toleranceMs <= cursor && cursor <= to + toleranceMs);
-    const gaps = lanes.flat().flatMap(({ displayName, series }) => {
-      const gap = series.gaps.find(({ from, to }) => from - toleranceMs <= cursor && cursor <= to + toleranceMs);
-      return gap ? [`${displayName}: ${gap.why}, ${formatSpan(gap.to - gap.from)} from ${formatTime(gap.from)}`] : [];
+    const isNear = ({ from, to }: Span) => from - toleranceMs <= cursor && cursor <= to + toleranceMs;
+    const gaps = lanes.flatMap(curvesOf).flatMap(({ trace, gaps }) => {
+      const gap = gaps.find(isNear);
+      return gap ? [`${trace.displayName}: ${describeGap(gap)} from ${formatTime(gap.from)}`] : [];
     });
-    return [...marksAtCursor.map(({ from, text }) => `${formatTime(from)} ${text}`), ...gaps];
+    return [...marks.filter(isNear).map(({ from, text }) => `${formatTime(from)} ${text}`), ...gaps];
   });
   const values = $derived(
-    lanes.flat().map(({ displayName, unit, type, labels, series }) => {
-      const row = rowAt(series, cursor ?? span.to);
-      return `${displayName} ${row ? `${formatTyped(row.value, type, labels)} ${formatUnit(unit)}`.trim() : 'no data'}`;
-    }),
+    lanes
+      .flatMap(({ traces }) => traces)
+      .map((trace) => {
+        const row = rowAt(trace.series, cursor ?? span.to);
+        return `${trace.displayName} ${row ? `${formatTagValue(row.value, trace)} ${formatUnit(trace.unit)}`.trim() : 'no data'}`;
+      }),
   );
 
-  function trackPointer(event: PointerEvent) {
+  /** Returns the pointer's position from 0 (left) to 1. */
+  function positionOf({ clientX }: MouseEvent): number {
     const box = area?.getBoundingClientRect();
-    const at = box ? (event.clientX - box.left) / box.width : NaN;
-    if (at >= 0 && at <= 1) hoverMs = span.from + at * length;
+    return box ? (clientX - box.left) / box.width : NaN;
   }
 
-  function pinCursor(event: PointerEvent) {
-    trackPointer(event);
-    pinnedMs = hoverMs ?? pinnedMs;
+  function onpointerdown(event: PointerEvent) {
+    if (event.button > 1 || !area) return;
+    // The middle button would start the browser's own scrolling.
+    if (event.button === 1) event.preventDefault();
+    area.setPointerCapture(event.pointerId);
+    gesture ??= new Gesture(span, area.clientWidth, event.pointerType === 'touch' || event.shiftKey || event.button === 1);
+    gesture.press(event.pointerId, positionOf(event));
   }
 
-  function onKey(event: KeyboardEvent) {
+  function onpointermove(event: PointerEvent) {
+    gesture?.move(event.pointerId, positionOf(event));
+    selection = gesture?.selection;
+    if (gesture?.preview) onzoom(gesture.preview, true);
+    hoverMs = gesture?.preview ? undefined : timeAt(span, positionOf(event));
+  }
+
+  /** Ends a gesture. The browser cancels a touch when it scrolls the page instead. */
+  function onpointerend(event: PointerEvent) {
+    if (!gesture?.release(event.pointerId)) return;
+    const isCancelled = event.type === 'pointercancel';
+    const result = isCancelled ? gesture.preview : gesture.result;
+    gesture = selection = hoverMs = undefined;
+    if (result) onzoom(result);
+    else if (!isCancelled) pinnedMs = timeAt(span, positionOf(event));
+  }
+
+  function onwheel(event: WheelEvent) {
+    // A pinch on a touchpad arrives as the wheel with Ctrl.
+    if (isCompact && !event.ctrlKey) return;
+    event.preventDefault();
+    const pixelsPerUnit = event.deltaMode === WheelEvent.DOM_DELTA_PIXEL ? 1 : 33;
+    const [across, along] = [event.deltaX * pixelsPerUnit, event.deltaY * pixelsPerUnit];
+    const next =
+      event.shiftKey || Math.abs(across) > Math.abs(along)
+        ? panned(span, (across || along) / (area?.clientWidth ?? 1))
+        : zoomed(span, 2 ** (along / WHEEL_PIXELS), positionOf(event));
+    onzoom(next, true);
+    clearTimeout(wheelTimer);
+    wheelTimer = setTimeout(() => onzoom(span), WHEEL_PAUSE_MS);
+  }
+
+  function reset() {
+    clearTimeout(wheelTimer);
+    pinnedMs = undefined;
+    onzoom(undefined);
+  }
+
+  function onkeydown(event: KeyboardEvent) {
     const action = actionOf(event, TRENDS);
+    const anchor = cursor === undefined ? 0.5 : xOf(cursor) / 100;
     if (action === 'leave') pinnedMs = undefined;
     else if (action === 'back' || action === 'forth') {
       const step = (action === 'back' ? -length : length) / STEPS;
       pinnedMs = Math.max(span.from, Math.min(span.to, (cursor ?? span.to) + step));
-    } else return;
+    } else if (action === 'zoom in' || action === 'zoom out') onzoom(zoomed(span, action === 'zoom in' ? 0.5 : 2, anchor));
+    else if (action === 'earlier' || action === 'later') onzoom(panned(span, action === 'earlier' ? -0.5 : 0.5));
+    else if (action === 'reset') reset();
+    else return;
     hoverMs = undefined;
     event.preventDefault();
   }
 </script>
 
-<!-- svelte-ignore a11y_no_static_element_interactions (the slider inside offers the same by keyboard) -->
-<section
-  class="card"
-  aria-label="Curves"
-  onpointermove={trackPointer}
-  onpointerdown={pinCursor}
-  onpointerleave={(event) => event.pointerType === 'mouse' && (hoverMs = undefined)}
->
-  <div class="lanes">
-    <div
-      class="area"
-      role="slider"
-      tabindex="0"
-      aria-label="Cursor"
-      aria-valuemin="0"
-      aria-valuemax={STEPS}
-      aria-valuenow={Math.round(xOf(cursor ?? span.to))}
-      aria-valuetext="{formatTime(cursor ?? span.to)}: {[...values, ...notes].join(', ')}"
-      bind:this={area}
-      onkeydown={onKey}
-    >
-      {#each ticks.times as time (time)}<i class="tick" style:left="{xOf(time)}%"></i>{/each}
-      {#each marks.filter(({ kind }) => kind === 'takeover') as { id, from, to } (id)}
-        <i class="takeover" style:left="{Math.max(0, xOf(from))}%" style:width="{xOf(Math.min(to, span.to)) - Math.max(0, xOf(from))}%"></i>
-      {/each}
-      {#if cursor !== undefined}<i class="cursor" style:left="{xOf(cursor)}%"></i>{/if}
-    </div>
-    <div class="row head">
-      <span class="quiet small">{cursor !== undefined ? 'At the cursor' : isLive ? 'Now' : 'At the end'}</span>
-      <Marks {marks} {xOf} {formatTime} onpoint={(time) => (hoverMs = time)} />
-    </div>
-    {#each lanes as lane (lane.map(({ tag }) => tag).join())}
-      <Lane
-        {lane}
-        {span}
-        at={cursor}
-        scale={lane[0] && lane.length === 1 ? scaleOf(lane[0].tag) : undefined}
-        {formatTime}
-        onpoint={(time) => (hoverMs = time)}
-        {onisolate}
-      />
-    {/each}
-    <div class="row foot small">
-      <span></span>
-      <div class="times quiet">
-        {#each ticks.times as time (time)}
-          {#if xOf(time) > 3 && xOf(time) < 97}<span style:left="{xOf(time)}%">{tickText(time)}</span>{/if}
-        {/each}
-        {#if cursor !== undefined}<b style:left="{Math.max(4, Math.min(96, xOf(cursor)))}%">{formatTime(cursor)}</b>{/if}
-      </div>
-    </div>
-  </div>
-  <p class="small quiet readout" data-testid="readout">
-    {#if error}<span class="old">Could not load the history. Retrying.</span>{/if}
-    {#if notes.length > 0}<span class="annotations">{notes.join('; ')}</span>
-    {:else}
-      <span><i class="key value"></i>value</span>
-      <span><i class="key commanded"></i>setpoint</span>
-      <span><i class="key normal"></i>normal</span>
-      <span><i class="key limit"></i>alarm limit</span>
-      <span><i class="key taken"></i>takeover</span>
-      <span><i class="key none"></i>no data</span>
+{#snippet band(kind: string, { from, to }: Span)}
+  <i class={kind} style:left="{xOf(from)}%" style:width="{xOf(to) - xOf(from)}%"></i>
+{/snippet}
+
+<div class="lanes" class:compact={isCompact}>
+  <div
+    class="area"
+    style:inset="0 {margins[1]}px {TIME_AXIS_HEIGHT}px {margins[0]}px"
+    role="slider"
+    tabindex="0"
+    aria-label="Cursor"
+    aria-valuemin="0"
+    aria-valuemax={STEPS}
+    aria-valuenow={Math.round(xOf(cursor ?? span.to))}
+    aria-valuetext="{formatTime(cursor ?? span.to)}: {[...values, ...atCursor].join(', ')}"
+    bind:this={area}
+    {onkeydown}
+    {onpointerdown}
+    {onpointermove}
+    {onwheel}
+    onpointerup={onpointerend}
+    onpointercancel={onpointerend}
+    onpointerleave={() => (hoverMs = undefined)}
+    ondblclick={reset}
+  >
+    {#each marks.filter(({ kind }) => kind === 'takeover' || kind === 'note') as mark (mark.id)}{@render band(mark.kind, mark)}{/each}
+    {#if selection}{@render band('selection', selection)}{/if}
+    {#if cursor !== undefined}
+      <i class="cursor" style:left="{xOf(cursor)}%"></i>
+      <b class="small" style:left="clamp(40px, {xOf(cursor)}%, 100% - 40px)">{formatTime(cursor)}</b>
     {/if}
-  </p>
-</section>
+  </div>
+  {#if !isCompact || marks.length > 0}
+    <div class="marks" style:margin="0 {margins[1]}px 0 {margins[0]}px">
+      <Marks {marks} {xOf} {formatTime} onpoint={(time) => (pinnedMs = time)} />
+    </div>
+  {/if}
+  {#each lanes as lane (lane.traces.map(({ tag }) => tag).join())}
+    <Legend traces={lane.traces} at={cursor} endMs={span.to} {current} {onisolate} {onedit} />
+    {#if curvesOf(lane).length > 0}
+      <LanePlot {lane} {span} {margins} hasTimes={lane === lastDrawn} {formatTime} onpoint={(time) => (hoverMs = time)} />
+    {/if}
+  {/each}
+</div>
+{@render footer(atCursor.join('; '))}
 
 <style>
-  section {
-    --label: 170px;
-    --scale: 52px;
+  .lanes {
+    --lane-height: 84px;
+    position: relative;
+    isolation: isolate;
     flex: 1 0 auto;
     display: flex;
     flex-direction: column;
-    padding-bottom: 4px;
-    touch-action: pan-y;
   }
-  .lanes {
-    position: relative;
-    flex: 1;
-    display: flex;
-    flex-direction: column;
+  .compact {
+    --lane-height: 110px;
   }
   .area {
     position: absolute;
-    inset: 0 var(--scale) 22px var(--label);
-    border-left: 1px solid var(--line);
+    z-index: 1;
+    cursor: crosshair;
+    touch-action: pan-y;
+    user-select: none;
+  }
+  i,
+  b {
+    position: absolute;
+    pointer-events: none;
+    forced-color-adjust: none;
   }
   i {
-    position: absolute;
     top: 0;
     bottom: 0;
-  }
-  .tick {
-    border-left: 1px solid var(--track);
   }
   .takeover {
     min-width: 5px;
     background: var(--normal);
-    forced-color-adjust: none;
+    opacity: 0.6;
+  }
+  .note {
+    border-left: 1px dotted var(--ink2);
+    background: color-mix(in srgb, var(--ink2) 8%, transparent);
+  }
+  .selection {
+    background: var(--live);
+    opacity: 0.2;
   }
   .cursor {
     border-left: 1px solid var(--ink);
   }
-  .row {
-    display: grid;
-    grid-template-columns: var(--label) minmax(0, 1fr) var(--scale);
-    align-items: center;
-  }
-  .head {
-    height: 26px;
-  }
-  .foot {
-    height: 22px;
-    border-top: 1px solid var(--line);
-  }
-  .times {
-    position: relative;
-    height: 20px;
-  }
-  .times > * {
-    position: absolute;
-    transform: translateX(-50%);
-    white-space: nowrap;
-  }
   b {
+    top: calc(100% + 2px);
     padding: 0 6px;
+    transform: translateX(-50%);
+    border-radius: 4px;
     font-weight: 400;
+    white-space: nowrap;
     color: var(--panel);
     background: var(--ink);
   }
-  .readout {
-    display: flex;
-    flex-wrap: wrap;
-    gap: 0 18px;
-    min-height: 20px;
-  }
-  .annotations {
-    color: var(--ink);
-  }
-  .old {
-    padding-left: 8px;
-    border-left: 4px solid var(--bad);
-  }
-  .key {
-    position: static;
-    display: inline-block;
-    width: 20px;
-    height: 9px;
-    margin-right: 5px;
-    forced-color-adjust: none;
-  }
-  .key.value {
-    height: 5px;
-    border-top: 2px solid var(--live);
-  }
-  .key.commanded {
-    height: 5px;
-    border-top: 2px dashed var(--setpoint);
-  }
-  .key.normal {
-    background: var(--track);
-  }
-  .key.limit {
-    height: 5px;
-    border-top: 1px dashed var(--ink2);
-  }
-  .key.taken {
-    width: 6px;
-    background: var(--normal);
-  }
-  .key.none {
-    border: 1px dashed var(--bad);
+  .marks {
+    position: relative;
+    z-index: 2;
+    flex: none;
+    height: 26px;
   }
   @media (max-width: 699px) {
-    section {
-      --label: 0px;
-      --scale: 44px;
-    }
-    .row {
-      grid-template-columns: minmax(0, 1fr) var(--scale);
-    }
-    .row > span {
-      display: none;
+    .lanes {
+      --lane-height: 120px;
     }
   }
 </style>

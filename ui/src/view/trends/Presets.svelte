@@ -1,4 +1,4 @@
-<!-- Named sets of tags, stored in this browser. -->
+<!-- Named plots that are stored in this browser. Each has its traces with their axes. -->
 <script lang="ts">
   import { tick } from 'svelte';
   import type { AppState } from '../../state/page.svelte';
@@ -29,7 +29,7 @@
 <div>
   {#if presets.length > 0}
     <Tabs
-      label="Presets"
+      label="Plots in this browser"
       options={presets.map(({ name }) => ({ name, text: name }))}
       {chosen}
       onchoose={(name) => onchoose(presets.find((preset) => preset.name === name)?.tags ?? [])}
@@ -38,7 +38,7 @@
   {#if isNaming}
     <form onsubmit={savePreset}>
       <input
-        aria-label="Name for these tags"
+        aria-label="Name for this plot"
         placeholder="Name"
         maxlength="24"
         bind:this={nameInput}
@@ -47,9 +47,9 @@
       <button class="primary">Save</button>
     </form>
   {:else if chosen}
-    <button title="Deletes this preset from this browser" onclick={() => page.trends.savePreset(chosen, [])}>Delete {chosen}</button>
+    <button title="Deletes this plot from this browser" onclick={() => page.trends.savePreset(chosen, [])}>Delete {chosen}</button>
   {:else if tags.length > 0}
-    <button title="Saves these tags as a preset in this browser" onclick={startNaming}>Save preset</button>
+    <button title="Saves this plot only in this browser" onclick={startNaming}>Save in browser</button>
   {/if}
 </div>
 

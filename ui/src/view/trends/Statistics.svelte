@@ -1,7 +1,7 @@
 <!-- The maximum, minimum and mean of each curve over the displayed span. -->
 <script lang="ts">
   import { statsOf } from '../../data/series';
-  import { formatTyped, formatUnit } from '../../format/number';
+  import { formatTagValue, formatUnit } from '../../format/number';
   import { formatClock, formatDay } from '../../format/time';
   import type { PlottedTrace } from './trace';
 
@@ -32,14 +32,17 @@
     <tr><th>{title}</th><th>Highest</th><th>Lowest</th><th>Mean</th><th><span class="sr-only">Remove</span></th></tr>
   </thead>
   <tbody>
-    {#each rows as { tag, displayName, source, unit, type, labels, stats } (tag)}
+    {#each rows as { tag, displayName, source, unit, type, labels, display, stats } (tag)}
       <tr>
         <th scope="row" title={tag}>{displayName} <span class="quiet">{source}</span><span class="above">, {formatUnit(unit)}</span></th>
         {#if stats}
-          {@render statCell(formatTyped(stats.highest, type, labels), unit, stats.highestAt)}
-          {@render statCell(formatTyped(stats.lowest, type, labels), unit, stats.lowestAt)}
-          <!-- Codes have no mean. -->
-          {@render statCell(formatTyped(labels[stats.highest] && labels[stats.lowest] ? NaN : stats.mean, ''), unit)}
+          {@render statCell(formatTagValue(stats.highest, { type, labels, display }), unit, stats.highestAt)}
+          {@render statCell(formatTagValue(stats.lowest, { type, labels, display }), unit, stats.lowestAt)}
+          <!-- Codes have no mean. The mean of a bool is the fraction of the time in which it was true. -->
+          {@render statCell(
+            formatTagValue(type !== 'bool' && labels[stats.highest] && labels[stats.lowest] ? NaN : stats.mean, { display }),
+            unit,
+          )}
         {:else}<td colspan="3" class="quiet">no data in this span</td>{/if}
         <td class="away"
           >{#if onremove}<button title="Remove from the plot" aria-label="Hide {displayName} of {source}" onclick={() => onremove(tag)}

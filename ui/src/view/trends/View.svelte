@@ -15,128 +15,151 @@
   import { takeoversIn } from '../../data/from-audit';
   import { Journal } from '../../data/journal';
   import type { Span } from '../../data/series';
-  import { describeTag } from '../../format/alarm';
-  import { formatDate } from '../../format/time';
+  import { formatDate, startOfDay } from '../../format/time';
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
   import { actionOf, isTyping } from '../keys';
+  import Empty from '../parts/Empty.svelte';
+  import Icon from '../parts/Icon.svelte';
   import { formatUrlTime } from '../route';
-  import OperationButton from '../parts/OperationButton.svelte';
-  import { save } from '../parts/save';
-  import Tabs from '../parts/Tabs.svelte';
-  import { DAY, windowNamed, WINDOWS } from '../windows';
+  import AddToScreen from '../screens/AddToScreen.svelte';
+  import { DAY } from '../windows';
   import AddTag from './AddTag.svelte';
-  import { tagOptions, suggested, tagsOf } from './tag-options';
+  import AxisDialog from './AxisDialog.svelte';
+  import { cardOf } from './card';
   import Day from './Day.svelte';
-  import { dayOf } from './day';
   import { fetchEvents } from './events';
-  import Statistics from './Statistics.svelte';
-  import { isolate, lanesOf, TRACES_MAX } from './lanes';
+  import ExportDialog from './ExportDialog.svelte';
+  import Footer from './Footer.svelte';
+  import { lanesOf, SEPARATE_TRACES_MAX, TRACES_MAX, withChange, withIsolated } from './lanes';
   import { marksForTags, commandMarks, mergeOverlapping, journalCompleteSince, alarmMarks, takeoverMarks, marksInSpan } from './marks';
+  import { limited, parseWindow, zoomOf, zoomRoute } from './period';
+  import PeriodBar from './PeriodBar.svelte';
   import Plot from './Plot.svelte';
   import Presets from './Presets.svelte';
-  import type { PlottedTrace } from './trace';
+  import { formatTraces, parseTraces, type TraceSettings } from './settings';
+  import Statistics from './Statistics.svelte';
+  import { tagOptions, suggested } from './tag-options';
+  import { tagInfo, traceOf } from './trace';
+  import { laneOf } from './value-axis';
 
   let { page }: { page: AppState } = $props();
 
   /** Polling interval for recorded events, in ms. The latest alarms, commands and takeovers arrive live, so it can be long. */
   const RECORDS_EVERY_MS = 60_000;
-  /** Maximum CSV rows per tag: enough for a day of samples at 1 Hz. Beyond that, each row aggregates an interval. */
-  const CSV_ROWS = 100_000;
+  /** A live plot scrolls by one pixel of a wide screen, but at least once a second, because its legend shows the current values. */
+  const PIXELS = 1_000;
+  const STEP_MS_MAX = 1_000;
 
-  let isolated = $state.raw<readonly string[]>([]);
+  const { client, timer, trends } = untrack(() => page);
+  const { feed } = trends;
+
   /** The time of the pinned cursor. */
   let pinnedMs = $state.raw<number>();
+  /** The span during a gesture. It enters the URL, and its data is fetched, when the gesture ends. */
+  let preview = $state.raw<Span>();
+  /** The tag whose axis dialog is open. */
+  let editedTag = $state('');
+  let isExporting = $state(false);
+  let plot = $state<HTMLElement>();
 
   const route = $derived(page.address.route);
-  const tags = $derived(tagsOf(route.subject));
-  const timeWindow = $derived(windowNamed(route.window));
+  const settings = $derived(parseTraces(route.subject));
+  // A change of the axes leaves this text equal, so nothing is fetched again.
+  const tagList = $derived(
+    settings
+      .slice(0, TRACES_MAX)
+      .map(({ tag }) => tag)
+      .join(),
+  );
+  const tags = $derived(tagList.split(',').filter(Boolean));
+  const timeWindow = $derived(parseWindow(route.window));
+  const zoom = $derived(zoomOf(route));
+  const lengthMs = $derived(zoom ? zoom.to - zoom.from : timeWindow.ms);
   const { replayMs } = $derived(page.address);
   /** During replay, the replay time is centred if enough time has passed since. */
-  const replayEndMs = $derived(
-    replayMs !== undefined && replayMs + timeWindow.ms / 2 < page.site.ms ? replayMs + timeWindow.ms / 2 : undefined,
-  );
-  const until = $derived(Date.parse(route.at) || replayEndMs);
+  const replayEndMs = $derived(replayMs !== undefined && replayMs + lengthMs / 2 < page.site.ms ? replayMs + lengthMs / 2 : undefined);
+  const until = $derived(zoom?.to ?? (Date.parse(route.at) || replayEndMs));
   $effect(() => {
     pinnedMs = replayMs;
   });
-  const span: Span = $derived.by(() => {
-    const to = until ?? page.trends.now;
-    return { from: to - timeWindow.ms, to };
+  const fetchedSpan: Span = $derived.by(() => {
+    const to = until ?? (feed.now || page.site.live());
+    return { from: to - lengthMs, to };
   });
+  const span = $derived(preview ?? fetchedSpan);
 
   const site = $derived(page.config.site);
   const choices = $derived(tagOptions(site));
 
   // Restore the tags from the last visit. On the first visit, suggest tags that need attention.
   $effect(() => {
-    if (route.subject !== '') page.trends.lastRoute = { subject: route.subject, window: route.window, at: route.at };
-    else if (page.trends.lastRoute === undefined && choices.length > 0 && page.alarms.query.data)
+    if (route.subject !== '') trends.lastRoute = { subject: route.subject, window: route.window, at: route.at, ...zoomRoute(zoom) };
+    else if (trends.lastRoute === undefined && choices.length > 0 && page.alarms.query.data)
       page.address.go({ subject: suggested(choices, page.alarms.all).join() });
   });
   untrack(() => {
-    if (route.subject === '' && page.trends.lastRoute) page.address.go(page.trends.lastRoute);
+    if (route.subject === '' && trends.lastRoute) page.address.go(trends.lastRoute);
   });
 
   $effect(() => page.tags.subscribe(tags));
   $effect(() => {
-    const requested = tags.slice(0, TRACES_MAX).map((tag) => ({ tag, isWritable: hasSetpoint(page.config.tagOf(tag)) }));
-    const request = { tags: requested, lengthMs: timeWindow.ms, until };
-    return untrack(() => page.trends.follow(request));
+    feed.stepMs = Math.min(STEP_MS_MAX, lengthMs / PIXELS);
+    const request = { tags: tags.map((tag) => ({ tag, isWritable: hasSetpoint(page.config.tagOf(tag)) })), lengthMs, until };
+    return untrack(() => feed.follow(request));
   });
-  const { client, timer } = untrack(() => page);
   const alarmJournal = new Journal(client.listAlarmJournal);
-  const firstDay = $derived(dayOf(span.from));
+  const firstDay = $derived(startOfDay(fetchedSpan.from));
   const journal = new Query(() => alarmJournal.read(firstDay), timer, RECORDS_EVERY_MS);
   $effect(() => {
     void firstDay;
     return journal.start();
   });
-  const events = new Query(() => fetchEvents(client, tags.slice(0, TRACES_MAX), span), timer, RECORDS_EVERY_MS);
+  const events = new Query(() => fetchEvents(client, tags, fetchedSpan), timer, RECORDS_EVERY_MS);
   $effect(() => {
-    void [timeWindow, until];
+    void [lengthMs, until];
     return tags.length > 0 ? events.start() : undefined;
   });
 
-  const tagInfo = (tag: string) => page.config.tagOf(tag) ?? (page.tags.snapshots > 0 ? page.tags.readingOf(tag) : undefined);
-  const unitOf = (tag: string) => tagInfo(tag)?.unit ?? page.trends.history.get(tag)?.unit ?? '';
-  const { lanes, overflow } = $derived(lanesOf(tags.map((tag) => ({ tag, unit: unitOf(tag) }))));
-  const drawn = $derived(
-    lanes.map((lane) =>
-      lane.map(({ tag, unit }): PlottedTrace => {
-        const history = page.trends.history.get(tag);
-        const { type = '', labels = {} } = tagInfo(tag) ?? {};
-        return {
-          ...{ tag, unit, type, labels, ...describeTag(tag, page.config.site) },
-          ...{ series: page.trends.seriesOf(tag, span), commanded: history?.commanded ?? [], error: history?.error ?? '' },
-          isShown: isolated.length === 0 || isolated.includes(tag),
-        };
-      }),
-    ),
-  );
+  const traces = $derived(settings.slice(0, TRACES_MAX).map((each) => traceOf(page, feed, each, span)));
+  const laneTraces = $derived(lanesOf(traces, traces.length <= SEPARATE_TRACES_MAX));
+  const lanes = $derived(laneTraces.map(laneOf));
+  const overflow = $derived(settings.slice(TRACES_MAX));
 
+  const unitOf = (tag: string) => tagInfo(page, tag)?.unit ?? feed.history.get(tag)?.unit ?? '';
   const raised = $derived(alarmMarks(journal.data ?? [], page.alarms.all, site));
   const commands = $derived(
-    commandMarks([...(events.data?.commands ?? []), ...page.commands.latest], tags, unitOf, (tag) => tagInfo(tag)?.labels),
+    commandMarks([...(events.data?.commands ?? []), ...page.commands.latest], tags, unitOf, (tag) => tagInfo(page, tag)?.labels),
   );
   const takeovers = $derived(takeoversIn(events.data?.moves ?? [], page.site.cluster?.takeovers ?? []));
   const alarms = $derived(marksForTags(raised, tags));
   const marks = $derived(
     marksInSpan(
-      [...alarms, ...mergeOverlapping(marksInSpan(commands, span), timeWindow.ms), ...takeoverMarks(takeovers, tags, span.to)],
+      [...alarms, ...mergeOverlapping(marksInSpan(commands, span), span.to - span.from), ...takeoverMarks(takeovers, tags, span.to)],
       span,
     ),
   );
 
-  const choose = (newTags: readonly string[]) => {
-    isolated = isolated.filter((tag) => newTags.includes(tag));
-    page.address.go({ subject: newTags.join() });
-  };
-  /** Ends the span at a whole second, which is the URL's resolution. A future time switches to live. */
-  const seek = (time: number | undefined) => {
+  /** Shows these traces. If only hidden ones are left, all are shown. */
+  function show(next: readonly TraceSettings[]) {
+    const visible = next.every(({ isHidden }) => isHidden) ? next.map((each) => ({ ...each, isHidden: false })) : next;
+    page.address.go({ subject: formatTraces(visible) });
+  }
+  const without = (tag: string) => settings.filter((each) => each.tag !== tag);
+
+  function onzoom(next: Span | undefined, isPreview = false) {
+    preview = next && limited(next, page.site.live());
+    if (isPreview) return;
+    page.address.go(zoomRoute(preview));
+    preview = undefined;
+  }
+
+  /** Ends the span at a whole second, which is the resolution of `at`. A future time switches to live. */
+  function seek(time: number | undefined) {
     const isPast = time !== undefined && time < page.site.live();
-    page.address.go({ at: isPast ? formatUrlTime(time - 999) : '' });
-  };
+    if (zoom && isPast) onzoom({ from: time - lengthMs, to: time });
+    else page.address.go({ at: isPast ? formatUrlTime(time - 999) : '', ...zoomRoute(undefined) });
+  }
   const pause = () => seek(until === undefined ? page.site.live() - 1 : undefined);
 
   function onKey(event: KeyboardEvent) {
@@ -147,46 +170,58 @@
     pause();
   }
 
-  const saveCsv = async () => save('history.csv', await client.getCsv(tags, until ? span : { from: -timeWindow.ms, to: 0 }, CSV_ROWS));
-  const rangeText = $derived(until ? `The ${timeWindow.text} until ${formatDate(until)}` : `The last ${timeWindow.text}`);
+  const rangeText = $derived.by(() => {
+    if (zoom) return `${formatDate(zoom.from)} to ${formatDate(zoom.to)}`;
+    return until ? `The ${timeWindow.text} until ${formatDate(until)}` : `The last ${timeWindow.text}`;
+  });
 </script>
 
 <svelte:window onkeydown={onKey} />
 
-<div class="bar">
-  <Tabs
-    label="How far back"
-    options={WINDOWS.map(({ name }) => ({ name, text: name }))}
-    chosen={timeWindow.name}
-    onchoose={(window) => page.address.go({ window })}
-  />
-  <Presets {page} {tags} onchoose={choose} />
-  <span class="gap"></span>
-  <AddTag {choices} {site} isFull={tags.length >= TRACES_MAX} onadd={(tag) => choose([...tags.filter((each) => each !== tag), tag])} />
-  {#if tags.length > 0 && !page.access.isRemote}<OperationButton
-      {page}
-      call="QueryHistory"
-      name="csv"
-      send={saveCsv}
-      needsLeader={false}
-      noRetry>Save CSV</OperationButton
-    >{/if}
-  <button class:primary={until !== undefined} onclick={pause}>{until === undefined ? 'Pause' : 'Resume live'}</button>
+<div class="toolbar">
+  <AddTag {choices} {site} isFull={tags.length >= TRACES_MAX} onadd={(tag) => show([...without(tag), { tag }])} />
+  <Presets {page} tags={formatTraces(settings).split(',').filter(Boolean)} onchoose={(saved) => show(parseTraces(saved.join()))} />
+  {#if tags.length > 0}
+    <span class="push"></span>
+    <AddToScreen {page} card={cardOf(lanes, lengthMs)} />
+    <button onclick={() => (isExporting = true)}><Icon name="download" />Export</button>
+  {/if}
 </div>
 
 {#if tags.length === 0}
-  <p class="card">Nothing is drawn. Add a tag by its name or description.</p>
+  <div class="card"><Empty icon="trend" title="No tags in this plot">Add a tag by its name or description.</Empty></div>
 {:else}
-  <Plot
-    lanes={drawn}
-    {span}
-    {marks}
-    scaleOf={(tag) => page.config.scaleOf(tag)}
-    isLive={until === undefined}
-    error={page.trends.error}
-    onisolate={(tag, isAdditive) => (isolated = isolate(isolated, tag, isAdditive))}
-    bind:pinnedMs
-  />
+  <section class="card" aria-label="Curves" bind:this={plot}>
+    <PeriodBar
+      {span}
+      nowMs={page.site.ms}
+      windowName={zoom ? '' : timeWindow.name}
+      isLive={until === undefined}
+      onwindow={(window) => page.address.go({ window, ...zoomRoute(undefined) })}
+      onpause={pause}
+      {onzoom}
+    />
+    <Plot
+      {lanes}
+      {span}
+      {marks}
+      {onzoom}
+      onisolate={(tag, isAdditive) => show(withIsolated(settings, tag, isAdditive))}
+      onedit={(tag) => (editedTag = tag)}
+      bind:pinnedMs
+    >
+      {#snippet footer(atCursor)}<div class="toolbar footer"><Footer {atCursor} hasError={feed.error !== ''} /></div>{/snippet}
+    </Plot>
+  </section>
+  {#if editedTag}
+    <AxisDialog
+      tag={editedTag}
+      {lanes}
+      onapply={(changed) => show([...withChange(laneTraces, changed), ...overflow])}
+      onclose={() => (editedTag = '')}
+    />
+  {/if}
+  {#if isExporting && plot}<ExportDialog {page} {lanes} {span} {plot} onclose={() => (isExporting = false)} />{/if}
   {#if page.access.isRemote}
     <p class="quiet small">This view has no history: a curve starts when it is added.</p>
   {:else if events.error}
@@ -197,13 +232,13 @@
     <p class="quiet small">Before {formatDate(events.data.completeSinceMs)}, commands and takeovers may be missing.</p>
   {/if}
   {#if overflow.length > 0}
-    <p class="card" role="status">No room for {overflow.map(({ tag }) => tag).join(', ')}: the limit is ten tags with four units.</p>
+    <p class="card" role="status">No room for {overflow.map(({ tag }) => tag).join(', ')}: the limit is ten tags.</p>
   {/if}
   <Statistics
-    traces={drawn.flat()}
+    traces={laneTraces.flat()}
     title={rangeText}
-    isLong={timeWindow.ms >= DAY}
-    onremove={page.isOperable || page.access.isRemote ? (tag) => choose(tags.filter((each) => each !== tag)) : undefined}
+    isLong={lengthMs >= DAY}
+    onremove={page.isOperable || page.access.isRemote ? (tag) => show(without(tag)) : undefined}
   />
 {/if}
 {#if journal.data && !page.access.isRemote}<Day
@@ -217,21 +252,13 @@
   />{/if}
 
 <style>
-  .bar {
+  section {
+    flex: 1 0 auto;
     display: flex;
-    flex-wrap: wrap;
-    align-items: center;
-    gap: 8px 12px;
+    flex-direction: column;
+    padding-bottom: 4px;
   }
-  .gap {
-    flex: 1;
-  }
-  @media (max-width: 699px) {
-    .gap {
-      display: none;
-    }
-    .bar :global([aria-label='How far back'] button) {
-      padding: 3px 6px;
-    }
+  .footer {
+    min-height: 28px;
   }
 </style>

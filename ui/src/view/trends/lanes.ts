@@ -1,24 +1,46 @@
-// Assigns traces to lanes, and tracks which traces are isolated. This module does no I/O.
+// Assigns traces to lanes and axes, and tracks which traces are isolated. This module does no I/O.
 
-/** More traces would be unreadable, and more lanes do not fit on a phone. */
+import type { TraceSettings } from './settings';
+
+/** More traces would be unreadable. */
 export const TRACES_MAX = 10;
-const LANES_MAX = 4;
+/** Up to this many traces get a lane each. More lanes would not fit on a screen. */
+export const SEPARATE_TRACES_MAX = 4;
 
-export interface Trace {
-  tag: string;
-  unit: string;
+export interface Placeable {
+  settings: TraceSettings;
+  /** Traces of the same kind, such as those with the same unit, can share an axis. */
+  kind: string;
 }
 
-/** Traces that share an axis. */
-export type Lane<T extends Trace = Trace> = readonly T[];
+/** Returns the lanes from top to bottom. A trace without a lane gets its own if `isSeparate`, and otherwise joins traces of its kind. */
+export function lanesOf<T extends Placeable>(traces: readonly T[], isSeparate: boolean): T[][] {
+  const numbers = [...new Set(traces.flatMap(({ settings }) => settings.lane ?? []))].sort((a, b) => a - b);
+  const lanes = numbers.map((number) => traces.filter(({ settings }) => settings.lane === number));
+  for (const trace of traces.filter(({ settings }) => settings.lane === undefined)) {
+    const { kind, settings } = trace;
+    const fits = (lane: readonly T[]) => {
+      const onSameSide = lane.filter((other) => !other.settings.isRight === !settings.isRight);
+      // A trace that asks for the right axis is meant to share a lane.
+      return onSameSide.length > 0 ? onSameSide.every((other) => other.kind === kind) : settings.isRight;
+    };
+    const lane = isSeparate && !settings.isRight ? undefined : lanes.find(fits);
+    if (lane) lane.push(trace);
+    else lanes.push([trace]);
+  }
+  return lanes;
+}
 
-/** Returns one lane per trace, or one per unit if there are too many traces. `overflow` has the traces that do not fit. */
-export function lanesOf<T extends Trace>(traces: readonly T[]): { lanes: Lane<T>[]; overflow: readonly T[] } {
-  const kept = traces.slice(0, TRACES_MAX);
-  const units = [...new Set(kept.map(({ unit }) => unit))];
-  const lanes = kept.length <= LANES_MAX ? kept.map((trace) => [trace]) : units.map((unit) => kept.filter((trace) => trace.unit === unit));
-  const shown = lanes.slice(0, LANES_MAX);
-  return { lanes: shown, overflow: traces.filter((trace) => !shown.some((lane) => lane.includes(trace))) };
+/**
+ * Returns the settings of all traces after one has changed. Every trace gets its lane, so that no other trace moves. The changed trace's
+ * scale and range apply to its whole axis.
+ */
+export function withChange(lanes: readonly (readonly Placeable[])[], changed: TraceSettings): TraceSettings[] {
+  const placed = lanes.flatMap((lane, i) =>
+    lane.map(({ settings }) => (settings.tag === changed.tag ? changed : { ...settings, lane: i + 1 })),
+  );
+  const sharesAxis = ({ lane, isRight }: TraceSettings) => lane === changed.lane && !isRight === !changed.isRight;
+  return placed.map((trace) => (sharesAxis(trace) ? { ...trace, isLog: changed.isLog, range: changed.range } : trace));
 }
 
 /**
@@ -30,4 +52,11 @@ export function isolate(isolated: readonly string[], tag: string, isAdditive: bo
   const wasIsolated = others.length < isolated.length;
   if (isAdditive) return wasIsolated ? others : [...isolated, tag];
   return wasIsolated && others.length === 0 ? [] : [tag];
+}
+
+/** Returns the settings of all traces after a click on the name of one. */
+export function withIsolated(traces: readonly TraceSettings[], tag: string, isAdditive: boolean): TraceSettings[] {
+  const shown = traces.filter(({ isHidden }) => !isHidden).map((trace) => trace.tag);
+  const isolated = isolate(shown.length < traces.length ? shown : [], tag, isAdditive);
+  return traces.map((trace) => ({ ...trace, isHidden: isolated.length > 0 && !isolated.includes(trace.tag) }));
 }

@@ -1,4 +1,4 @@
-// Builds the event markers of a trend: raised alarms, commands and takeovers. This module does no I/O.
+// Builds the event markers of a trend: raised alarms, commands, takeovers and notes. This module does no I/O.
 
 import { formatSetpoint, type Labels } from '../../command/entry';
 import { startOf } from '../../command/recent';
@@ -15,7 +15,7 @@ import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 export interface Mark extends Span {
   id: string;
   text: string;
-  kind: 'alarm' | 'command' | 'takeover';
+  kind: 'alarm' | 'command' | 'takeover' | 'note';
   /** Set for an alarm. */
   priority?: Priority;
 }

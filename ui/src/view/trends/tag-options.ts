@@ -15,11 +15,6 @@ export interface TagOption {
   hasAlarms: boolean;
 }
 
-/** Parses the tags in a URL, without duplicates. Globs are ignored. */
-export function tagsOf(subject: string): string[] {
-  return [...new Set(subject.split(',').filter((tag) => tag !== '' && !/[*?]/.test(tag)))];
-}
-
 /** Returns all numeric tags, sorted by name. */
 export function tagOptions(site: Site | undefined): TagOption[] {
   const choices = Object.entries(site?.devices ?? {}).flatMap(([device, { segment, tags }]) =>

@@ -1,28 +1,40 @@
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
+import { startOfDay } from '../../format/time';
 import { AlarmJournalEntrySchema, AlarmStatusSchema } from '../../gen/labkeeper/v1/alarm_pb.js';
 import { TakeoverStatusSchema } from '../../gen/labkeeper/v1/cluster_pb.js';
 import { CommandSchema, CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import { SiteSchema } from '../../gen/labkeeper/v1/site_pb.js';
-import { tagOptions, searchTagOptions, suggested, tagsOf } from './tag-options';
-import { countsByBucket, dayOf } from './day';
-import { isolate, lanesOf } from './lanes';
+import { tagOptions, searchTagOptions, suggested } from './tag-options';
+import { countsByBucket } from './day';
+import { isolate, lanesOf, withChange, withIsolated } from './lanes';
+import { formatTraces, parseTraces } from './settings';
 import { marksForTags, commandMarks, mergeOverlapping, journalCompleteSince, alarmMarks, takeoverMarks, marksInSpan } from './marks';
 
 describe('lanes', () => {
-  const layOut = (...units: string[]) => {
-    const { lanes, overflow } = lanesOf(units.map((unit, i) => ({ tag: `${unit}${i}`, unit })));
-    return [lanes.map((lane) => lane.map(({ tag }) => tag)), overflow.map(({ tag }) => tag)];
-  };
+  const placeable = (subject: string) => parseTraces(subject).map((settings) => ({ settings, kind: settings.tag.slice(0, 1) }));
+  const layOut = (subject: string, isSeparate = false) =>
+    lanesOf(placeable(subject), isSeparate).map((lane) => lane.map(({ settings }) => settings.tag).join(' '));
 
-  it('are one for each tag while there is room, then one for each unit', () => {
-    expect(layOut('K', 'K', 'A')).toEqual([[['K0'], ['K1'], ['A2']], []]);
-    expect(layOut('K', 'A', 'K', 'V', 'K')).toEqual([[['K0', 'K2', 'K4'], ['A1'], ['V3']], []]);
+  it('are one for each tag, or one for each unit', () => {
+    expect(layOut('K0,K1,A2', true)).toEqual(['K0', 'K1', 'A2']);
+    expect(layOut('K0,A1,K2,V3,K4')).toEqual(['K0 K2 K4', 'A1', 'V3']);
+    expect(layOut('K0,A1,V2,W3,m4,K5')).toEqual(['K0 K5', 'A1', 'V2', 'W3', 'm4']);
   });
 
-  it('report the traces that do not fit', () => {
-    expect(layOut('K', 'A', 'V', 'W', 'm', 'K')).toEqual([[['K0', 'K5'], ['A1'], ['V2'], ['W3']], ['m4']]);
-    expect(layOut(...Array<string>(12).fill('K'))[1]).toEqual(['K10', 'K11']);
+  it('follow the chosen lanes and sides', () => {
+    expect(layOut('K0:lane7,A1:lane2,V2:lane7:right,A3')).toEqual(['A1 A3', 'K0 V2']);
+    expect(layOut('K0,A1:right,V2:right', true)).toEqual(['K0 A1', 'V2']);
+  });
+
+  it('stay in place when one trace moves, and share the settings of an axis', () => {
+    const moved = withChange(lanesOf(placeable('K0,A1,V2'), true), { tag: 'K0', lane: 3, isLog: true });
+    expect(formatTraces(moved)).toBe('K0:lane3:log,A1:lane2,V2:lane3:log');
+  });
+
+  it('keep the isolated traces in the URL', () => {
+    const isolated = withIsolated(parseTraces('a,b,c'), 'b', false);
+    expect([isolated, withIsolated(isolated, 'b', false)].map(formatTraces)).toEqual(['a:hidden,b,c:hidden', 'a,b,c']);
   });
 
   it('isolate a trace on a click, and toggle it with Ctrl', () => {
@@ -77,7 +89,7 @@ describe('marks', () => {
   });
 
   it('are counted for each ten minutes of a day', () => {
-    const day = dayOf(Date.parse('2026-12-17T16:24:07Z'));
+    const day = startOfDay(Date.parse('2026-12-17T16:24:07Z'));
     const times = ['00:05', '00:09', '00:10', '23:59'].map((clock) => Date.parse(`2026-12-17T${clock}:00Z`));
     expect([...countsByBucket([...times, day - 1], day)]).toEqual([[0, 2], [1, 1], [143, 1]]); // prettier-ignore
   });
@@ -104,7 +116,7 @@ describe('the choice of tags', () => {
   });
 
   it('is parsed from a URL without duplicates', () => {
-    expect(tagsOf('a/b/c,,a/b/c,cryo/**,d/e/f')).toEqual(['a/b/c', 'd/e/f']);
+    expect(parseTraces('a/b/c,,a/b/c,cryo/**,d/e/f')).toEqual([{ tag: 'a/b/c' }, { tag: 'd/e/f' }]);
   });
 });
 

@@ -1,0 +1,136 @@
+<!-- The names of a lane's traces, with their values at the cursor or at the end of the plot. -->
+<script lang="ts">
+  import type { Snippet } from 'svelte';
+  import { rowAt } from '../../data/series';
+  import { formatTagValue, formatUnit } from '../../format/number';
+  import Icon from '../parts/Icon.svelte';
+  import { hueOf } from './palette';
+  import type { PlottedTrace } from './trace';
+
+  interface Props {
+    traces: readonly PlottedTrace[];
+    /** The cursor's time (UTC, ms), or undefined if there is no cursor. */
+    at: number | undefined;
+    endMs: number;
+    /** Replaces the value at the end of the plot. */
+    current?: Snippet<[tag: string]> | undefined;
+    onisolate: (tag: string, isAdditive: boolean) => void;
+    onedit?: ((tag: string) => void) | undefined;
+  }
+  let { traces, at, endMs, current, onisolate, onedit }: Props = $props();
+
+  const valueAt = (trace: PlottedTrace, time: number) => formatTagValue(rowAt(trace.series, time)?.value ?? NaN, trace);
+</script>
+
+<ul>
+  {#each traces as trace, i (trace.tag)}
+    {@const { tag, displayName, source, unit, settings, error } = trace}
+    <li>
+      <button
+        class="name"
+        class:hidden={settings.isHidden}
+        aria-pressed={!settings.isHidden}
+        title="{tag}. Click to isolate, Ctrl+click to add"
+        onclick={(event) => onisolate(tag, event.ctrlKey || event.metaKey)}
+      >
+        <span class="key" class:line={traces.length === 1} style:background={hueOf(i)}>{traces.length > 1 ? i + 1 : ''}</span>
+        <span><b>{displayName}</b> <span class="quiet small">{source}{settings.isRight ? ', right axis' : ''}</span></span>
+      </button>
+      {#if error}<span class="small error">{error}</span>
+      {:else if !settings.isHidden && current && at === undefined}<span class="reading">{@render current(tag)}</span>
+      {:else if !settings.isHidden}
+        {@const isUncertain = rowAt(trace.series, at ?? endMs)?.isUncertain}
+        <span class="reading" class:uncertain={isUncertain} title={isUncertain ? 'Uncertain: stale or out of range' : undefined}>
+          {isUncertain ? '~' : ''}<b data-testid="at">{valueAt(trace, at ?? endMs)}</b> <span class="quiet">{formatUnit(unit)}</span>
+        </span>
+      {/if}
+      {#if onedit}
+        <button class="ghost small" aria-label="Axis of {displayName} of {source}" onclick={() => onedit(tag)}
+          ><Icon name="edit" size={13} />Axis</button
+        >
+        {#if traces.length === 1 && at !== undefined && !error && !settings.isHidden}
+          <span class="quiet small then">at the end {valueAt(trace, endMs)}</span>
+        {/if}
+      {/if}
+    </li>
+  {/each}
+</ul>
+
+<style>
+  ul {
+    position: relative;
+    z-index: 2;
+    display: flex;
+    flex-wrap: wrap;
+    gap: 0 16px;
+    background: var(--panel);
+  }
+  li {
+    display: flex;
+    align-items: center;
+    gap: 8px;
+    min-width: 0;
+  }
+  button {
+    min-height: 24px;
+    padding: 0 4px;
+  }
+  .name {
+    padding: 0;
+    border: 0;
+    background: none;
+    text-align: left;
+    white-space: normal;
+    overflow-wrap: anywhere;
+  }
+  .hidden {
+    color: var(--ink2);
+    text-decoration: line-through;
+  }
+  .key {
+    flex: none;
+    min-width: 15px;
+    border-radius: 3px;
+    font-size: 11px;
+    line-height: 15px;
+    text-align: center;
+    color: var(--panel);
+    forced-color-adjust: none;
+  }
+  .line {
+    height: 3px;
+  }
+  /* The width is reserved, so that the legend does not move with the cursor. */
+  .reading {
+    flex: none;
+    min-width: 9ch;
+    font-size: 14px;
+    white-space: nowrap;
+  }
+  .uncertain,
+  .uncertain b {
+    font-weight: 400;
+    color: var(--ink2);
+  }
+  .error {
+    color: var(--bad);
+    overflow-wrap: anywhere;
+  }
+  @media (max-width: 699px) {
+    li {
+      flex: 1 0 100%;
+    }
+    .name {
+      margin-right: auto;
+    }
+    button {
+      min-height: 32px;
+    }
+    .reading {
+      text-align: right;
+    }
+    .then {
+      display: none;
+    }
+  }
+</style>
