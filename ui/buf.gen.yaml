@@ -92,7 +92,6 @@ inputs:
       - labkeeper.v1.ListCommandsRequest
       - labkeeper.v1.ListControlRequest
       - labkeeper.v1.ListDocumentsRequest
-      - labkeeper.v1.ListDocumentsResponse
       - labkeeper.v1.ListInterlocksRequest
       - labkeeper.v1.ListLogbookRequest
       - labkeeper.v1.ListPeopleRequest

@@ -44,6 +44,7 @@ import type { Span } from '../data/series';
 import { inferSite } from '../data/inferred-site';
 import { AuthApi } from './auth';
 import { OperationsApi } from './operations';
+import { ScreensApi } from './screens';
 import { type Call, type Caller, callAny, Refusal } from './nodes';
 
 /** A newer node may send fields that this UI does not know. */
@@ -104,6 +105,7 @@ interface AuditFilter {
 }
 
 export class Client {
+  readonly screens = new ScreensApi(this);
   readonly operations = new OperationsApi(this);
   readonly auth = new AuthApi(this);
 

@@ -58,7 +58,7 @@ const BODY_MS_MAX = 20_000;
 const BINARY_MS_MAX = 60_000;
 
 /** The routes that the remote view serves. In that view, any other GET is not sent and returns an empty response. */
-const REMOTE_ROUTES = /^api\/v1\/(access\/me|tags|alarms|cluster)(\?|$)/;
+const REMOTE_ROUTES = /^api\/v1\/(access\/me|tags|alarms|cluster|screens|screens\/get|images)(\?|$)/;
 /** A lagging node returns this code for a session that has just started. */
 const UNKNOWN_TOKEN = 'LAB8002';
 

@@ -21,6 +21,7 @@ import { Notes } from './notes.svelte';
 import { Operator } from './operator.svelte';
 import type { StatePart } from './part';
 import { ReplayState } from './replay.svelte';
+import { Screens } from './screens.svelte';
 import { Site } from './site.svelte';
 import { Sound } from './sound.svelte';
 import { Tags } from './tags.svelte';
@@ -48,6 +49,7 @@ export class AppState {
   readonly operations: Operations;
   readonly alarms: Alarms;
   readonly sound: Sound;
+  readonly screens: Screens;
   readonly config: SiteConfig;
   readonly log: AuditFeed;
   readonly holders: ControlHolders;
@@ -82,6 +84,7 @@ export class AppState {
     this.alarms = new Alarms(this.client, this.timer, this.site.isLive);
     this.sound = new Sound(browser, this.timer, () => (this.operator.hasSound ? this.alarms.all : []));
     this.config = new SiteConfig(this.client, this.timer);
+    this.screens = new Screens(this.client.screens, this.timer, browser, () => access.isRemote);
     this.log = new AuditFeed(this.sockets);
     this.holders = new ControlHolders(this.client.operations.listControl, this.timer, this.log);
     this.absence = new Absence(this.client, this.timer, browser, this.log);
@@ -97,6 +100,7 @@ export class AppState {
       this.commands,
       this.alarms,
       this.config,
+      this.screens,
       this.log,
       this.holders,
       this.absence,

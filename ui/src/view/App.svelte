@@ -29,7 +29,7 @@
 
   const { isLocked, isRemote, user } = $derived(page.access);
   const pages = $derived(pagesFor(page.access));
-  const current = $derived(pageNamed(pages, page.address.route.page));
+  const current = $derived(pageNamed(pages, page.address.route.page || (page.screens.start ? 'screens' : '')));
   /** The replay time. A time in the future shows live data. */
   const replayMs = $derived(!isRemote && (page.address.replayMs ?? Infinity) < page.site.ms ? page.address.replayMs : undefined);
 
@@ -62,8 +62,11 @@
   $effect(() => (user ? page.clearUserData : undefined));
   const isKiosk = $derived(page.address.route.kiosk !== '');
   $effect(() => {
-    const next = nextPage(pages, current).name;
-    return isKiosk ? page.timer.after(ROTATE_MS, () => page.address.go({ page: next })) : undefined;
+    const next = nextPage(pages, current, page.screens.start !== undefined);
+    // A kiosk that was opened on a screen stays there.
+    return isKiosk && page.address.route.page !== 'screens'
+      ? page.timer.after(ROTATE_MS, () => page.address.go({ page: next }))
+      : undefined;
   });
 </script>
 

@@ -6,6 +6,7 @@
   import Icon from './parts/Icon.svelte';
   import type { IconName } from './parts/icons';
   import Link from './parts/Link.svelte';
+  import ScreenLinks from './screens/ScreenLinks.svelte';
 
   let { page, pages, current }: { page: AppState; pages: readonly PageEntry[]; current: PageEntry } = $props();
 
@@ -19,6 +20,9 @@
     System: { cluster: 'cluster', supervision: 'tree', audit: 'audit', people: 'user' },
   };
   const groupOf = ({ name }: PageEntry) => Object.keys(GROUPS).find((group) => GROUPS[group]?.[name]) ?? 'System';
+
+  const { route } = $derived(page.address);
+  const shownScreen = $derived(route.page ? route.screen : page.screens.start);
 
   let isOpen = $state(false);
   const hasMore = $derived(pages.length > TABS_MAX);
@@ -37,6 +41,7 @@
       >
         <Icon name={icons[entry.name] ?? 'table'} />{entry.title} <span class="digit">{entry.digit}</span>
       </Link>
+      {#if entry.name === 'screens'}<ScreenLinks {page} shown={shownScreen} />{/if}
     {/each}
   {/each}
   {#if hasMore}
@@ -84,6 +89,12 @@
   }
   button {
     display: none;
+  }
+  /* If one of the screens is highlighted, the entry above them is not. */
+  @media (min-width: 1200px) {
+    nav > :global(a:has(+ ul [aria-current])) {
+      background: none;
+    }
   }
   @media (max-width: 1199px) {
     nav {

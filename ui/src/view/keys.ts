@@ -66,6 +66,12 @@ export const TRENDS = keysOf('Trends', [
   { action: 'reset', keys: ['Home'], help: 'in the plot: reset the zoom' },
 ]);
 
+export const EDITOR = keysOf('Editing a screen', [
+  { action: 'undo', keys: ['Ctrl+z'], help: 'undo' },
+  { action: 'redo', keys: ['Ctrl+y', 'Ctrl+Z'], help: 'redo' },
+  { action: 'save', keys: ['Ctrl+s'], help: 'save' },
+]);
+
 export const TAGS = keysOf('Tags', [
   { action: 'tick', keys: [' '], help: 'tick the selected tag, like Ctrl+click' },
   { action: 'trend', keys: ['t'], help: 'add the ticked or selected tags to the trends' },

@@ -5,8 +5,8 @@ import type { PageEntry } from './pages';
 /** How long each page is shown, in ms. This is long enough to read eight alarms. */
 export const ROTATE_MS = 20_000;
 
-/** Returns the page after `current`, skipping rarely used pages. */
-export function nextPage(pages: readonly PageEntry[], current: PageEntry): PageEntry {
-  const shown = pages.filter(({ isSecondary }) => !isSecondary);
-  return shown[(shown.indexOf(current) + 1) % shown.length] ?? current;
+/** Returns the name of the page after `current`, skipping rarely used pages. The start screen is the page with the empty name. */
+export function nextPage(pages: readonly PageEntry[], current: PageEntry, hasStartScreen: boolean): string {
+  const names = pages.filter(({ isSecondary, name }) => !isSecondary && name !== 'screens').map(({ name }) => name);
+  return names[names.indexOf(current.name) + 1] ?? (hasStartScreen ? '' : (names[0] ?? ''));
 }

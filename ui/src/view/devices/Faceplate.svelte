@@ -11,6 +11,7 @@
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
   import Trend from '../parts/Trend.svelte';
+  import AddToScreen from '../screens/AddToScreen.svelte';
   import { describeTag } from '../../format/alarm';
   import Connection from './Connection.svelte';
   import DeviceAlarm from './DeviceAlarm.svelte';
@@ -106,6 +107,7 @@
             title={shown.isArray ? title : `${title} history`}
             subtitle={shown.description.toLowerCase() === title.toLowerCase() ? '' : shown.description}
           >
+            {#snippet side()}<AddToScreen {page} tag={shownTag} />{/snippet}
             {#if shown.isArray}<ArrayPlot {page} tag={shownTag} />{:else}<Trend
                 {page}
                 tag={shownTag}

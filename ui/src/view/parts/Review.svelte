@@ -6,7 +6,7 @@
   import ReasonFields from '../setpoint/ReasonFields.svelte';
   import OperationButton from './OperationButton.svelte';
 
-  interface Props extends Pick<ComponentProps<typeof OperationButton>, 'page' | 'call' | 'noRetry' | 'needsLeader'> {
+  interface Props extends Pick<ComponentProps<typeof OperationButton>, 'page' | 'call' | 'on' | 'noRetry' | 'needsLeader'> {
     /** The operation, such as "Drain lab-a". */
     title: string;
     /** Whether the operation is possible, as far as the UI knows. */

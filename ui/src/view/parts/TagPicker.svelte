@@ -10,10 +10,12 @@
     /** Restricts the choice. It receives the tag's path. */
     filter?: ((tag: string) => boolean) | undefined;
     label?: string;
+    /** Whether a typed pattern such as `cryo/*` can be picked itself. */
+    acceptsGlobs?: boolean;
     /** Whether the list is shown even without the focus. */
     isAlwaysOpen?: boolean;
   }
-  let { page, onpick, filter, label = 'Search for a tag', isAlwaysOpen = false }: Props = $props();
+  let { page, onpick, filter, label = 'Search for a tag', acceptsGlobs = false, isAlwaysOpen = false }: Props = $props();
 
   /** Maximum number of listed matches. The user can narrow the search. */
   const LISTED_MAX = 50;
@@ -27,7 +29,8 @@
   const isOpen = $derived(isAlwaysOpen || isActive);
   const choices = $derived(isOpen ? tagChoices(page.config.site) : []);
   const matches = $derived(searchTags(choices, text).filter(({ tag }) => filter?.(tag) ?? true));
-  const listed = $derived(matches.slice(0, LISTED_MAX));
+  const glob = $derived(acceptsGlobs && /^[\w./*?-]+$/.test(text) && /[*?]/.test(text) ? text : '');
+  const listed = $derived(glob ? [{ tag: glob, title: 'All tags that match', unit: '' }] : matches.slice(0, LISTED_MAX));
 
   function pick(tag: string | undefined) {
     if (tag === undefined) return;
@@ -83,7 +86,7 @@
         <div class="quiet small">{tag}</div>
       </li>
     {/each}
-    {#if matches.length !== listed.length || listed.length === 0}
+    {#if (!glob && matches.length > listed.length) || listed.length === 0}
       <li role="option" aria-selected="false" aria-disabled="true" class="quiet">
         {#if listed.length > 0}{matches.length - listed.length} more. Type to narrow the search.
         {:else}{page.config.site ? 'No tag matches.' : 'Loading …'}{/if}

@@ -1,6 +1,6 @@
 // Lists and searches the site's tags for the tag picker. This module does no I/O.
 
-import { describeTag } from '../../format/alarm';
+import { titleOf } from '../../format/alarm';
 import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 
 export interface TagChoice {
@@ -24,7 +24,7 @@ export function tagChoices(site: Site | undefined): readonly TagChoice[] {
       .flatMap(([deviceName, device]) =>
         Object.entries(device.tags).map(([name, { unit, description }]) => {
           const tag = `${device.segment}/${deviceName}/${name}`;
-          const title = describeTag(tag, site).displayName;
+          const title = titleOf(tag, site);
           const names = `${tag} ${title}`.toLowerCase();
           return { tag, title, unit, names, text: `${names} ${unit} ${description} ${device.description}`.toLowerCase() };
         }),

@@ -14,6 +14,7 @@
   import { LiveTag } from '../parts/live.svelte';
   import Path from '../parts/Path.svelte';
   import Trend from '../parts/Trend.svelte';
+  import AddToScreen from '../screens/AddToScreen.svelte';
 
   interface Props {
     page: AppState;
@@ -105,11 +106,15 @@
           unit={reading.unit}
           writable={hasSetpoint(page.config.tagOf(tag))}
         />{/if}
+      {#if reading}<div><AddToScreen {page} {tag} /></div>{/if}
     {/snippet}
   </Operate>
 </div>
 
 <style>
+  div:empty {
+    display: none;
+  }
   .whole {
     white-space: nowrap;
   }

@@ -1,0 +1,107 @@
+<!-- One screen: its cards, and the panel of the selected tag. With `tab=edit` in the URL, it shows the editor instead. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { ANYWHERE } from '../../access/permissions';
+  import type { AppState } from '../../state/page.svelte';
+  import { Query } from '../../state/query.svelte';
+  import { screenTitle } from '../../state/screens.svelte';
+  import StatusBanner from '../overview/StatusBanner.svelte';
+  import Empty from '../parts/Empty.svelte';
+  import GuardedButton from '../parts/GuardedButton.svelte';
+  import Icon from '../parts/Icon.svelte';
+  import Link from '../parts/Link.svelte';
+  import QueryResult from '../parts/QueryResult.svelte';
+  import SetpointPanel from '../setpoint/SetpointPanel.svelte';
+  import CardView from './CardView.svelte';
+  import { storedDraft } from './editor/draft.svelte';
+  import Editor from './editor/Editor.svelte';
+  import Grid from './Grid.svelte';
+
+  let { page, name }: { page: AppState; name: string } = $props();
+
+  const { screens } = $derived(page);
+  const revision = $derived(screens.revisionOf(name));
+  const stored = $derived(screens.loaded.get(name));
+  // svelte-ignore state_referenced_locally (`page` never changes)
+  const query = new Query(() => screens.load(name), page.timer);
+  $effect(() => (revision > 0n && revision !== untrack(() => stored?.revision) ? query.start() : undefined));
+
+  const { tab, subject } = $derived(page.address.route);
+  const hasDraft = $derived(page.isOperable && tab !== 'edit' && storedDraft(page, name) !== undefined);
+  const edit = () => page.address.go({ page: 'screens', screen: name, tab: 'edit', subject: '' });
+
+  let panel = $state<SetpointPanel>();
+  /** The element that had the focus before the panel opened. */
+  let opener: Element | null = null;
+  $effect(() => {
+    if (!subject) return;
+    opener = document.activeElement;
+    void panel?.focusEntry();
+    return page.tags.subscribe([subject]);
+  });
+
+  function close() {
+    page.address.go({ subject: '' });
+    if (opener instanceof HTMLElement || opener instanceof SVGElement) opener.focus();
+  }
+</script>
+
+{#if tab === 'edit' && page.isOperable && (stored || storedDraft(page, name))}
+  <Editor {page} {name} />
+{:else if revision === 0n}
+  <Empty icon="screen" title="There is no screen named “{name}”">
+    {#if hasDraft}<button onclick={edit}>Open my unsaved draft</button>{/if}
+    <Link {page} to={{ page: 'screens' }}>All screens</Link>
+  </Empty>
+{:else if !stored}
+  <QueryResult {query} subject="The screen">{#snippet children()}{/snippet}</QueryResult>
+{:else}
+  {#if screens.start === name}<StatusBanner {page} />{/if}
+  <div class="toolbar">
+    <h2 class="page-title">{screenTitle({ name, title: stored.screen.title })}</h2>
+    {#if page.isOperable}
+      <span class="push quiet">{hasDraft ? 'You have unsaved changes.' : ''}</span>
+      <GuardedButton {page} call="SaveScreen" on={ANYWHERE} onclick={edit}
+        ><Icon name="edit" /> {hasDraft ? 'Continue editing' : 'Edit'}</GuardedButton
+      >
+    {/if}
+  </div>
+  {#if query.error && revision > stored.revision}<p class="quiet" role="status">A newer revision could not be loaded. Retrying.</p>{/if}
+  <div class="work" class:open={subject}>
+    {#if subject}
+      <aside aria-label="Selected tag"><SetpointPanel {page} tag={subject} onleave={close} onclose={close} bind:this={panel} /></aside>
+    {/if}
+    {#if stored.screen.cards.length === 0}
+      <Empty icon="screen" title="This screen has no cards" />
+    {:else}
+      <Grid>
+        <!-- When another user saves, a card must not hand its focus or its input to the card of another tag. -->
+        {#each stored.screen.cards as card, i (`${i} ${card.type} ${card.tag} ${card.preset}`)}
+          <div style:--width={card.width}><CardView {page} {card} /></div>
+        {/each}
+      </Grid>
+    {/if}
+  </div>
+{/if}
+
+<style>
+  .work {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    align-items: start;
+    gap: var(--gap);
+  }
+  @media (min-width: 900px) {
+    .open {
+      grid-template-columns: minmax(0, 1fr) 340px;
+    }
+    aside {
+      order: 1;
+      position: sticky;
+      top: 0;
+      display: flex;
+      flex-direction: column;
+      max-height: calc(100dvh - 140px);
+    }
+  }
+</style>
