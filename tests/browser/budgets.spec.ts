@@ -1,10 +1,10 @@
 // Performance budgets of the web UI, on three real nodes with 10,000 tags that all change ten times a second. `make budgets` runs this with
 // optimised nodes, prints the results, and fails if a budget is exceeded.
 
-import type { CDPSession, Page } from '@playwright/test';
+import type { Browser, BrowserContext, CDPSession, Page } from '@playwright/test';
 import { type Measurement, record } from './results';
 import { expect, test } from './lab-page';
-import { getJson, cluster, leaderAndFollower, nodeUrls, restore, inject } from './nodes';
+import { getJson, cluster, leaderAndFollower, nodeUrls, post, restore, inject } from './nodes';
 
 const [NODE = ''] = nodeUrls();
 /** The tag that is recorded, so that it has a history to plot. */
@@ -39,18 +39,24 @@ const trackFirstValue = (page: Page) =>
 const firstValueTime = (page: Page) =>
   page.waitForFunction(() => (globalThis as unknown as { first?: number }).first).then((first) => first.jsonValue() as Promise<number>);
 
-test('the first value appears quickly', async ({ browser }) => {
-  test.setTimeout(2 * MINUTE);
+/** Loads a page several times, and returns the times until its first value. */
+async function firstValueTimes(browser: Browser, at: string): Promise<number[]> {
   const values: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {
     // A new context has neither cached code nor saved nodes.
     const context = await browser.newContext();
     const page = await context.newPage();
     await trackFirstValue(page);
-    await page.goto(`${nodeUrls()[round % 3]}/tags`);
+    await page.goto(`${nodeUrls()[round % 3]}/${at}`);
     values.push(await firstValueTime(page));
     await context.close();
   }
+  return values;
+}
+
+test('the first value appears quickly', async ({ browser }) => {
+  test.setTimeout(2 * MINUTE);
+  const values = await firstValueTimes(browser, 'tags');
   checkBudget({ label: 'page load: time to the first live value', unit: 'ms', values, budget: 1_500 });
 });
 
@@ -84,23 +90,82 @@ async function cpuTime(browser: CDPSession): Promise<{ pages: number; all: numbe
   return { pages: sum(processInfo.filter(({ type }) => type === 'renderer')), all: sum(processInfo) };
 }
 
-test('ten thousand tags that all change, with a trend, take a quarter of a core', async ({ lab, browser }) => {
-  test.setTimeout(2 * MINUTE);
-  await lab.open(NODE, `tags?of=${RECORDED_TAG}`);
-  await expect(lab.page.getByTestId('trend').getByRole('img')).toBeVisible();
+/** Measures the CPU use of an open page, and fails if it exceeds a quarter of a core. */
+async function checkCpu(browser: Browser, page: Page, subject: string): Promise<void> {
   const session = await browser.newBrowserCDPSession();
   // Wait for one-time work, such as compilation, to finish.
-  await lab.page.waitForTimeout(10_000);
+  await page.waitForTimeout(10_000);
   const [rendererPercent, browserPercent]: number[][] = [[], []];
   for (let round = 0; round < ROUNDS; round++) {
     const [before, began] = [await cpuTime(session), Date.now()];
-    await lab.page.waitForTimeout(8_000);
+    await page.waitForTimeout(8_000);
     const [after, seconds] = [await cpuTime(session), (Date.now() - began) / 1_000];
     rendererPercent!.push((100 * (after.pages - before.pages)) / seconds);
     browserPercent!.push((100 * (after.all - before.all)) / seconds);
   }
   record({ label: 'the same, for the whole browser, without a GPU', unit: '% of a core', values: browserPercent! });
-  checkBudget({ label: '10,000 tags at 10 Hz with a trend: renderer CPU', unit: '% of a core', values: rendererPercent!, budget: 25 });
+  checkBudget({ label: `${subject}: renderer CPU`, unit: '% of a core', values: rendererPercent!, budget: 25 });
+}
+
+test('ten thousand tags that all change, with a trend, take a quarter of a core', async ({ lab, browser }) => {
+  test.setTimeout(2 * MINUTE);
+  await lab.open(NODE, `tags?of=${RECORDED_TAG}`);
+  await expect(lab.page.getByTestId('trend').getByRole('img')).toBeVisible();
+  await checkCpu(browser, lab.page, '10,000 tags at 10 Hz with a trend');
+});
+
+test.describe('a screen with 20 cards, of which 8 are trends of 24 hours', () => {
+  const SCREEN = 'screens/large';
+  const DAY_S = 86_400;
+
+  /** Imports a sample of each tag for every ten seconds of the day that ended an hour ago, before the nodes began to record. */
+  async function importDay(tags: readonly string[]): Promise<void> {
+    const end = Date.now() - 60 * MINUTE;
+    const rows = Array.from({ length: DAY_S / 10 }, (_, i) => {
+      const value = Math.round(20_000 + 10_000 * Math.sin(i / 300) + 1_000 * Math.sin(i));
+      return [end - DAY_S * 1_000 + i * 10_000, ...tags.map(() => value)].join();
+    });
+    const response = await fetch(`${NODE}/api/v1/history?actor=test`, {
+      method: 'POST',
+      body: [['time', ...tags].join(), ...rows].join('\n'),
+    });
+    expect(response.ok, await response.text()).toBe(true);
+  }
+
+  test.beforeAll(async () => {
+    test.setTimeout(2 * MINUTE);
+    const racks = ['north', 'middle', 'south'].map((segment) => `${segment}/rack-${segment}`);
+    await importDay(racks.map((rack) => `${rack}/recorded`));
+    const recorded = (i: number) => `${racks[i % racks.length]}/recorded`;
+    const trends = Array.from({ length: 8 }, (_, i) => ({ type: 'trend', width: 1, windowS: DAY_S, traces: [{ tag: recorded(i) }] }));
+    const values = Array.from({ length: 8 }, (_, i) => ({ type: 'value', tag: recorded(i) }));
+    const tables = racks.map((rack) => ({ type: 'table', tags: [`${rack}/value-000?`] }));
+    const cards = [...values, ...trends, ...tables, { type: 'alarms' }];
+    // A worker that restarts after a failed test finds the screen saved.
+    const { screens = [] } = await getJson<{ screens?: unknown[] }>('/api/v1/screens');
+    if (screens.length === 0) await post('screens/save', { name: 'large', screen: { cards }, id: crypto.randomUUID() });
+  });
+
+  test('shows its first value quickly', async ({ browser }) => {
+    test.setTimeout(2 * MINUTE);
+    const values = await firstValueTimes(browser, SCREEN);
+    checkBudget({ label: 'a screen with 20 cards: time to the first live value', unit: 'ms', values, budget: 1_500 });
+  });
+
+  test('takes a quarter of a core', async ({ lab, browser }) => {
+    test.setTimeout(2 * MINUTE);
+    // Every card is in view.
+    await lab.page.setViewportSize({ width: 1920, height: 1600 });
+    await lab.open(NODE, SCREEN);
+    await expect(lab.page.getByTestId('trend-card').locator('canvas')).toHaveCount(8);
+    await checkCpu(browser, lab.page, 'a screen with 20 cards and 8 trends of 24 hours');
+  });
+
+  test('does not grow in memory', async ({ lab, context }) => {
+    test.setTimeout((MINUTES + 3) * MINUTE);
+    await lab.open(NODE, SCREEN);
+    await checkHeap(context, lab.page, 'a screen with 20 cards');
+  });
 });
 
 for (const { mbit, allMs, isSaturated } of LINKS)
@@ -203,19 +268,24 @@ function slope(points: readonly (readonly [x: number, y: number])[]): number {
   return mean((point) => (point[0] - x) * (point[1] - y)) / mean((point) => (point[0] - x) ** 2);
 }
 
-test('memory does not grow while the page stays open', async ({ lab, context }) => {
-  test.setTimeout((MINUTES + 3) * MINUTE);
-  await lab.open(NODE, `tags?of=${RECORDED_TAG}`);
-  const session = await context.newCDPSession(lab.page);
-  await lab.page.waitForTimeout(MINUTE);
+/** Keeps a page open for `MINUTES`, and fails if its heap grows. */
+async function checkHeap(context: BrowserContext, page: Page, subject: string): Promise<void> {
+  const session = await context.newCDPSession(page);
+  await page.waitForTimeout(MINUTE);
   const began = Date.now();
   const points: [hours: number, megabytes: number][] = [];
   while (Date.now() - began < MINUTES * MINUTE) {
     await session.send('HeapProfiler.collectGarbage');
     const { usedSize } = await session.send('Runtime.getHeapUsage');
     points.push([(Date.now() - began) / 3_600_000, usedSize / 1e6]);
-    await lab.page.waitForTimeout(10_000);
+    await page.waitForTimeout(10_000);
   }
   record({ label: 'heap size after each garbage collection', unit: 'MB', values: points.map(([, megabytes]) => megabytes) });
-  checkBudget({ label: `heap growth of a page that is open for ${MINUTES} min`, unit: 'MB/h', values: [slope(points)], budget: 5 });
+  checkBudget({ label: `heap growth of ${subject} that is open for ${MINUTES} min`, unit: 'MB/h', values: [slope(points)], budget: 5 });
+}
+
+test('memory does not grow while the page stays open', async ({ lab, context }) => {
+  test.setTimeout((MINUTES + 3) * MINUTE);
+  await lab.open(NODE, `tags?of=${RECORDED_TAG}`);
+  await checkHeap(context, lab.page, 'a page');
 });

@@ -247,8 +247,11 @@ test('a read-only viewer sees values, curves and alarms, but no controls or user
   await page.goto(REMOTE_VIEW);
   await fill(loginDialog(lab), { Token: (await asAdmin('tokens', { label: 'guests', ofSite: true, grants: ['viewer'] })).token });
   await expect(page.getByTestId('notice-remote')).toContainText(/Telemetry only\s+As of \d\d:/);
-  expect(await lab.pages()).toEqual(['Overview', 'Tags', 'Trends', 'Alarms', 'Cluster']);
+  expect(await lab.pages()).toEqual(['Overview', 'Screens', 'Tags', 'Trends', 'Alarms', 'Cluster']);
+  const cards = [{ type: 'setpoint', tag: WRITABLE_TAG }, { type: 'alarms' }];
+  await asAdmin('screens/save', { name: 'hall', screen: { title: 'Hall', cards }, id: crypto.randomUUID() });
   const pages = [
+    ['screens/hall', '', /Hall.*°C.*Argon bottle/is],
     ['overview', '', /Argon bottle.*18\.00/is],
     ['tags', WRITABLE_TAG, /°C/],
     ['trends', LABELLED_TAG, /Highest.*standby/s],
@@ -259,8 +262,8 @@ test('a read-only viewer sees values, curves and alarms, but no controls or user
     await lab.open(REMOTE_VIEW, `${at}?of=${of}`);
     await expect(page.getByRole('main')).toContainText(expectedText);
     await expect(page.getByRole('main')).not.toContainText('olga');
-    await expect(button(page, /^(Set|Acknowledge|Shelve|Drain|Remove|Take control)\b/)).toHaveCount(0);
-    await checkLayout(lab, `guest-${at}`);
+    await expect(button(page, /^(Set|Acknowledge|Shelve|Drain|Remove|Take control|Edit|Add to screen)\b/)).toHaveCount(0);
+    await checkLayout(lab, `guest-${at.split('/')[0]}`);
   }
   expect(refused).toEqual([]);
   expect([404, 405]).toContain(await page.evaluate(async () => (await fetch('api/v1/commands', { method: 'POST', body: '{}' })).status));

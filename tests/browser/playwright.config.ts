@@ -10,7 +10,7 @@ const WITHOUT_FAULTS = ['page.spec.ts', 'setpoint.spec.ts', 'look.spec.ts'];
 /** The first spec needs a quiet lab. The last causes a flood, which takes ten minutes to end. */
 const [FIRST, LAST] = ['colours.spec.ts', 'flood.spec.ts'];
 /** The specs that need a different site from the mock's. */
-const REAL_NODES_ONLY = ['budgets.spec.ts', 'closed.spec.ts', 'members.spec.ts'];
+const REAL_NODES_ONLY = ['budgets.spec.ts', 'closed.spec.ts', 'members.spec.ts', 'screens.spec.ts'];
 /** The spec for which `tests/tests/browser` has started nodes. */
 const SPEC = process.env['LABKEEPER_SPEC'] ?? '';
 

@@ -5,7 +5,7 @@ import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { createProxyServer } from 'httpxy';
 import { expect, LabPage, test } from './lab-page';
-import { cluster, isMock, leaderAndFollower, restore, setpointAt, inject, WRITABLE_TAG } from './nodes';
+import { cluster, isMock, leaderAndFollower, post, restore, setpointAt, inject, WRITABLE_TAG } from './nodes';
 
 const PATH = '/behind/a/proxy';
 
@@ -50,6 +50,17 @@ test('all initial requests go to the proxy’s path', async ({ lab }) => {
 test('a deep link works behind the proxy', async ({ lab }) => {
   await lab.open(await startProxy((await leaderAndFollower()).leader), `tags?of=${WRITABLE_TAG}`);
   await expect(lab.panel).toContainText(WRITABLE_TAG);
+});
+
+test('a screen opens, and opens again after a reload, behind the proxy', async ({ lab }) => {
+  test.skip(isMock, 'the mock has no screens');
+  await post('screens/save', { name: 'stand', screen: { cards: [{ type: 'value', tag: WRITABLE_TAG }] }, id: crypto.randomUUID() });
+  const url = await startProxy((await leaderAndFollower()).leader);
+  await lab.open(url, '');
+  await lab.page.getByRole('navigation').getByRole('link', { name: 'stand' }).click();
+  await lab.page.reload();
+  await expect(lab.page.getByRole('article').getByTestId('value')).toHaveText(/\d/);
+  await expect(lab.page).toHaveURL(`${url}/screens/stand`);
 });
 
 test.describe('a page that reaches only one follower', () => {

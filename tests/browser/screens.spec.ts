@@ -1,0 +1,238 @@
+// Screens: building and using one, concurrent edits, a lost leader, and text that must stay text.
+
+import type { Locator, Page } from '@playwright/test';
+import { violations } from './axe';
+import { expect, LabPage, test } from './lab-page';
+import { cluster, getJson, inject, leaderAndFollower, nodeUrls, post, restore, WRITABLE_TAG } from './nodes';
+
+const [NODE = '', OTHER_NODE = ''] = nodeUrls();
+const COLD_HEAD = 'cryo/cryostat-1/cold_head';
+
+interface Stored {
+  screen: { title: string; cards: { type: string; width: number; tag?: string; traces?: { tag: string; log?: boolean }[] }[] };
+  revision: string;
+}
+
+/** The largest version makes a node catch up before it answers. */
+const stored = (name: string) => getJson<Stored>(`/api/v1/screens/get?name=${name}&min_version=${Number.MAX_SAFE_INTEGER}`);
+const saveScreen = (name: string, screen: object) => post('screens/save', { name, screen, id: crypto.randomUUID() });
+
+const button = (within: Page | Locator, name: string | RegExp) => within.getByRole('button', { name, exact: true });
+const card = (page: Page, name: string) => page.getByRole('article', { name, exact: true });
+const titleField = (page: Page) => page.getByLabel('Title of the screen');
+const screenTitle = (page: Page, name: string) => page.getByRole('heading', { level: 2, name, exact: true });
+const cardTitles = (page: Page) => page.locator('main article h3');
+
+/** Adds a card as a user does: one click, a search and Enter. The search box must have the focus by itself. */
+async function addCard(page: Page, type: string, search: string): Promise<void> {
+  await button(page.getByRole('group', { name: 'Add a card' }), type).click();
+  await expect(page.getByRole('listbox', { name: 'Matching tags' }).getByRole('option', { selected: true })).toBeVisible();
+  await page.keyboard.type(search);
+  await page.keyboard.press('Enter');
+}
+
+test('a screen with two plots and a valve is built, arranged, saved and operated', async ({ lab }) => {
+  test.slow();
+  const { page } = lab;
+  await lab.open(NODE, 'screens');
+  await button(page, 'New screen').click();
+  await expect(titleField(page)).toBeFocused();
+  await page.keyboard.type('Pump-down');
+  await addCard(page, 'Trend', 'ion gauge');
+  await page.getByLabel('Log', { exact: true }).check();
+  await addCard(page, 'Trend', 'cold head');
+  await addCard(page, 'Setpoint', 'valve');
+  const [gauge, head, valve] = ['Gauge high', 'Cold head', 'Gate valve open'];
+  await expect(cardTitles(page)).toHaveText([gauge, head, valve]);
+  // The valve shows its state, but has no controls.
+  const slots = page.getByTestId('slot');
+  await expect(slots.last().getByTestId('value')).toHaveText(/^(on|off)$/);
+  await expect(slots.last().locator('article button')).toHaveCount(0);
+  expect(await violations(lab), 'the editor').toEqual([]);
+
+  await button(slots.last(), 'Move earlier').click();
+  await expect(cardTitles(page)).toHaveText([gauge, valve, head]);
+  await button(page, 'Undo').click();
+  await expect(cardTitles(page)).toHaveText([gauge, head, valve]);
+  await slots.first().hover();
+  const target = await slots.nth(1).boundingBox();
+  await page.mouse.down();
+  await page.mouse.move((target?.x ?? 0) + (target?.width ?? 0) - 20, (target?.y ?? 0) + 60, { steps: 10 });
+  await expect(cardTitles(page)).toHaveText([head, gauge, valve]);
+  await page.mouse.up();
+  await button(page, `Edit the card ${valve}`).click();
+  await button(page.getByRole('group', { name: 'Width' }), '½').click();
+
+  await page.reload();
+  await expect(titleField(page)).toHaveValue('Pump-down');
+  await expect(cardTitles(page)).toHaveText([head, gauge, valve]);
+  // An incomplete card is pointed out before anything is sent.
+  await button(page.getByRole('group', { name: 'Add a card' }), 'Value').click();
+  await button(page, 'Save').click();
+  await expect(page.getByRole('alert')).toContainText('This card needs a tag');
+  await button(slots.last(), 'Remove').click();
+  await button(page, 'Save').click();
+  await expect(page).toHaveURL(`${NODE}/screens/pump-down`);
+  expect((await stored('pump-down')).screen.cards).toMatchObject([
+    { type: 'trend', traces: [{ tag: COLD_HEAD }] },
+    { type: 'trend', traces: [{ tag: 'vacuum/stand-1/gauge_high', log: true }] },
+    { type: 'setpoint', tag: 'vacuum/stand-1/gate_valve_open', width: 2 },
+  ]);
+
+  await lab.open(OTHER_NODE, 'screens/pump-down');
+  await expect(page).toHaveURL(`${OTHER_NODE}/screens/pump-down`);
+  await expect(page.getByRole('list', { name: 'Screens' }).getByRole('link', { name: 'Pump-down' })).toHaveAttribute(
+    'aria-current',
+    'page',
+  );
+  await expect(page.getByTestId('trend-card').locator('canvas')).toHaveCount(2);
+  const state = card(page, valve).getByTestId('value');
+  await expect(state).toHaveText(/^(on|off)$/);
+  const wanted = (await state.textContent()) === 'on' ? 'Off' : 'On';
+  await button(card(page, valve), wanted).click();
+  await button(card(page, valve), /^Confirm/).click();
+  await expect(state).toHaveText(wanted.toLowerCase());
+  await card(page, valve).getByRole('link', { name: valve }).click();
+  await expect(lab.panel).toContainText('vacuum/stand-1/gate_valve_open');
+  // Links from a screen lead back to the first level.
+  await page.getByRole('navigation').getByRole('link', { name: /^Tags/ }).click();
+  await expect(page).toHaveURL(`${OTHER_NODE}/tags`);
+  await page.goBack();
+  await expect(screenTitle(page, 'Pump-down')).toBeVisible();
+});
+
+test('a screen from a device becomes the start page, also on a kiosk, in a replay and on a phone', async ({ lab }) => {
+  test.slow();
+  const { page } = lab;
+  await lab.open(NODE, 'screens?tab=new');
+  await page.getByLabel('Start from a device').selectOption('chiller-1');
+  await titleField(page).fill('Chiller');
+  await page.getByLabel('Use as the start page').check();
+  await button(page, 'Save').click();
+  await expect(screenTitle(page, 'Chiller')).toBeVisible();
+
+  await lab.open(NODE, `tags?of=${COLD_HEAD}`);
+  await button(lab.panel, 'Add to screen').click();
+  const dialog = page.getByRole('dialog', { name: 'Add to screen' });
+  await dialog.getByRole('combobox').selectOption('Chiller');
+  await button(dialog, 'Add').click();
+  await expect(dialog).toContainText('Added to “Chiller”');
+
+  await lab.open(NODE, '');
+  await expect(page.getByRole('region', { name: 'Site status' })).toBeVisible();
+  await expect(card(page, 'Cold head')).toContainText(/\d\s*K/);
+  await expect(card(page, 'Readings').getByRole('listitem')).toHaveCount(4);
+  await expect(button(page, /^Set/)).toBeVisible();
+  // The alarms card lists only the chiller's alarms, and the value card marks its own.
+  await inject('raise', `${COLD_HEAD}/too_warm`);
+  await expect(card(page, 'Cold head').getByRole('img', { name: /critical/i })).toBeVisible();
+  await expect(card(page, 'Alarms')).toContainText('No active alarms');
+  await inject('clear', `${COLD_HEAD}/too_warm`);
+  for (const colorScheme of ['light', 'dark'] as const) {
+    await page.emulateMedia({ colorScheme });
+    expect(await violations(lab), colorScheme).toEqual([]);
+  }
+
+  for (const query of ['kiosk=1', `past=${new Date(Date.now() - 1_200_000).toISOString().slice(0, 19)}Z`]) {
+    await lab.open(NODE, `screens/chiller?${query}`);
+    await expect(card(page, 'Cold head').getByTestId('value'), query).toHaveText(/\d/);
+    await expect(button(page.getByRole('main'), /^(Set|Edit)\b/), query).toHaveCount(0);
+  }
+
+  await page.setViewportSize({ width: 390, height: 720 });
+  await lab.open(NODE, '');
+  await expect(card(page, 'Cold head')).toBeVisible();
+  const columns = await page.getByRole('article').evaluateAll((cards) => cards.map((each) => each.getBoundingClientRect().left));
+  expect(new Set(columns).size).toBe(1);
+  expect(await page.getByRole('main').evaluate((main) => main.scrollWidth - main.clientWidth)).toBe(0);
+});
+
+test('hostile text stays text, and an unknown tag is a fault of its card', async ({ lab }) => {
+  const { page } = lab;
+  const hostile = '<img src=x onerror="document.title=1"><script>alert(1)</script>';
+  const cards = [
+    { type: 'heading', text: hostile },
+    { type: 'text', title: hostile, text: hostile },
+    { type: 'value', title: 'Renamed', tag: 'cryo/chiller-1/gone' },
+    { type: 'table', title: 'Partly', tags: ['cryo/*/shield', 'cryo/gone-*/*'] },
+  ];
+  await saveScreen('hostile', { title: hostile, cards });
+  await lab.open(NODE, 'screens/hostile');
+  await expect(page.getByRole('main').getByText(hostile, { exact: true })).toHaveCount(4);
+  await expect(page.getByRole('navigation').getByRole('link', { name: hostile })).toBeVisible();
+  await expect(page.locator('#app :is(img, script)')).toHaveCount(0);
+  await expect(card(page, 'Renamed').getByTestId('card-fault')).toHaveText('Unknown tag: cryo/chiller-1/gone');
+  await expect(card(page, 'Partly').getByTestId('card-fault')).toHaveText('Unknown tag: cryo/gone-*/*');
+  await expect(card(page, 'Partly').getByTestId('value')).toHaveText(/\d/);
+});
+
+test.describe('a save that fails', () => {
+  test.use({ isRefused: true, expectsNodeFailures: true });
+
+  test('keeps the draft when another browser has saved first, or a limit is exceeded', async ({ lab, browser }) => {
+    test.slow();
+    const { page } = lab;
+    await saveScreen('shared', { title: 'Shared', cards: [{ type: 'setpoint', tag: WRITABLE_TAG }] });
+    const other = new LabPage(await (await browser.newContext()).newPage());
+    await Promise.all([lab.open(NODE, 'screens/shared?tab=edit'), other.open(OTHER_NODE, 'screens/shared?tab=edit')]);
+    await titleField(page).fill('Mine');
+    await titleField(other.page).fill('Theirs');
+    await button(other.page, 'Save').click();
+    await expect(screenTitle(other.page, 'Theirs')).toBeVisible();
+
+    await button(page, 'Save').click();
+    await expect(page.getByTestId('save-error')).toContainText('Not saved.');
+    await expect(page.getByTestId('conflict')).toContainText('saved revision 2');
+    expect((await stored('shared')).screen.title).toBe('Theirs');
+    await button(page, 'Replace it with mine').click();
+    // The other browser follows without a reload.
+    await expect(screenTitle(other.page, 'Mine')).toBeVisible();
+
+    await button(page, 'Edit').click();
+    await button(page.getByRole('group', { name: 'Add a card' }), 'Text').click();
+    await page.getByRole('textbox', { name: 'Text', exact: true }).fill('x'.repeat(70_000));
+    await button(page, 'Save').click();
+    await expect(page.getByTestId('save-error')).toContainText(/^\s*LAB\d+/);
+    await expect(page.getByTestId('slot')).toHaveCount(2);
+
+    await button(page, 'Revisions').click();
+    await button(page, 'Open revision 2').click();
+    await expect(titleField(page)).toHaveValue('Theirs');
+    await button(page, 'Save').click();
+    await expect(screenTitle(other.page, 'Theirs')).toBeVisible();
+
+    await button(page, 'Edit').click();
+    await button(page, 'Delete screen').click();
+    await button(page, 'Delete the screen').click();
+    await expect(other.page.getByRole('main')).toContainText('There is no screen named “shared”');
+    await button(page, 'Undo').click();
+    await expect(screenTitle(other.page, 'Theirs')).toBeVisible();
+    await other.page.context().close();
+  });
+
+  test('is retried under the same id when the leader dies before its response arrives', async ({ lab }) => {
+    test.slow();
+    const { page } = lab;
+    await saveScreen('failover', { title: 'Failover', cards: [{ type: 'value', tag: COLD_HEAD }] });
+    await lab.open((await leaderAndFollower()).follower, 'screens/failover?tab=edit');
+    await addCard(page, 'Value', 'shield');
+    const ids: string[] = [];
+    await page.route('**/api/v1/screens/save', async (route) => {
+      if (ids.push((route.request().postDataJSON() as { id: string }).id) > 1) return route.fallback();
+      // The save is committed, and its response is lost with the leader.
+      expect((await route.fetch()).ok()).toBe(true);
+      await inject('fail', (await cluster()).leader);
+      return route.abort();
+    });
+    try {
+      await button(page, 'Save').click();
+      await expect(screenTitle(page, 'Failover')).toBeVisible({ timeout: 15_000 });
+      await expect(card(page, 'Shield').getByTestId('value')).toHaveText(/\d/, { timeout: 15_000 });
+      expect(ids.length).toBeGreaterThan(1);
+      expect(new Set(ids).size).toBe(1);
+      expect(await stored('failover')).toMatchObject({ revision: '2', screen: { cards: [{}, {}] } });
+    } finally {
+      await restore();
+    }
+  });
+});
