@@ -2,9 +2,11 @@
 <script lang="ts">
   import type { Card } from '../../gen/labkeeper/v1/screen_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import NotesCard from '../logbook/NotesCard.svelte';
   import Empty from '../parts/Empty.svelte';
   import Icon from '../parts/Icon.svelte';
   import Link from '../parts/Link.svelte';
+  import TrendCard from '../trends/TrendCard.svelte';
   import { CARD_TYPES, headingOf, missingIn } from './cards';
   import AlarmMark from './cards/AlarmMark.svelte';
   import AlarmsCard from './cards/AlarmsCard.svelte';
@@ -52,9 +54,11 @@
       {:else if type === 'value'}<ValueCard {page} {tag} />
       {:else if type === 'setpoint'}<SetpointCard {page} {card} />
       {:else if type === 'table'}<TableCard {page} selectors={card.tags} />
+      {:else if type === 'trend'}<TrendCard {page} {card} />
       {:else if type === 'alarms'}<AlarmsCard {page} selectors={card.tags} />
       {:else if type === 'drawing'}<Drawing {page} {card} onopen={(subject) => page.address.go({ subject })} />
       {:else if type === 'text'}<p class="text">{card.text}</p>
+      {:else if type === 'notes'}<NotesCard {page} about={card.tags} />
       {:else if page.access.isRemote}<p class="quiet">The read-only view does not show this card.</p>{/if}
       {#snippet failed()}<p class="fault">This card could not be shown. Reload the page to try again.</p>{/snippet}
     </svelte:boundary>
