@@ -160,6 +160,12 @@ measure-bench: ## compare set-and-measure from Python with p4p and a softIOC: ma
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" cargo build --release -p labkeeper)
 	@$(STEP) "set and measure" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
+.PHONY: computed-bench
+computed-bench: ## measure the processor time of 1,000 computed tags at 1 Hz, and fail above 2 % of a core: make computed-bench [LABKEEPER_BIN=PATH]
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" cargo build --release -p labkeeper)
+	@$(STEP) "computed tags" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) $(IN_PYTHON) tests/bench_computed.py
+
 python-bench: ## benchmark the Python client against grpcio, and driver faults: make python-bench WRITE=docs/reference/benchmarks.md
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 	@$(STEP) "release build" cargo build --release -p labkeeper

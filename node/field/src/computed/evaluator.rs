@@ -132,7 +132,7 @@ impl Evaluator {
         self.tags.iter().map(|tag| &tag.path)
     }
 
-    /// Resolves the expressions in a site configuration, whose conditions or inputs may have changed. Unchanged windows keep their readings.
+    /// Resolves the expressions in a site configuration, whose conditions or inputs may have changed. Unchanged windows are kept.
     pub(super) fn compile(&mut self, site: &SiteSpec) {
         let indexes: BTreeMap<TagPath, usize> = self.paths().cloned().zip(0..).collect();
         let mut previous = std::mem::take(&mut self.windows);

@@ -11,7 +11,7 @@ use std::time::Duration;
 const BUCKET_FRACTION: f64 = 0.02;
 /// The part of a window that must have readings. The slope over 90 % of a window is about 17 % noisier than over all of it.
 const COVERAGE_MIN: f64 = 0.9;
-/// The longest outage that is interpolated, in seconds. It covers a takeover, and the last second that the previous owner did not replicate.
+/// The longest outage that is interpolated, in seconds. It covers a takeover, and the previous owner's last unreplicated second.
 const OUTAGE_S_MAX: f64 = 5.0;
 
 /// A reading. The time is in seconds.

@@ -71,7 +71,7 @@ def simulate(original: Table, new_address: Callable[[], str], python_keys: Calla
             device["address"] = local(keys["address"])
             if keys["driver"] == "mqtt":
                 result.unsimulated[name] = "there is no simulator for MQTT devices"
-        else:
+        elif keys["driver"] != "computed":
             raise ValueError(f"{name}: the driver {keys['driver']} cannot be simulated: use the package that has the node's version")
         if isinstance(fence, dict) and "gate" in fence:
             fence = fence | {"gate": local(fence["gate"])}

@@ -37,10 +37,15 @@
   );
   const health = $derived(healthOf(tags, quarantine?.reason));
   const notGood = $derived(tags.filter(({ trust }) => trust !== 'good'));
+  /** A computed device has only a placeholder address. */
+  const isComputed = $derived(config?.driver === 'computed');
   const [first] = $derived(polled);
 </script>
 
-<Panel title="Connection: {health.text.toLowerCase()}" subtitle={[config?.driver, config?.address].filter(Boolean).join(', ')}>
+<Panel
+  title="Connection: {health.text.toLowerCase()}"
+  subtitle={[config?.driver, isComputed ? '' : config?.address].filter(Boolean).join(', ')}
+>
   <p>
     {#if first}Read every {first.pollMs < 1_000n ? `${first.pollMs} ms` : formatSpan(Number(first.pollMs))}, owned by {first.owner ||
         'no node'}.{:else if readings[0]}Read on request, owned by {readings[0].owner || 'no node'}.{/if}

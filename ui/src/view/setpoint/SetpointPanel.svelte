@@ -33,6 +33,7 @@
     page.config.scaleOf(tag) ?? (reading && scaleOf({ limits: reading.limits, alarms: [], display: reading.display })),
   );
   const writable = $derived(reading !== undefined && isWritable(reading));
+  const expression = $derived(page.config.tagOf(tag)?.expr);
   const isAction = $derived(page.config.tagOf(tag)?.action !== undefined);
 
   /** Focuses the input, once it is rendered. */
@@ -69,6 +70,9 @@
           <span class="quiet aside">{shown.quality} · {shown.age}</span>
         </p>
         {#if reading.why && shown.trust !== 'good'}<p style:overflow-wrap="anywhere">{reading.why}</p>{/if}
+        {#if expression}
+          <p class="quiet">Computed as <code class="expression" data-testid="expression">{expression}</code></p>
+        {/if}
         {#if scale}
           <Indicator value={live.number} setpoint={numberOf(reading.setpoint?.value)} {scale} ends />
         {/if}
@@ -114,6 +118,13 @@
 <style>
   div:empty {
     display: none;
+  }
+  .expression {
+    display: block;
+    margin-top: 4px;
+    padding: 4px 8px;
+    color: var(--ink);
+    overflow-wrap: anywhere;
   }
   .whole {
     white-space: nowrap;

@@ -1,0 +1,154 @@
+"""Computed tags on three real nodes. The inputs are in the segments `hall` and `yard`, which have different owners."""
+
+import re
+import subprocess
+import time
+from datetime import UTC, datetime
+
+import pytest
+from harness import PROGRAM, ROOT, Site, on_free_ports, until
+
+import labkeeper
+from labkeeper.testing import _config
+
+INPUTS = """
+[site]
+name = "Computed"
+[segments]
+hall.home = "lab-a"
+yard.home = "lab-b"
+[devices.probe]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "100ms"
+simulate = "bank"
+tags.hot = { register = "holding:0", type = "u16", access = "rw", unit = "degC", deadband = 100 }
+tags.level = { register = "holding:1", type = "u16", access = "rw", unit = "l" }
+[devices.heater]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+simulate = "bank"
+tags.power = { register = "holding:0", type = "u16", access = "rw", safe = 0 }
+[devices.remote]
+segment = "yard"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "100ms"
+simulate = "bank"
+tags.cold = { register = "holding:0", type = "u16", access = "rw", unit = "degC", deadband = 100 }
+tags.slow = { register = "holding:0", type = "u16", unit = "degC", poll = "10min" }
+"""
+COMPUTED = """
+[devices.calc]
+segment = "hall"
+driver = "computed"
+poll = "100ms"
+tags.rise = { expr = "hall/probe/hot - yard/remote/cold", unit = "K", alarms = [{ name = "high", type = "hi", limit = 50 }] }
+tags.root = { expr = "sqrt(number(hall/calc/rise, K))" }
+tags.slow = { expr = "yard/remote/slow", unit = "K" }
+tags.filling = { expr = "rate(hall/probe/level, 1 h)", unit = "l/min" }
+tags.average = { expr = "mean(hall/probe/level, 1 h)", unit = "l" }
+tags.unfilled = { expr = "mean(hall/probe/level, 10 h)", unit = "l" }
+[interlocks.rise]
+stage = "interlock"
+require = "hall/calc/root < 100"
+tags = ["hall/heater/power"]
+max_age = "2s"
+"""
+HOT, COLD, RISE, POWER = "hall/probe/hot", "yard/remote/cold", "hall/calc/rise", "hall/heater/power"
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    """Starts a site whose level has risen by one litre a second for the last hour, according to its history."""
+    directory = tmp_path_factory.mktemp("computed")
+    with Site(directory, on_free_ports(INPUTS)) as site:
+        now = time.time()
+        rows = (f"{datetime.fromtimestamp(now - ago, UTC).isoformat()},hall/probe/level,{3_600 - ago}\n" for ago in range(3_600, -1, -2))
+        (directory / "level.csv").write_text("time,tag,value\n" + "".join(rows))
+        site.cli("history", "import", directory / "level.csv")
+        site.cli("set", "hall/probe/level", 3_600, "--wait", "verified")
+        site.apply(site.text + COMPUTED)
+        yield site
+
+
+@pytest.fixture
+def lab(site):
+    with labkeeper.connect(site.endpoints, timeout=60) as lab:
+        lab.set(HOT, 29)
+        lab.set(COLD, 20)
+        wait_for(lab, "hall/calc/root", 3)
+        yield lab
+
+
+def wait_for(lab, tag, value):
+    until(lambda: (reading := lab.read(tag)).is_good and reading.value == pytest.approx(value, rel=0.1), f"{tag} is {value}")
+
+
+def test_result_has_history_and_alarms_and_is_bad_where_it_is_undefined(site, lab):
+    until(lambda: 9 in lab.history(RISE).to_pandas().value.values, "the result is recorded")
+    lab.set(HOT, 90)
+    until(lambda: f"{RISE}/high" in site.cli("alarms"), "the alarm is raised")
+    lab.set(HOT, 10)
+    until(lambda: lab.read("hall/calc/root").quality == "bad:no_value", "the root of a negative number is bad")
+    explanation = site.cli("why", "hall/calc/root")
+    assert "is computed: sqrt(number(hall/calc/rise, K))" in explanation
+    assert "its argument is negative" in explanation
+
+
+def test_measure_reads_the_inputs_first_even_in_another_segment(lab):
+    for celsius in (21, 22, 23):
+        lab.set(COLD, celsius)
+        assert lab.measure("hall/calc/slow").value == pytest.approx(celsius + 273.15)
+
+
+def test_interlock_writes_the_safe_value_when_an_input_goes_silent(site, lab):
+    until(lambda: not site.json("why", POWER)["refused"], "the interlock is healthy")
+    lab.set(POWER, 5)
+    site.fault("probe", "no_answer")
+    try:
+        until(lambda: lab.read(POWER).value == 0, "the safe value is written")
+        assert not lab.read(RISE).is_good
+        until(lambda: "hall/probe" in site.cli("alarms"), "the input's device has a communication alarm")
+        assert "hall/calc/comm" not in site.cli("alarms")
+    finally:
+        site.fault("probe", None)
+    until(lambda: lab.read(RISE).is_good, "the tag recovers")
+
+
+def test_configuration_round_trips_and_an_input_cannot_be_removed(site, tmp_path):
+    file = tmp_path / "edited.toml"
+    file.write_text(shown := site.cli("site", "show"))
+    assert site.json("site", "plan", file)["changes"] == []
+    file.write_text(shown.replace("10 h", "9 h"))
+    assert "~ devices.calc.tags.unfilled.expr" in site.cli("site", "plan", file)
+    file.write_text(shown.replace("tags.cold]", "tags.colder]"))
+    line = shown.splitlines().index(f'expr = "{HOT} - {COLD}"') + 1
+    with pytest.raises(AssertionError, match=rf"edited.toml:{line}: devices.calc.tags.rise.expr: there is no tag {COLD}"):
+        site.cli("site", "apply", file)
+
+
+def test_new_owner_refills_the_windows_from_the_history(site, lab):
+    wait_for(lab, "hall/calc/filling", 60)
+    owner = site.owner("hall")
+    owner.kill()
+    until(lambda: (reading := lab.read(RISE)).is_good and reading.owner != owner.name, "another node evaluates the tags")
+    wait_for(lab, "hall/calc/filling", 60)
+    wait_for(lab, "hall/calc/average", 1_800)
+    until(lambda: "is not full: 10 %" in lab.read("hall/calc/unfilled").why, "a longer window shows how much of it has readings")
+    assert lab.read("hall/calc/unfilled").value is None
+
+
+def test_example_of_the_guide_is_valid_in_the_demo_site(tmp_path):
+    (example,) = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/guides/computed-tags.md").read_text(), re.DOTALL)
+    (tmp_path / "site.toml").write_text((ROOT / "deploy/demo/site.toml").read_text() + example)
+    checked = subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], capture_output=True, text=True)
+    assert checked.returncode == 0, checked.stderr
+    assert "derived" not in checked.stdout + checked.stderr, "a computed device causes no warning"
+
+
+def test_simulated_site_keeps_a_computed_device():
+    site = {"devices": {"calc": {"segment": "hall", "driver": "computed", "tags": {"one": {"expr": "1"}}}}}
+    assert _config.simulate(site, lambda: "127.0.0.1:1", lambda *_: {}) == _config.Simulation(site)
