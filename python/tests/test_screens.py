@@ -6,7 +6,7 @@ import shutil
 import subprocess
 
 import pytest
-from harness import PROGRAM, http
+from harness import PROGRAM, http, until
 
 import labkeeper
 
@@ -158,3 +158,22 @@ def test_site_plan_names_only_the_screens_that_it_breaks(lab, cli, tmp_path):
     plan = cli("site", "plan", tmp_path / "site.toml")
     assert "breaks screen broken: */rack/cou* matches no tag, furnace/rack/count does not exist;" in plan
     assert "intact" not in plan
+
+
+def test_node_that_is_behind_never_returns_an_older_screen_as_current(three):
+    leader = three.leader()
+    behind = next(node for node in three.nodes.values() if node is not leader)
+
+    def request(node, path, body=None):
+        return json.loads(http(node.http_port, "POST" if body else "GET", f"/api/v1/{path}", body and json.dumps(body))[1])
+
+    three.lab.save_screen("stand", titled("Old"))
+    until(lambda: request(behind, "screens").get("screens"), "the node has the first revision")
+    three.network.cut_off = behind
+    saved = request(leader, "screens/save", {"name": "stand", "screen": {"title": "New"}, "expectedRevision": 1})
+    newest = f"screens/get?name=stand&min_version={saved['version']}"
+    assert request(behind, "screens/get?name=stand")["screen"]["title"] == "Old"
+    assert request(behind, newest)["code"] == "LAB4001"
+    leader.kill()
+    three.network.cut_off = None
+    assert until(lambda: request(behind, newest).get("screen"), "the node has caught up") == {"title": "New"}

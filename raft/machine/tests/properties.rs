@@ -153,6 +153,12 @@ proptest! {
         })?;
     }
 
+    /// All invariants hold while documents change. The store has exactly the images that its revisions use.
+    #[test]
+    fn document_history_keeps_every_invariant(entries in generate::document_history()) {
+        check_history(entries, |_, _| Ok(()))?;
+    }
+
     /// All invariants hold while presets are restored. Each row waits for the one before, and no restore is stuck (`steps/restores.rs`).
     #[test]
     fn restore_history_keeps_every_invariant(entries in restore_history()) {

@@ -139,6 +139,8 @@ async fn restored_site_writes_to_no_device_until_confirmed() -> anyhow::Result<(
     set_and_verify_each(&clients, CRYO, 5..6).await?;
     set_and_verify_each(&clients, FURNACE, 7..8).await?;
     run_line(&mut cluster, 0, &format!("labkeeper set {GAIN} 50 --wait verified")).await?.with_code(0)?;
+    let screen = serde_json::json!({ "name": "stand", "screen": { "title": "In the backup" } });
+    assert_eq!(clients[0].post("/api/v1/screens/save", &screen).await?.0, 200);
     run_script(&mut cluster, "backup").await?;
     set_and_verify_each(&clients, FURNACE, 8..9).await?;
     set_and_verify_each(&clients, CRYO, 500..501).await?;
@@ -157,6 +159,8 @@ async fn restored_site_writes_to_no_device_until_confirmed() -> anyhow::Result<(
     cluster.wait_settled().await?;
     wait_for_transition(&clients[0], "interlock/limit/tripped", "RAISED").await?;
     assert_ne!(clients[0].status().await?.site_id, old_site_id);
+    let (_, screen) = clients[0].get("/api/v1/screens/get?name=stand").await?;
+    assert!(screen.contains("In the backup"), "{screen}");
     let held = wait_for_value(&clients[0], CRYO, 500).await?;
     assert_eq!(held.hold.map(|hold| hold.reason()), Some(v1::TagHoldReason::Restored));
     assert_eq!(held.setpoint.and_then(|set| Some((set.value?.kind?, set.revision))), Some((Kind::Unsigned(5), 1_001)));

@@ -4,6 +4,7 @@
 pub(crate) mod alarms;
 pub(crate) mod control;
 pub(crate) mod corruption;
+pub(crate) mod documents;
 pub(crate) mod logbook;
 pub(crate) mod operate;
 pub(crate) mod ownership;
@@ -87,6 +88,15 @@ pub(crate) fn alarm_history() -> BoxedStrategy<Vec<StampedCommand>> {
     let command = prop_oneof![12 => alarms::command(), 4 => Just(LogCommand::FireTimers), 3 => alarms::notification(), 1 => ownership::command(), 1 => command()];
     (start(), vec(entry(20_000, command), 0..80))
         .prop_map(|(site, entries)| resolve_history(initial_entries(site, 2).chain(entries)))
+        .boxed()
+}
+
+/// Generates a history mostly of changes to screens and presets, in steps of up to 2 s.
+pub(crate) fn document_history() -> BoxedStrategy<Vec<StampedCommand>> {
+    let command = prop_oneof![8 => documents::command(), 1 => command()];
+    let level = prop_oneof![9 => Just(FeatureLevel::NEWEST), 1 => level()];
+    ((site::valid(), level), vec(entry(2_000, command), 0..60))
+        .prop_map(|(site, entries)| resolve_history(initial_entries(site, 1).chain(entries)))
         .boxed()
 }
 

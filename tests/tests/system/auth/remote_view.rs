@@ -7,6 +7,7 @@ use labkeeper_tests::harness::ports::Port;
 use std::time::Instant;
 
 const VIEW_ROUTES: [&str; 6] = ["/api/v1/access/me", "/api/v1/tags", "/api/v1/alarms", "/api/v1/cluster", "/lite", "/api/v1/live"];
+const SCREEN_ROUTES: [&str; 3] = ["/api/v1/screens", "/api/v1/screens/get", "/api/v1/images"];
 
 /// Tries every API route with every method, and checks that only GET on the `listed` routes exists.
 async fn expect_only_routes(client: &Client, listed: &[&str]) -> anyhow::Result<()> {
@@ -31,7 +32,7 @@ async fn viewers_see_values_and_alarms_and_nothing_else() -> anyhow::Result<()> 
     let listen = format!("view = \"{}\"\nview_for = \"anyone\"\nmetrics = \"{}\"", view.address(), metrics.address());
     let cluster = Setup::new(1, lab()?).with_listen(&listen).with_auth().start().await?;
     let (viewer, scraper) = (Client::new(view.address(), view.address())?, Client::new(metrics.address(), metrics.address())?);
-    expect_only_routes(&viewer.with_token(&cluster.admin_token()?), &VIEW_ROUTES).await?;
+    expect_only_routes(&viewer.with_token(&cluster.admin_token()?), &[&VIEW_ROUTES[..], &SCREEN_ROUTES[..]].concat()).await?;
     expect_only_routes(&scraper, &["/metrics", "/metrics/tags"]).await?;
     ensure!(scraper.get("/metrics").await?.1.contains("labkeeper_ready 1") && viewer.status().await.is_err());
 
@@ -48,6 +49,15 @@ async fn viewers_see_values_and_alarms_and_nothing_else() -> anyhow::Result<()> 
         let (status, body) = viewer.get(path).await?;
         ensure!(status == 200 && body.contains("cryo"), "{path}: {status} {body}");
         ensure!(check_no_leak(&operator.get(path).await?.1).is_err(), "{path} has no private data to redact, so the test proves nothing");
+        check_no_leak(&body)?;
+    }
+    for (revision, title) in [(0, "private matter"), (1, "cryo")] {
+        let save = json!({ "name": "hall", "screen": { "title": title }, "expectedRevision": revision });
+        expect_ok(post(&operator, "screens/save", save).await?)?;
+    }
+    for path in ["/api/v1/screens", "/api/v1/screens/get?name=hall&revision=1"] {
+        let (status, body) = viewer.get(path).await?;
+        ensure!(status == 200 && body.contains("cryo") && check_no_leak(&operator.get(path).await?.1).is_err(), "{path}: {status} {body}");
         check_no_leak(&body)?;
     }
     let mut frames = 0;
