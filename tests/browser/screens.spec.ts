@@ -236,3 +236,107 @@ test.describe('a save that fails', () => {
     }
   });
 });
+
+const VALVE_TAG = 'vacuum/stand-1/gate_valve_open';
+
+/** Opens the editor of a new screen with an empty drawing. */
+async function newDrawing(lab: LabPage, title: string): Promise<void> {
+  await lab.open(NODE, 'screens?tab=new');
+  await titleField(lab.page).fill(title);
+  await button(lab.page.getByRole('group', { name: 'Add a card' }), 'Drawing').click();
+}
+
+test('a valve is drawn with its pipe, and operated from the drawing', async ({ lab }) => {
+  const { page } = lab;
+  await newDrawing(lab, 'Beamline');
+  const palette = page.getByRole('group', { name: 'Add a symbol' });
+  await button(palette, 'Valve').click();
+  await page.keyboard.type('gate valve');
+  await page.keyboard.press('Enter');
+  const valve = button(page, /^Gate valve open: (open|closed)$/);
+  await expect(valve).toBeVisible();
+
+  const sheet = page.getByTestId('drawing');
+  await sheet.scrollIntoViewIfNeeded();
+  const { x, y, width, height } = (await sheet.boundingBox()) ?? { x: NaN, y: NaN, width: NaN, height: NaN };
+  const at = (across: number, down: number) => [x + (across * width) / 100, y + (down * height) / 100] as const;
+  await page.mouse.move(...at(50, 40));
+  await page.mouse.down();
+  await page.mouse.move(...at(30.6, 19.5), { steps: 3 });
+  await page.mouse.up();
+  await page.keyboard.press('ArrowRight');
+  await page.keyboard.press('r');
+  await button(palette, 'Pipe').click();
+  for (const position of [at(32, 6), at(33, 50), at(80, 52), at(80, 52)]) await page.mouse.click(...position);
+  expect(await violations(lab), 'the editor').toEqual([]);
+  await button(page, 'Save').click();
+  await expect(page).toHaveURL(`${NODE}/screens/beamline`);
+  const points = [{ x: 32, y: 6 }, { x: 32, y: 50 }, { x: 80, y: 50 }]; // prettier-ignore
+  const items = [{ symbol: 'pipe', points }, { symbol: 'valve', tag: VALVE_TAG, x: 32, y: 20, rotation: 90 }]; // prettier-ignore
+  expect((await stored('beamline')).screen.cards).toMatchObject([{ type: 'drawing', items }]);
+
+  const wasOpen = (await valve.getAttribute('aria-label'))?.endsWith(': open');
+  await valve.click();
+  await button(lab.panel, wasOpen ? 'Off' : 'On').click();
+  await button(lab.panel, /^Confirm/).click();
+  await expect(valve).toHaveAccessibleName(`Gate valve open: ${wasOpen ? 'closed' : 'open'}`);
+  await expect(page.locator('[data-symbol=valve]')).toHaveAttribute('data-state', wasOpen ? 'off' : 'on');
+});
+
+test('a drawing’s symbol without a reliable value is hatched and says why', async ({ lab }) => {
+  const { page } = lab;
+  const items = [
+    { symbol: 'pump', tag: COLD_HEAD, x: 20, y: 40 },
+    { symbol: 'lamp', tag: 'cryo/gone/lamp', x: 50, y: 40 },
+    { symbol: 'valve', tag: VALVE_TAG, x: 80, y: 40 },
+  ];
+  await saveScreen('hatched', { cards: [{ type: 'drawing', width: 2, items }] });
+  await lab.open(NODE, 'screens/hatched');
+  await expect(page.locator('[data-symbol=pump]')).toHaveAttribute('data-state', 'on');
+  await inject('silence', 'cryostat-1');
+  try {
+    await expect(page.locator('[data-symbol=pump]')).toContainText(/No answer|No connection/);
+    await expect(page.locator('[data-symbol=lamp]')).toContainText('Unknown tag');
+    await expect(page.locator('[data-symbol=valve]')).toContainText(/(open|closed)\s*$/);
+    const hatched = page.locator('[data-symbol]:has(pattern)');
+    expect(await hatched.evaluateAll((symbols) => symbols.map((each) => each.getAttribute('data-symbol')))).toEqual(['pump', 'lamp']);
+    for (const colorScheme of ['light', 'dark'] as const) {
+      await page.emulateMedia({ colorScheme });
+      expect(await violations(lab), colorScheme).toEqual([]);
+    }
+  } finally {
+    await inject('mend', 'cryostat-1');
+  }
+});
+
+test('a drawing’s image is shown, its script does not run, and a bad file is refused', async ({ lab }) => {
+  const { page } = lab;
+  await newDrawing(lab, 'Background');
+  const upload = (name: string, text: string) =>
+    page.locator('input[type=file]').setInputFiles({ name, mimeType: 'image/svg+xml', buffer: Buffer.from(text) });
+  await upload('large.svg', ' '.repeat(512 * 1024 + 1));
+  await expect(page.getByRole('alert')).toContainText('large.svg has 513 KiB, and the limit is 512 KiB');
+  await upload('page.svg', '<html><script>alert(1)</script></html>');
+  await expect(page.getByRole('alert')).toContainText('page.svg is not an SVG, PNG or JPEG image');
+
+  // The script would turn the blue rectangle red. The fixture also fails the test if the page's policy has to block the script.
+  const script = "document.querySelector('rect').style.fill = 'red'";
+  const svg = `<svg xmlns="http://www.w3.org/2000/svg" width="200" height="50" onload="${script}"><style>rect { fill: blue }</style>
+    <rect width="200" height="50"/><script>${script}</script></svg>`;
+  await upload('stand.svg', svg);
+  await expect(page.getByTestId('drawing').locator('img')).toBeVisible();
+  await button(page, 'Save').click();
+  await expect(page).toHaveURL(`${NODE}/screens/background`);
+
+  await lab.open(OTHER_NODE, 'screens/background');
+  const image = page.getByTestId('drawing').locator('img');
+  await expect(image).toHaveAttribute('src', `data:image/svg+xml;base64,${Buffer.from(svg).toString('base64')}`);
+  const pixel = await image.evaluate(async (element: HTMLImageElement) => {
+    await element.decode();
+    const canvas = new OffscreenCanvas(200, 50).getContext('2d');
+    canvas?.drawImage(element, 0, 0);
+    return [...(canvas?.getImageData(100, 25, 1, 1).data ?? [])];
+  });
+  expect(pixel).toEqual([0, 0, 255, 255]);
+  await expect.poll(() => image.evaluate((element) => Math.round(element.clientWidth / element.clientHeight))).toBe(4);
+});
