@@ -305,7 +305,7 @@ test('a drawing’s symbol without a reliable value is hatched and says why', as
       expect(await violations(lab), colorScheme).toEqual([]);
     }
   } finally {
-    await inject('mend', 'cryostat-1');
+    await inject('wake', 'cryostat-1');
   }
 });
 
