@@ -87,9 +87,10 @@
     display: grid;
     grid-template-columns: 28px minmax(0, 1fr) auto;
     align-items: start;
+    align-content: center;
     gap: 0 12px;
     min-height: 92px;
-    padding: 10px 12px;
+    padding: 10px 14px;
   }
   section > :global(svg),
   section > .mark {

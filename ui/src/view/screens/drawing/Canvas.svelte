@@ -51,7 +51,12 @@
 <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard must be able to scroll it) -->
 <div class="scroller" tabindex={columns > 2 ? 0 : undefined}>
   <div class="container" style:min-width="{columns * 160}px">
-    <div class="canvas" data-testid="drawing" style:--columns={columns} style:aspect-ratio="100 / {card.height || (url && imageHeight) || HEIGHT_DEFAULT}">
+    <div
+      class="canvas"
+      data-testid="drawing"
+      style:--columns={columns}
+      style:aspect-ratio="100 / {card.height || (url && imageHeight) || HEIGHT_DEFAULT}"
+    >
       {#if url}<img src={url} alt="" draggable="false" {onload} onerror={() => (error = 'it is damaged.')} />{/if}
       {@render children()}
     </div>
@@ -69,7 +74,7 @@
   .canvas {
     position: relative;
     isolation: isolate;
-    font-size: max(8.5px, 4.5cqw / var(--columns));
+    font-size: max(9.5px, 4.5cqw / var(--columns));
     line-height: 1.25;
   }
   /* Most drawings are made for white paper, so an image has a white background in both themes. */

@@ -5,11 +5,11 @@
   let { symbol, isOn = false, isHatched = false }: { symbol: string; isOn?: boolean; isHatched?: boolean } = $props();
 
   const id = $props.id();
-  const { body, detail } = $derived(specOf(symbol));
+  const { body, detail, outer } = $derived(specOf(symbol));
 </script>
 
 <svg viewBox="-20 -20 40 40" class:on={isOn && !isHatched} aria-hidden="true">
-  {#if symbol === 'valve'}<path d="M0 0v-15M-7-15H7" />{/if}
+  <path d={outer} />
   <path class="body" d={body} />
   {#if isHatched}
     <pattern {id} width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)"><path d="M2.5 0v5" /></pattern>

@@ -125,8 +125,8 @@
     align-items: flex-end;
     height: 100%;
     overflow: hidden;
-    background: linear-gradient(var(--bg), var(--hover));
-    border: 0.13em solid var(--outline);
+    background: var(--bg);
+    border: max(1px, 0.17em) solid var(--outline);
     border-radius: 1.6em;
     forced-color-adjust: none;
   }
