@@ -9,6 +9,7 @@
   import { isPending } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import type { AppState } from '../../state/page.svelte';
+  import Empty from '../parts/Empty.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import Link from '../parts/Link.svelte';
   import Panel from '../parts/Panel.svelte';
@@ -51,9 +52,9 @@
   <Panel title="Recent commands">
     {#if page.commands.latest.length === 0}
       <QueryResult query={page.commands.query} subject="The list of commands"
-        >{#snippet children()}<p class="quiet">
-            {page.replayMs === undefined ? 'None yet.' : 'No earlier commands are retained.'}
-          </p>{/snippet}</QueryResult
+        >{#snippet children()}<Empty icon="command" title={page.replayMs === undefined ? 'None yet.' : 'No earlier commands are retained.'}
+            >Every setpoint and action is listed here, with its outcome.</Empty
+          >{/snippet}</QueryResult
       >
     {:else}
       <ol>

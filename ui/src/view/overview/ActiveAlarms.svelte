@@ -4,6 +4,7 @@
   import type { AppState } from '../../state/page.svelte';
   import { formatClock, formatZonedClock } from '../../format/time';
   import { describeAlarm } from '../../format/alarm';
+  import Empty from '../parts/Empty.svelte';
   import Panel from '../parts/Panel.svelte';
   import AlarmTable from './AlarmTable.svelte';
 
@@ -33,6 +34,8 @@
         <span class="quiet">{formatClock(Number((shelf?.untilUnixNs ?? 0n) / 1_000_000n)).slice(0, 5)}</span>
         {displayName} <span class="quiet">{source} will be unshelved</span>
       </p>
+    {:else}
+      <Empty icon="alarm" title="Alarms appear here, the most urgent first" />
     {/each}
   {/if}
 </Panel>

@@ -59,9 +59,11 @@ export function cardFor(type: string, tag: string, config: Tag | undefined): Car
 }
 
 /** Returns the thing that a card needs before it can be saved, such as "a tag". Returns an empty string if the card is complete. */
-export function missingIn({ type, tag, tags, traces, preset, text }: Card): string {
+export function missingIn({ type, tag, tags, traces, preset, text, items }: Card): string {
   if (type === 'preset') return preset ? '' : 'a preset';
   if (type === 'text' || type === 'heading') return text.trim() ? '' : 'a text';
+  if (items.some((item) => item.symbol === 'value' && !item.tag)) return 'a tag for each value';
+  if (items.some((item) => item.symbol === 'link' && !item.screen)) return 'a screen for each link';
   const hasTag = tag !== '' || tags.length + traces.length > 0;
   return hasTag || !['value', 'setpoint', 'table', 'trend'].includes(type) ? '' : 'a tag';
 }

@@ -1,6 +1,7 @@
 <!-- Setup instructions for a site that has nothing to show. -->
 <script lang="ts">
   import type { AppState } from '../../state/page.svelte';
+  import Icon from '../parts/Icon.svelte';
 
   let { page }: { page: AppState } = $props();
 
@@ -9,6 +10,7 @@
 </script>
 
 <section class="card" data-testid="empty">
+  <Icon name="device" size={32} />
   {#if cluster && !cluster.initialised}
     <h2>{cluster.answeredBy || 'This node'} runs, but belongs to no site yet</h2>
     <p>Initialize a new site on it:</p>
@@ -36,8 +38,12 @@
   section {
     display: flex;
     flex-direction: column;
-    align-items: flex-start;
+    align-items: center;
     gap: 10px;
-    padding: 24px;
+    padding: 48px 24px;
+    text-align: center;
+  }
+  h2 {
+    font-size: 15px;
   }
 </style>

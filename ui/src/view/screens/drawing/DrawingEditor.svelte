@@ -88,8 +88,8 @@
     else pipe = [...pipe, next];
   }
 
-  function drag(down: PointerEvent & { currentTarget: HTMLElement }, gesture: Gesture) {
-    const [item, handle, from] = [card.items[index], down.currentTarget, positionOf(down)];
+  function drag(down: PointerEvent, gesture: Gesture) {
+    const [item, handle, from] = [card.items[index], down.currentTarget as HTMLElement | SVGElement, positionOf(down)];
     if (!item || down.button !== 0) return;
     handle.setPointerCapture(down.pointerId);
     handle.onpointermove = (event) => {
@@ -102,6 +102,14 @@
       dragged = undefined;
       handle.onpointermove = null;
     };
+  }
+
+  function pressPipe(event: PointerEvent, at: number) {
+    // The browser would otherwise move the focus away from the pipe's control.
+    event.preventDefault();
+    index = at;
+    drag(event, moved);
+    void focusSelected();
   }
 
   function onKey(event: KeyboardEvent, gesture: Gesture, onDelete = remove) {
@@ -188,7 +196,7 @@
         onpointermove={(event) => (preview = pipe && nextCorner(pipe.at(-1), positionOf(event), step))}
       ></div>
       {#each card.items as item, at (at)}
-        <Item {page} item={(at === index && dragged) || item} {columns}>
+        <Item {page} item={(at === index && dragged) || item} {columns} onpress={(event) => pressPipe(event, at)}>
           {#snippet control(name)}
             <button
               type="button"
@@ -292,9 +300,6 @@
   .sheet .cover {
     cursor: move;
     touch-action: none;
-  }
-  .sheet :global([data-symbol='pipe'] .cover) {
-    background: radial-gradient(circle, var(--edge) 4px, transparent 5px);
   }
   .sheet .cover[aria-pressed='true'] {
     outline: 2px solid var(--focus);

@@ -18,8 +18,10 @@
     columns: number;
     /** The control that covers the item. It receives the item's accessible name. */
     control: Snippet<[string]>;
+    /** Receives a press on the line of a pipe. Without it, the line ignores the pointer. */
+    onpress?: (event: PointerEvent) => void;
   }
-  let { page, item, columns, control }: Props = $props();
+  let { page, item, columns, control, onpress }: Props = $props();
 
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => item.tag);
@@ -28,7 +30,8 @@
   const centre = $derived(centreOf(item));
   const size = $derived(sizeOf(item, columns));
   const isText = $derived(spec.isText === true);
-  const label = $derived(item.label || (tag ? titleOf(tag, page.config.site) : isText ? item.screen || spec.name : ''));
+  const screenName = $derived(item.screen && (page.screens.summaryOf(item.screen)?.title || item.screen));
+  const label = $derived(item.label || (tag ? titleOf(tag, page.config.site) : isText ? screenName || spec.name : ''));
 
   const trust = $derived(tag ? (live.shown?.trust ?? (page.tags.loaded ? 'bad' : 'stale')) : 'good');
   const isOn = $derived(trust === 'good' && Math.abs(live.number) > 0);
@@ -48,6 +51,8 @@
 {#if symbol === 'pipe'}
   <svg class="line {trust}" class:on={isOn} viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
     <polyline {points} style:stroke-width="{size.width}cqw" />
+    <!-- svelte-ignore a11y_no_static_element_interactions (the item's control takes the keyboard) -->
+    {#if onpress}<polyline class="grip" {points} onpointerdown={onpress} />{/if}
   </svg>
 {/if}
 <div
@@ -119,6 +124,13 @@
   .line:not(.good) polyline {
     stroke-dasharray: 3 4;
     stroke-linecap: butt;
+  }
+  .line polyline.grip {
+    stroke-opacity: 0;
+    stroke-width: 14px;
+    pointer-events: stroke;
+    touch-action: none;
+    cursor: move;
   }
   .tank {
     display: flex;
