@@ -122,10 +122,9 @@
       </div>
     {/if}
     {#if shown.length === 0 && groups.every(({ count }) => count === 0)}
-      <p>
-        {annunciated.length === 0 ? 'Nothing needs attention.' : 'No alarm matches.'}
+      <Empty icon="alarm" title={annunciated.length === 0 ? 'Nothing needs attention.' : 'No alarm matches.'}>
         {#if annunciated.length > 0}<button onclick={() => page.address.go({ filter: '' })}>Show all {annunciated.length}</button>{/if}
-      </p>
+      </Empty>
     {:else}
       <List
         {page}

@@ -102,7 +102,7 @@
     {/if}
     <div class="form-field">
       Width
-      <Tabs label="Width" options={WIDTHS} chosen={card.width} onchoose={(width) => onchange({ width: Number(width) })} />
+      <Tabs label="Width" options={WIDTHS} chosen={String(card.width)} onchoose={(width) => onchange({ width: Number(width) })} />
     </div>
   </div>
 </Panel>
