@@ -18,6 +18,7 @@ inputs:
       - ../proto/labkeeper/v1/interlock.proto
       - ../proto/labkeeper/v1/live.proto
       - ../proto/labkeeper/v1/logbook.proto
+      - ../proto/labkeeper/v1/preset.proto
       - ../proto/labkeeper/v1/run.proto
       - ../proto/labkeeper/v1/screen.proto
       - ../proto/labkeeper/v1/site.proto
@@ -38,6 +39,7 @@ inputs:
       - labkeeper.v1.CheckHistoryRequest
       - labkeeper.v1.CheckHistoryResponse
       - labkeeper.v1.ClusterService
+      - labkeeper.v1.ComparePresetRequest
       - labkeeper.v1.CommandService
       - labkeeper.v1.ControlService
       - labkeeper.v1.CorrectSiteTimeRequest
@@ -60,6 +62,7 @@ inputs:
       - labkeeper.v1.GetImageRequest
       - labkeeper.v1.GetMetricsRequest
       - labkeeper.v1.GetMetricsResponse
+      - labkeeper.v1.GetPresetRequest
       - labkeeper.v1.GetRunRequest
       - labkeeper.v1.GetScreenRequest
       - labkeeper.v1.GetSiteRequest
@@ -95,6 +98,8 @@ inputs:
       - labkeeper.v1.ListInterlocksRequest
       - labkeeper.v1.ListLogbookRequest
       - labkeeper.v1.ListPeopleRequest
+      - labkeeper.v1.ListPresetsRequest
+      - labkeeper.v1.ListRestoresRequest
       - labkeeper.v1.ListScreensRequest
       - labkeeper.v1.ListSecretsRequest
       - labkeeper.v1.ListSecretsResponse
@@ -110,6 +115,7 @@ inputs:
       - labkeeper.v1.MqttRequest
       - labkeeper.v1.PlanSiteRequest
       - labkeeper.v1.PlanSiteResponse
+      - labkeeper.v1.PresetService
       - labkeeper.v1.PruneLogbookRequest
       - labkeeper.v1.PruneLogbookResponse
       - labkeeper.v1.PythonOptions

@@ -158,6 +158,7 @@ const toJsonMessage = (schema, more) => toJson(schema, create(schema, more));
 const QUERIES = {
   '/api/v1/access/me': (node) => ({ node: node.name }),
   '/api/v1/logbook': () => ({}),
+  '/api/v1/presets': () => ({}),
   '/api/v1/alarms': (_, params) =>
     toJsonMessage(ListAlarmsResponseSchema, { alarms: alarms.list(params.get('all') === 'true'), logIndex: cluster.index }),
   '/api/v1/alarms/journal': (_, params) =>

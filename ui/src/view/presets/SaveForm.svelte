@@ -1,0 +1,126 @@
+<!-- Saves the current or past setpoints of some tags as a new preset, or as a new revision of an existing one. -->
+<script lang="ts">
+  import { describeError } from '../../api/client';
+  import { presetsApi } from '../../api/presets';
+  import type { CapturePresetResponse } from '../../gen/labkeeper/v1/preset_pb.js';
+  import type { AppState } from '../../state/page.svelte';
+  import Check from '../parts/Check.svelte';
+  import InfoTable from '../parts/InfoTable.svelte';
+  import Review from '../parts/Review.svelte';
+  import TimeField from '../parts/TimeField.svelte';
+  import RowHead from './RowHead.svelte';
+  import { countRows, quantity } from './rows';
+
+  /** `existing` is the name of the preset to update, or empty. `onclose` receives the saved preset's name. */
+  let { page, existing, onclose }: { page: AppState; existing: string; onclose: (saved: string) => void } = $props();
+
+  /** The values are collected after this pause in typing, in ms. */
+  const TYPING_MS = 250;
+  const HOUR_MS = 3_600_000;
+
+  const api = $derived(presetsApi(page.client));
+  let typedName = $state('');
+  let description = $state<string>();
+  let globs = $state('');
+  let isPast = $state(false);
+  // svelte-ignore state_referenced_locally
+  let atMs = $state<number | undefined>(Math.floor(page.site.ms - HOUR_MS));
+  let unticked = $state<Record<string, boolean>>({});
+  let captured = $state.raw<CapturePresetResponse>();
+  let isLoading = $state(true);
+  let error = $state('');
+  let attempt = $state(0);
+  let saved = '';
+
+  const name = $derived(existing || typedName.trim().toLowerCase().replace(/\s+/g, '-'));
+  const isValidName = $derived(/^[a-z0-9][a-z0-9_-]{0,63}$/.test(name));
+  const segments = $derived(Object.keys(page.config.site?.segments ?? {}));
+  const rows = $derived((captured?.preset?.rows ?? []).filter(({ tag }) => !unticked[tag]));
+
+  $effect(() => {
+    const selectors = globs.split(/[\s,]+/).filter(Boolean);
+    if (selectors.length === 0 && !existing) selectors.push('**');
+    const request = { selectors, name, atUnixMs: BigInt(isPast ? (atMs ?? 1) : 0) };
+    let isCurrent = attempt >= 0;
+    isLoading = true;
+    const cancel = page.timer.after(TYPING_MS, async () => {
+      const result = await api.capture(request).catch((failure: unknown) => describeError(failure).message);
+      if (isCurrent) [captured, error, isLoading] = typeof result === 'string' ? [undefined, result, false] : [result, '', false];
+    });
+    return () => {
+      isCurrent = false;
+      cancel();
+    };
+  });
+
+  async function send(id: string, reason: string) {
+    const preset = { rows, description: description ?? captured?.preset?.description ?? '' };
+    await api.save({ id, name, preset, reason, expectedRevision: captured?.revision ?? 0n, actor: page.operator.actor });
+    saved = name;
+  }
+</script>
+
+<Review
+  {page}
+  call="SavePreset"
+  title={captured?.revision ? 'Replace preset' : 'Save preset'}
+  canConfirm={isValidName && rows.length > 0 && !isLoading}
+  {send}
+  onclose={() => onclose(saved)}
+>
+  <div class="form">
+    <div class="fields">
+      {#if !existing}<label class="form-field">Name <input bind:value={typedName} placeholder="such as night" /></label>{/if}
+      <label class="form-field">
+        Description
+        <input
+          bind:value={() => description ?? captured?.preset?.description ?? '', (text) => (description = text)}
+          placeholder="optional"
+        />
+      </label>
+      <label class="form-field">
+        Tags
+        <input bind:value={globs} list="preset-segments" placeholder={existing ? 'the same as before' : 'all, or such as cryo/**'} />
+      </label>
+      <datalist id="preset-segments">
+        {#each segments as segment (segment)}<option value="{segment}/**"></option>{/each}
+      </datalist>
+    </div>
+    {#if name && !isValidName}<p class="error-text">A name has at most 64 characters: a to z, digits, - and _.</p>{/if}
+    {#if captured?.revision}<p><b>This replaces revision {captured.revision} of {name}.</b> Its rows keep their order.</p>{/if}
+    <div class="toolbar">
+      <Check text="Take the values from the history" checked={isPast} onchange={(isOn) => (isPast = isOn)} />
+      {#if isPast}<TimeField label="Time of the values" value={atMs} onchange={(ms) => (atMs = ms)} />{/if}
+      <span class="push quiet" role="status">{isLoading ? 'Reading …' : countRows(rows.length)}</span>
+      <button class="ghost" onclick={() => (attempt += 1)}>Read again</button>
+    </div>
+    {#if error}<p class="error-text" role="alert">{error}</p>{/if}
+    {#if captured?.preset?.rows.length}
+      <InfoTable label="Values to save" heads={['Tag', 'Value']} rows={captured.preset.rows} idOf={({ tag }) => tag}>
+        {#snippet cells({ tag, value, unit })}
+          <RowHead {page} {tag} checked={!unticked[tag]} onchange={(isTicked) => (unticked[tag] = !isTicked)} />
+          <td data-head="Value"><b>{quantity(value, unit, page.config.tagOf(tag)?.labels)}</b></td>
+        {/snippet}
+      </InfoTable>
+    {/if}
+    {#if captured?.omitted.length}
+      <ul class="quiet" aria-label="Omitted tags">
+        {#each captured.omitted as { tag, reason } (tag)}<li>{tag} is omitted: {reason}.</li>{/each}
+      </ul>
+    {/if}
+  </div>
+</Review>
+
+<style>
+  .form {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    gap: 8px;
+    overflow-wrap: anywhere;
+  }
+  .fields {
+    display: grid;
+    grid-template-columns: repeat(auto-fit, minmax(180px, 1fr));
+    gap: 8px;
+  }
+</style>

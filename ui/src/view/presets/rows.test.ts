@@ -1,0 +1,21 @@
+import { create } from '@bufbuild/protobuf';
+import { expect, test } from 'vitest';
+import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
+import { ComparedRowSchema, RestoredRowSchema } from '../../gen/labkeeper/v1/preset_pb.js';
+import { describeRow, difference, rampMs } from './rows';
+
+test('ramps without waiting overlap the following rows', () => {
+  const row = (ms: bigint, noWait: boolean) => create(ComparedRowSchema, { rampMs: ms, saved: { noWait } });
+  expect(rampMs([row(1_000n, false), row(5_000n, true), row(2_000n, false)])).toBe(6_000);
+});
+
+test('values of different units have no difference', () => {
+  const number = (value: number) => ({ kind: { case: 'number', value } }) as const;
+  const row = (unit: string) => create(ComparedRowSchema, { saved: { value: number(12), unit }, current: number(10), currentUnit: 'A' });
+  expect([difference(row('A')), difference(row('mA'))]).toEqual(['+2.000', '']);
+});
+
+test('a row that is written but not yet verified is not shown as done', () => {
+  const row = (ended: boolean) => create(RestoredRowSchema, { commandId: 'a', state: CommandState.WRITTEN, ended });
+  expect([describeRow(row(false), true), describeRow(row(true), true)]).toEqual(['Writing …', 'Written']);
+});

@@ -1,0 +1,54 @@
+// Describes the rows of a preset and of its restores. This module does no I/O.
+
+import { deltaOf, formatSetpoint, type Labels } from '../../command/entry';
+import { formatUnit } from '../../format/number';
+import { formatSpan } from '../../format/time';
+import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
+import type { ComparedRow, PresetRestore, RestoredRow } from '../../gen/labkeeper/v1/preset_pb.js';
+import type { Value } from '../../gen/labkeeper/v1/value_pb.js';
+
+export const tagOf = ({ saved }: ComparedRow) => saved?.tag ?? '';
+
+export const countRows = (count: number) => `${count} ${count === 1 ? 'row' : 'rows'}`;
+
+/** Formats a value with all its digits and its unit. */
+export function quantity(value: Value | undefined, unit = '', labels?: Labels): string {
+  return `${formatSetpoint(value, labels)} ${value ? formatUnit(unit) : ''}`.trim();
+}
+
+/** Returns the saved value minus the current one. It is empty unless both are numbers of one unit without a label. */
+export function difference({ saved, current, currentUnit, savedLabel, equal }: ComparedRow): string {
+  if (equal) return 'equal';
+  return saved?.value && !savedLabel && [currentUnit, ''].includes(saved.unit) ? deltaOf(current, saved.value) : '';
+}
+
+/** Estimates how long the ramps of these rows take, in ms. A row without waiting overlaps the rows after it. */
+export function rampMs(rows: readonly ComparedRow[]): number {
+  let [start, end] = [0, 0];
+  for (const row of rows) {
+    end = Math.max(end, start + Number(row.rampMs));
+    if (!row.saved?.noWait) start += Number(row.rampMs);
+  }
+  return end;
+}
+
+export const hasSucceeded = ({ ended, state }: RestoredRow) => ended && [CommandState.WRITTEN, CommandState.VERIFIED].includes(state);
+
+/** Checks whether a restore is running or still has a command in progress. */
+export const isActive = ({ state, rows }: PresetRestore) => state === 'running' || rows.some((row) => row.commandId && !row.ended);
+
+const RAMP_STATES: Record<string, string> = {
+  '': 'Writing …',
+  held: 'The ramp is held',
+  stalled: 'The ramp has stalled after a takeover',
+  stopping: 'Stopping the ramp …',
+};
+
+/** Describes the progress or the result of a row. */
+export function describeRow(row: RestoredRow, isRunning: boolean): string {
+  if (!row.commandId) return isRunning ? 'Waiting' : 'Not started';
+  if (hasSucceeded(row)) return row.state === CommandState.VERIFIED ? 'Verified' : 'Written';
+  if (row.ended)
+    return `${row.state === CommandState.CANCELLED ? 'Cancelled' : 'Failed'}: ${row.error?.message ?? 'the outcome is unknown'}`;
+  return RAMP_STATES[row.ramp] ?? `Ramping, ${formatSpan(Number(row.rampLeftMs))} left`;
+}
