@@ -10,6 +10,7 @@
 from ._devices import Device, Tag
 from ._follow import Batch, Sample
 from ._logbook import Note, NoteVersion
+from ._presets import ComparedRow, Preset, PresetRow, PresetSummary, Restore, RestoredRow, RestoreStopped
 from ._program_runs import ProgramRun, ProgramStep
 from ._screens import SavedScreen, Screen, ScreenRevision
 from ._sync import Control, Lab, Subscription, connect
@@ -41,6 +42,7 @@ __all__ = [
     "Batch",
     "Cancelled",
     "ClockWarning",
+    "ComparedRow",
     "Control",
     "ControlLost",
     "Device",
@@ -57,6 +59,9 @@ __all__ = [
     "NoteVersion",
     "Outcome",
     "OutcomeUnknown",
+    "Preset",
+    "PresetRow",
+    "PresetSummary",
     "ProgramRun",
     "ProgramStep",
     "Ramp",
@@ -64,6 +69,9 @@ __all__ = [
     "Reading",
     "Readings",
     "Rejected",
+    "Restore",
+    "RestoreStopped",
+    "RestoredRow",
     "Sample",
     "SavedScreen",
     "Screen",

@@ -10,7 +10,22 @@ from collections.abc import Callable, Generator, Iterable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
-from . import _alarms, _arrays, _commands, _control, _devices, _follow, _history, _logbook, _measure, _program_runs, _screens, _tags, _until
+from . import (
+    _alarms,
+    _arrays,
+    _commands,
+    _control,
+    _devices,
+    _follow,
+    _history,
+    _logbook,
+    _measure,
+    _presets,
+    _program_runs,
+    _screens,
+    _tags,
+    _until,
+)
 from ._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ._hints import with_suggestion
 from ._session import Session
@@ -129,6 +144,16 @@ class Lab(Shell[_Connection]):
     note = _call(_logbook.note)
     notes = _call(_logbook.notes)
     edit_note = _call(_logbook.edit_note)
+    presets = _call(_presets.presets)
+    preset = _call(_presets.preset)
+    save_preset = _call(_presets.save_preset)
+    delete_preset = _call(_presets.delete_preset)
+    compare_preset = _call(_presets.compare_preset)
+    restore_preset = _call(_presets.restore_preset)
+    undo_restore = _call(_presets.undo_restore)
+    wait_for_restore = _call(_presets.wait_for_restore)
+    cancel_restore = _call(_presets.cancel_restore)
+    restores = _call(_presets.restores)
     program_run = _call(_program_runs.program_run)
     screens = _call(_screens.screens)
     screen = _call(_screens.screen)

@@ -1,0 +1,278 @@
+"""The plans for presets and their restores, and their result types. A plan is a generator that yields I/O steps (see `_core`)."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from ._core import Plan, Sleep
+from ._session import Session, make_id
+from ._time import Duration, When, from_ms, from_ns, seconds, unix_ms
+from ._wire import Message, enum_name, from_value, to_value
+from .errors import LabError, Rejected
+from .types import Value
+
+# How often a running restore is queried. A row without a ramp takes about this long.
+_POLL_S = 0.1
+
+
+@dataclass(frozen=True)
+class PresetRow:
+    """One setpoint of a preset."""
+
+    tag: str
+    value: Value
+    unit: str = ""
+    """The unit that the tag must have. An empty unit is not checked."""
+    wait: bool = True
+    """Whether a restore waits until this row is verified before it starts the next one."""
+
+
+@dataclass(frozen=True)
+class Preset:
+    """A saved, ordered set of setpoints."""
+
+    name: str
+    revision: int
+    description: str
+    rows: tuple[PresetRow, ...]
+    omitted: Mapping[str, str] = field(default_factory=dict)
+    """The reason for each selected tag that has no row. Only `save_preset` fills it."""
+
+
+@dataclass(frozen=True)
+class PresetSummary:
+    """A preset without its rows."""
+
+    name: str
+    revision: int
+    description: str
+    row_count: int
+    author: str
+    time: datetime
+
+
+@dataclass(frozen=True)
+class ComparedRow:
+    """A row of a preset beside the lab or another preset. `pandas.DataFrame(lab.compare_preset(name))` has a row for each."""
+
+    tag: str
+    saved: Value | None
+    current: Value | None
+    unit: str
+    equal: bool
+    ramp_s: float
+    """The expected duration of the ramp to the saved value; 0 if the value is written in one step."""
+    refusals: tuple[str, ...]
+    """Every reason for which a restore would refuse this row."""
+    note: str
+
+
+@dataclass(frozen=True)
+class RestoredRow:
+    """One row of a restore, with its result."""
+
+    tag: str
+    value: Value | None
+    before: Value | None
+    state: str
+    """not_started, or the state of the row's command."""
+    error: str
+    command_id: str = field(repr=False)
+
+
+@dataclass(frozen=True)
+class Restore:
+    """The state of a restore. If all rows were already equal, it is done, has no rows, and its id is empty."""
+
+    id: str
+    name: str
+    state: str
+    """running, done, failed or cancelled."""
+    rows: tuple[RestoredRow, ...] = ()
+    error: str = ""
+    actor: str = field(default="", repr=False)
+    reason: str = field(default="", repr=False)
+    started: datetime | None = field(default=None, repr=False)
+    undoes: str = field(default="", repr=False)
+    """The id of the restore that this one undoes."""
+
+
+class RestoreStopped(LabError):
+    """A restore has failed or was cancelled. Some rows may have been written: `restore` has the result of each."""
+
+    restore: Restore
+
+
+def presets(session: Session) -> Plan[list[PresetSummary]]:
+    """Returns the presets, ordered by name."""
+    response = yield from session.read_local("PresetService/ListPresets")
+    return [
+        PresetSummary(p.name, p.revision.revision, p.description, p.row_count, p.revision.author, from_ns(p.revision.time_unix_ns))
+        for p in response.presets
+    ]
+
+
+def preset(session: Session, name: str) -> Plan[Preset]:
+    """Returns a preset. Raises `Rejected` if it does not exist."""
+    response = yield from session.read_local("PresetService/GetPreset", name=name)
+    return Preset(name, response.revision.revision, response.preset.description, _rows(response.preset))
+
+
+def save_preset(
+    session: Session,
+    name: str,
+    *globs: str,
+    at: When | None = None,
+    rows: Iterable[PresetRow] | None = None,
+    description: str | None = None,
+    reason: str = "",
+) -> Plan[Preset]:
+    """Saves the setpoints of the tags that the globs select. Without a glob, these are the tags of the existing preset.
+
+    `at` takes the values from the history, such as "-8h". `rows` gives the values and their order directly. An existing preset is replaced.
+    """
+    omitted: dict[str, str] = {}
+    request: dict[str, Any] = {"name": name, "reason": reason}
+    if rows is None:
+        at_ms = 0 if at is None else max(1, unix_ms(at, (yield from session.nodes.site_time(session.until()))))
+        captured = yield from session.read_local("PresetService/CapturePreset", selectors=globs, at_unix_ms=at_ms, name=name)
+        rows, omitted = _rows(captured.preset), {tag.tag: tag.reason for tag in captured.omitted}
+        if not rows:
+            reasons = "; ".join(f"{tag}: {why}" for tag, why in list(omitted.items())[:3])
+            raise Rejected(f"no selected tag has a value to save ({reasons})", "LAB3092", "Select other tags.")
+        description = captured.preset.description if description is None else description
+        request["expected_revision"] = captured.revision
+    elif globs or at is not None:
+        raise ValueError("give either rows, or globs and a time")
+    rows = tuple(rows)
+    wire = [{"tag": row.tag, "value": to_value(row.value), "unit": row.unit, "no_wait": not row.wait} for row in rows]
+    saved = yield from session.mutate("PresetService/SavePreset", preset={"description": description, "rows": wire}, **request)
+    return Preset(name, saved.revision, description or "", rows, omitted)
+
+
+def delete_preset(session: Session, name: str, *, reason: str = "") -> Plan[None]:
+    """Deletes a preset. A running restore continues."""
+    yield from session.mutate("DocumentService/DeleteDocument", kind="preset", name=name, reason=reason)
+
+
+def compare_preset(session: Session, name: str, other: str = "") -> Plan[list[ComparedRow]]:
+    """Compares each row of a preset with the lab, or with the preset `other`. It writes nothing."""
+    response = yield from session.read_local("PresetService/ComparePreset", name=name, other=other, actor=session.actor)
+    return [
+        ComparedRow(
+            row.saved.tag,
+            from_value(row.saved.value),
+            from_value(row.current),
+            row.saved.unit,
+            row.equal,
+            row.ramp_ms / 1_000,
+            tuple(f"{refusal.code} {refusal.message}" for refusal in row.refusals),
+            row.note,
+        )
+        for row in response.rows
+    ]
+
+
+def restore_preset(
+    session: Session, name: str, *, skip: Iterable[str] = (), all: bool = False, wait: bool = True, reason: str = "", key: str | None = None
+) -> Plan[Restore]:
+    """Writes the rows of a preset that differ from the lab, in their order. The site runs the restore, even if this program ends.
+
+    `skip` names tags to leave out, and `all` also writes the equal rows. If a row would be refused, the call raises `Rejected` and nothing
+    is written. With `wait`, it returns when the restore is done, however long its ramps take, or raises `RestoreStopped`. A repeated call
+    with the same `key` returns the earlier restore.
+    """
+    return _start(session, {"name": name}, skip, all, wait, reason, key)
+
+
+def undo_restore(
+    session: Session, restore: Restore | str, *, skip: Iterable[str] = (), wait: bool = True, reason: str = "", key: str | None = None
+) -> Plan[Restore]:
+    """Writes back the values from before a restore, for the rows that it has started and in reverse order. See `restore_preset`."""
+    if isinstance(restore, Restore) and not restore.rows:
+        return restore
+    return (yield from _start(session, {"undo": _id(restore)}, skip, False, wait, reason, key))
+
+
+def wait_for_restore(session: Session, restore: Restore | str, timeout: Duration | None = None) -> Plan[Restore]:
+    """Waits until a restore is done, by default without a time limit. Raises `RestoreStopped`, or `TimeoutError` while it is running."""
+    if isinstance(restore, Restore) and not restore.rows:
+        return restore
+    until = None if timeout is None else session.nodes.clock.monotonic() + seconds(timeout)
+    while True:
+        (message,) = (yield from session.call("PresetService/ListRestores", id=_id(restore))).restores
+        current = _restore(message)
+        if current.state == "done":
+            return current
+        if current.state != "running":
+            remedy = "Restore again to continue, or call `lab.undo_restore(error.restore)`."
+            stopped = RestoreStopped(f"the restore of {current.name} has stopped: {message.error.message}", message.error.code, remedy)
+            stopped.restore = current
+            raise stopped
+        if until is not None and session.nodes.clock.monotonic() >= until:
+            raise TimeoutError(f"the restore of {current.name} is still running")
+        yield Sleep(_POLL_S)
+
+
+def cancel_restore(session: Session, restore: Restore | str, *, reason: str = "") -> Plan[Restore]:
+    """Cancels a restore: no further row is started, and its ramps stop at their current values."""
+    if isinstance(restore, Restore) and not restore.rows:
+        return restore
+    return _restore((yield from session.mutate("PresetService/CancelRestore", id=_id(restore), reason=reason)).restore)
+
+
+def restores(session: Session, name: str = "") -> Plan[list[Restore]]:
+    """Returns the running and the latest restores of one preset or of all, newest first."""
+    return [_restore(message) for message in (yield from session.read_local("PresetService/ListRestores", name=name)).restores]
+
+
+def _start(
+    session: Session, query: dict[str, str], skip: Iterable[str], with_equal: bool, wait: bool, reason: str, key: str | None
+) -> Plan[Restore]:
+    id = make_id(key)
+    started = None if key is None else next((earlier for earlier in (yield from restores(session)) if earlier.id == id), None)
+    if started is None:
+        review = yield from session.read_local("PresetService/ComparePreset", actor=session.actor, **query)
+        skipped = {skip} if isinstance(skip, str) else set(skip)
+        if unknown := skipped - {row.saved.tag for row in review.rows}:
+            raise ValueError(f"skip names {sorted(unknown)}, but there is no such row")
+        rows = [row for row in review.rows if row.saved.tag not in skipped and (with_equal or not row.equal)]
+        if refusals := [refusal for row in rows for refusal in row.refusals]:
+            raise Rejected("; ".join(refusal.message for refusal in refusals), refusals[0].code, "Remove the cause, or use `skip`.")
+        if not rows:
+            return Restore("", review.name, "done")
+        request = {**query, "name": review.name, "rows": [row.saved for row in rows], "reason": reason}
+        response = yield from session.mutate("PresetService/StartRestore", id=id, **request)
+        if not response.HasField("restore"):
+            response.restore.CopyFrom((yield from session.call("PresetService/ListRestores", id=id)).restores[0])
+        started = _restore(response.restore)
+    return (yield from wait_for_restore(session, id)) if wait else started
+
+
+def _id(restore: Restore | str) -> str:
+    if not (id := restore.id if isinstance(restore, Restore) else restore):
+        raise ValueError("the id of the restore is empty")
+    return id
+
+
+def _rows(message: Message) -> tuple[PresetRow, ...]:
+    return tuple(PresetRow(row.tag, getattr(row.value, row.value.WhichOneof("kind")), row.unit, not row.no_wait) for row in message.rows)
+
+
+def _restore(message: Message) -> Restore:
+    rows = tuple(
+        RestoredRow(
+            row.row.tag,
+            from_value(row.row.value),
+            from_value(row.before),
+            enum_name("CommandState", row.state) if row.command_id else "not_started",
+            row.error.message,
+            row.command_id,
+        )
+        for row in message.rows
+    )
+    started = from_ms(message.started_unix_ms)
+    return Restore(
+        message.id, message.name, message.state, rows, message.error.message, message.actor, message.reason, started, message.undo
+    )

@@ -1,0 +1,129 @@
+"""Tests presets from Python and from the CLI: what a save takes, the review, failures, cancellation, files and permissions."""
+
+import json
+import subprocess
+from datetime import UTC, datetime
+
+import pytest
+from conftest import LAB, LONG_LEASE
+from harness import Site, on_free_ports, until
+
+import labkeeper
+from labkeeper import PresetRow
+
+LEVEL, COUNT, MODE, PICKY, BLIND = (f"furnace/rack/{tag}" for tag in ("level", "count", "mode", "picky", "blind"))
+SLOW, CHILLER = "furnace/rack/slow", "cryo/chiller-1/temperature_setpoint"
+
+
+def run(site, *arguments):
+    command = [site.program, "--timeout", "30s", "preset", *arguments]
+    return subprocess.run(command, env=site.env, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+
+
+def test_save_takes_setpoints_or_readings_and_lists_what_it_omits(site, lab):
+    lab.set(LEVEL, 100.04)
+    lab.set(COUNT, 2**63 + 1)
+    site.fault("rack", "clamp:15")
+    with pytest.raises(labkeeper.VerifyFailed):
+        lab.set(PICKY, 99)
+    saved = lab.save_preset("rack", "furnace/rack/*", description="all of it")
+    values = {row.tag: row.value for row in saved.rows}
+    assert (values[LEVEL], values[COUNT], values[MODE], values[PICKY]) == (100.04, 2**63 + 1, 0, 15)
+    assert list(saved.omitted) == [BLIND]
+    assert lab.preset("rack").rows == saved.rows
+    assert all(row.equal for row in lab.compare_preset("rack"))
+    assert lab.undo_restore(lab.restore_preset("rack")).rows == ()
+    assert [(preset.name, preset.row_count, preset.author) for preset in lab.presets()] == [("rack", len(values), "ann")]
+    with pytest.raises(labkeeper.Rejected, match="selects no writable tag"):
+        lab.save_preset("typo", "furnace/rack/*", "furnace/rakc/*")
+
+
+def test_save_at_a_past_time_keeps_the_order_of_the_existing_rows(lab):
+    lab.save_preset("past", rows=[PresetRow(MODE, 0, wait=False), PresetRow(LEVEL, 0)])
+    lab.set(LEVEL, 7.5)
+    lab.set(MODE, "busy")
+    then = datetime.now(UTC)
+    lab.get(LEVEL)
+    lab.set(LEVEL, 8)
+    expected = (PresetRow(MODE, 1, wait=False), PresetRow(LEVEL, 7.5, "V"))
+    until(lambda: lab.history(LEVEL).to_pandas().value.eq(8).any(), "the later value is recorded")
+    assert lab.save_preset("past", at=then).rows == expected
+    lab.save_preset("now", LEVEL, COUNT)
+    compared = {row.tag: (row.saved, row.current) for row in lab.compare_preset("past", "now")}
+    assert (compared[MODE], compared[LEVEL], compared[COUNT][0]) == ((1, None), (7.5, 8), None)
+
+
+def test_failed_row_stops_the_restore_raises_an_alarm_and_can_be_undone(site, lab):
+    for tag, value in [(MODE, 0), (PICKY, 1), (LEVEL, 1)]:
+        lab.set(tag, value)
+    lab.save_preset("half", rows=[PresetRow(MODE, 1), PresetRow(PICKY, 99), PresetRow(LEVEL, 2)])
+    site.fault("rack", "clamp:15")
+    with pytest.raises(labkeeper.RestoreStopped, match=PICKY) as stopped:
+        lab.restore_preset("half", key="half-1")
+    assert [row.state for row in stopped.value.restore.rows] == ["verified", "verify_failed", "not_started"]
+    assert "system/restore-failed/half" in site.cli("alarms")
+    assert lab.restore_preset("half", key="half-1", wait=False) == stopped.value.restore
+    undone = lab.undo_restore(stopped.value.restore)
+    assert [(row.tag, row.value) for row in undone.rows] == [(PICKY, 1), (MODE, 0)]
+    assert [lab.get(tag).value for tag in (MODE, PICKY, LEVEL)] == [0, 1, 1]
+
+
+def test_cli_reviews_refuses_restores_and_undoes(site, lab):
+    lab.set(LEVEL, 1)
+    lab.save_preset("cli", rows=[PresetRow(LEVEL, 3.25, "V"), PresetRow(CHILLER, 999), PresetRow(MODE, 1, "A")])
+    refused = run(site, "restore", "cli", "--yes")
+    assert (refused.returncode, refused.stdout.count("refused: LAB")) == (1, 2)
+    skip = ["--skip", "cryo/**", "--skip", MODE]
+    assert run(site, "restore", "cli", *skip).returncode == run(site, "restore", "cli", "--skip", "typo/**", "--yes").returncode == 2
+    assert lab.get(LEVEL).value == 1
+    assert f"[1/1] {LEVEL} = 3.25 V: verified" in site.cli("preset", "restore", "cli", *skip, "--yes")
+    undo = site.json("preset", "undo", "--yes")
+    assert (undo["state"], [(row["before"], row["value"]) for row in undo["rows"]]) == ("done", [(3.25, 1)])
+    assert site.json("preset", "list", "--restores")[0] == undo
+    assert site.json("preset", "diff", "cli")["rows"][0]["difference"] == 2.25
+
+
+def test_cancel_stops_the_ramp_where_it_is(site, lab):
+    site.apply((site.dir / "site.toml").read_text() + 'slow = { register = "holding:30", type = "f32", access = "rw", ramp = 1 }\n')
+    until(lambda: lab.get(SLOW).is_good and lab.get(LEVEL).is_good, "the tags are read")
+    lab.save_preset("slow", rows=[PresetRow(SLOW, 1_000), PresetRow(LEVEL, 55)])
+    assert [row.ramp_s for row in lab.compare_preset("slow")] == [1_000, 0]
+    started = lab.restore_preset("slow", wait=False)
+    with pytest.raises(labkeeper.Rejected, match="running restore"):
+        lab.restore_preset("slow")
+    until(lambda: lab.get(SLOW).value, "the ramp moves")
+    assert json.loads(run(site, "cancel", "--json").stdout)["id"] == started.id
+    until(lambda: [row.state for row in lab.restores("slow")[0].rows] == ["cancelled", "not_started"], "the ramp has stopped")
+    assert 0 < lab.get(SLOW).setpoint.value < 1_000
+    assert [(row.tag, row.value) for row in lab.undo_restore(started).rows] == [(SLOW, 0)]
+
+
+def test_pull_push_pull_changes_no_byte(site, lab, tmp_path):
+    site.cli("preset", "save", "files", LEVEL, MODE, "--description", 'say "hi"')
+    site.cli("preset", "pull", tmp_path)
+    file = tmp_path / "files.toml"
+    edited = file.read_text().replace(" },\n]", ", wait = false },\n]")
+    file.write_text(edited)
+    assert "wait = false" in run(site, "diff", f"{tmp_path}/").stdout
+    for command in ("check", "push", "pull"):
+        site.cli("preset", command, tmp_path)
+    assert (file.read_text(), [row["wait"] for row in site.json("preset", "show", "files")["rows"]]) == (edited, [True, False])
+    site.cli("preset", "rm", "files")
+    with pytest.raises(labkeeper.Rejected, match="does not exist"):
+        lab.preset("files")
+
+
+def test_review_names_missing_permissions_and_another_users_control(tmp_path):
+    with Site(tmp_path, on_free_ports(LAB), nodes=1, node_toml=LONG_LEASE, closed=True) as site:
+
+        def client(name, grant):
+            token = site.json("token", "create", name, grant, "--site")["token"]
+            return labkeeper.connect(site.endpoints, token=token, ca=site.nodes["lab-a"].data / "keys/ca.crt", timeout=60)
+
+        cryo, furnace, viewer = client("c", "operator@segment/cryo"), client("f", "operator@segment/furnace"), client("v", "viewer")
+        cryo.save_preset("both", rows=[PresetRow(CHILLER, 14), PresetRow(LEVEL, 3)])
+        with pytest.raises(labkeeper.Rejected, match="LAB8004"):
+            viewer.save_preset("both")
+        with furnace.control("device/rack", reason="mine"):
+            assert [[refusal[:7] for refusal in row.refusals] for row in cryo.compare_preset("both")] == [[], ["LAB3040", "LAB8004"]]
+        assert cryo.restore_preset("both", skip=[LEVEL]).actor == cryo.get(CHILLER).setpoint.actor == "token:c"
