@@ -32,6 +32,7 @@ def run_page(page, site, monkeypatch, directory):
         ("docs/guides/bluesky.md", r"3\.000 \| +3\.000"),
         ("docs/guides/screens.md", r"revision \d+ by "),
         ("docs/guides/logbook.md", r"^refilled LN2\n.*refilled LN2, 80 litres"),
+        ("docs/guides/presets.md", r"temperature_setpoint 12.5 18.0 \(\)\ndone \['verified'\]"),
         ("docs/guides/python-processing.md", WATER),
     ],
 )
