@@ -5,6 +5,7 @@
   import type { AlarmJournalEntry, AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { ALARMS, actionOf, isTyping, ROWS } from '../keys';
+  import Empty from '../parts/Empty.svelte';
   import FloodCard from './FloodCard.svelte';
   import { groupsOf } from './groups';
   import List from './List.svelte';
