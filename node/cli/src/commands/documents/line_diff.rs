@@ -2,11 +2,16 @@
 
 /// The number of unchanged lines around a change. Three reach from most keys to the head of their card.
 const CONTEXT: usize = 3;
+/// Maximum product of the two line counts. Its table takes 50 MB. Longer texts are shown as removed and added in full.
+const CELLS_MAX: usize = 25_000_000;
 
 /// Returns the changed lines with `-` or `+` in front, and the lines around them. `...` stands for omitted lines.
 pub(super) fn changed_lines(old: &str, new: &str) -> Vec<String> {
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
-    // `common[i][j]` is the length for `old[i..]` and `new[j..]`. A document has at most 8,000 lines, and usually 100.
+    if old.len().saturating_mul(new.len()) > CELLS_MAX {
+        return old.iter().map(|line| format!("-{line}")).chain(new.iter().map(|line| format!("+{line}"))).collect();
+    }
+    // `common[i][j]` is the length of the longest common subsequence of `old[i..]` and `new[j..]`.
     let mut common = vec![vec![0_u16; new.len() + 1]; old.len() + 1];
     for (i, old_line) in old.iter().enumerate().rev() {
         for (j, new_line) in new.iter().enumerate().rev() {
