@@ -11,7 +11,7 @@
   let dialog = $state<HTMLDialogElement>();
   let fields = $state<ReasonFields>();
   let comment = $state('');
-  /** Set after the user was told that the alarm has changed. */
+  /** The current alarm, once the dialog has reported that it changed. */
   let changed = $state.raw<AlarmStatus>();
 
   const { displayName, source } = $derived(describeAlarm(alarm.alarm, page.config.site));
