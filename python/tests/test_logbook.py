@@ -1,4 +1,4 @@
-"""Tests the logbook from Python and from the CLI, and what scoped users may read and write."""
+"""Tests the logbook from Python and from the CLI, and the permissions of users with scoped grants."""
 
 import csv
 import io
