@@ -11,6 +11,7 @@
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
   import { actionOf, SETPOINT } from '../keys';
+  import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import { canOperate, phone } from '../parts/phone';
   import Countersign from './Countersign.svelte';
   import Blockers from './Blockers.svelte';
@@ -166,6 +167,8 @@
   {@render above()}
   {#if reading && isOperable}
     {#if denial}<p class="quiet" data-testid="lack">{denial}</p>{/if}
+    <!-- A countersignature and the release of a hold also approve a write. -->
+    {#if flow?.stage !== 'review' && (twoPersonSelection || reading.hold)}<PinnedNotes {page} {tag} />{/if}
     <Blockers {page} {reading} reasons={explanation.data?.reasons ?? []} onchange={explanation.start} />
     {#if isRamping}<RampProgress {page} {reading} beside={hasDraft ? undefined : choices} />{/if}
     {#if flow?.stage === 'editing'}
