@@ -12,21 +12,18 @@
     label?: string;
     /** Whether a typed pattern such as `cryo/*` can be picked itself. */
     acceptsGlobs?: boolean;
-    /** Whether the list is shown even without the focus. */
-    isAlwaysOpen?: boolean;
   }
-  let { page, onpick, filter, label = 'Search for a tag', acceptsGlobs = false, isAlwaysOpen = false }: Props = $props();
+  let { page, onpick, filter, label = 'Search for a tag', acceptsGlobs = false }: Props = $props();
 
   /** Maximum number of listed matches. The user can narrow the search. */
   const LISTED_MAX = 50;
 
   const id = $props.id();
   let text = $state('');
-  let isActive = $state(false);
+  let isOpen = $state(false);
   let index = $state(0);
   let list = $state<HTMLElement>();
 
-  const isOpen = $derived(isAlwaysOpen || isActive);
   const choices = $derived(isOpen ? tagChoices(page.config.site) : []);
   const matches = $derived(searchTags(choices, text).filter(({ tag }) => filter?.(tag) ?? true));
   const glob = $derived(acceptsGlobs && /^[\w./*?-]+$/.test(text) && /[*?]/.test(text) ? text : '');
@@ -34,16 +31,16 @@
 
   function pick(tag: string | undefined) {
     if (tag === undefined) return;
-    [text, index, isActive] = ['', 0, false];
+    [text, index, isOpen] = ['', 0, false];
     onpick(tag);
   }
 
   function onkeydown(event: KeyboardEvent) {
     if (event.key === 'Enter' && isOpen) pick(listed[index]?.tag);
-    else if (event.key === 'Escape' && isActive && !isAlwaysOpen) [text, isActive] = ['', false];
+    else if (event.key === 'Escape' && isOpen) [text, isOpen] = ['', false];
     else if (event.key === 'ArrowDown' || event.key === 'ArrowUp') {
       index = Math.max(0, Math.min(listed.length - 1, isOpen ? index + (event.key === 'ArrowDown' ? 1 : -1) : 0));
-      isActive = true;
+      isOpen = true;
       list?.children[index]?.scrollIntoView({ block: 'nearest' });
     } else return;
     event.preventDefault();
@@ -63,10 +60,10 @@
     aria-activedescendant={listed[index] ? `${id}-${index}` : undefined}
     placeholder="{label} …"
     bind:value={text}
-    oninput={() => ([isActive, index] = [true, 0])}
-    onfocus={() => (isActive = true)}
-    onclick={() => (isActive = true)}
-    onblur={() => (isActive = false)}
+    oninput={() => ([isOpen, index] = [true, 0])}
+    onfocus={() => (isOpen = true)}
+    onclick={() => (isOpen = true)}
+    onblur={() => (isOpen = false)}
     {onkeydown}
   />
   <!-- A press in the list must not take the focus from the input. -->
@@ -74,7 +71,6 @@
     id="{id}-list"
     role="listbox"
     aria-label="Matching tags"
-    class:floating={!isAlwaysOpen}
     hidden={!isOpen}
     bind:this={list}
     onmousedown={(event) => event.preventDefault()}
@@ -98,6 +94,7 @@
 <style>
   .picker {
     position: relative;
+    color: var(--ink);
   }
   input {
     width: 100%;
@@ -110,13 +107,11 @@
     background: var(--panel);
     border: 1px solid var(--line);
     border-radius: 6px;
-  }
-  .floating {
     position: absolute;
     z-index: 5;
     width: 100%;
     min-width: 220px;
-    box-shadow: 0 6px 20px #0003;
+    box-shadow: var(--shadow-raised);
   }
   li {
     padding: 4px 8px;

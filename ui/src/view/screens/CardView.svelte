@@ -6,6 +6,7 @@
   import Empty from '../parts/Empty.svelte';
   import Icon from '../parts/Icon.svelte';
   import Link from '../parts/Link.svelte';
+  import PresetCard from '../presets/PresetCard.svelte';
   import TrendCard from '../trends/TrendCard.svelte';
   import { CARD_TYPES, headingOf, missingIn } from './cards';
   import AlarmMark from './cards/AlarmMark.svelte';
@@ -24,7 +25,8 @@
   const unknown = $derived(site ? unknownTags(card, site) : []);
   const missing = $derived(missingIn(card));
   const known = $derived(CARD_TYPES.find((each) => each.type === type));
-  const hasHeader = $derived(card.title !== '' || (type !== 'text' && type !== 'drawing'));
+  /** A trend's legend already names its tags. */
+  const hasHeader = $derived(card.title !== '' || !['text', 'drawing', 'trend'].includes(type));
 </script>
 
 {#if type === 'heading' && !missing}
@@ -59,7 +61,7 @@
       {:else if type === 'drawing'}<Drawing {page} {card} onopen={(subject) => page.address.go({ subject })} />
       {:else if type === 'text'}<p class="text">{card.text}</p>
       {:else if type === 'notes'}<NotesCard {page} about={card.tags} />
-      {:else if page.access.isRemote}<p class="quiet">The read-only view does not show this card.</p>{/if}
+      {:else}<PresetCard {page} name={card.preset} />{/if}
       {#snippet failed()}<p class="fault">This card could not be shown. Reload the page to try again.</p>{/snippet}
     </svelte:boundary>
   </article>

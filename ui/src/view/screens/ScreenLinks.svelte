@@ -24,10 +24,16 @@
   ul {
     max-height: 36vh;
     margin-left: 15px;
-    padding-left: 4px;
+    padding-left: 2px;
     overflow-y: auto;
     border-left: 1px solid var(--line);
     overflow-wrap: anywhere;
+    hyphens: auto;
+    line-height: 17px;
+  }
+  /* Bold text is wider, and would wrap differently. */
+  ul > li > :global(a[aria-current]) {
+    font-weight: inherit;
   }
   @media (max-width: 1199px) {
     ul {

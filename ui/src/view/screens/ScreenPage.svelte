@@ -60,7 +60,7 @@
   <div class="toolbar">
     <h2 class="page-title">{screenTitle({ name, title: stored.screen.title })}</h2>
     {#if page.isOperable}
-      <span class="push quiet">{hasDraft ? 'You have unsaved changes.' : ''}</span>
+      {#if hasDraft}<span class="quiet">You have unsaved changes.</span>{/if}
       <GuardedButton {page} call="SaveScreen" on={ANYWHERE} onclick={edit}
         ><Icon name="edit" /> {hasDraft ? 'Continue editing' : 'Edit'}</GuardedButton
       >
@@ -85,6 +85,9 @@
 {/if}
 
 <style>
+  h2 {
+    flex: 1 1 10em;
+  }
   .work {
     display: grid;
     grid-template-columns: minmax(0, 1fr);

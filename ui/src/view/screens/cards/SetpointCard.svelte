@@ -1,6 +1,6 @@
 <!-- A writable tag: its readback, its setpoint and its controls. -->
 <script lang="ts">
-  import { formatSetpoint, isWritable } from '../../../command/entry';
+  import { describeOrigin, formatSetpoint, isWritable } from '../../../command/entry';
   import { nameOf } from '../../../command/progress';
   import { numberOf } from '../../../data/store';
   import { titleOf } from '../../../format/alarm';
@@ -54,8 +54,8 @@
         <p class="quiet" data-testid="card-setpoint">
           {#if setpoint}
             Set to <b>{formatSetpoint(setpoint.value, reading.labels)} {formatUnit(reading.unit)}</b>
-            {setpoint.actor && `by ${setpoint.actor}`}
-            {isSettled ? '' : `· ${nameOf(setpoint.state)}`}
+            {isSettled ? '' : `(${nameOf(setpoint.state)})`}
+            <span class="small">{describeOrigin(setpoint, page.site.ms)}</span>
           {:else}Never set{/if}
         </p>
       {/if}
@@ -79,6 +79,13 @@
   .operate > :global(section > .buttons > button) {
     flex: 1;
     white-space: normal;
+  }
+  /* A screen has many of these cards, so none of their buttons is the primary one. */
+  .operate > :global(section > .buttons > .primary:enabled) {
+    border-color: var(--normal);
+    background: var(--panel);
+    color: inherit;
+    font-weight: inherit;
   }
   b {
     color: var(--ink);

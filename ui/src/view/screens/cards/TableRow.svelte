@@ -69,6 +69,10 @@
     display: flex;
     justify-content: end;
   }
+  /* The numbers of a table end in one column. */
+  .end :global(.unit) {
+    min-width: 3em;
+  }
   @container (max-width: 380px) {
     li {
       grid-template-columns: minmax(0, 1fr) fit-content(55%);

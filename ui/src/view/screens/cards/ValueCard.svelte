@@ -61,12 +61,14 @@
     flex: 1;
     display: flex;
     flex-direction: column;
+    justify-content: end;
     gap: 2px;
   }
   .curve {
     flex: 1;
     position: relative;
     min-height: 36px;
+    max-height: 140px;
   }
   .curve > :global(svg) {
     position: absolute;
@@ -74,6 +76,9 @@
     padding: 3px 0;
     border: 0;
     background: none;
+  }
+  .curve :global(svg .gap) {
+    opacity: 0.45;
   }
   .small {
     display: flex;

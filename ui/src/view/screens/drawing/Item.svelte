@@ -43,7 +43,7 @@
     const range = live.reading?.type === 'bool' ? { min: 0, max: 1 } : page.config.scaleOf(tag);
     return fillPercent(live.number, item.min ?? range?.min ?? 0, item.max ?? range?.max ?? 100);
   });
-  const alarm = $derived(page.alarms.byTag.get(tag));
+  const alarm = $derived(tag ? page.alarms.byTag.get(tag) : undefined);
   const priority = $derived(alarm && priorityOf(alarm.priority));
   const points = $derived(item.points.map(({ x, y }) => `${x},${y}`).join(' '));
 </script>

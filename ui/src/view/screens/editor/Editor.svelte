@@ -32,12 +32,13 @@
   let isDiscarding = $state(false);
   let root = $state<HTMLElement>();
 
-  /** Selects a card, and puts the focus in the first field of its settings. */
+  /** Selects a card, and moves the focus to its settings. If the card is incomplete, the focus goes to the field that it needs. */
   async function select(id: number) {
     selectedId = id;
     await tick();
     root?.querySelector('.selected')?.scrollIntoView({ block: 'nearest' });
-    root?.querySelector<HTMLElement>('aside :is([role=combobox], [data-focus])')?.focus();
+    const isIncomplete = selected && missingIn(selected.card);
+    root?.querySelector<HTMLElement>(isIncomplete ? 'aside :is([role=combobox], [data-focus])' : 'aside')?.focus();
   }
 
   const add = (card: Card, at?: number) => select(draft.add([card], at));
@@ -124,7 +125,7 @@
       <Cards {page} {draft} {selectedId} onselect={select} />
     {/if}
   </div>
-  <aside aria-label="Settings" inert={isPending}>
+  <aside aria-label="Settings" tabindex="-1" inert={isPending}>
     {#if selected}
       {@const { id, card } = selected}
       {#key id}
@@ -164,6 +165,7 @@
     gap: 6px;
   }
   aside {
+    outline: 0;
     display: grid;
     grid-template-columns: minmax(0, 1fr);
     gap: var(--gap);

@@ -5,14 +5,13 @@
   import type { AppState } from '../../../state/page.svelte';
   import Check from '../../parts/Check.svelte';
   import TagPicker from '../../parts/TagPicker.svelte';
+  import { TRACES_MAX } from '../../trends/lanes';
   import { WINDOWS } from '../../windows';
   import { canPlot, newTrace } from '../cards';
   import TagChip from './TagChip.svelte';
 
   let { page, card, onchange }: { page: AppState; card: Card; onchange: (change: Partial<Card>) => void } = $props();
 
-  /** The number of traces that the trends page can draw. */
-  const TRACES_MAX = 10;
   const LANES = [1, 2, 3, 4];
 
   const { traces, windowS } = $derived(card);
