@@ -21,7 +21,8 @@ const button = (within: Page | Locator, name: string | RegExp) => within.getByRo
 const card = (page: Page, name: string) => page.getByRole('article', { name, exact: true });
 const titleField = (page: Page) => page.getByLabel('Title of the screen');
 const screenTitle = (page: Page, name: string) => page.getByRole('heading', { level: 2, name, exact: true });
-const cardTitles = (page: Page) => page.locator('main article h3');
+const expectCards = (page: Page, titles: string[]) =>
+  expect.poll(() => page.locator('main article').evaluateAll((cards) => cards.map(({ ariaLabel }) => ariaLabel))).toEqual(titles);
 
 /** Adds a card as a user does: one click, a search and Enter. The search box must have the focus by itself. */
 async function addCard(page: Page, type: string, search: string): Promise<void> {
@@ -43,7 +44,7 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await addCard(page, 'Trend', 'cold head');
   await addCard(page, 'Setpoint', 'valve');
   const [gauge, head, valve] = ['Gauge high', 'Cold head', 'Gate valve open'];
-  await expect(cardTitles(page)).toHaveText([gauge, head, valve]);
+  await expectCards(page, [gauge, head, valve]);
   // The valve shows its state, but has no controls.
   const slots = page.getByTestId('slot');
   await expect(slots.last().getByTestId('value')).toHaveText(/^(on|off)$/);
@@ -51,21 +52,21 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   expect(await violations(lab), 'the editor').toEqual([]);
 
   await button(slots.last(), 'Move earlier').click();
-  await expect(cardTitles(page)).toHaveText([gauge, valve, head]);
+  await expectCards(page, [gauge, valve, head]);
   await button(page, 'Undo').click();
-  await expect(cardTitles(page)).toHaveText([gauge, head, valve]);
+  await expectCards(page, [gauge, head, valve]);
   await slots.first().hover();
   const target = await slots.nth(1).boundingBox();
   await page.mouse.down();
   await page.mouse.move((target?.x ?? 0) + (target?.width ?? 0) - 20, (target?.y ?? 0) + 60, { steps: 10 });
-  await expect(cardTitles(page)).toHaveText([head, gauge, valve]);
+  await expectCards(page, [head, gauge, valve]);
   await page.mouse.up();
   await button(page, `Edit the card ${valve}`).click();
   await button(page.getByRole('group', { name: 'Width' }), '½').click();
 
   await page.reload();
   await expect(titleField(page)).toHaveValue('Pump-down');
-  await expect(cardTitles(page)).toHaveText([head, gauge, valve]);
+  await expectCards(page, [head, gauge, valve]);
   // An incomplete card is pointed out before anything is sent.
   await button(page.getByRole('group', { name: 'Add a card' }), 'Value').click();
   await button(page, 'Save').click();
