@@ -255,6 +255,23 @@ def test_history_and_export_contain_the_measured_values(lab, tmp_path):
         assert len(empty.to_pandas()) == len(empty.to_polars()) == 0
 
 
+def test_wide_csv_of_the_cli_agrees_with_the_wide_frame(site, lab, tmp_path):
+    start = pd.Timestamp.now("UTC").floor("h") - pd.Timedelta("5h")
+    at = [(start + pd.Timedelta(seconds=second)).isoformat() for second in (0, 5, 12, 25, 41, 60)]
+    a, b = "furnace/archive/a", "furnace/archive/b"
+    rows = [(b, 1, 1.5, "good"), (b, 2, "", "bad:timeout"), (b, 3, -2, "good"), (a, 2, 7, "good"), (a, 4, 1e-14, "good"), (b, 4, 3, "good")]
+    file = tmp_path / "samples.csv"
+    file.write_text("tag,time,value,quality\n" + "".join(f"{tag},{at[time]},{value},{quality}\n" for tag, time, value, quality in rows))
+    site.cli("history", "import", file, "--undeclared", "--yes")
+    query = ("history", b, a, "--from", at[0], "--to", at[-1], "--wide", "--every", "10s")
+    file.write_text(site.cli(*query))
+    table, frame = pd.read_csv(file, index_col="time", parse_dates=True), lab.history([a, b], at[0], at[-1]).wide("10s")
+    assert list(table.columns) == [b, a] and list(table.index) == list(frame.index)
+    assert table.fillna(0).to_dict("list") == frame.fillna(0).to_dict("list")
+    assert list(table[b].fillna(0))[:5] == [0, 1.5, 0, -2, -2]
+    assert json.loads(site.cli(*query, "--json").splitlines()[1]) == {"time": f"{start:%Y-%m-%dT%H}:00:10.000Z", "values": {a: None, b: 1.5}}
+
+
 def test_asyncio_has_the_same_api_and_survives_cancellation_and_a_new_loop(site, lab):
     assert {name for name in dir(labkeeper.Lab) if name[0] != "_"} == {name for name in dir(labkeeper.aio.Lab) if name[0] != "_"}
     client = labkeeper.aio.connect(site.endpoints, actor="cid", timeout=60)

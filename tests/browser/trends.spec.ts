@@ -143,7 +143,7 @@ test.describe('with an imported hour', () => {
     await recordCanvases(lab);
     await lab.open(NODE, `trends?of=${PRESSURE}:log,${POWER}:log&${HOUR}`);
     await expect(lanes(lab).first()).toHaveAccessibleName(/Left axis: logarithmic, 1e−14 to 10000 mbar/);
-    await expect(lanes(lab).last()).toHaveAccessibleName(/Left axis: logarithmic, 10 to 100 W/);
+    await expect(lanes(lab).last()).toHaveAccessibleName(/Left axis: logarithmic, 20 to 26 W/);
     await expect.poll(() => paintedTexts(lab)).toEqual(expect.arrayContaining(['1e−12', '1e0', '≤ 0 on a log axis, 20 min']));
     await plotArea(lab).click({ position: { x: (await plotArea(lab).boundingBox())!.width * 0.6, y: 90 } });
     await expect(lab.page.getByTestId('readout')).toContainText('Power: ≤ 0 on a log axis');
@@ -259,6 +259,24 @@ test.describe('with an imported hour', () => {
     expect(png.toString('latin1', 1, 4)).toBe('PNG');
     expect(png.readUInt32BE(20), 'the heading and the legend add to the height').toBeGreaterThan(lanesHeight + 60);
   });
+});
+
+test('a click in the plot writes a note, which appears as a mark and links to the plot', async ({ lab }) => {
+  test.skip(isMock, 'the mock has no logbook');
+  const { page } = lab;
+  await page.addInitScript(() => localStorage.setItem('labkeeper.name', 'ann'));
+  await lab.open(NODE, `trends?of=${COLD_HEAD}:log`);
+  await expect(lanes(lab)).toHaveAccessibleName(/ K/);
+  await plotArea(lab).click({ position: { x: 300, y: 90 } });
+  const add = page.getByRole('button', { name: /^Add note at / });
+  const clock = /\d\d:\d\d:\d\d/.exec(await add.innerText())?.[0];
+  await add.click();
+  await page.getByRole('dialog').locator('textarea').fill('refilled <b>LN2</b>');
+  await page.getByRole('dialog').getByRole('button', { name: /^Save/ }).click();
+  await expect(page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: `${clock} ann: refilled <b>LN2</b>` })).toBeVisible();
+  await lab.open(NODE, 'logbook');
+  await page.getByRole('link', { name: 'Open the trend' }).click();
+  await expect(page).toHaveURL(/trends\?of=cryo\/cryostat-1\/cold_head:log&from=.*&to=/);
 });
 
 test.describe('in the zone of the browser', () => {

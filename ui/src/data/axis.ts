@@ -27,6 +27,8 @@ export function axisOf(
   isLog = min > 0 && max / min >= LOG_RATIO_MIN,
 ): Axis {
   if (!Number.isFinite(min) || !Number.isFinite(max)) return isLog ? { bottom: 1, top: 10, isLog } : { bottom: 0, top: 1, isLog };
+  // Whole decades would flatten a curve that changes by less than a factor of two.
+  if (isLog && max / min < 2) return { ...axisOf([min, max], [], false), isLog };
   if (isLog) {
     // A 32-bit float differs from a round number by up to this much, in decades.
     const tolerance = 1e-7;

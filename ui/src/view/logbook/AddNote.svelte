@@ -6,7 +6,16 @@
   import Icon from '../parts/Icon.svelte';
   import NoteDialog from './NoteDialog.svelte';
 
-  let { page, about = [], primary = false }: { page: AppState; about?: readonly string[]; primary?: boolean } = $props();
+  interface Props {
+    page: AppState;
+    about?: readonly string[];
+    /** As in `NoteDialog`. */
+    atMs?: number | undefined;
+    trend?: string;
+    label?: string;
+    primary?: boolean;
+  }
+  let { page, about = [], atMs, trend, label = 'Add note', primary = false }: Props = $props();
 
   let isOpen = $state(false);
   const hasDraft = $derived(!isOpen && page.notes.loadDraft(0n) !== undefined);
@@ -14,7 +23,7 @@
 
 {#if page.isOperable}
   <GuardedButton {page} call="AddNote" on={about.length > 0 ? about : ANYWHERE} {primary} onclick={() => (isOpen = true)}>
-    <Icon name={hasDraft ? 'edit' : 'plus'} />{hasDraft ? 'Continue draft' : 'Add note'}
+    <Icon name={hasDraft ? 'edit' : 'plus'} />{hasDraft ? 'Continue draft' : label}
   </GuardedButton>
-  {#if isOpen}<NoteDialog {page} {about} onclose={() => (isOpen = false)} />{/if}
+  {#if isOpen}<NoteDialog {page} {about} {atMs} {trend} onclose={() => (isOpen = false)} />{/if}
 {/if}

@@ -54,5 +54,8 @@
     .toolbar :global([aria-label='How far back'] button) {
       padding: 3px 6px;
     }
+    .steps button {
+      min-width: 32px;
+    }
   }
 </style>

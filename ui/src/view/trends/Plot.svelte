@@ -56,7 +56,9 @@
   const xOf = (time: number) => Math.max(0, Math.min(100, ((time - span.from) / length) * 100));
   const formatTime = $derived(length >= DAY ? formatDay : (time: number) => formatClock(time, length < 30_000));
   const margins = $derived(marginsOf(lanes));
-  const lastDrawn = $derived(lanes.findLast((lane) => curvesOf(lane).length > 0));
+  const drawn = $derived(lanes.filter((lane) => curvesOf(lane).length > 0));
+  /** The least height of a lane, in pixels. It has room for five labels, and a few lanes get more. */
+  const laneHeight = $derived(Math.max(110, Math.round((isCompact ? 170 : 240) / Math.max(1, drawn.length))));
 
   /** The events and gaps at the cursor. */
   const atCursor = $derived.by(() => {
@@ -151,7 +153,7 @@
   <i class={kind} style:left="{xOf(from)}%" style:width="{xOf(to) - xOf(from)}%"></i>
 {/snippet}
 
-<div class="lanes" class:compact={isCompact}>
+<div class="lanes" style:--lane-height="{laneHeight}px">
   <div
     class="area"
     style:inset="0 {margins[1]}px {TIME_AXIS_HEIGHT}px {margins[0]}px"
@@ -187,7 +189,7 @@
   {#each lanes as lane (lane.traces.map(({ tag }) => tag).join())}
     <Legend traces={lane.traces} at={cursor} endMs={span.to} {current} {onisolate} {onedit} />
     {#if curvesOf(lane).length > 0}
-      <LanePlot {lane} {span} {margins} hasTimes={lane === lastDrawn} {formatTime} onpoint={(time) => (hoverMs = time)} />
+      <LanePlot {lane} {span} {margins} hasTimes={lane === drawn.at(-1)} {formatTime} onpoint={(time) => (hoverMs = time)} />
     {/if}
   {/each}
 </div>
@@ -195,15 +197,11 @@
 
 <style>
   .lanes {
-    --lane-height: 84px;
     position: relative;
     isolation: isolate;
     flex: 1 0 auto;
     display: flex;
     flex-direction: column;
-  }
-  .compact {
-    --lane-height: 110px;
   }
   .area {
     position: absolute;
@@ -253,10 +251,5 @@
     z-index: 2;
     flex: none;
     height: 26px;
-  }
-  @media (max-width: 699px) {
-    .lanes {
-      --lane-height: 120px;
-    }
   }
 </style>

@@ -102,6 +102,7 @@
     }
     th:first-child {
       grid-column: 1 / -1;
+      padding-right: 44px;
     }
     tr {
       position: relative;

@@ -4,10 +4,13 @@
   import { hasSetpoint } from '../../command/entry';
   import type { Span } from '../../data/series';
   import type { Card } from '../../gen/labkeeper/v1/screen_pb.js';
+  import { watchNotes } from '../../state/notes.svelte';
   import type { AppState } from '../../state/page.svelte';
   import Link from '../parts/Link.svelte';
   import CurrentValue from './CurrentValue.svelte';
   import { lanesOf, TRACES_MAX, withIsolated } from './lanes';
+  import { marksInSpan, noteMarks } from './marks';
+  import NoteButton from './NoteButton.svelte';
   import { limited, windowOfLength, zoomRoute } from './period';
   import Plot from './Plot.svelte';
   import { formatTraces, parseTraces, settingsOfCard } from './settings';
@@ -36,10 +39,11 @@
 
   const lengthMs = $derived(zoom ? zoom.to - zoom.from : windowMs);
   const until = $derived(zoom?.to ?? page.replayMs);
-  const span = $derived.by(() => {
-    const to = until ?? feed.now;
-    return preview ?? { from: to - lengthMs, to };
+  const fetchedSpan = $derived.by(() => {
+    const to = until ?? (feed.now || page.site.live());
+    return { from: to - lengthMs, to };
   });
+  const span = $derived(preview ?? fetchedSpan);
 
   $effect(() => {
     feed.stepMs = lengthMs / (width || 300);
@@ -52,6 +56,14 @@
 
   const traces = $derived(settings.slice(0, TRACES_MAX).map((each) => traceOf(page, feed, each, span)));
   const lanes = $derived(lanesOf(traces, false).map(laneOf));
+
+  const notes = watchNotes(untrack(() => page), () => ({ tags, ...fetchedSpan }));
+  const marks = $derived(marksInSpan(noteMarks(notes.marks), span));
+
+  /** A cursor that was left behind would keep old values in the legend. */
+  function onfocusout({ currentTarget, relatedTarget }: FocusEvent & { currentTarget: HTMLElement }) {
+    if (!currentTarget.contains(relatedTarget as Node | null) && !currentTarget.querySelector('dialog')) pinnedMs = undefined;
+  }
 
   function onzoom(next: Span | undefined, isPreview = false) {
     preview = next && limited(next, page.site.live());
@@ -74,11 +86,11 @@
 
 {#snippet current(tag: string)}<CurrentValue {page} {tag} />{/snippet}
 
-<div class="trend" data-testid="trend-card" bind:clientWidth={width}>
+<div class="trend" data-testid="trend-card" bind:clientWidth={width} {onfocusout}>
   <Plot
     {lanes}
     {span}
-    marks={[]}
+    {marks}
     isCompact
     {onzoom}
     onisolate={(tag, isAdditive) => (settings = withIsolated(settings, tag, isAdditive))}
@@ -86,13 +98,14 @@
     bind:pinnedMs
   >
     {#snippet footer(atCursor)}
-      <p class="small quiet">
+      <div class="footer small quiet">
         <span class:error={feed.error} title={atCursor}
           >{atCursor || notice || (zoom ? 'Paused' : `The last ${windowOfLength(windowMs).text}`)}</span
         >
         {#if zoom}<button class="ghost" onclick={() => onzoom(undefined)}>Reset zoom</button>{/if}
+        {#if pinnedMs !== undefined}<NoteButton {page} subject={route.subject} {span} atMs={pinnedMs} />{/if}
         <Link {page} to={route}>Open in Trends</Link>
-      </p>
+      </div>
     {/snippet}
   </Plot>
 </div>
@@ -104,17 +117,19 @@
     display: flex;
     flex-direction: column;
   }
-  p {
+  .footer {
     display: flex;
+    flex-wrap: wrap;
     align-items: center;
-    gap: 8px;
-    min-height: 24px;
-    white-space: nowrap;
+    gap: 0 8px;
+    min-height: 28px;
   }
   /* The text stays on one line, so that the screen does not move under the pointer. */
   span {
     flex: 1;
+    min-width: 0;
     overflow: hidden;
+    white-space: nowrap;
     text-overflow: ellipsis;
   }
   button {

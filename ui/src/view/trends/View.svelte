@@ -16,6 +16,7 @@
   import { Journal } from '../../data/journal';
   import type { Span } from '../../data/series';
   import { formatDate, startOfDay } from '../../format/time';
+  import { watchNotes } from '../../state/notes.svelte';
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
   import { actionOf, isTyping } from '../keys';
@@ -32,7 +33,8 @@
   import ExportDialog from './ExportDialog.svelte';
   import Footer from './Footer.svelte';
   import { lanesOf, SEPARATE_TRACES_MAX, TRACES_MAX, withChange, withIsolated } from './lanes';
-  import { marksForTags, commandMarks, mergeOverlapping, journalCompleteSince, alarmMarks, takeoverMarks, marksInSpan } from './marks';
+  import { marksForTags, commandMarks, mergeOverlapping, journalCompleteSince, alarmMarks, noteMarks, takeoverMarks, marksInSpan } from './marks';
+  import NoteButton from './NoteButton.svelte';
   import { limited, parseWindow, zoomOf, zoomRoute } from './period';
   import PeriodBar from './PeriodBar.svelte';
   import Plot from './Plot.svelte';
@@ -133,9 +135,10 @@
   );
   const takeovers = $derived(takeoversIn(events.data?.moves ?? [], page.site.cluster?.takeovers ?? []));
   const alarms = $derived(marksForTags(raised, tags));
+  const notes = watchNotes(untrack(() => page), () => ({ tags, ...fetchedSpan }));
   const marks = $derived(
     marksInSpan(
-      [...alarms, ...mergeOverlapping(marksInSpan(commands, span), span.to - span.from), ...takeoverMarks(takeovers, tags, span.to)],
+      [...alarms, ...mergeOverlapping(marksInSpan(commands, span), span.to - span.from), ...takeoverMarks(takeovers, tags, span.to), ...noteMarks(notes.marks)],
       span,
     ),
   );
@@ -210,7 +213,7 @@
       onedit={(tag) => (editedTag = tag)}
       bind:pinnedMs
     >
-      {#snippet footer(atCursor)}<div class="toolbar footer"><Footer {atCursor} hasError={feed.error !== ''} /></div>{/snippet}
+      {#snippet footer(atCursor)}<div class="toolbar footer"><Footer {atCursor} hasError={feed.error !== ''} /><NoteButton {page} subject={route.subject} {span} atMs={pinnedMs} /></div>{/snippet}
     </Plot>
   </section>
   {#if editedTag}
@@ -260,5 +263,6 @@
   }
   .footer {
     min-height: 28px;
+    margin: 4px 0;
   }
 </style>

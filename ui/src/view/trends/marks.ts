@@ -10,6 +10,7 @@ import type { AlarmJournalEntry, AlarmStatus } from '../../gen/labkeeper/v1/alar
 import type { TakeoverStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
 import { type Command, CommandKind, CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
+import type { NoteMark } from '../../state/notes.svelte';
 
 /** An event marker. `from` equals `to` unless the event had a duration. */
 export interface Mark extends Span {
@@ -25,6 +26,9 @@ const RAISING_TRANSITIONS = ['RAISED', 'ESCALATED', 'REALARM'];
 
 /** Number of 14-pixel markers that fit across a screen. */
 const MARKERS_MAX = 60;
+
+/** This many characters of a note fill the line below the plot. */
+const NOTE_LENGTH_MAX = 140;
 
 const msOf = (unixNs: bigint) => Number(unixNs / 1_000_000n);
 
@@ -72,6 +76,14 @@ export function commandMarks(
         : `${formatSetpoint(command.value, labelsOf?.(command.tag))} ${formatUnit(unitOf(command.tag))}`;
     const text = `${command.actor}: ${valueText}`.trim();
     return { id: command.id, kind: 'command', text, from: startOf(command), to: startOf(command) };
+  });
+}
+
+/** Returns a marker for each note. The Logbook page has the whole text. */
+export function noteMarks(notes: readonly NoteMark[]): Mark[] {
+  return notes.map(({ note, author, text, atMs, endMs }) => {
+    const start = text.length > NOTE_LENGTH_MAX ? `${text.slice(0, NOTE_LENGTH_MAX)}…` : text;
+    return { id: `note ${note.number}`, kind: 'note', text: `${author}: ${start}`, from: atMs, to: endMs };
   });
 }
 

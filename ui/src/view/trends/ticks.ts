@@ -15,8 +15,8 @@ export interface Tick {
   text: string;
 }
 
-/** The least distance between labels, in pixels: about two lines of text, and the longest time label with a margin. */
-const VALUE_SPACE = 24;
+/** The least distance between labels, in pixels: a line of text with a gap, and the longest time label with a margin. */
+const VALUE_SPACE = 19;
 const LINE_HEIGHT = 13;
 const TIME_SPACE = 80;
 /** A decade of this height has room for its nine grid lines, and twice this height for labels at 2 and 5. */
