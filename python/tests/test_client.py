@@ -1,6 +1,7 @@
 """The client against a real node and simulated devices."""
 
 import asyncio
+import json
 import math
 import multiprocessing
 import pickle
@@ -262,7 +263,7 @@ def test_wide_csv_of_the_cli_agrees_with_the_wide_frame(site, lab, tmp_path):
     rows = [(b, 1, 1.5, "good"), (b, 2, "", "bad:timeout"), (b, 3, -2, "good"), (a, 2, 7, "good"), (a, 4, 1e-14, "good"), (b, 4, 3, "good")]
     file = tmp_path / "samples.csv"
     file.write_text("tag,time,value,quality\n" + "".join(f"{tag},{at[time]},{value},{quality}\n" for tag, time, value, quality in rows))
-    site.cli("history", "import", file, "--undeclared", "--yes")
+    site.cli("history", "import", file, "--undeclared")
     query = ("history", b, a, "--from", at[0], "--to", at[-1], "--wide", "--every", "10s")
     file.write_text(site.cli(*query))
     table, frame = pd.read_csv(file, index_col="time", parse_dates=True), lab.history([a, b], at[0], at[-1]).wide("10s")

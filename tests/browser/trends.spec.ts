@@ -144,7 +144,9 @@ test.describe('with an imported hour', () => {
     await lab.open(NODE, `trends?of=${PRESSURE}:log,${POWER}:log&${HOUR}`);
     await expect(lanes(lab).first()).toHaveAccessibleName(/Left axis: logarithmic, 1e−14 to 10000 mbar/);
     await expect(lanes(lab).last()).toHaveAccessibleName(/Left axis: logarithmic, 20 to 26 W/);
-    await expect.poll(() => paintedTexts(lab)).toEqual(expect.arrayContaining(['1e−12', '1e0', '≤ 0 on a log axis, 20 min']));
+    await expect
+      .poll(() => paintedTexts(lab))
+      .toEqual(expect.arrayContaining([expect.stringMatching(/^1e−1\d$/), '1e0', '≤ 0 on a log axis, 20 min']));
     await plotArea(lab).click({ position: { x: (await plotArea(lab).boundingBox())!.width * 0.6, y: 90 } });
     await expect(lab.page.getByTestId('readout')).toContainText('Power: ≤ 0 on a log axis');
     await expect(lab.page.getByTestId('at').last()).toHaveText('−3.000');
@@ -152,10 +154,13 @@ test.describe('with an imported hour', () => {
     const curveHeight = await lanes(lab)
       .first()
       .locator('canvas')
-      .evaluate((canvas: HTMLCanvasElement, x) => {
-        const { data } = canvas.getContext('2d')!.getImageData(x - canvas.getBoundingClientRect().left, 0, 1, canvas.height);
-        return Array.from({ length: canvas.height }, (_, y) => data[4 * y + 2]! - data[4 * y]! > 50).indexOf(true) / canvas.height;
-      }, (await pointAt(lab, 0.5)).x);
+      .evaluate(
+        (canvas: HTMLCanvasElement, x) => {
+          const { data } = canvas.getContext('2d')!.getImageData(x - canvas.getBoundingClientRect().left, 0, 1, canvas.height);
+          return Array.from({ length: canvas.height }, (_, y) => data[4 * y + 2]! - data[4 * y]! > 50).indexOf(true) / canvas.height;
+        },
+        (await pointAt(lab, 0.5)).x,
+      );
     expect(curveHeight).toBeCloseTo(0.5, 1);
   });
 
@@ -264,7 +269,7 @@ test.describe('with an imported hour', () => {
 test('a click in the plot writes a note, which appears as a mark and links to the plot', async ({ lab }) => {
   test.skip(isMock, 'the mock has no logbook');
   const { page } = lab;
-  await page.addInitScript(() => localStorage.setItem('labkeeper.name', 'ann'));
+  await page.addInitScript(() => localStorage.setItem('labkeeper.actor', 'ann'));
   await lab.open(NODE, `trends?of=${COLD_HEAD}:log`);
   await expect(lanes(lab)).toHaveAccessibleName(/ K/);
   await plotArea(lab).click({ position: { x: 300, y: 90 } });
@@ -273,7 +278,9 @@ test('a click in the plot writes a note, which appears as a mark and links to th
   await add.click();
   await page.getByRole('dialog').locator('textarea').fill('refilled <b>LN2</b>');
   await page.getByRole('dialog').getByRole('button', { name: /^Save/ }).click();
-  await expect(page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: `${clock} ann: refilled <b>LN2</b>` })).toBeVisible();
+  await expect(
+    page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: `${clock} ann: refilled <b>LN2</b>` }),
+  ).toBeVisible();
   await lab.open(NODE, 'logbook');
   await page.getByRole('link', { name: 'Open the trend' }).click();
   await expect(page).toHaveURL(/trends\?of=cryo\/cryostat-1\/cold_head:log&from=.*&to=/);

@@ -8,6 +8,7 @@ type Removal = [file: RegExp, pattern: RegExp, replacement: string];
 
 const SVELTE = /svelte\/src\/internal\/client\//;
 const COMPONENTS = /ui\/src\/.*\.svelte$/;
+const UPLOT = /uplot\/dist\/uPlot\.esm\.js$/;
 const protobuf = (files: string) => new RegExp(`protobuf/dist/esm/(${files})\\.js$`);
 
 const REMOVALS: Removal[] = [
@@ -26,6 +27,11 @@ const REMOVALS: Removal[] = [
   [protobuf('registry'), /^\s+(addExtensions|addService)\(.*\);$/gm, ''],
   [protobuf('registry'), /parseTextFormat\w+Value\(.*\)/g, 'undefined'],
   [protobuf('create|reflect/reflect|reflect/reflect-check'), /isWrapperDesc\([\w.]+\)|[\w.]+ == "google\.protobuf\.Struct"/g, 'false'],
+  // `view/trends/chart.ts` builds its own paths, and has its own legend and cursor.
+  [UPLOT, /^\s*(uPlot\.(join|fmtDate|tzDate|sync|orient|addGap|clipGaps)|\(?paths\.\w+)\s+= \w+\)?;$/gm, ''],
+  [UPLOT, /const (linearPath|pointsPath) = \w+\(\)/g, 'const $1 = null'],
+  [UPLOT, /const (showLegend|showCursor) += \w+\.show/g, 'const $1 = false'],
+  [UPLOT, /^\s*self\.set(Cursor|Legend|Select|Series) = (set\w+;|\(opts, _fire, _pub\) => \{[^}]*\};)$/gm, ''],
   // Every supported browser has BigInt.
   [protobuf('proto-int64'), /const ok = typeof BigInt[^;]+;\s+if \(ok\)/, 'if (true)'],
 ];

@@ -57,7 +57,10 @@
   const traces = $derived(settings.slice(0, TRACES_MAX).map((each) => traceOf(page, feed, each, span)));
   const lanes = $derived(lanesOf(traces, false).map(laneOf));
 
-  const notes = watchNotes(untrack(() => page), () => ({ tags, ...fetchedSpan }));
+  const notes = watchNotes(
+    untrack(() => page),
+    () => ({ tags, ...fetchedSpan }),
+  );
   const marks = $derived(marksInSpan(noteMarks(notes.marks), span));
 
   /** A cursor that was left behind would keep old values in the legend. */

@@ -33,7 +33,16 @@
   import ExportDialog from './ExportDialog.svelte';
   import Footer from './Footer.svelte';
   import { lanesOf, SEPARATE_TRACES_MAX, TRACES_MAX, withChange, withIsolated } from './lanes';
-  import { marksForTags, commandMarks, mergeOverlapping, journalCompleteSince, alarmMarks, noteMarks, takeoverMarks, marksInSpan } from './marks';
+  import {
+    marksForTags,
+    commandMarks,
+    mergeOverlapping,
+    journalCompleteSince,
+    alarmMarks,
+    noteMarks,
+    takeoverMarks,
+    marksInSpan,
+  } from './marks';
   import NoteButton from './NoteButton.svelte';
   import { limited, parseWindow, zoomOf, zoomRoute } from './period';
   import PeriodBar from './PeriodBar.svelte';
@@ -135,10 +144,18 @@
   );
   const takeovers = $derived(takeoversIn(events.data?.moves ?? [], page.site.cluster?.takeovers ?? []));
   const alarms = $derived(marksForTags(raised, tags));
-  const notes = watchNotes(untrack(() => page), () => ({ tags, ...fetchedSpan }));
+  const notes = watchNotes(
+    untrack(() => page),
+    () => ({ tags, ...fetchedSpan }),
+  );
   const marks = $derived(
     marksInSpan(
-      [...alarms, ...mergeOverlapping(marksInSpan(commands, span), span.to - span.from), ...takeoverMarks(takeovers, tags, span.to), ...noteMarks(notes.marks)],
+      [
+        ...alarms,
+        ...mergeOverlapping(marksInSpan(commands, span), span.to - span.from),
+        ...takeoverMarks(takeovers, tags, span.to),
+        ...noteMarks(notes.marks),
+      ],
       span,
     ),
   );
@@ -213,7 +230,9 @@
       onedit={(tag) => (editedTag = tag)}
       bind:pinnedMs
     >
-      {#snippet footer(atCursor)}<div class="toolbar footer"><Footer {atCursor} hasError={feed.error !== ''} /><NoteButton {page} subject={route.subject} {span} atMs={pinnedMs} /></div>{/snippet}
+      {#snippet footer(atCursor)}<div class="toolbar footer">
+          <Footer {atCursor} hasError={feed.error !== ''} /><NoteButton {page} subject={route.subject} {span} atMs={pinnedMs} />
+        </div>{/snippet}
     </Plot>
   </section>
   {#if editedTag}

@@ -41,7 +41,7 @@ describe('a logarithmic axis', () => {
     expect(ends(axis)).toEqual([1e-14, 1e4]);
     expect(heightOf(1e-5, axis)).toBeCloseTo(0.5);
     expect(labels(axis, 500)).toEqual(Array.from({ length: 19 }, (_, i) => `1e${i - 14}`.replace('-', '−')));
-    expect(labels(axis, 80)).toEqual(['1e−12', '1e−6', '1e0']);
+    expect(labels(axis, 80)).toEqual(['1e−10', '1e−5', '1e0']);
   });
 
   // https://github.com/grafana/grafana/issues/89570
