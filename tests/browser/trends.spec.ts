@@ -178,7 +178,7 @@ test.describe('with an imported hour', () => {
     await page.getByLabel('Minimum').fill('0.001');
     await page.getByLabel('Maximum').fill('300');
     await page.keyboard.press('Enter');
-    expect(page.url()).toContain(`of=${POWER}:lane1,${PRESSURE}:lane1:right:log:0.001..300&`);
+    await expect.poll(() => page.url()).toContain(`of=${POWER}:lane1,${PRESSURE}:lane1:right:log:0.001..300&`);
     await page.reload();
     await expect(lanes(lab)).toHaveAccessibleName(/Left axis: −10 to 30 W.*Right axis: logarithmic, 0.001 to 300 mbar/);
   });
@@ -188,7 +188,7 @@ test.describe('with an imported hour', () => {
     await lab.open(NODE, `trends?of=${POWER}&${HOUR}`);
     await expect(lanes(lab)).toHaveAccessibleName(/ W/);
     await drag(lab, 0.25, 0.125);
-    expect(zoomOf(lab)).toEqual(near(450, 900));
+    await expect.poll(() => zoomOf(lab)).toEqual(near(450, 900));
     // The hour has means of ten seconds. Only the data of the zoomed span can show a step between two seconds.
     const sampleAt = async (second: number) => {
       const [from = 0, to = 0] = zoomOf(lab);
@@ -201,11 +201,11 @@ test.describe('with an imported hour', () => {
     await page.keyboard.down('Shift');
     await drag(lab, 0.75, 0.25);
     await page.keyboard.up('Shift');
-    expect(zoomOf(lab)).toEqual(near(675, 1_125));
+    await expect.poll(() => zoomOf(lab)).toEqual(near(675, 1_125));
     await page.mouse.wheel(0, -300);
     await expect.poll(() => zoomOf(lab)).toEqual(near(731, 956));
     await page.keyboard.press('PageDown');
-    expect(zoomOf(lab)).toEqual(near(844, 1_069));
+    await expect.poll(() => zoomOf(lab)).toEqual(near(844, 1_069));
 
     await button(lab, 'From, to').click();
     const typed = (second: number) => new Date(START + second * 1_000).toISOString().slice(0, 19);
@@ -213,11 +213,11 @@ test.describe('with an imported hour', () => {
     await expect(page.getByRole('dialog').getByRole('alert')).toHaveText('The start must be before the end.');
     await page.getByLabel('To', { exact: true }).fill(typed(2_101));
     await button(lab, 'Apply').click();
+    await expect.poll(() => zoomOf(lab)).toEqual([2_001, 2_101]);
     await page.reload();
     await expect(lanes(lab)).toHaveAccessibleName(/from −3.000 to −3.000/);
-    expect(zoomOf(lab)).toEqual([2_001, 2_101]);
     await plotArea(lab).dblclick();
-    expect(zoomOf(lab)).toEqual([]);
+    await expect.poll(() => zoomOf(lab)).toEqual([]);
     await expect(statistics(lab)).toContainText('The hour until');
   });
 
