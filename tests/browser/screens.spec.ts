@@ -43,7 +43,7 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await page.getByLabel('Log', { exact: true }).check();
   await addCard(page, 'Trend', 'cold head');
   await addCard(page, 'Setpoint', 'valve');
-  const [gauge, head, valve] = ['Gauge high', 'Cold head', 'Gate valve open'];
+  const [gauge, head, valve] = ['Ion gauge', 'Cold head', 'Gate valve open'];
   await expectCards(page, [gauge, head, valve]);
   // The valve shows its state, but has no controls.
   const slots = page.getByTestId('slot');

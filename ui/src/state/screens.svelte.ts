@@ -40,7 +40,7 @@ export class Screens implements StatePart {
     timer: Timer,
     /** Stores the drafts. */
     readonly storage: Pick<Browser, 'load' | 'save'>,
-    /** The read-only view is not told the feature level. It uses only the node that served it, which has the routes. */
+    /** The read-only view does not receive the feature level. It uses only the node that served it, which has the routes. */
     private readonly isRemote: () => boolean,
   ) {
     this.query = new Query(this.fetchList, timer, EVERY_MS);
