@@ -70,7 +70,7 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   // An incomplete card is pointed out before anything is sent.
   await button(page.getByRole('group', { name: 'Add a card' }), 'Value').click();
   await button(page, 'Save').click();
-  await expect(page.getByRole('alert')).toContainText('This card needs a tag');
+  await expect(page.getByRole('main').getByRole('alert')).toContainText('This card needs a tag');
   await button(slots.last(), 'Remove').click();
   await button(page, 'Save').click();
   await expect(page).toHaveURL(`${NODE}/screens/pump-down`);
