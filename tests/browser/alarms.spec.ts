@@ -3,7 +3,7 @@
 import type { Locator } from '@playwright/test';
 import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
-import { clearAlarms, getJson, post, nodeUrls, inject, isMock, withSite } from './nodes';
+import { getJson, post, nodeUrls, inject, isMock, withSite } from './nodes';
 
 // Each test uses its own alarm, because one that is raised three times in a minute chatters and is announced only once.
 const HELIUM = 'magnet/magnet-1/helium_level/low';
@@ -136,19 +136,18 @@ test('a phone acknowledges an alarm with a comment, and shelves it', async ({ la
   await post('alarms/unshelve', { alarm: OXYGEN });
 });
 
-test('the alarm line asks for the comment that an alarm’s class needs', async ({ lab }) => {
+test('Acknowledge asks for the comment that an alarm’s class needs', async ({ lab }) => {
   test.skip(isMock, 'the mock has one site configuration');
   const GAUGE = 'vacuum/stand-1/gauge_high/high';
-  await clearAlarms();
   await withSite(
     (site) => {
       site.classes = { vacuum: { needsComment: true, shelvable: true, maxShelveMs: 60_000 } };
       site.devices['stand-1']!.tags['gauge_high']!.alarms![0]!.class = 'vacuum';
     },
     async () => {
-      await lab.open(NODE, 'audit');
+      await lab.open(NODE, 'devices?of=vacuum/stand-1');
       await inject('raise', GAUGE);
-      await button(lab.page.locator('footer'), 'Acknowledge').click();
+      await button(lab.page.locator('main'), 'Acknowledge').click();
       const dialog = lab.page.getByRole('dialog');
       await expect(dialog).toContainText('Close the gate valve');
       await expect(button(dialog, 'Acknowledge')).toBeDisabled();
