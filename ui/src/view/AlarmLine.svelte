@@ -55,4 +55,15 @@
     flex: 1;
     min-width: 0;
   }
+  /* The buttons get a line of their own. */
+  @media (max-width: 499px) {
+    footer {
+      flex-wrap: wrap;
+      justify-content: flex-end;
+      row-gap: 4px;
+    }
+    .description {
+      flex-basis: 80%;
+    }
+  }
 </style>

@@ -163,6 +163,11 @@
     justify-content: flex-end;
     gap: 6px;
   }
+  .several input {
+    flex: 1 1 90px;
+    min-width: 0;
+    max-width: 260px;
+  }
   .moved .list :global(button) {
     pointer-events: none;
   }

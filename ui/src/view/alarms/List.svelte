@@ -341,4 +341,9 @@
       display: none;
     }
   }
+  @media (max-width: 499px) {
+    .seen :global(button) {
+      min-height: 44px;
+    }
+  }
 </style>
