@@ -30,30 +30,33 @@ pub(super) const WARM_UP: WarmUp = WarmUp {
     ],
 };
 
-/// How long the last sample stays valid. It covers the start of the nodes on a busy host.
-const HOLD_MS: u64 = 30_000;
 /// The computed tag of the site file, its two inputs, and the pressure in mbar above which it uses the first input.
 const PRESSURE: &str = "vacuum/chamber/pressure";
 const GAUGES: [&str; 2] = ["vacuum/stand-1/gauge_low", "vacuum/stand-1/gauge_high"];
 const CROSSOVER_MBAR: f64 = 1e-3;
 
-/// Builds the request that imports `recorded`, with its last sample at `end_ms`.
-pub(super) fn import_request(recorded: &[WarmUpSeries], end_ms: i64) -> v1::IngestHistoryRequest {
-    let interval_ms = i64::from(WARM_UP.interval_s) * 1_000;
-    let time_ms: Vec<u8> = (0..i64::from(WARM_UP.samples)).rev().flat_map(|age| (end_ms - age * interval_ms).to_le_bytes()).collect();
+/// Builds the request that imports `recorded`. [`set_times`] completes it.
+pub(super) fn import_request(recorded: &[WarmUpSeries]) -> v1::IngestHistoryRequest {
     let history = |series: &WarmUpSeries| v1::TagHistory {
         tag: series.tag.clone(),
-        time_ms: time_ms.clone(),
         value: series.values.iter().flat_map(|value| value.to_le_bytes()).collect(),
         ..Default::default()
     };
     let pressure = chamber_pressure(recorded);
     v1::IngestHistoryRequest {
         tags: recorded.iter().chain(pressure.as_ref()).map(history).collect(),
-        hold_ms: HOLD_MS,
         actor: "demo".to_owned(),
         source: "a simulation".to_owned(),
         ..Default::default()
+    }
+}
+
+/// Gives the samples their times, with the last one at `end_ms`.
+pub(super) fn set_times(request: &mut v1::IngestHistoryRequest, end_ms: i64) {
+    let interval_ms = i64::from(WARM_UP.interval_s) * 1_000;
+    let time_ms: Vec<u8> = (0..i64::from(WARM_UP.samples)).rev().flat_map(|age| (end_ms - age * interval_ms).to_le_bytes()).collect();
+    for history in &mut request.tags {
+        history.time_ms.clone_from(&time_ms);
     }
 }
 
@@ -86,7 +89,9 @@ mod tests {
         }
         let pressure = chamber_pressure(recorded).expect("both gauges").values;
         assert!(pressure[0] > 1_000.0 && pressure[pressure.len() - 1] < 1e-6, "{pressure:?}");
-        for history in import_request(recorded, 7_200_000).tags {
+        let mut request = import_request(recorded);
+        set_times(&mut request, 7_200_000);
+        for history in request.tags {
             assert!(site.tags().any(|(path, ..)| path.as_str() == history.tag), "{} is not configured", history.tag);
             assert_eq!(history.time_ms.len(), history.value.len());
             assert!(history.time_ms.ends_with(&7_200_000_i64.to_le_bytes()));

@@ -1,5 +1,6 @@
 //! Stores the contents of a new demo: its screens, a preset, notes, and the simulated history. A resumed demo keeps the user's changes.
 
+use super::history;
 use crate::client::identity::new_id;
 use crate::client::{Client, Retry};
 use crate::error::CliError;
@@ -27,6 +28,9 @@ const NOTES: &[(i64, &[&str], &str)] = &[
     (47, &["stand-1"], "Turbo pump at speed, gate valve opened (simulated)."),
     (0, &[], "The demo starts here. The hour before is simulated history."),
 ];
+
+/// The time from applying the site until the owners record their first readings. The history extends that far, so that it leaves no gap.
+const FIRST_READING_MS: i64 = 1_000;
 
 /// Stores everything. The demo also works without these contents, so a failure is only a warning.
 pub(super) async fn store(client: &Client, history_file: &Path) {
@@ -74,7 +78,8 @@ async fn save_document(client: &Client, kind: &str, name: &str, text: &str) -> R
 async fn import_history(client: &Client, file: &Path) -> Result<(), CliError> {
     let unreadable = |reason: String| CliError::internal(format!("{}: {reason}", file.display()));
     let bytes = std::fs::read(file).map_err(|error| unreadable(error.to_string()))?;
-    let request = v1::IngestHistoryRequest::decode(bytes.as_slice()).map_err(|error| unreadable(error.to_string()))?;
+    let mut request = v1::IngestHistoryRequest::decode(bytes.as_slice()).map_err(|error| unreadable(error.to_string()))?;
+    history::set_times(&mut request, clock::now().as_millis() + FIRST_READING_MS);
     let call = async |channel, _| {
         let responses = HistoryServiceClient::new(channel).ingest_history(stream::iter([request.clone()])).await;
         responses?.into_inner().message().await?.ok_or_else(|| Status::unavailable("the node did not confirm the import"))

@@ -49,7 +49,7 @@ pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     let options = PlantOptions { write_log: args.write_log, warm_up, ..PlantOptions::default() };
     let plant = Plant::start(&file.site.devices, options).await.map_err(|error| plant_error(&error))?;
     if let Some(path) = &args.demo_history {
-        let request = history::import_request(plant.warm_up_series(), labkeeper_host::clock::now().as_millis());
+        let request = history::import_request(plant.warm_up_series());
         std::fs::write(path, request.encode_to_vec())
             .map_err(|error| CliError::failed(ErrorCode::DataDirUnusable, format!("{}: {error}", path.display())))?;
     }
