@@ -1,4 +1,4 @@
-"""Tests presets from Python and from the CLI: what a save takes, the review, failures, cancellation, files and permissions."""
+"""Tests presets from Python and from the CLI: the saved values, the review, failures, cancellation, files and permissions."""
 
 import json
 import subprocess
@@ -25,7 +25,7 @@ def test_save_takes_setpoints_or_readings_and_lists_what_it_omits(site, lab):
     lab.set(COUNT, 2**63 + 1)
     site.fault("rack", "clamp:15")
     with pytest.raises(labkeeper.VerifyFailed):
-        lab.set(PICKY, 99)
+        lab.set(PICKY, 99, wait="verified")
     saved = lab.save_preset("rack", "furnace/rack/*", description="all of it")
     values = {row.tag: row.value for row in saved.rows}
     assert (values[LEVEL], values[COUNT], values[MODE], values[PICKY]) == (100.04, 2**63 + 1, 0, 15)
@@ -40,8 +40,8 @@ def test_save_takes_setpoints_or_readings_and_lists_what_it_omits(site, lab):
 
 def test_save_at_a_past_time_keeps_the_order_of_the_existing_rows(lab):
     lab.save_preset("past", rows=[PresetRow(MODE, 0, wait=False), PresetRow(LEVEL, 0)])
-    lab.set(LEVEL, 7.5)
-    lab.set(MODE, "busy")
+    lab.set(LEVEL, 7.5, wait="verified")
+    lab.set(MODE, "busy", wait="verified")
     then = datetime.now(UTC)
     lab.get(LEVEL)
     lab.set(LEVEL, 8)

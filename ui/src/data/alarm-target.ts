@@ -20,6 +20,11 @@ export function alarmTargetOf(alarm: AlarmStatus, site: Site | undefined): Alarm
   return alarm.alarm.startsWith('system/') ? 'cluster' : undefined;
 }
 
+/** Returns the preset that an alarm about a failed restore names; undefined for any other alarm. */
+export function presetOfAlarm({ alarm }: AlarmStatus): string | undefined {
+  return /^system\/restore-failed\/(.+)/.exec(alarm)?.[1];
+}
+
 /**
  * Returns the tag to operate for an alarm. On the target device it prefers a tag that the guidance names, then one with the alarm's unit,
  * then one with a ramp, then any writable one. Otherwise it returns the alarm's own tag.
