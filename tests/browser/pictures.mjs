@@ -14,6 +14,8 @@ import { launchOptions } from './chromium.mjs';
 const [BINARY = 'labkeeper'] = process.argv.slice(2);
 /** Ports that a demo with the default options does not use. */
 const BASE_PORT = '9600';
+/** Time for the plots to load their history, after the first values have arrived. */
+const SETTLE_MS = 5_000;
 const pathOf = (name) => fileURLToPath(new URL(`../../docs/images/${name}.png`, import.meta.url));
 
 /** Waits until the demo prints the address of its first node. */
@@ -27,18 +29,23 @@ async function addressOf(demo) {
 }
 
 async function takePictures(browser, address) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 880 }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
+  const page = await browser.newPage({ viewport: { width: 1280, height: 830 }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
   await page.goto(address);
   await page.getByRole('button', { name: 'Gate: open' }).waitFor();
   await page.getByRole('button', { name: 'Door: closed' }).waitFor();
-  // The plots load their history after the first values have arrived.
-  await page.waitForTimeout(5_000);
+  await page.waitForTimeout(SETTLE_MS);
   await page.screenshot({ path: pathOf('demo') });
 
+  // lab-c owns the vacuum stand. As the leader, its death shows both an election and a takeover.
+  await page.request.post(`${address}/api/v1/cluster/transfer-leader`, { data: { node: 'lab-c' }, failOnStatusCode: true });
+  await page.getByTestId('link').getByText('lab-c leads').waitFor();
+  await page.reload();
+  await page.getByRole('button', { name: 'Gate: open', exact: true }).waitFor();
+  await page.waitForTimeout(SETTLE_MS);
   // The button "Kill the leader" sends the same request.
   const { demonstration } = await (await page.request.get(`${address}/api/v1/cluster`)).json();
-  const outage = page.request.post(`${demonstration}/kill-leader`, { headers: { origin: address }, timeout: 0 });
-  await page.locator('[data-state=stale], [data-state=bad]').first().waitFor();
+  const outage = page.request.post(`${demonstration}/kill-leader`, { headers: { origin: address }, timeout: 0, failOnStatusCode: true });
+  await page.waitForFunction(() => document.querySelector('[data-symbol=pump] pattern'));
   await page.screenshot({ path: pathOf('failover') });
   await outage;
 }
