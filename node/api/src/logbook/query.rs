@@ -15,8 +15,8 @@ use std::sync::Arc;
 const NOTE: &str = "note";
 const COMMAND: &str = "command";
 const ALARM: &str = "alarm";
-/// The audit actions whose reasons are listed.
-const ACTIONS_WITH_REASONS: [&str; 8] = ["setpoint", "action", "command", "ramp", "hold", "interlock", "control", ALARM];
+/// The audit actions whose reasons are listed. An `outcome` follows a command that failed, which would otherwise read as a success.
+const ACTIONS_WITH_REASONS: [&str; 9] = ["setpoint", "action", "outcome", "command", "ramp", "hold", "interlock", "control", ALARM];
 /// The number of entries if the client sets no limit. They fill about three screens.
 const LIMIT_DEFAULT: u32 = 100;
 /// The maximum number of entries in a page. Typical entries then take 200 kB.

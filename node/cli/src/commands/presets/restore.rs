@@ -82,6 +82,8 @@ async fn review_and_run(client: &Client, query: v1::ComparePresetRequest, option
     let refusal = rows.iter().flat_map(|compared| &compared.refusals).next();
     if !output.json {
         print_review(output, &rows, all_rows.len())?;
+        let tags: Vec<&str> = rows.iter().filter_map(|compared| compared.saved.as_ref()).map(|saved| saved.tag.as_str()).collect();
+        crate::commands::tags::logbook::print_pinned_notes(client, &tags).await;
     } else if options.dry_run || rows.is_empty() || refusal.is_some() {
         output.json(&review::json(&name, &rows), JsonLayout::Document)?;
     }

@@ -130,7 +130,7 @@ impl SelectOptions {
             value::to_text(selection.value.as_ref()),
             value::time(selection.until)
         ));
-        super::logbook::print_pinned_notes(client, &request.tag).await;
+        super::logbook::print_pinned_notes(client, &[request.tag.as_str()]).await;
         if self.yes || prompt::ask_yes_no("continue?")? {
             if selection.needs_countersignature {
                 countersign::wait_for_countersignature(client, &request.tag, &request.id, &value::to_text(selection.value.as_ref()))

@@ -14,6 +14,7 @@ use labkeeper_host::clock;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::logbook_service_client::LogbookServiceClient;
+use std::collections::BTreeSet;
 use tonic::Response;
 
 /// List, search, edit and export the logbook: notes, reasons of commands and comments on alarms
@@ -145,19 +146,23 @@ async fn show(args: &NumberArgs) -> Result<(), CliError> {
     if output.json { output.json(&entry, JsonLayout::Document) } else { output.line(entry.describe_with_versions()) }
 }
 
-/// Prints the notes that are pinned to a tag's device on standard error, for the review of a write. A failure is only a warning, because
-/// the logbook must never prevent a write.
-pub(crate) async fn print_pinned_notes(client: &Client, tag: &str) {
-    let device = tag.rsplit_once('/').map_or(tag, |(device, _)| device);
-    let request = v1::ListLogbookRequest { about: vec![device.to_owned()], pinned: true, ..Default::default() };
+/// Prints the notes that are pinned to the devices of these tags on standard error, for the review of a write. A failure is only a warning,
+/// because the logbook must never prevent a write.
+pub(crate) async fn print_pinned_notes(client: &Client, tags: &[&str]) {
+    let request = v1::ListLogbookRequest { pinned: true, limit: u32::MAX, ..Default::default() };
+    let device = |path: &str| path.split('/').nth(1).map(str::to_owned);
+    let devices: BTreeSet<String> = tags.iter().copied().filter_map(device).collect();
+    let is_relevant = |entry: &v1::LogbookEntry| {
+        entry.content.iter().flat_map(|content| &content.about).any(|path| device(path).is_some_and(|name| devices.contains(&name)))
+    };
     let call = async |channel, _| match LogbookServiceClient::new(channel).list_logbook(request.clone()).await {
         // A node of an earlier version has no logbook, so its site has no notes.
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
         response => response.map(|response| response.into_inner().entries),
     };
     match client.call(Retry::Idempotent, call).await {
-        Ok(entries) => entries.into_iter().for_each(|entry| note(EntryJson::from(entry).describe())),
-        Err(failure) => note(format!("the pinned notes of {device} could not be read: {}", CliError::from(failure))),
+        Ok(entries) => entries.into_iter().filter(is_relevant).for_each(|entry| note(EntryJson::from(entry).describe())),
+        Err(failure) => note(format!("the pinned notes could not be read: {}", CliError::from(failure))),
     }
 }
 
