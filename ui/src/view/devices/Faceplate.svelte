@@ -149,7 +149,7 @@
   .links {
     display: flex;
     flex-wrap: wrap;
-    align-items: baseline;
+    align-items: center;
     gap: 4px 14px;
     margin-left: auto;
   }
@@ -179,6 +179,8 @@
   @media (max-width: 699px) {
     .links {
       margin-left: 0;
+    }
+    .links > :global(a) {
       line-height: 44px;
     }
   }

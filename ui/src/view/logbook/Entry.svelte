@@ -56,6 +56,7 @@
       <span
         >{isNote ? `${entry.pinned ? 'Pinned note' : 'Note'} ${entry.number}` : entry.kind === 'alarm' ? 'Alarm comment' : 'Command'}</span
       >
+      {#if isBrief}<span>{about.join(', ')}</span>{/if}
       {#if isNew}<b class="chip">New</b>{/if}
     </p>
     <p class="text">{entry.content?.text}</p>
@@ -65,7 +66,7 @@
           {@const to = routeTo(path)}
           {#if to}<Link {page} {to}>{path}</Link>{:else}<span>{path}</span>{/if}
         {/each}
-        {#if trend}<Link {page} to={{ ...trend, page: 'trends', kiosk: '', past: '' }}><Icon name="trend" /> Open the trend</Link>{/if}
+        {#if trend}<Link {page} to={{ ...trend, page: 'trends', kiosk: '', past: '' }}>Open the trend</Link>{/if}
         {#if entry.detail}<span>{entry.detail}</span>{/if}
       </p>
       {#if entry.earlier.length > 0}
@@ -125,6 +126,7 @@
   .meta {
     display: flex;
     flex-wrap: wrap;
+    align-items: baseline;
     gap: 0 10px;
   }
   .meta :global(a),
