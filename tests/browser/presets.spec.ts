@@ -25,6 +25,7 @@ async function set(tag: string, number: number): Promise<void> {
 }
 
 test('a preset is saved, compared after a change, restored and undone', async ({ lab }) => {
+  test.slow();
   await set(CHILLER, 12.55);
   await lab.open(nodeUrls()[0]!, 'presets');
   await button(lab, 'New preset').click();

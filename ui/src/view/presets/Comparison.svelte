@@ -1,12 +1,11 @@
 <!-- The saved and the current value of each row, with ramp times and refusals. Equal rows are folded. -->
 <script lang="ts">
-  import { formatSpan } from '../../format/time';
   import type { ComparedRow } from '../../gen/labkeeper/v1/preset_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import Icon from '../parts/Icon.svelte';
   import InfoTable from '../parts/InfoTable.svelte';
   import RowHead from './RowHead.svelte';
-  import { countRows, difference, quantity, tagOf } from './rows';
+  import { countRows, difference, formatRampTime, quantity, tagOf } from './rows';
 
   interface Props {
     page: AppState;
@@ -31,12 +30,12 @@
       {@const tag = tagOf(row)}
       {@const labels = page.config.tagOf(tag)?.labels}
       <RowHead {page} {tag} checked={ticked?.includes(tag) ?? false} onchange={ontick && ((isTicked) => ontick(tag, isTicked))} />
-      <td data-head={saved}><b>{quantity(row.saved?.value, row.saved?.unit, labels)}</b></td>
+      <td data-head={saved}><b>{quantity(row.saved?.value, row.saved?.unit || page.config.tagOf(tag)?.unit, labels)}</b></td>
       <td data-head={current} class="value">{quantity(row.current, row.currentUnit, labels)}</td>
       <td data-head="Difference">
         <div>
           {difference(row)}
-          {#if row.rampMs > 0n && !row.equal}<span class="chip">Ramp of {formatSpan(Number(row.rampMs))}</span>{/if}
+          {#if row.rampMs > 0n && !row.equal}<span class="chip">Ramp of {formatRampTime(Number(row.rampMs))}</span>{/if}
           {#if row.saved?.noWait}<span class="chip">No wait</span>{/if}
           {#if row.note}<p class="quiet">{row.note}</p>{/if}
           {#each ticked ? row.refusals : [] as { message, remedy }, i (i)}<p class="error-text" title={remedy}>Refused: {message}</p>{/each}

@@ -1,14 +1,13 @@
 <!-- The review of a restore or an undo. It is not refreshed by itself, so that the confirmed rows are the ones that the user has read. -->
 <script lang="ts">
   import { presetsApi } from '../../api/presets';
-  import { formatSpan } from '../../format/time';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import Review from '../parts/Review.svelte';
   import Comparison from './Comparison.svelte';
-  import { countRows, rampMs, tagOf } from './rows';
+  import { countRows, formatRampTime, rampMs, tagOf } from './rows';
 
   /** `undo` is the id of the restore to undo, or empty. */
   let { page, name, undo, onclose }: { page: AppState; name: string; undo: string; onclose: () => void } = $props();
@@ -47,7 +46,7 @@
             {:else if chosen.length === 0}Nothing is ticked, so nothing would be written.
             {:else}
               The rows are written in this order, and the first failure stops the rest.
-              {#if rampMs(chosen) > 0}<b>The ramps take about {formatSpan(rampMs(chosen))}.</b>{/if}
+              {#if rampMs(chosen) > 0}<b>The ramps take about {formatRampTime(rampMs(chosen))}.</b>{/if}
               You can close this page, and undo the restore later.
             {/if}
           </span>

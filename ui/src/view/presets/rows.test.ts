@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import { ComparedRowSchema, RestoredRowSchema } from '../../gen/labkeeper/v1/preset_pb.js';
-import { describeRow, difference, rampMs } from './rows';
+import { describeRow, difference, formatRampTime, rampMs } from './rows';
 
 test('ramps without waiting overlap the following rows', () => {
   const row = (ms: bigint, noWait: boolean) => create(ComparedRowSchema, { rampMs: ms, saved: { noWait } });
@@ -18,4 +18,8 @@ test('values of different units have no difference', () => {
 test('a row that is written but not yet verified is not shown as done', () => {
   const row = (ended: boolean) => create(RestoredRowSchema, { commandId: 'a', state: CommandState.WRITTEN, ended });
   expect([describeRow(row(false), true), describeRow(row(true), true)]).toEqual(['Writing …', 'Written']);
+});
+
+test('ramp times are rounded up', () => {
+  expect([400, 172_000, 10_700_000].map(formatRampTime)).toEqual(['1 s', '3 min', '2 h 59 min']);
 });

@@ -2,7 +2,6 @@
 
 import { deltaOf, formatSetpoint, type Labels } from '../../command/entry';
 import { formatUnit } from '../../format/number';
-import { formatSpan } from '../../format/time';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import type { ComparedRow, PresetRestore, RestoredRow } from '../../gen/labkeeper/v1/preset_pb.js';
 import type { Value } from '../../gen/labkeeper/v1/value_pb.js';
@@ -20,6 +19,13 @@ export function quantity(value: Value | undefined, unit = '', labels?: Labels): 
 export function difference({ saved, current, currentUnit, savedLabel, equal }: ComparedRow): string {
   if (equal) return 'equal';
   return saved?.value && !savedLabel && [currentUnit, ''].includes(saved.unit) ? deltaOf(current, saved.value) : '';
+}
+
+/** Formats the duration of a ramp. It is rounded up, so that a ramp never looks shorter than it is. */
+export function formatRampTime(ms: number): string {
+  const minutes = Math.ceil(ms / 60_000);
+  if (minutes <= 2) return `${Math.ceil(ms / 1_000)} s`;
+  return minutes < 120 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
 /** Estimates how long the ramps of these rows take, in ms. A row without waiting overlaps the rows after it. */
@@ -50,5 +56,5 @@ export function describeRow(row: RestoredRow, isRunning: boolean): string {
   if (hasSucceeded(row)) return row.state === CommandState.VERIFIED ? 'Verified' : 'Written';
   if (row.ended)
     return `${row.state === CommandState.CANCELLED ? 'Cancelled' : 'Failed'}: ${row.error?.message ?? 'the outcome is unknown'}`;
-  return RAMP_STATES[row.ramp] ?? `Ramping, ${formatSpan(Number(row.rampLeftMs))} left`;
+  return RAMP_STATES[row.ramp] ?? `Ramping, ${formatRampTime(Number(row.rampLeftMs))} left`;
 }
