@@ -34,8 +34,8 @@ const STACKED_BELOW = 68;
 
 /** Width of the alarm marker before a name. */
 export const MARK_DIGITS = 3;
-/** Width of a letter of a name relative to a bold digit. Half of a name is bold. */
-export const NAME_LETTER_WIDTH = 0.82;
+/** Width of a letter of a name relative to a bold digit. A long name is mostly bold. */
+export const NAME_LETTER_WIDTH = 0.92;
 
 /** Lays out the columns. The first is the row's name. `width` and `digit` are in pixels; a width of 0 means not yet known. */
 export function layOut<Name extends string>(columns: readonly Column<Name>[], width: number, digit: number): Layout<Name> {
