@@ -45,12 +45,12 @@ COMPUTED = """
 segment = "hall"
 driver = "computed"
 poll = "100ms"
-tags.rise = { expr = "hall/probe/hot - yard/remote/cold", unit = "K", alarms = [{ name = "high", type = "hi", limit = 50 }] }
-tags.root = { expr = "sqrt(number(hall/calc/rise, K))" }
+tags.rise = { expr = "hall/probe/hot - yard/remote/cold", unit = "K" }
+tags.root = { expr = "sqrt(number(hall/calc/rise, K))", alarms = [{ name = "high", type = "hi", limit = 7, priority = "high" }] }
 tags.slow = { expr = "yard/remote/slow", unit = "K" }
 tags.filling = { expr = "rate(hall/probe/level, 1 h)", unit = "l/min" }
 tags.average = { expr = "mean(hall/probe/level, 1 h)", unit = "l" }
-tags.unfilled = { expr = "mean(hall/probe/level, 10 h)", unit = "l" }
+tags.unfilled = { expr = "mean(hall/probe/level, 8 h)", unit = "l" }
 [interlocks.rise]
 stage = "interlock"
 require = "hall/calc/root < 100"
@@ -90,7 +90,7 @@ def wait_for(lab, tag, value):
 def test_result_has_history_and_alarms_and_is_bad_where_it_is_undefined(site, lab):
     until(lambda: 9 in lab.history(RISE).to_pandas().value.values, "the result is recorded")
     lab.set(HOT, 90)
-    until(lambda: f"{RISE}/high" in site.cli("alarms"), "the alarm is raised")
+    until(lambda: "hall/calc/root/high" in site.cli("alarms"), "the alarm is raised")
     lab.set(HOT, 10)
     until(lambda: lab.read("hall/calc/root").quality == "bad:no_value", "the root of a negative number is bad")
     explanation = site.cli("why", "hall/calc/root")
@@ -122,7 +122,7 @@ def test_configuration_round_trips_and_an_input_cannot_be_removed(site, tmp_path
     file = tmp_path / "edited.toml"
     file.write_text(shown := site.cli("site", "show"))
     assert site.json("site", "plan", file)["changes"] == []
-    file.write_text(shown.replace("10 h", "9 h"))
+    file.write_text(shown.replace("8 h", "9 h"))
     assert "~ devices.calc.tags.unfilled.expr" in site.cli("site", "plan", file)
     file.write_text(shown.replace("tags.cold]", "tags.colder]"))
     line = shown.splitlines().index(f'expr = "{HOT} - {COLD}"') + 1
@@ -137,7 +137,7 @@ def test_new_owner_refills_the_windows_from_the_history(site, lab):
     until(lambda: (reading := lab.read(RISE)).is_good and reading.owner != owner.name, "another node evaluates the tags")
     wait_for(lab, "hall/calc/filling", 60)
     wait_for(lab, "hall/calc/average", 1_800)
-    until(lambda: "is not full: 10 %" in lab.read("hall/calc/unfilled").why, "a longer window shows how much of it has readings")
+    until(lambda: "is not full: 12 %" in lab.read("hall/calc/unfilled").why, "a longer window shows how much of it has readings")
     assert lab.read("hall/calc/unfilled").value is None
 
 

@@ -5,6 +5,7 @@ import { getJson, isLong, isMock, leaderAndFollower, nodeUrls, inject } from './
 
 const [NODE = ''] = nodeUrls();
 const FLOW = 'cryo/chiller-1/flow';
+const COMPUTED = 'gas/totals/cooling_water';
 const RUNNING = 'cryo/chiller-1/running_time';
 
 /** A cell's text, and when it appeared by the page's clock, in ms. */
@@ -35,6 +36,24 @@ test('a device that stops responding is shown within two seconds with its age, a
   }
   await expect(lab.cell(FLOW, 'value')).toHaveText(/^\d/);
   await expect(lab.cell(FLOW, 'quality')).toHaveText('Good');
+});
+
+test('a computed tag shows its expression and a live value, and turns bad when its input goes silent', async ({ lab }) => {
+  test.skip(isMock, 'the mock has no computed tags');
+  await lab.open(NODE, `tags?filter=totals&of=${COMPUTED}`);
+  await expect(lab.panel.getByTestId('expression')).toHaveText(FLOW);
+  const value = lab.panel.getByTestId('chosen-value');
+  // The input settles at 15 l/min, and the tag is in l/h.
+  const litresPerHour = /^[5-9]\d\d(\.|$)/;
+  await expect(value).toHaveText(litresPerHour);
+  await inject('silence', 'chiller-1');
+  try {
+    await expect(value).toHaveText('—');
+    await expect(lab.panel).toContainText(`${FLOW} is bad:`);
+  } finally {
+    await inject('wake', 'chiller-1');
+  }
+  await expect(value).toHaveText(litresPerHour);
 });
 
 test('a suspended tab shows the current values without replaying old ones', async ({ lab, context }) => {
