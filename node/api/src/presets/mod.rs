@@ -61,6 +61,9 @@ pub(crate) async fn save(cluster: &Proposals, request: v1::SavePresetRequest) ->
 
 /// Returns the current revision of a preset from this node's replica.
 fn load(cluster: &Proposals, name: &str) -> Result<(Preset, v1::DocumentRevision), ApiError> {
+    if name.is_empty() {
+        return Err(ApiError::new(ErrorCode::BadRequest, "name: missing"));
+    }
     let store = documents::local(cluster);
     let unknown = || ApiError::new(ErrorCode::UnknownDocument, format!("preset {name:.64} does not exist"));
     let (revision, content) = store.current(DocumentKind::Preset, name).ok_or_else(unknown)?;
