@@ -108,7 +108,7 @@ async fn errors_are_one_line_with_code_and_remedy() -> anyhow::Result<()> {
         assert!(output.err.starts_with(error) && output.err.contains("; "), "{args:?}: {:?}", output.err);
         assert_eq!((output.err.lines().count(), output.out.as_str()), (1, ""), "{args:?}: {output:?}");
     }
-    for args in [&["set", gain][..], &["fly"], &["set", gain, "1", "--wait", "for-ever"], &["get"]] {
+    for args in [&["set", gain][..], &["fly"], &["set", gain, "1", "--wait", "for-ever"], &["why"]] {
         cli::run(&endpoints, args).await?.with_code(2)?;
     }
     cluster.finish()
