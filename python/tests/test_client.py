@@ -270,7 +270,10 @@ def test_wide_csv_of_the_cli_agrees_with_the_wide_frame(site, lab, tmp_path):
     assert list(table.columns) == [b, a] and list(table.index) == list(frame.index)
     assert table.fillna(0).to_dict("list") == frame.fillna(0).to_dict("list")
     assert list(table[b].fillna(0))[:5] == [0, 1.5, 0, -2, -2]
-    assert json.loads(site.cli(*query, "--json").splitlines()[1]) == {"time": f"{start:%Y-%m-%dT%H}:00:10.000Z", "values": {a: None, b: 1.5}}
+    assert json.loads(site.cli(*query, "--json").splitlines()[1]) == {
+        "time": f"{start:%Y-%m-%dT%H}:00:10.000Z",
+        "values": {a: None, b: 1.5},
+    }
 
 
 def test_asyncio_has_the_same_api_and_survives_cancellation_and_a_new_loop(site, lab):
