@@ -10,6 +10,7 @@ const SUGGESTIONS_MAX = 4;
 
 export interface TagOption {
   tag: string;
+  /** Its title and its description. */
   description: string;
   unit: string;
   hasAlarms: boolean;
@@ -20,8 +21,9 @@ export function tagOptions(site: Site | undefined): TagOption[] {
   const choices = Object.entries(site?.devices ?? {}).flatMap(([device, { segment, tags }]) =>
     Object.entries(tags)
       .filter(([, { type }]) => !type.startsWith('string'))
-      .map(([name, { description, unit, alarms }]) => ({
-        ...{ tag: `${segment}/${device}/${name}`, description, unit },
+      .map(([name, { description, display, unit, alarms }]) => ({
+        ...{ tag: `${segment}/${device}/${name}`, unit },
+        description: [display?.title, description].filter(Boolean).join(': '),
         hasAlarms: alarms.length > 0,
       })),
   );

@@ -98,7 +98,7 @@ describe('marks', () => {
 describe('the choice of tags', () => {
   const tags = {
     outlet: { description: 'Water leaving it', type: 'f32', unit: 'degC' },
-    flow: { type: 'f32', alarms: [{ name: 'low' }] },
+    flow: { type: 'f32', display: { title: 'Throughput' }, alarms: [{ name: 'low' }] },
     says: { type: 'string(12)' },
   };
   const site = create(SiteSchema, { devices: { 'chiller-1': { segment: 'cryo', description: 'Chiller of the compressors', tags } } });
@@ -107,6 +107,10 @@ describe('the choice of tags', () => {
 
   it('is searched by tag name, tag description and device description', () => {
     expect([names('water'), names('compressors flow'), names('says'), names('')]).toEqual([['outlet'], ['flow'], [], ['flow', 'outlet']]);
+  });
+
+  it('is searched by title', () => {
+    expect(names('throughput')).toEqual(['flow']);
   });
 
   it('suggests tags with alarms first', () => {
