@@ -32,7 +32,7 @@ def site(tmp_path_factory):
 
 
 def cli(site, *args):
-    command = [PROGRAM, *args, "--endpoint", site.endpoints[0]]
+    command = [PROGRAM, *args, "--endpoint", site.endpoints]
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
