@@ -65,7 +65,7 @@ fn last_good_value_is_kept_only_while_all_inputs_keep_theirs() {
 
 #[test]
 fn window_is_bad_until_it_is_full_and_survives_a_configuration_change() {
-    let site = site(&["rate(s/d/a, 10 s)"]);
+    let site = site(&["number(rate(s/d/a, 10 s), Hz)"]);
     let mut evaluator = Evaluator::new(&site, "s");
     let step = |evaluator: &Evaluator, second: i64, quality| {
         let sources = TwoTags { a: (2.0 * second as f64, quality), b: (0.0, TIMEOUT), second };
