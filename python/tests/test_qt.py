@@ -387,7 +387,7 @@ def test_widgets_are_promoted_in_a_designer_form(lab, feed, tmp_path):
     wait_for_text(ui.theLamp.label, "shut")
     assert list(ui.theTrend.curves) == [LEVEL, MODE] and (ui.theSwitch.tag, ui.theControlButton.scope) == (MODE, "device/rack")
     ui.theValueLabel.tag = "furnace/furnace-1/door_closed"
-    until(lambda: ui.theValueLabel.text() == "on", "the label shows its new tag")
+    until(lambda: ui.theValueLabel.text() == "closed", "the label shows its new tag")
     other = Feed(lab)
     with pytest.raises(RuntimeError, match="several feeds"):
         Lamp()
