@@ -13,8 +13,7 @@ pub(super) async fn parse(client: &Client, tag: &str, text: String, is_text: boo
         return Value::Text(text);
     }
     if let Some(state) = switch_state(&text)
-        // A tag's own label wins, because a valve may be "on" when its bit is 0.
-        && reading(client, tag).await.is_some_and(|tag| tag.r#type == "bool" && !tag.labels.values().any(|label| label.eq_ignore_ascii_case(&text)))
+        && reading(client, tag).await.is_some_and(|tag| tag.r#type == "bool")
     {
         return Value::Bool(state);
     }
