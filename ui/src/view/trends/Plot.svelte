@@ -58,7 +58,7 @@
   const margins = $derived(marginsOf(lanes));
   const drawn = $derived(lanes.filter((lane) => curvesOf(lane).length > 0));
   /** The least height of a lane, in pixels. It has room for five labels, and a few lanes get more. */
-  const laneHeight = $derived(Math.max(110, Math.round((isCompact ? 200 : 240) / Math.max(1, drawn.length))));
+  const laneHeight = $derived(Math.max(110, Math.round((isCompact ? 170 : 240) / Math.max(1, drawn.length))));
 
   /** The events and gaps at the cursor. */
   const atCursor = $derived.by(() => {
