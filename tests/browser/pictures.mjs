@@ -29,7 +29,7 @@ async function addressOf(demo) {
 }
 
 async function takePictures(browser, address) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 896 }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
+  const page = await browser.newPage({ viewport: { width: 1280, height: 884 }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
   await page.goto(address);
   await page.getByRole('button', { name: 'Gate: open' }).waitFor();
   await page.getByRole('button', { name: 'Door: closed' }).waitFor();

@@ -175,6 +175,7 @@
     text-align: left;
   }
   b {
+    white-space: pre-line;
     color: var(--ink);
   }
   .bad b {

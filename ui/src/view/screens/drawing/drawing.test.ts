@@ -41,7 +41,7 @@ test('a new symbol does not cover the previous one', () => {
 test('the state is a word, and an unreliable state names its quality', () => {
   expect(stateText('valve', good, 1, true)).toBe('open');
   expect(stateText('valve', { ...good, value: 'venting' }, 1, false)).toBe('venting');
-  expect(stateText('valve', { ...good, trust: 'stale', quality: 'Stale' }, 0, true)).toBe('closed (Stale)');
+  expect(stateText('valve', { ...good, trust: 'stale', quality: 'Stale' }, 0, true)).toBe('closed\n(Stale)');
   expect(stateText('valve', { ...good, trust: 'bad', quality: 'No answer' }, NaN, true)).toBe('No answer');
 });
 

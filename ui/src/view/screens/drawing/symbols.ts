@@ -51,11 +51,11 @@ export function symbolFor(tag: string, type: string): SymbolName {
   return (['valve', 'pump', 'heater'] as const).find((symbol) => name.includes(symbol)) ?? 'lamp';
 }
 
-/** Returns the state in words. An unreliable reading always names its quality. */
+/** Returns the state in words. An unreliable reading names its quality on a second line, so that it does not cover its neighbours. */
 export function stateText(symbol: string, shown: FormattedReading, number: number, isPlainBool: boolean): string {
   if (shown.trust === 'bad') return shown.quality;
   const value = (isPlainBool && specOf(symbol).words?.[number]) || `${shown.value} ${shown.unit}`.trim();
-  return shown.trust === 'good' ? value : `${value} (${shown.quality})`;
+  return shown.trust === 'good' ? value : `${value}\n(${shown.quality})`;
 }
 
 /** Returns how full a level or vessel is, in percent. */
