@@ -122,6 +122,8 @@ function cutNames(lab: LabPage): Promise<string[]> {
 
 test('no name is cut at 1280 px, also with a panel open', async ({ lab }) => {
   test.skip(isMock || !hasHarness, 'it changes the site configuration');
+  // It visits every page, and loads four of them again.
+  test.slow();
   await withSite(
     ({ devices }) => {
       for (const { tags } of Object.values(devices))
