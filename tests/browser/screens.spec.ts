@@ -340,4 +340,8 @@ test('a drawing’s image is shown, its script does not run, and a bad file is r
   });
   expect(pixel).toEqual([0, 0, 255, 255]);
   await expect.poll(() => image.evaluate((element) => Math.round(element.clientWidth / element.clientHeight))).toBe(4);
+
+  await lab.open(OTHER_NODE, `screens/background?past=${new Date(Date.now() - 60_000).toISOString()}`);
+  await expect(page.getByTestId('notice-past')).toBeVisible();
+  await expect(image).toBeVisible();
 });

@@ -3,6 +3,7 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { DeleteDocumentRequestSchema, DeleteDocumentResponseSchema, ListDocumentsResponseSchema } from '../gen/labkeeper/v1/document_pb.js';
 import {
+  GetImageResponseSchema,
   GetScreenResponseSchema,
   ListScreensResponseSchema,
   type SaveScreenRequest,
@@ -29,6 +30,8 @@ export class ScreensApi {
       GetScreenResponseSchema,
       `api/v1/screens/get?name=${encodeURIComponent(name)}&revision=${revision}&min_version=${minVersion}`,
     );
+
+  image = (hash: string) => this.client.get(GetImageResponseSchema, `api/v1/images?hash=${encodeURIComponent(hash)}`);
 
   save = (request: SaveScreenRequest) => {
     const imageBytes = (request.screen?.cards ?? []).reduce((sum, { imageData }) => sum + imageData.length, 0);

@@ -65,6 +65,9 @@ export class Screens implements StatePart {
   /** Fetches a revision of a screen, with the list of its revisions. Revision 0 is the current one. */
   fetchRevision = (name: string, revision: bigint) => this.api.get(name, revision, this.version);
 
+  /** Fetches an image. This also works in a replay, whose own client fetches only recorded data. */
+  fetchImage = (hash: string) => this.api.image(hash);
+
   /** Fetches a screen's current revision into `loaded`. */
   async load(name: string): Promise<StoredScreen> {
     const { screen, revision } = await this.fetchRevision(name, 0n);

@@ -1,7 +1,7 @@
 <!-- The area of a drawing, with its background image. It subscribes to the items' tags. Everything in it scales with its width. -->
 <script lang="ts">
   import type { Snippet } from 'svelte';
-  import { type Card, GetImageResponseSchema } from '../../../gen/labkeeper/v1/screen_pb.js';
+  import type { Card } from '../../../gen/labkeeper/v1/screen_pb.js';
   import type { AppState } from '../../../state/page.svelte';
   import { dataUrlOf } from './image';
 
@@ -28,7 +28,7 @@
     if (!hash || attempts < 0) return;
     let cancelRetry: (() => void) | undefined;
     let isCurrent = true;
-    page.client.get(GetImageResponseSchema, `api/v1/images?hash=${encodeURIComponent(hash)}`).then(
+    page.screens.fetchImage(hash).then(
       ({ data }) => isCurrent && ([stored, error] = [{ hash, url: dataUrlOf(data) }, '']),
       (failure: Error) => {
         if (isCurrent) [error, cancelRetry] = [failure.message, page.timer.after(RETRY_MS, () => (attempts += 1))];
