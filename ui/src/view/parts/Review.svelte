@@ -38,6 +38,11 @@
   let button = $state<OperationButton>();
   let reason = $state('');
 
+  /** The name is unique to this form, so each review is a separate operation. */
+  const name = $derived(`${title} ${idPrefix}`);
+  /** A pending request is retried with the form's content and cannot be withdrawn, so the form can be neither changed nor cancelled. */
+  const isPending = $derived(page.operations.all.get(name)?.isPending === true);
+
   // Restore the focus on close, for users who opened the form with the keyboard.
   $effect(() => {
     const before = document.activeElement;
@@ -55,32 +60,24 @@
     if (!key) return;
     event.preventDefault();
     if (key === 'confirm') void button?.run();
-    else onclose();
+    else if (!isPending) onclose();
   }
 </script>
 
 <!-- svelte-ignore a11y_no_noninteractive_element_interactions (key events bubble up from the fields and buttons) -->
 <section class="card" aria-label={title} tabindex="-1" bind:this={section} {onkeydown}>
   <h2>{title}?</h2>
-  <div class="description">{@render children()}</div>
+  <div class="description" inert={isPending}>{@render children()}</div>
   {#if needsName}
     <div class="fields">
       <ReasonFields {page} reason={hasReasonField ? reason : undefined} onreason={(text) => (reason = text)} bind:this={fields} />
     </div>
   {/if}
   <div class="buttons">
-    <!-- The name is unique to this form, so each review is a separate operation. -->
-    <OperationButton
-      {page}
-      name="{title} {idPrefix}"
-      send={submit}
-      ondone={onclose}
-      disabled={!canConfirm}
-      primary
-      {...buttonProps}
-      bind:this={button}>{title}</OperationButton
+    <OperationButton {page} {name} send={submit} ondone={onclose} disabled={!canConfirm} primary {...buttonProps} bind:this={button}
+      >{title}</OperationButton
     >
-    <button onclick={onclose}>Cancel</button>
+    <button disabled={isPending} onclick={onclose}>Cancel</button>
   </div>
 </section>
 
