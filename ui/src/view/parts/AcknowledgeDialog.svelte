@@ -29,7 +29,8 @@
   }
 </script>
 
-<dialog aria-labelledby="{id}-title" bind:this={dialog} {onclose}>
+<!-- The shortcuts of the page behind the dialog must not act. -->
+<dialog aria-labelledby="{id}-title" bind:this={dialog} {onclose} onkeydown={(event) => event.stopPropagation()}>
   <form {onsubmit} autocomplete="off">
     <h2 id="{id}-title">{displayName} <span class="quiet">{source}</span></h2>
     {#if alarm.action}<p>{alarm.action}</p>{/if}
