@@ -300,7 +300,9 @@ test('a drawing’s symbol without a reliable value is hatched and says why', as
     await expect(page.locator('[data-symbol=lamp]')).toContainText('Unknown tag');
     await expect(page.locator('[data-symbol=valve]')).toContainText(/(open|closed)\s*$/);
     const hatched = page.locator('[data-symbol]:has(pattern)');
-    expect(await hatched.evaluateAll((symbols) => symbols.map((each) => each.getAttribute('data-symbol')))).toEqual(['pump', 'lamp']);
+    await expect
+      .poll(() => hatched.evaluateAll((symbols) => symbols.map((each) => each.getAttribute('data-symbol'))))
+      .toEqual(['pump', 'lamp']);
     for (const colorScheme of ['light', 'dark'] as const) {
       await page.emulateMedia({ colorScheme });
       expect(await violations(lab), colorScheme).toEqual([]);
@@ -316,9 +318,9 @@ test('a drawing’s image is shown, its script does not run, and a bad file is r
   const upload = (name: string, text: string) =>
     page.locator('input[type=file]').setInputFiles({ name, mimeType: 'image/svg+xml', buffer: Buffer.from(text) });
   await upload('large.svg', ' '.repeat(512 * 1024 + 1));
-  await expect(page.getByRole('alert')).toContainText('large.svg has 513 KiB, and the limit is 512 KiB');
+  await expect(page.getByRole('main').getByRole('alert')).toContainText('large.svg has 513 KiB, and the limit is 512 KiB');
   await upload('page.svg', '<html><script>alert(1)</script></html>');
-  await expect(page.getByRole('alert')).toContainText('page.svg is not an SVG, PNG or JPEG image');
+  await expect(page.getByRole('main').getByRole('alert')).toContainText('page.svg is not an SVG, PNG or JPEG image');
 
   // The script would turn the blue rectangle red. The fixture also fails the test if the page's policy has to block the script.
   const script = "document.querySelector('rect').style.fill = 'red'";
