@@ -49,13 +49,13 @@ export class LabPage {
 
   /** Returns the titles of all pages in the navigation. */
   async pages(): Promise<string[]> {
-    const titles = await this.page.getByRole('navigation', { name: 'Pages' }).locator('a').allTextContents();
+    const titles = await this.page.getByRole('navigation', { name: 'Pages' }).locator('> a').allTextContents();
     return titles.map((title) => title.replace(/\d/, '').trim());
   }
 
   /** Goes to a page with its digit key or a click event, because on a phone its tab may be behind "More". */
   async goTo(title: string): Promise<void> {
-    const tab = this.page.getByRole('navigation', { name: 'Pages' }).locator('a').filter({ hasText: title });
+    const tab = this.page.getByRole('navigation', { name: 'Pages' }).locator('> a').filter({ hasText: title });
     const digit = /\d/.exec((await tab.textContent()) ?? '')?.[0];
     await (digit ? this.page.keyboard.press(digit) : tab.dispatchEvent('click'));
     await expect(this.page.getByRole('heading', { level: 1 }).first()).toHaveText(title);
