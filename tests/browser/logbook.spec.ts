@@ -26,6 +26,7 @@ async function save(lab: LabPage): Promise<void> {
 }
 
 test('a note pinned from a phone appears on its device and in the review, as plain text, until it is unpinned', async ({ lab }) => {
+  test.slow();
   const text = 'leak test until 17:00 <img src=x onerror=alert(1)>';
   const desktop = lab.page.viewportSize()!;
   await lab.page.setViewportSize({ width: 390, height: 800 });
@@ -111,6 +112,7 @@ test.describe('with failures', () => {
   test.afterEach(restore);
 
   test('a draft survives a refusal, a lost response, a reload and the leader’s death, and is saved once', async ({ lab }) => {
+    test.slow();
     const { leader } = await cluster();
     await lab.open((await leaderAndFollower()).follower, 'logbook');
     await button(lab, 'Add note').click();

@@ -71,7 +71,8 @@ test('a replay time can be chosen in a trend, at an alarm, or by typing', async 
 
   await page.keyboard.press('r');
   const moment = ago(10 * 60_000);
-  await page.getByLabel('See all pages as they were at').fill(moment.slice(0, -1));
+  // The field drops zero seconds, and Playwright refuses a value that the field changes.
+  await page.getByLabel('See all pages as they were at').fill(moment.replace(/(:00)?Z$/, ''));
   await page.keyboard.press('Enter');
   await expect(strip).toContainText(moment.slice(11, 19));
 });
