@@ -38,6 +38,15 @@ def test_save_takes_setpoints_or_readings_and_lists_what_it_omits(site, lab):
         lab.save_preset("typo", "furnace/rack/*", "furnace/rakc/*")
 
 
+def test_save_takes_a_dict_and_warns_of_unknown_tags(lab):
+    with pytest.warns(labkeeper.NoMatchWarning, match="furnace/rack/levle") as issued:
+        lab.save_preset("dict", rows={MODE: 1, "furnace/rack/levle": 2.5})
+    assert [warning.filename for warning in issued] == [__file__]
+    assert lab.preset("dict").rows == (PresetRow(MODE, 1), PresetRow("furnace/rack/levle", 2.5))
+    with pytest.raises(TypeError, match="PresetRow"):
+        lab.save_preset("dict", rows=[(MODE, 1)])
+
+
 def test_save_at_a_past_time_keeps_the_order_of_the_existing_rows(lab):
     lab.save_preset("past", rows=[PresetRow(MODE, 0, wait=False), PresetRow(LEVEL, 0)])
     lab.set(LEVEL, 7.5, wait="verified")
@@ -121,6 +130,7 @@ def test_review_names_missing_permissions_and_another_users_control(tmp_path):
             return labkeeper.connect(site.endpoints, token=token, ca=site.nodes["lab-a"].data / "keys/ca.crt", timeout=60)
 
         cryo, furnace, viewer = client("c", "operator@segment/cryo"), client("f", "operator@segment/furnace"), client("v", "viewer")
+        until(lambda: viewer.get(CHILLER).is_good and viewer.get(LEVEL).is_good, "the tags are read")
         cryo.save_preset("both", rows=[PresetRow(CHILLER, 14), PresetRow(LEVEL, 3)])
         with pytest.raises(labkeeper.Rejected, match="LAB8004"):
             viewer.save_preset("both")

@@ -67,7 +67,7 @@ def test_save_is_canonical_idempotent_and_refused_over_a_newer_revision(lab, cli
 
 
 def test_deleted_screen_is_brought_back_with_its_image(lab, cli):
-    lab.save_screen("stand", DRAWING, images={"stand.svg": svg("one")})
+    lab.save_screen("stand", DRAWING, images={"stand.svg": svg("one").decode()})
     cli("screen", "rm", "stand")
     assert (lab.screens(), lab.screen("stand")) == ({}, None)
     assert [(row["revision"], row["deleted"]) for row in json.loads(cli("screen", "history", "stand", "--json"))] == [(2, True), (1, False)]

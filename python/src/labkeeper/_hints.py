@@ -70,6 +70,15 @@ def warn_of_unmatched_globs(selectors: Sequence[str], found: Collection[str]) ->
             warnings.warn(f"no tag matches {glob!r}; lab.get('**') lists all tags", NoMatchWarning, stacklevel=_caller_level())
 
 
+def warn_of_unknown_tags(session: Session, tags: Iterable[str]) -> Plan[None]:
+    """Issues a `NoMatchWarning` for each tag that the site does not have."""
+    devices = (yield from session.read_local("SiteService/GetSite")).site.devices
+    known = {f"{device.segment}/{name}/{tag}" for name, device in devices.items() for tag in device.tags}
+    for tag in tags:
+        if tag not in known:
+            warnings.warn(f"the site has no tag {tag!r}; lab.get('**') lists all tags", NoMatchWarning, stacklevel=_caller_level())
+
+
 def matches(glob: str, tag: str) -> bool:
     """Matches as a node does: "**" is any number of parts, and a glob with fewer than three parts selects everything below it."""
     (pattern, _, wanted), (name, _, suffix) = glob.partition("@"), tag.partition("@")

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from ._core import Plan, Sleep
+from ._hints import warn_of_unknown_tags
 from ._session import Session, make_id
 from ._time import Duration, When, from_ms, from_ns, seconds, unix_ms
 from ._wire import Message, enum_name, from_value, to_value
@@ -124,13 +125,14 @@ def save_preset(
     name: str,
     *globs: str,
     at: When | None = None,
-    rows: Iterable[PresetRow] | None = None,
+    rows: Iterable[PresetRow] | Mapping[str, Value] | None = None,
     description: str | None = None,
     reason: str = "",
 ) -> Plan[Preset]:
     """Saves the setpoints of the tags that the globs select. Without a glob, these are the tags of the existing preset.
 
-    `at` takes the values from the history, such as "-8h". `rows` gives the values and their order directly. An existing preset is replaced.
+    `at` takes the values from the history, such as "-8h". `rows` gives the values and their order directly, as `PresetRow` objects or
+    as a dict of tags and values. A row with an unknown tag issues a `NoMatchWarning`. An existing preset is replaced.
     """
     omitted: dict[str, str] = {}
     request: dict[str, Any] = {"name": name, "reason": reason}
@@ -145,7 +147,11 @@ def save_preset(
         request["expected_revision"] = captured.revision
     elif globs or at is not None:
         raise ValueError("give either rows, or globs and a time")
-    rows = tuple(rows)
+    else:
+        rows = tuple(PresetRow(tag, value) for tag, value in rows.items()) if isinstance(rows, Mapping) else tuple(rows)
+        if not all(isinstance(row, PresetRow) for row in rows):
+            raise TypeError("rows must be a dict of tags and values, or a list of labkeeper.PresetRow")
+        yield from warn_of_unknown_tags(session, [row.tag for row in rows])
     wire = [{"tag": row.tag, "value": to_value(row.value), "unit": row.unit, "no_wait": not row.wait} for row in rows]
     saved = yield from session.mutate("PresetService/SavePreset", preset={"description": description, "rows": wire}, **request)
     return Preset(name, saved.revision, description or "", rows, omitted)

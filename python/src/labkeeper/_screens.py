@@ -71,17 +71,18 @@ def save_screen(
     name: str,
     text: str,
     *,
-    images: Mapping[str, bytes] | None = None,
+    images: Mapping[str, bytes | str] | None = None,
     expected_revision: int | None = 0,
     reason: str = "",
     key: str | None = None,
 ) -> Plan[SavedScreen]:
-    """Saves a screen from its TOML text. An image that is not in `images` is taken from the current revision.
+    """Saves a screen from its TOML text. An SVG image can be a string. An image that is not in `images` is taken from the current revision.
 
     `expected_revision` is the revision that was edited: 0 for a new screen, or None to replace any revision. If another revision is
     current, the call raises `Rejected` with its author.
     """
-    fields = {"name": name, "text": text, "images": dict(images or {}), "expected_revision": expected_revision, "reason": reason}
+    files = {file: data.encode() if isinstance(data, str) else data for file, data in (images or {}).items()}
+    fields = {"name": name, "text": text, "images": files, "expected_revision": expected_revision, "reason": reason}
     response = yield from session.mutate("DocumentService/SaveDocument", id=make_id(key), kind="screen", **fields)
     return SavedScreen(response.revision, tuple(response.warnings))
 

@@ -87,7 +87,7 @@ class BadQuality(LabError, ValueError):
 
 
 class NoMatchWarning(UserWarning):
-    """A glob matches no tag."""
+    """A glob, or a row of a preset, matches no tag."""
 
 
 class ClockWarning(UserWarning):
