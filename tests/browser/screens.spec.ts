@@ -248,6 +248,8 @@ async function newDrawing(lab: LabPage, title: string): Promise<void> {
 }
 
 test('a valve is drawn with its pipe, and operated from the drawing', async ({ lab }) => {
+  // It uses the editor, the accessibility check and a command.
+  test.slow();
   const { page } = lab;
   await newDrawing(lab, 'Beamline');
   const palette = page.getByRole('group', { name: 'Add a symbol' });
@@ -285,6 +287,8 @@ test('a valve is drawn with its pipe, and operated from the drawing', async ({ l
 });
 
 test('a drawing’s symbol without a reliable value is hatched and says why', async ({ lab }) => {
+  // It runs two accessibility checks while a device times out.
+  test.slow();
   const { page } = lab;
   const items = [
     { symbol: 'pump', tag: COLD_HEAD, x: 20, y: 40 },

@@ -18,9 +18,9 @@
       <Item {page} {item} columns={card.width || 1}>
         {#snippet control(name)}
           {#if item.symbol === 'link'}
-            <Link {page} to={{ page: 'screens', screen: item.screen }} class="cover"><span class="sr-only">{name}</span></Link>
+            <Link {page} to={{ page: 'screens', screen: item.screen }} class="target"><span class="sr-only">{name}</span></Link>
           {:else if item.tag}
-            <button type="button" class="cover" aria-label={name} title={item.tag} onclick={() => onopen(item.tag)}></button>
+            <button type="button" class="target" aria-label={name} title={item.tag} onclick={() => onopen(item.tag)}></button>
           {/if}
         {/snippet}
       </Item>

@@ -42,7 +42,7 @@
   const setItems = (items: DrawingItem[]) => onchange({ ...card, items });
   const replace = (item: DrawingItem) => setItems(card.items.map((each, at) => (at === index ? item : each)));
   const focus = (selector: string) => tick().then(() => root?.querySelector<HTMLElement>(selector)?.focus());
-  const focusSelected = () => focus('.cover[aria-pressed=true]');
+  const focusSelected = () => focus('.target[aria-pressed=true]');
 
   /** Adds an item and selects it. Pipes and vessels go behind the other items. */
   function insert(item: DrawingItem) {
@@ -200,7 +200,7 @@
           {#snippet control(name)}
             <button
               type="button"
-              class="cover"
+              class="target"
               aria-label={name}
               aria-pressed={at === index}
               onfocus={() => (index = at)}
@@ -297,11 +297,11 @@
     z-index: 1;
     cursor: crosshair;
   }
-  .sheet .cover {
+  .sheet .target {
     cursor: move;
     touch-action: none;
   }
-  .sheet .cover[aria-pressed='true'] {
+  .sheet .target[aria-pressed='true'] {
     outline: 2px solid var(--focus);
     outline-offset: 0;
   }

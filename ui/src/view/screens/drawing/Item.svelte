@@ -201,7 +201,7 @@
     right: -12px;
   }
   /* The control covers the item, and is large enough to hit. */
-  .item > :global(.cover) {
+  .item > :global(.target) {
     position: absolute;
     top: 50%;
     left: 50%;
@@ -215,10 +215,10 @@
     background: none;
     pointer-events: auto;
   }
-  .item > :global(.cover:hover) {
+  .item > :global(.target:hover) {
     border-color: var(--edge);
   }
-  :global(.kiosk) .item > :global(.cover) {
+  :global(.kiosk) .item > :global(.target) {
     pointer-events: none;
   }
 </style>
