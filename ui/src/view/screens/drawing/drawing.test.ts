@@ -21,6 +21,7 @@ test('a pipe keeps its shape at an edge', () => {
 });
 
 test('a corner aligns with the previous one only while snapping', () => {
+  expect(nextCorner({ x: 80, y: 50 }, { x: 80, y: 52 }, GRID)).toEqual({ x: 80, y: 50 });
   expect(nextCorner({ x: 10, y: 20 }, { x: 51, y: 23 }, GRID)).toEqual({ x: 52, y: 20 });
   expect(nextCorner({ x: 10, y: 20 }, { x: 50, y: 60 }, GRID)).toEqual({ x: 50, y: 60 });
   expect(nextCorner({ x: 10, y: 20 }, { x: 51, y: 23 }, FINE)).toEqual({ x: 51, y: 23 });

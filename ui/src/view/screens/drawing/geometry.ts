@@ -64,6 +64,8 @@ export function nextCorner(previous: Point | undefined, at: Point, step: number)
   const point = snapped(at, step);
   if (!previous || step !== GRID) return point;
   const [dx, dy] = [Math.abs(point.x - previous.x), Math.abs(point.y - previous.y)];
+  // The previous corner may itself have been aligned, so a second click at the same place can be beside it.
+  if (Math.max(dx, dy) <= ALIGN_DISTANCE) return previous;
   if (Math.min(dx, dy) > ALIGN_DISTANCE) return point;
   return dx < dy ? { ...point, x: previous.x } : { ...point, y: previous.y };
 }
