@@ -178,6 +178,7 @@ describe('a segment without an owner', () => {
     const cluster = clusterOf({ ...unowned, sinceUnixMs: BigInt(NOW - 900) });
     expect(status({ cluster, alarms: listOf(WARM) }).title).toContain('Cold head');
     expect(status({ cluster }).advice).toContain('2 of 3 segments are controlled');
+    expect(status({ cluster })).toMatchObject({ kind: 'unknown', title: 'Waiting for a takeover.' });
   });
 });
 

@@ -174,8 +174,9 @@ function normalStatus(
   const [devices, online] = [sum('devices'), sum('devicesOnline')];
   const shelved = alarms.filter(({ state }) => state === 'shelved').length;
   return {
-    kind: 'normal',
-    title: 'Nothing needs attention.',
+    ...(controlled < segments.length
+      ? { kind: 'unknown', title: 'Waiting for a takeover.' }
+      : { kind: 'normal', title: 'Nothing needs attention.' }),
     advice: `${controlled} of ${segments.length} segments are controlled, ${online} of ${devices} devices respond.`,
     context: shelved > 0 ? `${shelved} ${shelved === 1 ? 'alarm is' : 'alarms are'} shelved.` : '',
   };
