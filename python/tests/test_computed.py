@@ -46,14 +46,14 @@ segment = "hall"
 driver = "computed"
 poll = "100ms"
 tags.rise = { expr = "hall/probe/hot - yard/remote/cold", unit = "K" }
-tags.root = { expr = "sqrt(number(hall/calc/rise, K))", alarms = [{ name = "high", type = "hi", limit = 7, priority = "high" }] }
+tags.sqrt_rise = { expr = "sqrt(number(hall/calc/rise, K))", alarms = [{ name = "high", type = "hi", limit = 7, priority = "high" }] }
 tags.slow = { expr = "yard/remote/slow", unit = "K" }
 tags.filling = { expr = "rate(hall/probe/level, 1 h)", unit = "l/min" }
 tags.average = { expr = "mean(hall/probe/level, 1 h)", unit = "l" }
 tags.unfilled = { expr = "mean(hall/probe/level, 8 h)", unit = "l" }
 [interlocks.rise]
 stage = "interlock"
-require = "hall/calc/root < 100"
+require = "hall/calc/sqrt_rise < 100"
 tags = ["hall/heater/power"]
 max_age = "2s"
 """
@@ -79,7 +79,7 @@ def lab(site):
     with labkeeper.connect(site.endpoints, timeout=60) as lab:
         lab.set(HOT, 29)
         lab.set(COLD, 20)
-        wait_for(lab, "hall/calc/root", 3)
+        wait_for(lab, "hall/calc/sqrt_rise", 3)
         yield lab
 
 
@@ -90,10 +90,10 @@ def wait_for(lab, tag, value):
 def test_result_has_history_and_alarms_and_is_bad_where_it_is_undefined(site, lab):
     until(lambda: 9 in lab.history(RISE).to_pandas().value.values, "the result is recorded")
     lab.set(HOT, 90)
-    until(lambda: "hall/calc/root/high" in site.cli("alarms"), "the alarm is raised")
+    until(lambda: "hall/calc/sqrt_rise/high" in site.cli("alarms"), "the alarm is raised")
     lab.set(HOT, 10)
-    until(lambda: lab.read("hall/calc/root").quality == "bad:no_value", "the root of a negative number is bad")
-    explanation = site.cli("why", "hall/calc/root")
+    until(lambda: lab.read("hall/calc/sqrt_rise").quality == "bad:no_value", "the root of a negative number is bad")
+    explanation = site.cli("why", "hall/calc/sqrt_rise")
     assert "is computed: sqrt(number(hall/calc/rise, K))" in explanation
     assert "its argument is negative" in explanation
 

@@ -1,6 +1,7 @@
 """Titles, digits and the labels of a bool, and the origin of a setpoint, from the site file to Python and the command line."""
 
 import subprocess
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -51,6 +52,7 @@ def test_a_setpoint_and_a_conflict_say_who_set_it_when_and_why(site):
     with labkeeper.connect(site.endpoints) as lab:
         reading = lab.get(LEVEL)
     assert str(reading) == f"{LEVEL} = 0.0125 K"
+    assert [str(replace(reading, value=value)).split()[2] for value in (1013.0, 101.0, 2e6)] == ["1013", "101", "2.00e+06"]
     assert abs((reading.setpoint.time - before).total_seconds()) < 120
     origin = f"ann set it to 0.01249 K at {reading.setpoint.time:%Y-%m-%dT%H:%M:%SZ} (cool down)"
     assert origin in cli(site, "why", LEVEL).stdout

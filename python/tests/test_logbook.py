@@ -62,6 +62,19 @@ def test_cli_lists_reasons_with_notes_and_repeats_a_pinned_note_in_its_review(si
     assert [row["text"] for row in rows] == ["leak test until five", "'=leak test passed"]
 
 
+def test_cli_refuses_note_list_warns_of_unknown_names_and_exports_uniform_times(site, lab):
+    def run(*arguments):
+        return subprocess.run([site.program, "--timeout", "30s", *arguments], env=site.env, capture_output=True, text=True)
+
+    refused = run("note", "list")
+    assert (refused.returncode, "labkeeper logbook" in refused.stderr) == (2, True)
+    for command in ("ls", "export"):
+        warnings = run("logbook", command, "--about", f"cryo,chiller-1,{CHILLER},{FLOW},chiler-1").stderr
+        assert (warnings.count("warning"), "--about chiler-1" in warnings) == (1, True)
+    lab.note("whole second", at="2010-01-01T00:00:00Z")
+    assert "2010-01-01T00:00:00.000Z," in site.cli("logbook", "export", "--format", "csv")
+
+
 def test_prune_deletes_only_what_it_has_written_to_a_new_file(site, lab, tmp_path):
     lab.note("ancient", at="2001-01-01")
     lab.note("ancient and pinned", CHILLER, at="2001-01-02", pin=True)

@@ -45,6 +45,8 @@ def test_save_takes_a_dict_and_warns_of_unknown_tags(lab):
     assert lab.preset("dict").rows == (PresetRow(MODE, 1), PresetRow("furnace/rack/levle", 2.5))
     with pytest.raises(TypeError, match="PresetRow"):
         lab.save_preset("dict", rows=[(MODE, 1)])
+    with pytest.raises(TypeError, match=r"pass preset\.name"):
+        lab.restore_preset(lab.preset("dict"))
 
 
 def test_save_at_a_past_time_keeps_the_order_of_the_existing_rows(lab):
@@ -120,6 +122,17 @@ def test_pull_push_pull_changes_no_byte(site, lab, tmp_path):
     site.cli("preset", "rm", "files")
     with pytest.raises(labkeeper.Rejected, match="does not exist"):
         lab.preset("files")
+
+
+def test_push_warns_of_units_and_limits_and_diff_suggests_the_slash(site, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "presets").mkdir()
+    rows = f'{{ tag = "{LEVEL}", value = 1, unit = "A" }}, {{ tag = "{CHILLER}", value = 999 }}, {{ tag = "{MODE}", value = 1 }}'
+    (tmp_path / "presets/wrong.toml").write_text(f"rows = [{rows}]")
+    assert "units and limits are not checked" in run(site, "check", "presets").stderr
+    assert "preset diff presets/" in run(site, "diff", "presets").stderr
+    pushed = run(site, "push", "presets")
+    assert (pushed.returncode, pushed.stderr.count("warning: wrong: ")) == (0, 2)
 
 
 def test_review_names_missing_permissions_and_another_users_control(tmp_path):

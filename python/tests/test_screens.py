@@ -116,12 +116,24 @@ def test_push_from_a_clone_refuses_to_overwrite_a_change_in_the_site(lab, cli, t
     (clone / "shared.toml").write_text(titled("Edited again"))
     (clone / "added.toml").write_text(VALUE)
     before = files(clone)
-    assert f"shared (revision {revision} by ann)" in cli("screen", "push", clone, status=1)
+    refusal = cli("screen", "push", clone, status=1)
+    assert f"shared (revision {revision} by ann)" in refusal
+    assert "screen diff" in refusal
+    assert "--force" in refusal
     assert "nothing was pulled" in cli("screen", "pull", clone, status=1)
     assert (files(clone), list(lab.screens()), lab.screen("shared").revision) == (before, ["shared"], revision)
     assert '-title = "Edited in the site"\n+title = "Edited again"' in cli("screen", "diff", clone)
     cli("screen", "push", clone, "--force")
     assert (lab.screen("shared").text, lab.screen("added").text) == (titled("Edited again"), VALUE)
+
+
+def test_check_needs_a_file_and_push_warns_of_unknown_presets_and_links(cli, tmp_path):
+    assert "has no screen files" in cli("screen", "check", tmp_path, status=2)
+    links = ", ".join(f'{{ symbol = "link", screen = "{name}", label = "Go", at = [9, 9] }}' for name in ("later", "typo"))
+    (tmp_path / "first.toml").write_text(f'cards = [{{ type = "preset", preset = "nigth" }}, {{ type = "drawing", items = [{links}] }}]')
+    (tmp_path / "later.toml").write_text(VALUE)
+    warnings = [row["warnings"] for row in json.loads(cli("screen", "push", tmp_path, "--json"))]
+    assert warnings == [["preset nigth does not exist", "screen typo does not exist"], []]
 
 
 def test_pull_keeps_local_changes_and_follows_deletions(lab, cli, tmp_path):

@@ -189,6 +189,8 @@ def restore_preset(
     is written. With `wait`, it returns when the restore is done, however long its ramps take, or raises `RestoreStopped`. A repeated call
     with the same `key` returns the earlier restore.
     """
+    if not isinstance(name, str):
+        raise TypeError(f"restore_preset takes the name of a preset, not a {type(name).__name__}; pass preset.name")
     return _start(session, {"name": name}, skip, all, wait, reason, key)
 
 

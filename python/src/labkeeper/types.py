@@ -197,9 +197,15 @@ class Reading:
     def _shown(self) -> object:
         if self.is_array and hasattr(array := cast(Any, self.value), "shape"):
             return f"{array.dtype}[{'x'.join(map(str, array.shape))}]"
-        return self.label or (
-            format(self.value, self.number_format or ".7g").removesuffix(".") if isinstance(self.value, float) else self.value
-        )
+        return self.label or (_format_number(self.value, self.number_format or ".7g") if isinstance(self.value, float) else self.value)
+
+
+def _format_number(value: float, spec: str) -> str:
+    """Formats a number. With the format for a tag's `digits`, a number from 1 to 1,000,000 has no exponent, as in the web UI."""
+    text = format(value, spec)
+    if spec.startswith("#.") and spec.endswith("g") and "e+" in text and abs(float(text)) < 1e6:
+        return f"{value:.0f}"
+    return text.removesuffix(".")
 
 
 def readings_html(readings: Iterable[Reading], count: int) -> str:

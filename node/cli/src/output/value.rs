@@ -70,7 +70,9 @@ pub(crate) fn time_for_display(time: &str) -> String {
     if std::io::stdout().is_terminal() { to_milliseconds(time) } else { time.to_owned() }
 }
 
-fn to_milliseconds(time: &str) -> String {
+/// Formats the result of [`time`] with exactly three decimals.
+#[must_use]
+pub(crate) fn to_milliseconds(time: &str) -> String {
     time.parse::<jiff::Timestamp>().map_or_else(|_| time.to_owned(), |time| format!("{time:.3}"))
 }
 

@@ -6,7 +6,7 @@ from qtpy.QtCore import Qt
 from qtpy.QtWidgets import QLabel, QWidget
 
 from ..errors import LabError
-from ..types import Reading, Value
+from ..types import Reading, Value, _format_number
 
 # These colours are legible on light and dark backgrounds.
 GREY, RED, GREEN = "#808080", "#d93a3a", "#1f8f4e"
@@ -42,7 +42,7 @@ def value_text(reading: Reading, value: Value | None, spec: str) -> str:
         return reading.labels[value]
     if isinstance(value, bool):
         return "on" if value else "off"
-    return "" if value is None else format(value, spec).removesuffix(".") if isinstance(value, float) else str(value)
+    return "" if value is None else _format_number(value, spec) if isinstance(value, float) else str(value)
 
 
 def state_name(reading: Reading | None, is_on: bool, on_text: str, off_text: str) -> str:

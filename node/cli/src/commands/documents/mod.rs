@@ -6,6 +6,7 @@ mod folder;
 mod line_diff;
 pub(crate) mod remote;
 pub(crate) mod sync;
+mod warnings;
 
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;

@@ -234,14 +234,18 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
     if !args.force && !conflicts.is_empty() {
         let message =
             format!("nothing was pushed, because these {kind}s have changed in the site since the pull: {}", conflicts.join(", "));
-        return Err(CliError::failed_with(ErrorCode::DocumentConflict, message, "pull first, or overwrite them with --force"));
+        let remedy = format!(
+            "compare with `labkeeper {kind} diff DIR/`; then pull to take the site's version, or push with --force to keep the files, \
+             as after `git revert`"
+        );
+        return Err(CliError::failed_with(ErrorCode::DocumentConflict, message, &remedy));
     }
     // The lock file is written after each document, and a directory that cannot be written fails before the first one.
     for document in documents.iter().filter(|entry| entry.changed == Changed::Neither) {
         set_base(&mut folder, document);
     }
     folder.write_lock()?;
-    let mut results = vec![];
+    let mut results: Vec<ResultJson> = vec![];
     for Comparison { name, changed, site, .. } in documents {
         let (result, warnings) = match folder.valid(&name) {
             None if site.is_none() => continue,
@@ -266,6 +270,13 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
             }
         };
         results.push(ResultJson { name, result, warnings });
+    }
+    // This runs after all saves, because a screen may link to another screen of the same push.
+    for entry in results.iter_mut().filter(|entry| entry.result == "saved") {
+        if let Some(local) = folder.valid(&entry.name) {
+            let found = super::warnings::find(remote, &entry.name, &local.content.text).await;
+            entry.warnings.extend(found);
+        }
     }
     report(kind, Output { json: args.client.json }, &results)
 }
@@ -311,9 +322,16 @@ pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliEr
 /// Checks the files of a directory and their images, without a node.
 ///
 /// # Errors
-/// Fails if a file is invalid.
+/// Fails if a file is invalid, or the directory has no TOML file.
 pub(crate) fn check(kind: DocumentKind, args: &DirArgs) -> Result<(), CliError> {
     let folder = Folder::open(kind, &args.dir, false)?;
+    if folder.documents.is_empty() {
+        let message = format!("{} has no {kind} files", args.dir.display());
+        return Err(CliError::usage(ErrorCode::BadRequest, message, "give the directory that contains the TOML files"));
+    }
+    if kind == DocumentKind::Preset {
+        note("units and limits are not checked without a node; `labkeeper preset push` warns of them");
+    }
     let output = Output { json: args.client.json };
     if output.json {
         let files = folder.documents.iter().map(|(name, document)| {

@@ -227,7 +227,12 @@ async fn diff(args: DiffArgs) -> Result<(), CliError> {
     let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
     let (other, actor) = (args.other.unwrap_or_default(), args.client.actor());
     let query = v1::ComparePresetRequest { name: args.name, other, undo: String::new(), actor };
-    let v1::ComparePresetResponse { name, mut rows } = compare(&client, &query).await?;
+    let v1::ComparePresetResponse { name, mut rows } = match compare(&client, &query).await {
+        Err(error) if error.has_code(ErrorCode::UnknownDocument) && std::path::Path::new(&query.name).is_dir() => {
+            return Err(error.with_hint(&format!("to compare the directory, add a slash: `labkeeper preset diff {}/`", query.name)));
+        }
+        response => response?,
+    };
     if output.json {
         return output.json(&review::json(&name, &rows), JsonLayout::Document);
     }

@@ -108,17 +108,17 @@ impl EntryJson {
         lines.join("\n")
     }
 
-    /// Returns one row for each version, oldest first. No cell is a formula in a spreadsheet.
+    /// Returns one row for each version, oldest first. No cell is a formula in a spreadsheet, and all times have the same precision.
     pub(super) fn csv_rows(&self) -> Vec<[String; 12]> {
         let row = |(index, version): (usize, &VersionJson)| {
             [
-                version.time.clone(),
-                version.end.clone().unwrap_or_default(),
+                value::to_milliseconds(&version.time),
+                version.end.as_deref().map(value::to_milliseconds).unwrap_or_default(),
                 self.kind.clone(),
                 self.number.to_string(),
                 (index + 1).to_string(),
                 escape_cell(&version.written_by),
-                version.written.clone(),
+                value::to_milliseconds(&version.written),
                 escape_cell(&version.about.join(" ")),
                 self.pinned.to_string(),
                 escape_cell(&version.text),

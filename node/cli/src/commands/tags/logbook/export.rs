@@ -1,7 +1,7 @@
 //! `labkeeper logbook export` and `prune`. Pruning deletes a note only after its export has reached the disk.
 
 use super::entry::{CSV_HEADER, EntryJson};
-use super::{FilterArgs, TimeArg, fetch_page, unix_ms};
+use super::{FilterArgs, TimeArg, fetch_page, unix_ms, warn_of_unknown_names};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
@@ -63,7 +63,10 @@ enum ExportFormat {
 }
 
 pub(super) async fn export(args: ExportArgs) -> Result<(), CliError> {
-    let (entries, _) = fetch_all(&Client::new(&args.client)?, args.filter.into_request()).await?;
+    let client = Client::new(&args.client)?;
+    let about = args.filter.about.clone();
+    let (entries, _) = fetch_all(&client, args.filter.into_request()).await?;
+    warn_of_unknown_names(&client, &about).await;
     Output { json: true }.text(&encode(entries, args.format)?)
 }
 

@@ -14,6 +14,7 @@ use labkeeper_host::clock;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::logbook_service_client::LogbookServiceClient;
+use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use std::collections::BTreeSet;
 use tonic::Response;
 
@@ -125,7 +126,9 @@ pub(crate) async fn run(args: LogbookArgs) -> Result<(), CliError> {
 
 async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
     let request = v1::ListLogbookRequest { search, limit: args.limit, ..args.filter.into_request() };
-    let response = fetch_page(&Client::new(&args.client)?, &request).await?;
+    let client = Client::new(&args.client)?;
+    let response = fetch_page(&client, &request).await?;
+    warn_of_unknown_names(&client, &request.about).await;
     if !response.next_page_token.is_empty() {
         note("older entries are not shown; raise --limit, or use `labkeeper logbook export`");
     }
@@ -163,6 +166,22 @@ pub(crate) async fn print_pinned_notes(client: &Client, tags: &[&str]) {
     match client.call(Retry::Idempotent, call).await {
         Ok(entries) => entries.into_iter().filter(is_relevant).for_each(|entry| note(EntryJson::from(entry).describe())),
         Err(failure) => note(format!("the pinned notes could not be read: {}", CliError::from(failure))),
+    }
+}
+
+/// Warns of each name in `--about` that selects no tag. It is not an error, because notes can name removed devices.
+async fn warn_of_unknown_names(client: &Client, names: &[String]) {
+    for name in names {
+        // The logbook ignores the segment of a device. A single word is a segment or a device.
+        let selectors = match name.split_once('/') {
+            Some((_, rest)) => vec![format!("*/{rest}")],
+            None => vec![format!("{name}/*"), format!("*/{name}")],
+        };
+        let request = v1::GetTagsRequest { selectors, page_size: 1, ..Default::default() };
+        let call = async |channel, _| TagServiceClient::new(channel).get_tags(request.clone()).await.map(Response::into_inner);
+        if client.call(Retry::Idempotent, call).await.is_ok_and(|response| response.tags.is_empty()) {
+            note(format!("warning: --about {name} matches no current tag, device or segment; check its spelling"));
+        }
     }
 }
 

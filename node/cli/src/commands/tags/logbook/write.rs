@@ -93,6 +93,10 @@ impl ContentOptions {
 /// # Errors
 /// Fails if the site rejects the note or no node responds.
 pub(crate) async fn add(args: NoteArgs) -> Result<(), CliError> {
+    if matches!(args.text.as_str(), "list" | "ls" | "search") {
+        let message = format!("`labkeeper note` only writes notes, and {:?} was not saved as one", args.text);
+        return Err(CliError::usage(ErrorCode::BadRequest, message, "read notes with `labkeeper logbook` or `labkeeper logbook search`"));
+    }
     let content = args.options.apply(v1::NoteContent { text: args.text, ..Default::default() });
     let id = args.options.id.unwrap_or_else(new_id);
     let request = v1::AddNoteRequest { id, content: Some(content), pinned: args.pin, actor: args.client.actor() };
