@@ -9,7 +9,7 @@
   import Review from '../parts/Review.svelte';
   import TimeField from '../parts/TimeField.svelte';
   import RowHead from './RowHead.svelte';
-  import { countRows, quantity } from './rows';
+  import { countRows, quantity, selectorOf } from './rows';
 
   /** `existing` is the name of the preset to update, or empty. `onclose` receives the saved preset's name. */
   let { page, existing, onclose }: { page: AppState; existing: string; onclose: (saved: string) => void } = $props();
@@ -38,7 +38,10 @@
   const rows = $derived((captured?.preset?.rows ?? []).filter(({ tag }) => !unticked[tag]));
 
   $effect(() => {
-    const selectors = globs.split(/[\s,]+/).filter(Boolean);
+    const selectors = globs
+      .split(/[\s,]+/)
+      .filter(Boolean)
+      .map((word) => selectorOf(word, page.config.site));
     if (selectors.length === 0 && !existing) selectors.push('**');
     const request = { selectors, name, atUnixMs: BigInt(isPast ? (atMs ?? 1) : 0) };
     let isCurrent = attempt >= 0;
@@ -80,7 +83,11 @@
       </label>
       <label class="form-field">
         Tags
-        <input bind:value={globs} list="preset-segments" placeholder={existing ? 'the same as before' : 'all, or such as cryo/**'} />
+        <input
+          bind:value={globs}
+          list="preset-segments"
+          placeholder={existing ? 'the same as before' : 'all, or such as valve or cryo/**'}
+        />
       </label>
       <datalist id="preset-segments">
         {#each segments as segment (segment)}<option value="{segment}/**"></option>{/each}
@@ -96,12 +103,14 @@
     </div>
     {#if error}<p class="error-text" role="alert">{error}</p>{/if}
     {#if captured?.preset?.rows.length}
-      <InfoTable label="Values to save" heads={['Tag', 'Value']} rows={captured.preset.rows} idOf={({ tag }) => tag}>
-        {#snippet cells({ tag, value, unit })}
-          <RowHead {page} {tag} checked={!unticked[tag]} onchange={(isTicked) => (unticked[tag] = !isTicked)} />
-          <td data-head="Value"><b>{quantity(value, unit, page.config.tagOf(tag)?.labels)}</b></td>
-        {/snippet}
-      </InfoTable>
+      <div class="rows">
+        <InfoTable label="Values to save" heads={['Tag', 'Value']} rows={captured.preset.rows} idOf={({ tag }) => tag}>
+          {#snippet cells({ tag, value, unit })}
+            <RowHead {page} {tag} checked={!unticked[tag]} onchange={(isTicked) => (unticked[tag] = !isTicked)} />
+            <td data-head="Value"><b>{quantity(value, unit, page.config.tagOf(tag)?.labels)}</b></td>
+          {/snippet}
+        </InfoTable>
+      </div>
     {/if}
     {#if captured?.omitted.length}
       <ul class="quiet" aria-label="Omitted tags">
@@ -117,6 +126,12 @@
     grid-template-columns: minmax(0, 1fr);
     gap: 8px;
     overflow-wrap: anywhere;
+  }
+  /* A long list scrolls, so that the button that saves it stays in view. */
+  .rows {
+    position: relative;
+    max-height: max(240px, 100vh - 420px);
+    overflow-y: auto;
   }
   .fields {
     display: grid;

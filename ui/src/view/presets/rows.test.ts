@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import { ComparedRowSchema, RestoredRowSchema } from '../../gen/labkeeper/v1/preset_pb.js';
-import { describeRow, difference, formatRampTime, rampMs } from './rows';
+import { describeRow, difference, formatRampTime, rampMs, selectorOf } from './rows';
 
 test('ramps without waiting overlap the following rows', () => {
   const row = (ms: bigint, noWait: boolean) => create(ComparedRowSchema, { rampMs: ms, saved: { noWait } });
@@ -22,4 +22,10 @@ test('a row that is written but not yet verified is not shown as done', () => {
 
 test('ramp times are rounded up', () => {
   expect([400, 172_000, 10_700_000].map(formatRampTime)).toEqual(['1 s', '3 min', '2 h 59 min']);
+});
+
+test('selects tags by a segment, a device, a part of their name or a glob', () => {
+  const site = { segments: { cryo: {} }, devices: { 'stand-1': {} } };
+  const globs = ['cryo', 'stand-1', 'Valve', 'cryo/*/run', '**'].map((word) => selectorOf(word, site));
+  expect(globs).toEqual(['cryo/**', '*/stand-1/*', '*/*/*valve*', 'cryo/*/run', '**']);
 });

@@ -58,3 +58,10 @@ export function describeRow(row: RestoredRow, isRunning: boolean): string {
     return `${row.state === CommandState.CANCELLED ? 'Cancelled' : 'Failed'}: ${row.error?.message ?? 'the outcome is unknown'}`;
   return RAMP_STATES[row.ramp] ?? `Ramping, ${formatRampTime(Number(row.rampLeftMs))} left`;
 }
+
+/** Returns the glob for a typed word, which is a glob already, a segment, a device, or a part of a tag's name. */
+export function selectorOf(word: string, site: { segments?: object; devices?: object } | undefined): string {
+  if (!/^[\w-]+$/.test(word)) return word;
+  if (Object.hasOwn(site?.segments ?? {}, word)) return `${word}/**`;
+  return Object.hasOwn(site?.devices ?? {}, word) ? `*/${word}/*` : `*/*/*${word.toLowerCase()}*`;
+}
