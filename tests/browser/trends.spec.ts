@@ -284,6 +284,12 @@ test('a click in the plot writes a note, which appears as a mark and links to th
   await lab.open(NODE, 'logbook');
   await page.getByRole('link', { name: 'Open the trend' }).click();
   await expect(page).toHaveURL(/trends\?of=cryo\/cryostat-1\/cold_head:log&from=.*&to=/);
+
+  // Without a click, a note on a zoomed plot gets a time within the plot.
+  await add.click();
+  await page.getByRole('dialog').locator('textarea').fill('steady');
+  await page.getByRole('dialog').getByRole('button', { name: /^Save/ }).click();
+  await expect(page.getByRole('list', { name: 'What happened' }).getByRole('button', { name: 'ann: steady' })).toBeVisible();
 });
 
 test.describe('in the zone of the browser', () => {

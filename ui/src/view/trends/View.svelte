@@ -167,6 +167,12 @@
   }
   const without = (tag: string) => settings.filter((each) => each.tag !== tag);
 
+  /** The default time of a new note. A zoomed or paused plot does not reach the present, so it would not show a note written for now. */
+  const noteMs = $derived.by(() => {
+    if (pinnedMs !== undefined && pinnedMs >= span.from && pinnedMs <= span.to) return pinnedMs;
+    return zoom ? (zoom.from + zoom.to) / 2 : until;
+  });
+
   function onzoom(next: Span | undefined, isPreview = false) {
     preview = next && limited(next, page.site.live());
     if (isPreview) return;
@@ -231,7 +237,7 @@
       bind:pinnedMs
     >
       {#snippet footer(atCursor)}<div class="toolbar footer">
-          <Footer {atCursor} hasError={feed.error !== ''} /><NoteButton {page} subject={route.subject} {span} atMs={pinnedMs} />
+          <Footer {atCursor} hasError={feed.error !== ''} /><NoteButton {page} subject={route.subject} {span} atMs={noteMs} />
         </div>{/snippet}
     </Plot>
   </section>
