@@ -40,7 +40,7 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await expect(titleField(page)).toBeFocused();
   await page.keyboard.type('Pump-down');
   await addCard(page, 'Trend', 'ion gauge');
-  await page.getByLabel('Log', { exact: true }).check();
+  await page.getByLabel('Log scale', { exact: true }).check();
   await addCard(page, 'Trend', 'cold head');
   await addCard(page, 'Setpoint', 'valve');
   const [gauge, head, valve] = ['Ion gauge', 'Cold head', 'Gate valve open'];

@@ -42,6 +42,8 @@ export function axisOf(
   const range = to - from || Math.abs(to) / 10 || 1;
   const step = roundUp(range / STEPS);
   const [bottom, top] = [Math.floor(from / step) * step, Math.ceil(to / step) * step];
+  // A constant curve at the bottom would be hidden by the time axis. Zero stays there, because many quantities cannot be negative.
+  if (from === to && from !== 0) return { bottom: bottom - step, top: top + step, isLog: false };
   return { bottom, top: top > bottom ? top : bottom + step, isLog: false };
 }
 

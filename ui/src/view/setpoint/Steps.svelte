@@ -21,7 +21,8 @@
 <style>
   ol {
     display: grid;
-    grid-template-columns: repeat(4, minmax(0, 1fr));
+    /* Four columns, or two below a width of 320 px, where the times would overlap. */
+    grid-template-columns: repeat(auto-fit, minmax(clamp(24%, (320px - 100%) * 999, 49%), 1fr));
     list-style: none;
   }
   li {

@@ -131,7 +131,19 @@
   }
   .hours {
     display: flex;
-    justify-content: space-between;
+    text-align: center;
+  }
+  /* Centre each label on its hour. The first and the last label have half the room. */
+  .hours span {
+    flex: 2;
+  }
+  .hours span:first-child {
+    flex: 1;
+    text-align: left;
+  }
+  .hours span:last-child {
+    flex: 1;
+    text-align: right;
   }
   @media (max-width: 699px) {
     .hours span:nth-child(even) {

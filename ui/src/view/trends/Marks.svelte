@@ -19,14 +19,14 @@
   const placed = $derived(
     marks.map((mark, i) => {
       const left = Math.max(0, xOf(mark.from));
-      return { mark, left, labelWidth: Math.max(0, xOf(marks[i + 1]?.from ?? Infinity) - left) };
+      return { mark, left, labelWidth: Math.max(0, Math.min(100, xOf(marks[i + 1]?.from ?? Infinity)) - left) };
     }),
   );
 </script>
 
 <ul aria-label="What happened">
   {#each placed as { mark, left, labelWidth } (mark.id)}
-    <li style:left="{left}%" style:max-width="{Math.min(labelWidth, 100 - left)}%">
+    <li style:left="{left}%" style:max-width="{labelWidth}%">
       <button
         title="{formatTime(mark.from)} {mark.text}"
         aria-label="{formatTime(mark.from)} {mark.text}"

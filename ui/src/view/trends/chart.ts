@@ -44,7 +44,7 @@ export function marginsOf(lanes: readonly Lane[]): Margins {
   const widthOf = (axis: ValueAxis) => {
     // The labels depend on the lane's height, so both a low and a high lane are measured.
     const lengths = [60, 400].flatMap((pixels) => valueTicks(axis, pixels)).map(({ text }) => text.length);
-    return UNIT_WIDTH + 2 * TICK_LENGTH + CHARACTER_WIDTH * Math.min(LABEL_CHARACTERS_MAX, Math.max(3, ...lengths));
+    return UNIT_WIDTH + 3 * TICK_LENGTH + CHARACTER_WIDTH * Math.min(LABEL_CHARACTERS_MAX, Math.max(3, ...lengths));
   };
   const axes = lanes.flatMap(({ axes }) => axes).filter(isDrawn);
   const margin = (isRight: boolean, least: number) => Math.max(least, ...axes.filter((axis) => axis.isRight === isRight).map(widthOf));

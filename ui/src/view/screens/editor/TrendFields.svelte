@@ -50,7 +50,7 @@
         <Check text="Right axis" checked={trace.right} onchange={(right) => update(at, { right })} />
       </div>
     </details>
-    <span class="log"><Check text="Log" checked={trace.log} onchange={(log) => update(at, { log })} /></span>
+    <span class="log"><Check text="Log scale" checked={trace.log} onchange={(log) => update(at, { log })} /></span>
   </TagChip>
 {/each}
 <label class="form-field">
