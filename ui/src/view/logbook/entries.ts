@@ -49,7 +49,7 @@ export function toCsv(entries: readonly LogbookEntry[]): string {
 }
 
 function versionsOf({ earlier, content, writtenBy, writtenUnixMs }: LogbookEntry) {
-  const timeOf = (ms: bigint) => new Date(Number(ms)).toISOString().replace(/\.?0*Z$/, 'Z');
+  const timeOf = (ms: bigint) => new Date(Number(ms)).toISOString();
   return [...earlier, { content, author: writtenBy, writtenUnixMs }].map((version) => {
     const { atUnixMs = 0n, endUnixMs, text = '', about = [], trend = '' }: Partial<NoteContent> = version.content ?? {};
     const end = endUnixMs === undefined ? null : timeOf(endUnixMs);

@@ -29,8 +29,8 @@ test('the globs of a card become names of devices and segments', () => {
 test('an export has every version, and no cell is a formula', () => {
   expect(toCsv([note])).toBe(
     'time,end,kind,number,revision,written_by,written,about,pinned,text,detail,trend\n' +
-      "1970-01-01T00:00:10Z,,note,7,1,ann,1970-01-01T00:00:20Z,cryo/chiller-1/flow,false,'=1+1,,\n" +
-      '1970-01-01T00:00:10Z,,note,7,2,bob,1970-01-01T00:00:30.5Z,cryo/chiller-1/flow,false,"leak test,\n""until five""",,\n',
+      "1970-01-01T00:00:10.000Z,,note,7,1,ann,1970-01-01T00:00:20.000Z,cryo/chiller-1/flow,false,'=1+1,,\n" +
+      '1970-01-01T00:00:10.000Z,,note,7,2,bob,1970-01-01T00:00:30.500Z,cryo/chiller-1/flow,false,"leak test,\n""until five""",,\n',
   );
   expect(JSON.parse(toJsonl([note]))).toMatchObject({ revision: 2, author: 'ann', written_by: 'bob', earlier: [{ text: '=1+1' }] });
 });
