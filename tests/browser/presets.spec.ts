@@ -35,6 +35,8 @@ test('a preset is saved, compared after a change, restored and undone', async ({
   await expect(rowOf(lab, 'Values to save', CHILLER)).toContainText('12.55 °C');
   await expect(lab.page.getByRole('list', { name: 'Omitted tags' })).toContainText('magnet/magnet-1/current is omitted');
   await rowOf(lab, 'Values to save', 'gate_valve_open').getByRole('checkbox').uncheck();
+  await lab.page.reload();
+  await expect(lab.page.getByLabel('Name', { exact: true })).toHaveValue('Night shift');
   await button(lab, 'Save preset').click();
   const preset = lab.page.getByRole('region', { name: 'Preset night-shift' });
   await expect(preset).toContainText('<img src=x onerror=alert(1)>');
@@ -60,13 +62,16 @@ test('a preset is saved, compared after a change, restored and undone', async ({
 test.describe('with a refused request', () => {
   test.use({ isRefused: true });
 
-  test('an edit survives a conflict, and a refused row blocks the restore until it is unticked', async ({ lab }) => {
+  test('an edit survives a reload and a conflict, and a refused row blocks the restore until it is unticked', async ({ lab }) => {
     await savePreset('edited', { [CHILLER]: 11, [TURBO]: 100 });
     await lab.open(nodeUrls()[0]!, 'presets?of=edited');
     await button(lab, 'Edit').click();
     await lab.page.getByLabel(`Value of ${CHILLER}`).fill('99');
     await button(lab, `Move ${TURBO} up`).click();
     await savePreset('edited', { [CHILLER]: 13 });
+    // The draft keeps its values, its order and the revision that it started from.
+    await lab.page.reload();
+    await expect(lab.page.getByLabel(`Value of ${CHILLER}`)).toHaveValue('99');
     await button(lab, 'Save changes').click();
     await expect(lab.page.getByRole('alert').filter({ hasText: 'LAB3090' })).toBeVisible();
     await lab.page.getByLabel(/^Replace revision 2, which test/).check();

@@ -1,13 +1,15 @@
 <!-- One preset: its heading, and its comparison, editor, update or deletion. -->
 <script lang="ts">
+  import { fromJson } from '@bufbuild/protobuf';
   import { presetsApi } from '../../api/presets';
   import { formatMoment } from '../../format/time';
-  import type { GetPresetResponse, PresetSummary } from '../../gen/labkeeper/v1/preset_pb.js';
+  import { type GetPresetResponse, GetPresetResponseSchema, type PresetSummary } from '../../gen/labkeeper/v1/preset_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import GuardedButton from '../parts/GuardedButton.svelte';
   import Icon from '../parts/Icon.svelte';
   import OperationButton from '../parts/OperationButton.svelte';
   import Review from '../parts/Review.svelte';
+  import { draftOf } from './draft';
   import Editor from './Editor.svelte';
   import SaveForm from './SaveForm.svelte';
   import Status from './Status.svelte';
@@ -27,7 +29,14 @@
   const summary = $derived(all.find((preset) => preset.name === name));
   const other = $derived(page.address.route.tab);
   /** The open form. For the editor, it is the revision that is edited. */
-  let form = $state.raw<'update' | 'delete' | GetPresetResponse>();
+  let form = $state.raw<'update' | 'delete' | GetPresetResponse | undefined>(formWithDraft());
+
+  function formWithDraft() {
+    if (!page.isOperable) return undefined;
+    const edited = draftOf(page, 'edit', name).load()?.stored;
+    if (edited) return fromJson(GetPresetResponseSchema, edited, { ignoreUnknownFields: true });
+    return draftOf(page, 'save', name).load() && ('update' as const);
+  }
 
   function close() {
     form = undefined;

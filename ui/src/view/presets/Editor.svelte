@@ -1,15 +1,17 @@
 <!-- Edits a stored preset: the order of its rows, their values, and whether a restore waits for them. It writes to no device. -->
 <script lang="ts">
+  import { toJson } from '@bufbuild/protobuf';
   import { presetsApi } from '../../api/presets';
   import { formatSetpoint, parseEntry } from '../../command/entry';
   import { formatUnit } from '../../format/number';
   import type { DocumentRevision } from '../../gen/labkeeper/v1/document_pb.js';
-  import type { GetPresetResponse, PresetRow } from '../../gen/labkeeper/v1/preset_pb.js';
+  import { type GetPresetResponse, GetPresetResponseSchema, type PresetRow } from '../../gen/labkeeper/v1/preset_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import Check from '../parts/Check.svelte';
   import Icon from '../parts/Icon.svelte';
   import InfoTable from '../parts/InfoTable.svelte';
   import Review from '../parts/Review.svelte';
+  import { draftOf } from './draft';
   import RowHead from './RowHead.svelte';
 
   interface Props {
@@ -24,15 +26,27 @@
   let { page, name, stored, newest, onclose }: Props = $props();
 
   // svelte-ignore state_referenced_locally
+  const draft = draftOf(page, 'edit', name);
+  // svelte-ignore state_referenced_locally
   let rows = $state.raw(stored.preset?.rows ?? []);
   // svelte-ignore state_referenced_locally
   let description = $state(stored.preset?.description ?? '');
   /** The typed values, by tag. */
-  let typed = $state<Record<string, string>>({});
+  let typed = $state(draft.load()?.typed ?? {});
   /** The newer revision that the user has agreed to replace. */
   let replaced = $state<bigint>();
 
   const newestNumber = $derived(newest?.revision ?? 0n);
+
+  $effect(() => {
+    const preset = stored.preset && { ...stored.preset, description, rows };
+    draft.save({ stored: toJson(GetPresetResponseSchema, { ...stored, preset }), typed });
+  });
+
+  function close() {
+    draft.save(undefined);
+    onclose();
+  }
 
   function entryOf({ tag, value }: PresetRow) {
     const [text, config] = [typed[tag], page.config.tagOf(tag)];
@@ -45,14 +59,16 @@
     rows = others;
   }
 
-  function send(id: string, reason: string) {
+  async function send(id: string, reason: string) {
     const preset = { description, rows: rows.map((row) => ({ ...row, value: entryOf(row).value })) };
     const expectedRevision = replaced ?? stored.revision?.revision ?? 0n;
-    return presetsApi(page.client).save({ id, name, preset, reason, expectedRevision, actor: page.operator.actor });
+    await presetsApi(page.client).save({ id, name, preset, reason, expectedRevision, actor: page.operator.actor });
+    // The user may have left the page while the request was pending.
+    draft.save(undefined);
   }
 </script>
 
-<Review {page} call="SavePreset" title="Save changes" canConfirm={rows.every((row) => entryOf(row).value)} {send} {onclose}>
+<Review {page} call="SavePreset" title="Save changes" canConfirm={rows.every((row) => entryOf(row).value)} {send} onclose={close}>
   <div class="editor">
     <label class="form-field">Description <input bind:value={description} placeholder="optional" /></label>
     <InfoTable label="Rows" heads={['Tag', 'Value', 'Next row', 'Order']} {rows} idOf={({ tag }) => tag}>

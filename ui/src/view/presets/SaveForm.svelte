@@ -8,6 +8,7 @@
   import InfoTable from '../parts/InfoTable.svelte';
   import Review from '../parts/Review.svelte';
   import TimeField from '../parts/TimeField.svelte';
+  import { draftOf } from './draft';
   import RowHead from './RowHead.svelte';
   import { countRows, quantity, selectorOf } from './rows';
 
@@ -19,13 +20,16 @@
   const HOUR_MS = 3_600_000;
 
   const api = $derived(presetsApi(page.client));
-  let typedName = $state('');
-  let description = $state<string>();
-  let globs = $state('');
-  let isPast = $state(false);
   // svelte-ignore state_referenced_locally
-  let atMs = $state<number | undefined>(Math.floor(page.site.ms - HOUR_MS));
-  let unticked = $state<Record<string, boolean>>({});
+  const draft = draftOf(page, 'save', existing);
+  const kept = draft.load();
+  let typedName = $state(kept?.typedName ?? '');
+  let description = $state(kept?.description);
+  let globs = $state(kept?.globs ?? '');
+  let isPast = $state(kept?.isPast ?? false);
+  // svelte-ignore state_referenced_locally
+  let atMs = $state<number | undefined>(kept?.atMs ?? Math.floor(page.site.ms - HOUR_MS));
+  let unticked = $state(kept?.unticked ?? {});
   let captured = $state.raw<CapturePresetResponse>();
   let isLoading = $state(true);
   let error = $state('');
@@ -36,6 +40,8 @@
   const isValidName = $derived(/^[a-z0-9][a-z0-9_-]{0,63}$/.test(name));
   const segments = $derived(Object.keys(page.config.site?.segments ?? {}));
   const rows = $derived((captured?.preset?.rows ?? []).filter(({ tag }) => !unticked[tag]));
+
+  $effect(() => draft.save({ typedName, description, globs, isPast, atMs, unticked }));
 
   $effect(() => {
     const selectors = globs
@@ -60,6 +66,13 @@
     const preset = { rows, description: description ?? captured?.preset?.description ?? '' };
     await api.save({ id, name, preset, reason, expectedRevision: captured?.revision ?? 0n, actor: page.operator.actor });
     saved = name;
+    // The user may have left the page while the request was pending.
+    draft.save(undefined);
+  }
+
+  function close() {
+    draft.save(undefined);
+    onclose(saved);
   }
 </script>
 
@@ -69,7 +82,7 @@
   title={captured?.revision ? 'Replace preset' : 'Save preset'}
   canConfirm={isValidName && rows.length > 0 && !isLoading}
   {send}
-  onclose={() => onclose(saved)}
+  onclose={close}
 >
   <div class="form">
     <div class="fields">

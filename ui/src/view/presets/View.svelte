@@ -16,6 +16,7 @@
   import Link from '../parts/Link.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import Detail from './Detail.svelte';
+  import { draftOf } from './draft';
   import { countRows } from './rows';
   import SaveForm from './SaveForm.svelte';
 
@@ -28,15 +29,21 @@
   const query = new Query(presetsApi(page.client).list, page.timer, LIST_MS);
   $effect(query.start);
 
-  let isCreating = $state(false);
+  // svelte-ignore state_referenced_locally
+  let isCreating = $state(page.isOperable && draftOf(page, 'save', '').load() !== undefined);
   /** The preset that is shown if the URL names none. It stays the same when another user adds one, so that a draft is not lost. */
   let first = $state('');
   $effect(() => void (first ||= query.data?.[0]?.name ?? ''));
   const chosen = $derived(page.address.route.subject || first);
 
-  // A click in the list leaves the form for a new preset.
+  // A click in the list leaves the form for a new preset. Its draft is kept.
   const subject = $derived(page.address.route.subject);
-  $effect(() => void (subject && (isCreating = false)));
+  // svelte-ignore state_referenced_locally
+  let lastSubject = subject;
+  $effect(() => {
+    if (subject && subject !== lastSubject) isCreating = false;
+    lastSubject = subject;
+  });
 
   function closeForm(saved: string) {
     isCreating = false;
