@@ -3,7 +3,7 @@
 import type { Locator, Page } from '@playwright/test';
 import { violations } from './axe';
 import { expect, LabPage, test } from './lab-page';
-import { cluster, getJson, inject, leaderAndFollower, nodeUrls, post, restore, WRITABLE_TAG } from './nodes';
+import { cluster, getJson, inject, leaderAndFollower, nodeUrls, post, restore, withSite, WRITABLE_TAG } from './nodes';
 
 const [NODE = '', OTHER_NODE = ''] = nodeUrls();
 const COLD_HEAD = 'cryo/cryostat-1/cold_head';
@@ -100,6 +100,23 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await expect(page).toHaveURL(`${OTHER_NODE}/tags`);
   await page.goBack();
   await expect(screenTitle(page, 'Pump-down')).toBeVisible();
+});
+
+test('unticking Log makes a trace linear although its tag has a logarithmic display', async ({ lab }) => {
+  const { page } = lab;
+  await withSite(
+    ({ devices }) => void (devices['stand-1']!.tags['gauge_high']!.display = { title: 'Ion gauge', log: true, min: 1e-9, max: 1 }),
+    async () => {
+      await lab.open(NODE, 'screens?tab=new');
+      await titleField(page).fill('Linear');
+      await addCard(page, 'Trend', 'ion gauge');
+      await expect(page.getByLabel('Log scale')).toBeChecked();
+      await page.getByLabel('Log scale').uncheck();
+      await button(page, 'Save').click();
+      await expect(screenTitle(page, 'Linear')).toBeVisible();
+      expect((await stored('linear')).screen.cards[0]?.traces).toEqual([{ tag: 'vacuum/stand-1/gauge_high', lane: 1 }]);
+    },
+  );
 });
 
 test('a screen from a device becomes the start page, also on a kiosk, in a replay and on a phone', async ({ lab }) => {

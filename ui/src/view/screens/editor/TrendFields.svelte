@@ -6,6 +6,7 @@
   import Check from '../../parts/Check.svelte';
   import TagPicker from '../../parts/TagPicker.svelte';
   import { TRACES_MAX } from '../../trends/lanes';
+  import { settingsOfCard } from '../../trends/settings';
   import { WINDOWS } from '../../windows';
   import { canPlot, newTrace } from '../cards';
   import TagChip from './TagChip.svelte';
@@ -20,6 +21,14 @@
   const update = (at: number, change: object) =>
     onchange({ traces: traces.map((trace, i): Trace => (i === at ? { ...trace, ...change } : trace)) });
   const numberIn = ({ valueAsNumber }: HTMLInputElement) => (Number.isFinite(valueAsNumber) ? valueAsNumber : undefined);
+  const isLog = (trace: Trace) => settingsOfCard(trace).isLog ?? page.config.tagOf(trace.tag)?.display?.log ?? false;
+
+  /** A trace without a lane or range follows its tag's `display.log`. It needs a lane of its own to be linear in spite of that. */
+  function setLog(trace: Trace, at: number, log: boolean) {
+    let { lane } = trace;
+    if (isLog({ ...trace, log }) !== log) while (lane === 0 || traces.some((other) => other.lane === lane)) lane += 1;
+    update(at, { log, lane });
+  }
 </script>
 
 {#if traces.length < TRACES_MAX}<TagPicker {page} label="Add a tag" filter={canAdd} onpick={add} />
@@ -50,7 +59,7 @@
         <Check text="Right axis" checked={trace.right} onchange={(right) => update(at, { right })} />
       </div>
     </details>
-    <span class="log"><Check text="Log scale" checked={trace.log} onchange={(log) => update(at, { log })} /></span>
+    <span class="log"><Check text="Log scale" checked={isLog(trace)} onchange={(log) => setLog(trace, at, log)} /></span>
   </TagChip>
 {/each}
 <label class="form-field">
