@@ -108,7 +108,11 @@
       {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet">{owner || 'none'}</span>{/if}
       {#if visibleColumns.has('about')}<span role="gridcell" class="quiet cut" data-prose>{descriptionOf(path)}</span>{/if}
     {/snippet}
-    {#snippet none()}{page.tags.loaded ? 'No device matches.' : 'Not received yet.'}{/snippet}
+    {#snippet none()}{!page.tags.loaded
+        ? 'Not received yet.'
+        : all.length > 0
+          ? 'No device matches.'
+          : 'The site has no devices.'}{/snippet}
   </Table>
 </section>
 

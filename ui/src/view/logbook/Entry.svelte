@@ -120,7 +120,7 @@
     background: var(--ink);
   }
   .body {
-    flex: 1 1 170px;
+    flex: 1 1 110px;
     min-width: 0;
   }
   .meta {

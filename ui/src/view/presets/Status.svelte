@@ -95,7 +95,7 @@
     gap: 8px;
   }
   b {
-    flex: 1;
+    flex: 1 1 12em;
     overflow-wrap: anywhere;
   }
   ul {
