@@ -177,7 +177,10 @@ function normalStatus(
     ...(controlled < segments.length
       ? { kind: 'unknown', title: 'Waiting for a takeover.' }
       : { kind: 'normal', title: 'Nothing needs attention.' }),
-    advice: `${controlled} of ${segments.length} segments are controlled, ${online} of ${devices} devices respond.`,
+    advice:
+      segments.length === 0
+        ? 'The site has no segments. Add them to site.toml, and apply the file.'
+        : `${controlled} of ${segments.length} segments are controlled, ${online} of ${devices} devices respond.`,
     context: shelved > 0 ? `${shelved} ${shelved === 1 ? 'alarm is' : 'alarms are'} shelved.` : '',
   };
 }
