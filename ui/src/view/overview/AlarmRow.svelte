@@ -126,6 +126,19 @@
       grid-row: 3;
     }
   }
+  /* A screen's card of one column has no room for the time beside the button. */
+  @container (max-width: 280px) {
+    .name {
+      overflow-wrap: anywhere;
+    }
+    .since,
+    .action {
+      grid-column: 2 / -1;
+    }
+    .action {
+      grid-row: 4;
+    }
+  }
   @media (max-width: 699px) {
     .action :global(button) {
       min-height: 44px;

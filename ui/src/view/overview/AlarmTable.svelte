@@ -57,6 +57,8 @@
   @container (max-width: 620px) {
     thead {
       position: absolute;
+      width: 1px;
+      overflow: hidden;
       clip-path: inset(50%);
     }
     table,
