@@ -167,7 +167,7 @@
   }
   const without = (tag: string) => settings.filter((each) => each.tag !== tag);
 
-  /** The default time of a new note. A zoomed or paused plot does not reach the present, so it would not show a note written for now. */
+  /** The default time of a new note. A zoomed or paused plot does not reach the present, so it would not show a note at that time. */
   const noteMs = $derived.by(() => {
     if (pinnedMs !== undefined && pinnedMs >= span.from && pinnedMs <= span.to) return pinnedMs;
     return zoom ? (zoom.from + zoom.to) / 2 : until;
