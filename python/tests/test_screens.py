@@ -69,7 +69,9 @@ def test_save_is_canonical_idempotent_and_refused_over_a_newer_revision(lab, cli
 def test_deleted_screen_is_brought_back_with_its_image(lab, cli):
     lab.save_screen("stand", DRAWING, images={"stand.svg": svg("one").decode()})
     cli("screen", "rm", "stand")
-    assert (lab.screens(), lab.screen("stand")) == ({}, None)
+    assert lab.screens() == {}
+    with pytest.raises(LookupError, match="revision 2 deleted"):
+        lab.screen("stand")
     assert [(row["revision"], row["deleted"]) for row in json.loads(cli("screen", "history", "stand", "--json"))] == [(2, True), (1, False)]
     cli("screen", "revert", "stand", 1)
     assert lab.screen("stand") == labkeeper.Screen("stand", 3, DRAWING, {"stand.svg": svg("one")})

@@ -46,14 +46,14 @@ def screens(session: Session) -> Plan[dict[str, ScreenRevision]]:
     return {name: _revision(response.documents[name]) for name in sorted(response.documents)}
 
 
-def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[Screen | None]:
-    """Returns the current or an earlier revision of a screen with its images, or None if that revision deleted the screen.
+def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[Screen]:
+    """Returns the current or an earlier revision of a screen with its images.
 
-    Raises `Rejected` if the site has no such screen or revision.
+    Raises `Rejected` if the site has no such screen or revision, and `LookupError` if that revision deleted the screen.
     """
     response = yield from session.call("DocumentService/GetDocument", kind="screen", name=name, revision=revision, linearizable=True)
     if response.revision.deleted:
-        return None
+        raise LookupError(f"revision {response.revision.revision} deleted the screen {name}: choose another from screen_revisions()")
     images = {}
     for file, digest in sorted(response.images.items()):
         images[file] = (yield from session.call("ScreenService/GetImage", hash=digest)).data
