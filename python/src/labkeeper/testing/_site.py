@@ -25,6 +25,7 @@ T = TypeVar("T")
 DEMO = Path(__file__).with_name("demo.toml")
 # The most commands that a node lists.
 _COMMANDS_MAX = 1_000
+_UNREAD = ("bad:not_yet_read", "bad:not_owned")
 
 
 class NotSimulatedWarning(UserWarning):
@@ -173,6 +174,13 @@ class Site(Cluster):
             gate.start()
         super()._start()
         self._wait_for_first_readings()
+        until(self._interlocks_are_evaluated, "every interlock has been evaluated")
+
+    def _interlocks_are_evaluated(self) -> bool:
+        """An interlock blocks writes until its first verdict. One that needs a pushed or unpolled tag may never get it."""
+        unread = [tag for tag, reading in self.lab.read_all("**").items() if reading.quality in _UNREAD]
+        pending = (interlock for interlock in self.json("interlocks")["interlocks"] if interlock["state"] == "unknown")
+        return all(any(tag in interlock["require"] for tag in unread) for interlock in pending)
 
     def _wait_for_first_readings(self) -> None:
         unread: set[str] = set()
@@ -185,7 +193,7 @@ class Site(Cluster):
 
         def all_are_read() -> bool:
             readings = self.lab.read_all("**")
-            unread.difference_update(tag for tag in readings if readings[tag].quality not in ("bad:not_yet_read", "bad:not_owned"))
+            unread.difference_update(tag for tag in readings if readings[tag].quality not in _UNREAD)
             return not unread
 
         try:
