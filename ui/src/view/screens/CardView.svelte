@@ -27,6 +27,11 @@
   const known = $derived(CARD_TYPES.find((each) => each.type === type));
   /** A trend's legend already names its tags. */
   const hasHeader = $derived(card.title !== '' || !['text', 'drawing', 'trend'].includes(type));
+
+  /** How long a plot lets the screen's live values go first, in ms. They need one round trip, and creating a plot takes 40 ms. */
+  const PLOT_DELAY_MS = 200;
+  let isPlotDue = $state(false);
+  $effect(() => (type === 'trend' && !isPlotDue ? page.timer.after(PLOT_DELAY_MS, () => (isPlotDue = true)) : undefined));
 </script>
 
 {#if type === 'heading' && !missing}
@@ -56,6 +61,7 @@
       {:else if type === 'value'}<ValueCard {page} {tag} />
       {:else if type === 'setpoint'}<SetpointCard {page} {card} />
       {:else if type === 'table'}<TableCard {page} selectors={card.tags} />
+      {:else if type === 'trend' && !isPlotDue}<div class="plot-space"></div>
       {:else if type === 'trend'}<TrendCard {page} {card} />
       {:else if type === 'alarms'}<AlarmsCard {page} selectors={card.tags} />
       {:else if type === 'drawing'}<Drawing {page} {card} onopen={(subject) => page.address.go({ subject })} />
@@ -74,6 +80,9 @@
     flex-direction: column;
     gap: 8px;
     padding: 12px 14px;
+  }
+  .plot-space {
+    height: 240px;
   }
   .faulty {
     border: 1px dashed var(--bad);
