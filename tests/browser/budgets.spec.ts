@@ -114,6 +114,47 @@ test('ten thousand tags that all change, with a trend, take a quarter of a core'
   await checkCpu(browser, lab.page, '10,000 tags at 10 Hz with a trend');
 });
 
+for (const { mbit, allMs, isSaturated } of LINKS)
+  test(`a slow link shows the latest values: ${mbit} Mbit/s`, async ({ lab, context }) => {
+    test.setTimeout(2 * MINUTE);
+    const { leader } = await cluster();
+    const memory = async () => Number(await inject('memory', leader)) / 1e6;
+    const before = await memory();
+    const session = await context.newCDPSession(lab.page);
+    await session.send('Network.enable');
+    // The latency of 20 ms is typical of a link to another town.
+    const bytesPerSecond = mbit * 125_000;
+    await session.send('Network.emulateNetworkConditions', {
+      offline: false,
+      latency: 20,
+      downloadThroughput: bytesPerSecond,
+      uploadThroughput: bytesPerSecond,
+    });
+    await trackFirstValue(lab.page);
+    await lab.page.goto(`${NODE}/tags`);
+    const first = await firstValueTime(lab.page);
+    await expect(lab.page.getByTestId('count')).toHaveText(/^10\D?002\b/, { timeout: allMs });
+    const all = await lab.page.evaluate(() => performance.now());
+    const shown = lab.rows.first().getByTestId('value');
+    const tag = await lab.rows.first().getAttribute('data-row');
+    const numberIn = (text: string | null) => Number(text?.replace(/\D/g, ''));
+    const lags: number[] = [];
+    for (let round = 0; round < 20; round++) {
+      await lab.page.waitForTimeout(1_000);
+      const shownValue = numberIn(await shown.textContent());
+      const { tags } = await getJson<{ tags: { sample: { value: { unsigned: string } } }[] }>(`/api/v1/tags?selector=${tag}`);
+      // The register increases by one every 10 ms.
+      lags.push((Number(tags[0]?.sample.value.unsigned) - shownValue) * 10);
+      await expect(lab.link, 'a slow link must not count as a dead leader').toContainText('leads');
+    }
+    if (isSaturated) await expect(lab.link).toContainText('slow link');
+    record({ label: `page load over ${mbit} Mbit/s: time to the first live value`, unit: 'ms', values: [first] });
+    checkBudget({ label: 'the same: time to load all 10,000 tags', unit: 'ms', values: [all], budget: allMs });
+    checkBudget({ label: 'the same: age of values that change at 10 Hz', unit: 'ms', values: lags, budget: 3_000 });
+    checkBudget({ label: 'the same: additional memory on the leader', unit: 'MB', values: [(await memory()) - before], budget: 20 });
+  });
+
+// These tests follow those of slow links, because their import of history changes the leader's memory use.
 test.describe('a screen with 20 cards, of which 8 are trends of 24 hours', () => {
   const SCREEN = 'screens/large';
   const DAY_S = 86_400;
@@ -167,46 +208,6 @@ test.describe('a screen with 20 cards, of which 8 are trends of 24 hours', () =>
     await checkHeap(context, lab.page, 'a screen with 20 cards');
   });
 });
-
-for (const { mbit, allMs, isSaturated } of LINKS)
-  test(`a slow link shows the latest values: ${mbit} Mbit/s`, async ({ lab, context }) => {
-    test.setTimeout(2 * MINUTE);
-    const { leader } = await cluster();
-    const memory = async () => Number(await inject('memory', leader)) / 1e6;
-    const before = await memory();
-    const session = await context.newCDPSession(lab.page);
-    await session.send('Network.enable');
-    // The latency of 20 ms is typical of a link to another town.
-    const bytesPerSecond = mbit * 125_000;
-    await session.send('Network.emulateNetworkConditions', {
-      offline: false,
-      latency: 20,
-      downloadThroughput: bytesPerSecond,
-      uploadThroughput: bytesPerSecond,
-    });
-    await trackFirstValue(lab.page);
-    await lab.page.goto(`${NODE}/tags`);
-    const first = await firstValueTime(lab.page);
-    await expect(lab.page.getByTestId('count')).toHaveText(/^10\D?002\b/, { timeout: allMs });
-    const all = await lab.page.evaluate(() => performance.now());
-    const shown = lab.rows.first().getByTestId('value');
-    const tag = await lab.rows.first().getAttribute('data-row');
-    const numberIn = (text: string | null) => Number(text?.replace(/\D/g, ''));
-    const lags: number[] = [];
-    for (let round = 0; round < 20; round++) {
-      await lab.page.waitForTimeout(1_000);
-      const shownValue = numberIn(await shown.textContent());
-      const { tags } = await getJson<{ tags: { sample: { value: { unsigned: string } } }[] }>(`/api/v1/tags?selector=${tag}`);
-      // The register increases by one every 10 ms.
-      lags.push((Number(tags[0]?.sample.value.unsigned) - shownValue) * 10);
-      await expect(lab.link, 'a slow link must not count as a dead leader').toContainText('leads');
-    }
-    if (isSaturated) await expect(lab.link).toContainText('slow link');
-    record({ label: `page load over ${mbit} Mbit/s: time to the first live value`, unit: 'ms', values: [first] });
-    checkBudget({ label: 'the same: time to load all 10,000 tags', unit: 'ms', values: [all], budget: allMs });
-    checkBudget({ label: 'the same: age of values that change at 10 Hz', unit: 'ms', values: lags, budget: 3_000 });
-    checkBudget({ label: 'the same: additional memory on the leader', unit: 'MB', values: [(await memory()) - before], budget: 20 });
-  });
 
 test.describe('a lost leader', () => {
   test.use({ expectsNodeFailures: true });
