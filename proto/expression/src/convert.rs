@@ -1,8 +1,8 @@
 //! Inserts the unit conversions that depend on more than two operands: those of `number`, `if`, `table` and sums of temperatures.
 //!
-//! Converting 5 degC to kelvin gives 278.15 for a temperature, but 5 for a temperature difference. The *weight* of an expression tells them
-//! apart. It is the sum of the coefficients of its absolute temperatures: 1 for `a` and `(a + b) / 2`, and 0 for `a - b`. A conversion adds
-//! the offset between the two units that many times. A constant such as `5 degC` can be either, so its weight is unknown.
+//! Converting 5 degC to kelvin gives 278.15 for a temperature, but 5 for a temperature difference. An expression's *weight* distinguishes
+//! the two cases. It is the sum of the coefficients of its absolute temperatures: 1 for `a` and `(a + b) / 2`, and 0 for `a - b`. A
+//! conversion adds the weight times the offset between the units. A constant such as `5 degC` can be either, so its weight is unknown.
 
 use crate::check::{Scope, Type, check, expect_number, mismatch_at};
 use crate::error::ExpressionError;

@@ -23,7 +23,7 @@ const xIn =
   (time: number) =>
     ((time - from) / (to - from)) * width;
 
-/** Returns the axis and the scale of a lane's only trace. The limits of several traces could not be told apart. */
+/** Returns the axis and the scale of a lane's only trace. With several traces, the limits would be ambiguous. */
 function singleScale({ traces, axes: [axis] }: Lane) {
   const scale = traces.length === 1 ? traces[0]?.scale : undefined;
   return axis && scale && { axis, scale };

@@ -1,7 +1,7 @@
 //! A directory of documents: `NAME.toml` for each one, the images beside them, and a lock file.
 //!
-//! The lock file has the hash of each document as it was last pulled or pushed. It is committed with the other files, so a clone on another
-//! computer can also tell whether the site has changed since. If two documents use one file name for different images, the second image
+//! The lock file has the hash of each document as it was last pulled or pushed. It is committed with the other files. Any clone can
+//! therefore detect a change in the site after the last pull. If two documents use one file name for different images, the second image
 //! is in a subdirectory with the name of its document.
 
 use crate::error::CliError;
