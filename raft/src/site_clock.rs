@@ -116,8 +116,9 @@ impl SiteTimeTracker {
         }
         let skip = log.time.saturating_since(self.log.time);
         if log.corrections > self.log.corrections {
-            // A correction accepts the clocks. The time in the entry is not used, because it is stale if the entry is replayed after a
-            // restart.
+            // A correction accepts the clocks. The time in the entry is only a lower bound, because it is stale if the entry is replayed
+            // after a restart. The bound matters if the clocks have jumped ahead since this node's last comparison.
+            self.clocks = self.clocks.map(|clocks| ClockReading(now, clocks.at(now).max(log.time)));
             (self.site, self.jump_since, self.recent_skip) = (self.clocks, None, None);
         } else if self.log.time != Timestamp(0) && skip > STEP_MAX {
             self.recent_skip = Some((log.time, self.undoable_skip().saturating_add(skip)));

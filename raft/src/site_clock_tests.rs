@@ -124,6 +124,13 @@ fn startup_with_clocks_ahead_is_undone_when_they_return() {
 }
 
 #[test]
+fn correction_before_the_next_comparison_does_not_hide_a_second_jump() {
+    let mut leader = Leader::running();
+    leader.tracker.on_applied(leader.now(), SiteTime { corrections: 1, time: at(leader.second + HOUR) });
+    assert_eq!((leader.run(3, 3 * HOUR), leader.jump()), (HOUR, Some(2 * HOUR)));
+}
+
+#[test]
 fn node_that_starts_during_a_jump_uses_the_time_of_a_peer() {
     let mut node = Leader::with_log_until(-10);
     node.tracker.on_comparison(node.now(), ClockComparison { peer: Some(SiteTime { corrections: 0, time: at(0) }), ..clocks_show(YEAR) });
