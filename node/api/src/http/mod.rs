@@ -54,6 +54,7 @@ mod read_only;
 mod route_table;
 mod routes;
 mod runs;
+mod site;
 mod tag_metrics;
 mod view;
 
@@ -139,7 +140,7 @@ fn api_routes() -> Routes<HttpState> {
         .get("/commands/{id}", Call::GetCommand, routes::command)
         .get("/audit", Call::ListAudit, routes::audit)
         .get("/cluster", Call::GetClusterStatus, routes::cluster)
-        .get("/site", Call::GetSite, routes::site)
+        .get("/site", Call::GetSite, site::get)
         .post("/site/plan", Call::PlanSite, routes::plan)
         .post("/site/apply", Call::ApplySite, routes::apply)
         .merge(access::router())

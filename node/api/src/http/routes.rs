@@ -164,10 +164,6 @@ pub(super) async fn cluster(State(state): State<HttpState>, query: Parameters<Wh
     Ok(Json(state.services.status.cluster_status(parameters(query)?.why)))
 }
 
-pub(super) async fn site(State(state): State<HttpState>) -> JsonResult<v1::GetSiteResponse> {
-    Ok(Json(site::get(&state.services.cluster, &v1::GetSiteRequest::default())?))
-}
-
 pub(super) async fn plan(State(state): State<HttpState>, body: Body) -> JsonResult<v1::PlanSiteResponse> {
     Ok(Json(site::plan(&state.services.cluster, &state.services.tags, parse(body)?).await?))
 }
