@@ -30,7 +30,6 @@ import {
 import { type Error as SiteError, ErrorSchema } from '../gen/labkeeper/v1/error_pb.js';
 import { QueryHistoryResponseSchema } from '../gen/labkeeper/v1/history_pb.js';
 import { GetRunResponseSchema } from '../gen/labkeeper/v1/run_pb.js';
-import { GetSiteResponseSchema } from '../gen/labkeeper/v1/site_pb.js';
 import { GetTagsResponseSchema, MeasureTagsRequestSchema, MeasureTagsResponseSchema } from '../gen/labkeeper/v1/tag_pb.js';
 import {
   ControlChildRequestSchema,
@@ -45,6 +44,7 @@ import { inferSite } from '../data/inferred-site';
 import { AuthApi } from './auth';
 import { OperationsApi } from './operations';
 import { ScreensApi } from './screens';
+import { decodeSite } from './site-json';
 import { type Call, type Caller, callAny, Refusal } from './nodes';
 
 /** A newer node may send fields that this UI does not know. */
@@ -210,7 +210,9 @@ export class Client {
     return callAny(this.caller, { method: 'GET', path: `api/v1/history?${params}`, waitMs: CSV_MS_MAX, isText: true }) as Promise<string>;
   };
 
-  getSite = () => (this.caller.access?.isRemote ? this.getTags([]).then(inferSite) : this.get(GetSiteResponseSchema, 'api/v1/site'));
+  getSite = () => (this.caller.access?.isRemote ? this.getTags([]).then(inferSite) : this.getWholeSite());
+
+  private getWholeSite = async () => decodeSite((await callAny(this.caller, { method: 'GET', path: 'api/v1/site' })) as JsonValue);
 
   /** Returns a program's run with `limit` steps, starting at number `from`. Without `from`, these are the latest steps. */
   getRun = (device: string, limit: number, from?: number) => {
