@@ -17,7 +17,8 @@ use std::io::IsTerminal as _;
 /// Set a tag's setpoint
 ///
 /// VALUE is parsed as true or false, an integer or a real number. A boolean tag also accepts on, off, 1 and 0. Anything else is taken as a
-/// label or text. Exits with status 0 only if the --wait level was reached.
+/// label or text. Exits with status 0 only if the --wait level was reached. On a terminal without --wait, it is enough that the device has
+/// accepted the value, or that its ramp is moving.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetArgs {
     /// Tag as segment/device/tag
@@ -91,7 +92,10 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
 async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> bool {
     outcome.wait_error.as_ref().is_some_and(|error| error.code == ErrorCode::WaitTimedOut.to_string())
         && (outcome.json.state == Some(CommandState::Written.as_str())
-            || typed_value::reading(client, tag).await.is_some_and(|reading| reading.ramp.is_some()))
+            || typed_value::reading(client, tag)
+                .await
+                .and_then(|reading| reading.ramp)
+                .is_some_and(|ramp| ramp.state() == v1::RampState::Ramping))
 }
 
 /// Sends a setpoint command and waits until it reaches `level`.
