@@ -93,7 +93,7 @@ fn site() -> SiteSpec {
         watchdog: None,
         on_lease_loss: OnLeaseLoss::Hold,
         simulate: Some("chiller".into()),
-        tags: BTreeMap::from([(name("setpoint"), tag)]),
+        tags: [(name("setpoint"), tag)].into(),
         ..DeviceSpec::default()
     };
     let segment = SegmentSpec { description: "basement".into(), home: Some(name("node-a")) };

@@ -166,7 +166,7 @@ fn actions_are_never_forced() {
     let name = |text: &str| Name::new(text).expect("a name");
     let path = |tag: &str| TagPath::new(&name("hall"), &name("plc-1"), &name(tag));
     let tag = |action| TagSpec { safe: Some(Value::Bool(false)), action, ..TagSpec::default() };
-    let tags = BTreeMap::from([(name("valve"), tag(None)), (name("start"), tag(Some(ActionSpec::default())))]);
+    let tags = [(name("valve"), tag(None)), (name("start"), tag(Some(ActionSpec::default())))].into();
     let device = DeviceSpec { segment: name("hall"), tags, ..DeviceSpec::default() };
     let spec = |stage| InterlockSpec { stage, tags: vec![path("valve"), path("start")], ..InterlockSpec::default() };
     let site = SiteSpec {

@@ -110,12 +110,12 @@ pub(super) fn named_map<W, M: TryFrom<W, Error = ConvertError>>(
     field: &str,
     map: BTreeMap<String, W>,
 ) -> Result<BTreeMap<Name, M>, ConvertError> {
-    let mut named = BTreeMap::new();
-    for (key, value) in map {
+    let convert = |(key, value): (String, W)| -> Result<(Name, M), ConvertError> {
         let value = M::try_from(value).map_err(|e| e.within(&key).within(field))?;
-        named.insert(name(field, &key)?, value);
-    }
-    Ok(named)
+        Ok((name(field, &key)?, value))
+    };
+    // Collecting fills the nodes of the tree. Inserting sorted keys one by one would leave them half empty.
+    map.into_iter().map(convert).collect()
 }
 
 impl From<&SinkSpec> for v1::Sink {
@@ -223,7 +223,7 @@ impl TryFrom<v1::Device> for DeviceSpec {
                 .map_err(|_| unknown_number("on_lease_loss", device.on_lease_loss))?
                 .into(),
             simulate: (!device.simulate.is_empty()).then_some(device.simulate),
-            tags: named_map::<_, TagSpec>("tags", device.tags)?,
+            tags: named_map::<_, TagSpec>("tags", device.tags)?.into(),
             exclusive: device.exclusive,
             comm_priority: match device.comm_priority.as_str() {
                 "" => Priority::default(),

@@ -88,10 +88,10 @@ fn site() -> SiteSpec {
         poll: Duration::from_millis(250),
         timeout: Duration::from_millis(900),
         simulate: Some("chiller".into()),
-        tags: BTreeMap::from([(name_of("outlet"), tag("holding:10", "f32")), (name_of("on"), plain)]),
+        tags: [(name_of("outlet"), tag("holding:10", "f32")), (name_of("on"), plain)].into(),
         ..DeviceSpec::default()
     };
-    let bare = DeviceSpec { simulate: None, tags: BTreeMap::new(), ..device.clone() };
+    let bare = DeviceSpec { simulate: None, tags: BTreeMap::new().into(), ..device.clone() };
     let cryo = SegmentSpec { description: "basement".into(), home: Some(name_of("node-a")) };
     SiteSpec {
         name: "Low temperature lab".into(),

@@ -209,7 +209,7 @@ pub(crate) fn site() -> SiteSpec {
         address: "127.0.0.1:502".into(),
         poll: Duration::from_millis(100),
         timeout: Duration::from_millis(100),
-        tags: BTreeMap::from([(name("setpoint"), tag)]),
+        tags: [(name("setpoint"), tag)].into(),
         ..DeviceSpec::default()
     };
     SiteSpec {

@@ -54,7 +54,7 @@ pub(crate) fn apply_site_command(conditions: usize) -> LogCommand {
         address: "127.0.0.1:502".into(),
         poll: Duration::from_millis(100),
         timeout: Duration::from_millis(100),
-        tags: BTreeMap::from([(name("setpoint"), tag)]),
+        tags: [(name("setpoint"), tag)].into(),
         ..DeviceSpec::default()
     };
     let condition = |n| (name(&format!("condition-{n}")), ConditionSpec { description: "in words ".repeat(60), expr: "true".into() });

@@ -14,10 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// so changing an alarm limit closes no connection.
 #[must_use]
 pub fn has_same_control_config(old: &SiteSpec, new: &SiteSpec, segment: &str) -> bool {
-    let devices = |site: &SiteSpec| -> Vec<_> {
-        let segment_devices = site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment);
-        segment_devices.map(|(name, device)| (name.clone(), control_config(device.clone()))).collect()
-    };
     // Compare each requirement with its named conditions expanded. A change to any other condition then closes no connection.
     let interlocks = |site: &SiteSpec| -> Vec<_> {
         let expanded = |(name, spec): (&Name, &InterlockSpec)| {
@@ -25,7 +21,13 @@ pub fn has_same_control_config(old: &SiteSpec, new: &SiteSpec, segment: &str) ->
         };
         of_segment(site, segment).map(expanded).collect()
     };
-    devices(new) == devices(old) && interlocks(new) == interlocks(old)
+    control_configs(new, segment).eq(control_configs(old, segment)) && interlocks(new) == interlocks(old)
+}
+
+/// Iterates over the control settings of a segment's devices. Each item copies the tags of one device, so they are not collected.
+fn control_configs<'s>(site: &'s SiteSpec, segment: &'s str) -> impl Iterator<Item = (&'s Name, DeviceSpec)> {
+    let segment_devices = site.devices.iter().filter(move |(_, device)| device.segment.as_str() == segment);
+    segment_devices.map(|(name, device)| (name, control_config(device.clone())))
 }
 
 /// Removes the settings that do not affect control: descriptions, display settings, alarms, recording and former tag names.

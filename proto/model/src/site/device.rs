@@ -1,8 +1,7 @@
 //! The configuration of one instrument or PLC.
 
-use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, TagSpec};
+use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, TagMap, TagSpec};
 use crate::Name;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The driver that communicates with a device.
@@ -121,7 +120,7 @@ pub struct DeviceSpec {
     pub on_lease_loss: OnLeaseLoss,
     /// The kind of device that `labkeeper sim` simulates. Nothing else uses this field.
     pub simulate: Option<String>,
-    pub tags: BTreeMap<Name, TagSpec>,
+    pub tags: TagMap,
     /// Whether writes require the device's control lock.
     pub exclusive: bool,
     /// The priority of the device's communication fault alarm.
@@ -158,7 +157,7 @@ impl Default for DeviceSpec {
             watchdog: None,
             on_lease_loss: OnLeaseLoss::default(),
             simulate: None,
-            tags: BTreeMap::new(),
+            tags: TagMap::default(),
             exclusive: false,
             comm_priority: Priority::default(),
             effect: None,

@@ -22,6 +22,7 @@ mod secret;
 mod sink;
 mod source;
 mod tag;
+mod tag_map;
 mod takeover_time;
 mod template;
 
@@ -43,6 +44,7 @@ pub use register::{Register, Table, ValueType, WordOrder};
 pub use sink::SinkSpec;
 pub use source::Source;
 pub use tag::{Access, ActionSpec, FormerName, Limits, Recording, TagSpec, Takeover, Verify};
+pub use tag_map::TagMap;
 pub use takeover_time::TakeoverTime;
 pub use template::Template;
 
