@@ -3,10 +3,12 @@
 use super::CodecError;
 use super::field::{tag_outcome_from_wire, tag_outcome_to_wire};
 use super::ownership::{self, terms_from_wire, terms_to_wire};
-use super::{access, alarms, client_request, control_lock, interlocks, keys, notifications, operate};
+use super::{access, alarms, client_request, control_lock, interlocks, keys, notifications, operate, site};
 use crate::site_clock::SiteTime;
 use bytes::Bytes;
-use labkeeper_machine::{CommandReport, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest, TakeoverReport};
+use labkeeper_machine::{
+    ClientRequest, CommandReport, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest, TakeoverReport,
+};
 use labkeeper_model::{Epoch, ErrorCode, NodeId, Revision, SessionId, Timestamp, Value};
 use labkeeper_proto::convert::{ConvertError, command_id, command_state, name, required, tag_path, uuid, value_opt};
 use labkeeper_proto::v1;
@@ -16,6 +18,16 @@ use prost::Message as _;
 /// Encodes a command as a `v1::CommandRecord`.
 #[must_use]
 pub fn encode(command: &LogCommand) -> Bytes {
+    if let LogCommand::Request(request) = command
+        && let Operation::ApplySite { site: spec, expected_version } = &request.operation
+    {
+        let encoded = site::encode(spec, site::IN_COMMAND, |site| {
+            let operation = Operation::ApplySite { site, expected_version: *expected_version };
+            let request = ClientRequest { caller: request.caller.clone(), origin: request.origin.clone(), operation };
+            record(&LogCommand::Request(Box::new(request))).encode_to_vec()
+        });
+        return encoded.into();
+    }
     record(command).encode_to_vec().into()
 }
 
@@ -24,6 +36,19 @@ pub fn encode(command: &LogCommand) -> Bytes {
 /// # Errors
 /// Returns [`CodecError`] if the bytes are not a command that this version knows.
 pub fn decode(bytes: &[u8]) -> Result<LogCommand, CodecError> {
+    decode_by_device(bytes).map_or_else(|| decode_whole(bytes), Ok)
+}
+
+/// Decodes a command that applies a site configuration. Returns `None` for other commands and for invalid bytes.
+fn decode_by_device(bytes: &[u8]) -> Option<LogCommand> {
+    let (devices, rest) = site::take_devices(bytes, site::IN_COMMAND)?;
+    let LogCommand::Request(mut request) = decode_whole(&rest).ok()? else { return None };
+    let Operation::ApplySite { site, .. } = &mut request.operation else { return None };
+    site.devices = devices;
+    Some(LogCommand::Request(request))
+}
+
+pub(super) fn decode_whole(bytes: &[u8]) -> Result<LogCommand, CodecError> {
     let record = v1::CommandRecord::decode(bytes)?;
     Ok(from_wire(required("kind", record.kind)?)?)
 }

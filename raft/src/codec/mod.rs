@@ -28,6 +28,7 @@ pub mod reply;
 mod restores;
 pub mod rpc;
 pub mod runs;
+mod site;
 pub mod snapshot;
 
 pub use operate::{ramp_state_to_wire, steer_from_wire};

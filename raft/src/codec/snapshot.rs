@@ -10,7 +10,7 @@ use super::ownership::{
     session_from_wire, sessions_to_wire, takeover_from_wire, takeover_to_wire,
 };
 use super::reply::{command_from_wire, command_to_wire, error_code};
-use super::{access, alarms, control_lock, interlocks, keys, notifications, operate};
+use super::{access, alarms, control_lock, interlocks, keys, notifications, operate, site};
 use bytes::Bytes;
 use labkeeper_machine::chain::{GENESIS, Hash};
 use labkeeper_machine::{AuditEntry, DeviceMoves, Dump, FeatureLevel, PreviousCluster, Setpoint};
@@ -58,7 +58,6 @@ pub fn encode(dump: &Dump) -> Bytes {
         applied_index: dump.applied,
         time_unix_ns: dump.time.0,
         site_id: dump.site_id.map_or_else(Vec::new, |id| id.to_vec()),
-        site: Some((&*dump.site).into()),
         site_version: dump.site_version,
         nodes: dump.nodes.iter().map(|(id, node)| v1::NodeState { id: id.0, node: Some(node_to_wire(node)) }).collect(),
         ownerships: dump.ownerships.iter().map(|(segment, o)| ownership_to_wire(segment, *o)).collect(),
@@ -99,7 +98,9 @@ pub fn encode(dump: &Dump) -> Bytes {
     };
     let mut commands: Vec<_> = dump.commands.iter().collect();
     commands.sort_unstable_by_key(|command| command.id);
-    let mut bytes = head.encode_to_vec();
+    let mut bytes = site::encode(&dump.site, site::IN_SNAPSHOT, |site| {
+        v1::Snapshot { site: Some(v1::Site::from(&site)), ..head.clone() }.encode_to_vec()
+    });
     for command in commands {
         prost::encoding::message::encode(COMMANDS_FIELD, &command_to_wire(command), &mut bytes);
     }
@@ -112,6 +113,16 @@ pub fn encode(dump: &Dump) -> Bytes {
 /// # Errors
 /// Returns [`CodecError`] if the bytes are not a snapshot that this version can read.
 pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
+    if let Some((devices, rest)) = site::take_devices(bytes, site::IN_SNAPSHOT)
+        && let Ok(mut dump) = decode_whole(&rest)
+    {
+        Arc::make_mut(&mut dump.site).devices = devices;
+        return Ok(dump);
+    }
+    decode_whole(bytes)
+}
+
+fn decode_whole(bytes: &[u8]) -> Result<Dump, CodecError> {
     let snapshot = v1::Snapshot::decode(bytes)?;
     if snapshot.format > FORMAT {
         return Err(CodecError::Newer(format!("it has format {}, and this version reads up to {FORMAT}", snapshot.format)));

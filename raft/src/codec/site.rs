@@ -1,0 +1,130 @@
+//! Encodes and decodes the site configuration in a command or a snapshot one device at a time (ADR 0050).
+//!
+//! A `v1::Tag` takes far more memory than its encoding, so a whole `v1::Site` would be the largest object in a node. These functions cut
+//! the devices out of the encoded message, or splice them into it. The bytes are the same as those of the generated code.
+//!
+//! Devices whose tags have the same encoding, such as devices with one profile, share one [`TagMap`].
+//!
+//! A *path* is a list of field numbers that leads from a message to a repeated field of a nested message.
+
+use labkeeper_model::Name;
+use labkeeper_model::site::{DeviceSpec, SiteSpec, TagMap};
+use labkeeper_proto::v1;
+use prost::Message as _;
+use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
+use std::collections::BTreeMap;
+
+/// The paths to `Site.devices` from a `CommandRecord`: through `apply_site.site`, and through `by.deed.apply_site.site`.
+pub(super) const IN_COMMAND: &[&[u32]] = &[&[5, 1, 3], &[30, 2, 5, 1, 3]];
+/// The path to `Site.devices` from a `Snapshot`, through `site`.
+pub(super) const IN_SNAPSHOT: &[&[u32]] = &[&[5, 3]];
+/// The path to `Device.tags` from a `Site` with one device, through the value of the map entry.
+const TAGS_IN_SITE: &[u32] = &[3, 2, 9];
+
+/// Encodes a message that contains `site`. `encode_message` encodes that message for any configuration, with the devices at one of `paths`.
+pub(super) fn encode(site: &SiteSpec, paths: &[&[u32]], encode_message: impl Fn(SiteSpec) -> Vec<u8>) -> Vec<u8> {
+    encode_by_device(site, paths, &encode_message).unwrap_or_else(|| encode_message(site.clone()))
+}
+
+/// Returns `None` if the site has no device.
+fn encode_by_device(site: &SiteSpec, paths: &[&[u32]], encode_message: impl Fn(SiteSpec) -> Vec<u8>) -> Option<Vec<u8>> {
+    // The first device marks the position of all devices in the message.
+    let (name, device) = site.devices.first_key_value()?;
+    let message = encode_message(SiteSpec { devices: [(name.clone(), device.clone())].into(), ..site.clone() });
+    let mut devices: Vec<u8> = vec![];
+    for (name, device) in &site.devices {
+        devices.extend(v1::Site { devices: [(name.to_string(), v1::Device::from(device))].into(), ..Default::default() }.encode_to_vec());
+    }
+    paths.iter().find_map(|path| replace_field(&message, path, &devices)).map(|(encoded, _)| encoded)
+}
+
+/// Decodes the devices at one of `paths`. Returns them with the rest of the message, which is still encoded.
+///
+/// Returns `None` if there are no devices, or if anything is invalid or in an unusual order. The caller then decodes the whole message,
+/// which reports any error.
+pub(super) fn take_devices(message: &[u8], paths: &[&[u32]]) -> Option<(BTreeMap<Name, DeviceSpec>, Vec<u8>)> {
+    let (rest, mut entries) = paths.iter().find_map(|path| replace_field(message, path, &[]))?;
+    let mut known_tags = BTreeMap::new();
+    let mut devices = vec![];
+    while !entries.is_empty() {
+        let (_, _, after) = split_first_field(entries)?;
+        devices.push(decode_sharing_tags(entries.get(..entries.len() - after.len())?, &mut known_tags)?);
+        entries = after;
+    }
+    Some((devices.into_iter().collect(), rest))
+}
+
+/// Decodes a `v1::Site` with one device. `known_tags` holds the tags of earlier devices by their encoding. Comparing decoded tags instead
+/// would confuse 0.0 with -0.0.
+fn decode_sharing_tags<'m>(entry: &'m [u8], known_tags: &mut BTreeMap<&'m [u8], TagMap>) -> Option<(Name, DeviceSpec)> {
+    let Some((without_tags, encoded_tags)) = replace_field(entry, TAGS_IN_SITE, &[]) else { return decode_device(entry) };
+    if let Some(tags) = known_tags.get(encoded_tags) {
+        let (name, device) = decode_device(&without_tags)?;
+        return Some((name, DeviceSpec { tags: tags.clone(), ..device }));
+    }
+    let (name, device) = decode_device(entry)?;
+    known_tags.insert(encoded_tags, device.tags.clone());
+    Some((name, device))
+}
+
+fn decode_device(entry: &[u8]) -> Option<(Name, DeviceSpec)> {
+    let (name, device) = v1::Site::decode(entry).ok()?.devices.pop_first()?;
+    Some((Name::new(&name).ok()?, DeviceSpec::try_from(device).ok()?))
+}
+
+/// Replaces all occurrences of the field at `path` with `new`, which is a sequence of encoded fields. Returns the changed message and the
+/// replaced occurrences. Returns `None` if the field is absent, or if a message on the path occurs more than once.
+fn replace_field<'m>(message: &'m [u8], path: &[u32], new: &[u8]) -> Option<(Vec<u8>, &'m [u8])> {
+    let (&number, inner_path) = path.split_first()?;
+    let [before, old, after] = split_around_field(message, number)?;
+    if inner_path.is_empty() {
+        return Some(([before, new, after].concat(), old));
+    }
+    let (_, Some(inner), []) = split_first_field(old)? else { return None };
+    let (inner, replaced) = replace_field(inner, inner_path, new)?;
+    let mut header: Vec<u8> = vec![];
+    encode_key(number, WireType::LengthDelimited, &mut header);
+    encode_varint(inner.len() as u64, &mut header);
+    Some(([before, header.as_slice(), inner.as_slice(), after].concat(), replaced))
+}
+
+/// Splits a message into the bytes before a field, all occurrences of the field, and the bytes after them. Returns `None` if the field is
+/// absent, or if its occurrences are not adjacent.
+fn split_around_field(message: &[u8], number: u32) -> Option<[&[u8]; 3]> {
+    let mut found: Option<(usize, usize)> = None;
+    let mut rest = message;
+    while !rest.is_empty() {
+        let (field, _, after) = split_first_field(rest)?;
+        let (start, end) = (message.len() - rest.len(), message.len() - after.len());
+        if field == number {
+            found = match found {
+                None => Some((start, end)),
+                Some((first, previous_end)) if previous_end == start => Some((first, end)),
+                Some(_) => return None,
+            };
+        }
+        rest = after;
+    }
+    let (start, end) = found?;
+    Some([message.get(..start)?, message.get(start..end)?, message.get(end..)?])
+}
+
+/// The number of a field, its payload if it is length-delimited, and the bytes after it.
+type SplitField<'m> = (u32, Option<&'m [u8]>, &'m [u8]);
+
+fn split_first_field(mut bytes: &[u8]) -> Option<SplitField<'_>> {
+    let (number, wire_type) = decode_key(&mut bytes).ok()?;
+    let length = match wire_type {
+        WireType::Varint => decode_varint(&mut bytes).ok().map(|_| 0)?,
+        WireType::LengthDelimited => usize::try_from(decode_varint(&mut bytes).ok()?).ok()?,
+        WireType::SixtyFourBit => 8,
+        WireType::ThirtyTwoBit => 4,
+        WireType::StartGroup | WireType::EndGroup => return None,
+    };
+    let (payload, after) = bytes.split_at_checked(length)?;
+    Some((number, matches!(wire_type, WireType::LengthDelimited).then_some(payload), after))
+}
+
+#[cfg(test)]
+#[path = "site_tests.rs"]
+mod tests;
