@@ -1,7 +1,7 @@
 //! The head: recent history in memory. It is organized by tag, so a query for one tag does not touch the others.
 //!
 //! ```text
-//!   segment ─► (epoch, first record) ─► chunk ─► tag ─► columns: time, value, quality
+//!   segment ─► (epoch, first record) ─► chunk ─► tag ─► packed samples: time, quality, value
 //! ```
 //!
 //! Everything in the head is also on disk, in the journal records that each chunk points to. No data is visible before it is on disk. A
@@ -12,15 +12,16 @@ use crate::StreamId;
 use crate::files::{SegmentDays, day_of};
 use crate::holes::Holes;
 use crate::import::{base_segment, is_idle_import};
+use crate::packed_rows::PackedRows;
 use crate::record::{ChunkHeader, Record, RecordBody, TagHeader};
 use crate::rows::Rows;
 use crate::span::ChunkSpan;
 use labkeeper_model::Epoch;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Memory is measured as weight, in samples of 17 bytes. `RECORD_WEIGHT` is the weight of a record's location plus its overhead on disk.
+/// Memory is measured as weight, in packed samples. `RECORD_WEIGHT` is the weight of a record's location plus its overhead on disk.
 /// `TAG_WEIGHT` is the weight of a tag's columns in a chunk.
 const RECORD_WEIGHT: usize = 8;
 const TAG_WEIGHT: usize = 10;
@@ -78,7 +79,7 @@ pub struct Chunk {
     pub span: ChunkSpan,
     /// The journal location of each record, in order.
     pub locations: Vec<RecordLocation>,
-    columns: BTreeMap<u32, Rows>,
+    columns: BTreeMap<u32, PackedRows>,
     weight: usize,
     /// The record number after the last record that has been flushed to a file.
     flushed_until: u64,
@@ -101,12 +102,22 @@ impl TagTable {
 }
 
 impl Chunk {
-    /// Returns the header entry and the samples of a tag, or `None` if the tag was not recorded in this chunk.
+    /// Returns the header entry of a tag, or `None` if the tag was not recorded in this chunk.
     #[must_use]
-    pub fn tag(&self, tag: &str) -> Option<(&TagHeader, &Rows)> {
-        static EMPTY: Rows = Rows::new();
-        let header = &self.table.header.tags[*self.table.index.get(tag)?];
-        Some((header, self.columns.get(&header.number).unwrap_or(&EMPTY)))
+    pub fn tag_header(&self, tag: &str) -> Option<&TagHeader> {
+        self.table.header.tags.get(*self.table.index.get(tag)?)
+    }
+
+    /// Returns the header entry and the unpacked samples of a tag, or `None` if the tag was not recorded in this chunk.
+    #[must_use]
+    pub fn tag(&self, tag: &str) -> Option<(&TagHeader, Rows)> {
+        let header = self.tag_header(tag)?;
+        Some((header, self.columns.get(&header.number).map(PackedRows::unpack).unwrap_or_default()))
+    }
+
+    /// Returns whether a tag has a sample at one of the given times.
+    pub(crate) fn has_sample_at(&self, tag: &str, times_ms: &BTreeSet<i64>) -> bool {
+        self.tag_header(tag).and_then(|header| self.columns.get(&header.number)).is_some_and(|rows| rows.has_any_time(times_ms))
     }
 
     /// Returns whether at least part of the chunk has been flushed.
@@ -124,8 +135,8 @@ impl Chunk {
         self.locations.last().map(|location| (location.file, location.offset))
     }
 
-    /// Returns all tags, sorted by name.
-    pub fn tags(&self) -> impl Iterator<Item = (&TagHeader, &Rows)> {
+    /// Returns all tags with their unpacked samples, sorted by name.
+    pub fn tags(&self) -> impl Iterator<Item = (&TagHeader, Rows)> {
         self.table.index.keys().filter_map(|tag| self.tag(tag))
     }
 }
@@ -203,7 +214,7 @@ impl Head {
             let previous = chunks.range_mut((stream.epoch, 0)..(stream.epoch, number)).next_back().map(|(_, chunk)| chunk);
             let table = previous.and_then(|chunk| {
                 // Release spare capacity, unless a reader still shares the chunk.
-                Arc::get_mut(chunk).into_iter().flat_map(|chunk| chunk.columns.values_mut()).for_each(Rows::shrink_to_fit);
+                Arc::get_mut(chunk).into_iter().flat_map(|chunk| chunk.columns.values_mut()).for_each(PackedRows::shrink_to_fit);
                 (chunk.table.header == *header).then(|| chunk.table.clone())
             });
             let chunk = Chunk {
@@ -402,7 +413,7 @@ impl Chunk {
                 while let Some(tag) = samples.peek().map(|sample| sample.tag) {
                     let rows = self.columns.entry(tag).or_default();
                     while let Some(sample) = samples.next_if(|sample| sample.tag == tag) {
-                        rows.push(sample.time_ms, sample.value);
+                        rows.push(sample.time_ms, &sample.value);
                     }
                 }
                 count + (self.columns.len() - before) * TAG_WEIGHT

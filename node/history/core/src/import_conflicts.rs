@@ -13,7 +13,7 @@ use crate::head::Chunks;
 use crate::import::{ImportBatch, ImportWriter};
 use crate::record::Record;
 use labkeeper_model::Epoch;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 /// How long an appended batch is remembered. Nodes normally replicate within seconds, but a partitioned node only after it has reconnected.
@@ -50,10 +50,12 @@ impl AppendedBatch {
         if later.peek().is_none() {
             return false;
         }
-        let names: BTreeMap<u32, &str> = self.batch.tags.iter().map(|tag| (tag.number, tag.tag.as_str())).collect();
+        let mut times_by_tag: BTreeMap<u32, BTreeSet<i64>> = BTreeMap::new();
+        for sample in &self.batch.samples {
+            times_by_tag.entry(sample.tag).or_default().insert(sample.time_ms);
+        }
         later.any(|(_, chunk)| {
-            let has_sample = |tag: &str, time_ms: i64| chunk.tag(tag).is_some_and(|(_, rows)| rows.time_ms.binary_search(&time_ms).is_ok());
-            self.batch.samples.iter().any(|sample| names.get(&sample.tag).is_some_and(|tag| has_sample(tag, sample.time_ms)))
+            self.batch.tags.iter().any(|tag| times_by_tag.get(&tag.number).is_some_and(|times_ms| chunk.has_sample_at(&tag.tag, times_ms)))
         })
     }
 }

@@ -28,6 +28,7 @@ pub mod import;
 pub mod import_conflicts;
 pub mod origins;
 mod overlay;
+mod packed_rows;
 pub mod query;
 pub mod record;
 mod renamed;

@@ -98,7 +98,7 @@ impl<'c> TagPart<'c> {
         let piece = recorded.map(|(header, rows)| TagPiece {
             unit: Cow::Borrowed(&header.unit),
             kind: Cow::Borrowed(&header.kind),
-            rows: Cow::Borrowed(rows),
+            rows: Cow::Owned(rows),
         });
         Self { chunks: vec![info], pieces: piece.into_iter().collect() }
     }

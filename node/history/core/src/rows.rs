@@ -30,10 +30,6 @@ pub struct Rows {
 }
 
 impl Rows {
-    pub(crate) const fn new() -> Self {
-        Self { time_ms: vec![], value: vec![], quality_byte: vec![], text: BTreeMap::new(), rollups: BTreeMap::new() }
-    }
-
     #[must_use]
     pub fn len(&self) -> usize {
         self.time_ms.len()
@@ -108,13 +104,6 @@ impl Rows {
         self.time_ms.extend_from_slice(&other.time_ms[rows.clone()]);
         self.value.extend_from_slice(&other.value[rows.clone()]);
         self.quality_byte.extend_from_slice(&other.quality_byte[rows]);
-    }
-
-    /// Releases spare capacity.
-    pub(crate) fn shrink_to_fit(&mut self) {
-        self.time_ms.shrink_to_fit();
-        self.value.shrink_to_fit();
-        self.quality_byte.shrink_to_fit();
     }
 
     /// Sorts the rows by time. Timestamps can repeat after a clock was set back. Of two rows with the same timestamp, the later one wins.

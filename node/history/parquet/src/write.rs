@@ -42,8 +42,7 @@ const PAGE_ROWS_MIN: usize = 1_024;
 pub fn write_chunk(segment: &str, chunk: &Chunk) -> io::Result<Vec<u8>> {
     let header = &chunk.table.header;
     let mut writer = FileWriter::new(segment, false).map_err(invalid_data)?;
-    for (tag, rows) in chunk.tags() {
-        let mut rows = rows.clone();
+    for (tag, mut rows) in chunk.tags() {
         rows.sort_and_dedup();
         writer.add(&tag.tag, (&tag.unit, &tag.kind, tag.every_ms), &[0], rows).map_err(invalid_data)?;
     }

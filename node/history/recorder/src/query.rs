@@ -283,7 +283,7 @@ impl Recorder {
         let has_series = |file: Arc<HistoryFile>| file.footer().tags().any(|line| line.tag == name);
         let is_stored_under = |segment: &str| {
             let is_in_memory =
-                self.head.read().chunks(segment).is_some_and(|chunks| chunks.values().any(|chunk| chunk.tag(&name).is_some()));
+                self.head.read().chunks(segment).is_some_and(|chunks| chunks.values().any(|chunk| chunk.tag_header(&name).is_some()));
             let is_in_files = |tier| {
                 let names = self.store(tier).map(|store| store.files_for_days(segment, i64::MIN, i64::MAX)).unwrap_or_default();
                 names.into_iter().rev().any(|file| self.open(tier, &file).ok().flatten().is_some_and(has_series))

@@ -20,8 +20,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
-/// The number of samples that are kept in memory (17 bytes each) and in the journal (about 5 bytes each). More are kept if segments are
-/// numerous or large.
+/// The number of samples that are kept in memory (5 to 14 bytes each) and in the journal (about 5 bytes each). More are kept if segments
+/// are numerous or large.
 const WEIGHT_MAX: usize = 4_000_000;
 /// A chunk ends after this time, at midnight, or when it holds a sixteenth of the in-memory capacity (`WEIGHT_MAX`). It is then flushed.
 const CHUNK_MS_MAX: i64 = 600_000;
