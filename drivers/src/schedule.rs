@@ -17,6 +17,12 @@ use std::time::{Duration, Instant};
 
 /// The shortest supported period, which prevents a division by zero. Site validation requires a longer one.
 const PERIOD_MIN: Duration = Duration::from_millis(1);
+/// The number of slots in one period; see [`Schedule::align`]. A slot is then half as long as the lateness that [`Schedule::is_late`]
+/// tolerates. With 200 buses, ten share each wake-up. Half as many slots would double the wait of the last bus in a slot.
+const SLOTS_PER_PERIOD: u32 = 20;
+/// The bounds of a slot's length. Shorter slots would wake the process more than 1,000 times a second for one period. The upper bound is
+/// the slot of a 200 ms period, so that a slower poll is not delayed by more than a fast one.
+const SLOT_LENGTH: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(10));
 
 /// The timing of a poll that has just begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +83,17 @@ impl Schedule {
     /// Moves the ticks earlier by a fraction (0 to 1) of the period, but not into the past.
     pub fn shift(&mut self, fraction: f64, now: Instant) {
         self.due -= self.period.mul_f64(fraction).min(self.due.saturating_duration_since(now));
+    }
+
+    /// Delays the ticks to the start of the next slot, unless they are at the start of one. Periods are counted from `origin`, and each is
+    /// divided into slots. Schedules with the same period and origin therefore have their ticks at a few common times.
+    pub fn align(&mut self, origin: Instant) {
+        let period_ns = self.period.as_nanos();
+        let slot_ns = (self.period / SLOTS_PER_PERIOD).clamp(SLOT_LENGTH.0, SLOT_LENGTH.1).as_nanos();
+        let offset_ns = self.due.saturating_duration_since(origin).as_nanos() % period_ns;
+        // The last slot is shorter if the period is not a multiple of the slot length.
+        let delay_ns = offset_ns.next_multiple_of(slot_ns).min(period_ns) - offset_ns;
+        self.due += Duration::from_nanos(u64::try_from(delay_ns).unwrap_or(0));
     }
 
     /// Restarts the schedule at `until`. The ticks before that time do not count as skipped.
@@ -149,6 +166,38 @@ mod tests {
         assert_eq!(schedule.due(), start + ms(100));
         assert_eq!(schedule.begin(start + ms(100)), Some(Tick { late: ms(0), skipped: 0 }));
         assert_eq!(schedule.due(), start + ms(350));
+    }
+
+    #[test]
+    fn aligned_schedules_share_twenty_ticks_per_period() {
+        let origin = Instant::now();
+        let mut ticks = std::collections::BTreeSet::new();
+        for n in 1..=200 {
+            let first = origin + Duration::from_micros(499 * n);
+            let mut schedule = Schedule::new(ms(100), first);
+            schedule.align(origin);
+            assert!((first..first + ms(5)).contains(&schedule.due()), "schedule {n} must move by less than a slot");
+            ticks.insert(schedule.due());
+        }
+        assert!(ticks.into_iter().eq((1..=20).map(|slot| origin + ms(5 * slot))));
+    }
+
+    #[test]
+    fn repeated_alignment_keeps_the_period() {
+        let origin = Instant::now();
+        for period in [ms(1), Duration::from_micros(2_500), Duration::from_nanos(33_333_333), ms(100), ms(1_005)] {
+            for first in [origin, origin + period / 3, origin + period * 999 / 1_000] {
+                let mut schedule = Schedule::new(period, first);
+                schedule.align(origin);
+                let aligned = schedule.due();
+                assert!(aligned - first < ms(10), "{period:?}");
+                for n in 1..=50 {
+                    schedule.begin(schedule.due() + period / 7).unwrap();
+                    schedule.align(origin);
+                    assert_eq!(schedule.due(), aligned + period * n, "{period:?}");
+                }
+            }
+        }
     }
 
     #[test]

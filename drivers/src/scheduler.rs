@@ -113,6 +113,8 @@ pub(crate) struct Scheduler {
     last_group: usize,
     /// The fraction of its interval by which each group's second poll is moved earlier.
     phase: f64,
+    /// The origin of the slots to which polls are aligned, or `None` if they are not aligned.
+    slot_origin: Option<Instant>,
     /// Whether an unused connection counts as idle. `false` if the driver keeps it alive.
     can_idle: bool,
     link: LinkState,
@@ -132,12 +134,27 @@ impl Scheduler {
             devices.push(DeviceState { health: Health::default(), groups: first..groups.len() });
         }
         let link = LinkState::Down { retry_at: now };
-        Self { devices, groups, last_group: 0, phase: 0.0, can_idle: true, link, link_health: Health::default(), retry_not_before: now }
+        Self {
+            devices,
+            groups,
+            last_group: 0,
+            phase: 0.0,
+            slot_origin: None,
+            can_idle: true,
+            link,
+            link_health: Health::default(),
+            retry_not_before: now,
+        }
     }
 
     /// Shifts each group's schedule after its first poll by `phase`, a fraction (0 to 1) of its interval.
     pub(crate) fn with_phase(self, phase: f64) -> Self {
         Self { phase, ..self }
+    }
+
+    /// Aligns the polls to slots that are counted from `origin`; see [`Schedule::align`]. The first poll and retries are not aligned.
+    pub(crate) fn with_slots(self, origin: Instant) -> Self {
+        Self { slot_origin: Some(origin), ..self }
     }
 
     /// Sets whether the driver keeps the connection alive.
@@ -225,6 +242,10 @@ impl Scheduler {
         }
         if group.last_completed.is_none() {
             group.schedule.shift(self.phase, now);
+        }
+        // Align after every poll, because a backoff or a new interval moves the ticks.
+        if let Some(origin) = self.slot_origin {
+            group.schedule.align(origin);
         }
         self.end_poll(index, now);
         Some(timing)

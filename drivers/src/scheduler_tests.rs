@@ -195,6 +195,22 @@ fn phase_shift_keeps_the_first_poll_and_the_interval() {
 }
 
 #[test]
+fn polls_move_to_a_slot_after_the_first_poll_and_after_a_retry() {
+    let origin = Instant::now();
+    let mut scheduler = connected(&[(100, 1)], origin + ms(2)).with_phase(0.25).with_slots(origin);
+    let poll_at = |scheduler: &mut Scheduler, at: u64| {
+        assert!(scheduler.begin_request(0, origin + ms(at)).is_some(), "a poll must be due at {at} ms");
+        respond(scheduler, 0, false, origin + ms(at));
+        scheduler.next(origin + ms(at))
+    };
+    let wait_until = |at: u64| BusAction::Wait { until: Some(origin + ms(at)) };
+    assert_eq!(poll_at(&mut scheduler, 2), wait_until(80));
+    assert_eq!(poll_at(&mut scheduler, 81), wait_until(180));
+    scheduler.groups[0].postpone(origin + ms(303));
+    assert_eq!(poll_at(&mut scheduler, 303), wait_until(405));
+}
+
+#[test]
 fn device_whose_polls_never_complete_is_offline_although_it_responds() {
     let mut now = Instant::now();
     let mut scheduler = connected(&[(100, 2)], now);

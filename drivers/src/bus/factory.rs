@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 /// An idle bus reports progress at least this often.
 pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-type RunFn = dyn Fn(Arc<BusShared>, f64, u64, ProgressCallback) -> BoxFuture<'static, Option<String>> + Send + Sync;
+type RunFn = dyn Fn(Arc<BusShared>, Option<f64>, u64, ProgressCallback) -> BoxFuture<'static, Option<String>> + Send + Sync;
 
 /// Creates the tasks of one bus. Cheap to clone.
 #[derive(Clone)]
@@ -33,8 +33,8 @@ pub struct BusFactory {
     run: Arc<RunFn>,
     /// The time that the driver adds to [`Self::longest_step`].
     extra_timeout: Duration,
-    /// The fraction of their interval by which the polls are shifted.
-    phase: f64,
+    /// The fraction of their interval by which the polls are shifted, or `None` if the bus is not staggered.
+    phase: Option<f64>,
 }
 
 /// One run of a bus. Dropping it, or the future of [`BusTask::run`], closes the connection and fails the queued commands.
@@ -65,14 +65,15 @@ impl BusFactory {
             let driver = first.lock().take().unwrap_or_else(|| driver(&shared.spec));
             Box::pin(BusLoop::new(driver, shared, phase).run(generation, progress))
         };
-        Self { shared, run: Arc::new(run), extra_timeout, phase: 0.0 }
+        Self { shared, run: Arc::new(run), extra_timeout, phase: None }
     }
 
     /// Staggers the polls of this bus against those of the other buses in the process. Otherwise 200 buses that are opened together would
-    /// always wake together, and the last would be 200 x 15 us = 3 ms late. Steps of the golden ratio spread any number of buses evenly.
+    /// always wake together, and the last would be 200 x 15 us = 3 ms late. Steps of the golden ratio spread any number of buses evenly
+    /// over the slots of an interval.
     pub(crate) fn staggered(self) -> Self {
         static OPENED: AtomicU32 = AtomicU32::new(0);
-        Self { phase: (f64::from(OPENED.fetch_add(1, Ordering::Relaxed)) * 0.618_033_988_75).fract(), ..self }
+        Self { phase: Some((f64::from(OPENED.fetch_add(1, Ordering::Relaxed)) * 0.618_033_988_75).fract()), ..self }
     }
 
     /// Creates a task for the bus. Commands are accepted from this point on. If an earlier task is still running, it ends before its next

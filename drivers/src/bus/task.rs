@@ -12,7 +12,7 @@ use super::options::ProgressCallback;
 use super::poll_group::PollGroup;
 use super::queues::Job;
 use super::stats::DeviceStats;
-use super::timer::{FAST_POLL_MAX, Timer, now};
+use super::timer::{FAST_POLL_MAX, SLOT_ORIGIN, Timer, now};
 use crate::driver::{Driver, DriverError};
 use crate::health::{HealthState, OFFLINE_AFTER};
 use crate::scheduler::{BusAction, Scheduler};
@@ -63,8 +63,8 @@ fn jitter() -> f64 {
 }
 
 impl<D: Driver> BusLoop<D> {
-    /// Prepares a run. If the bus polls fast, its polls are shifted by `phase`.
-    pub(super) fn new(driver: D, shared: Arc<BusShared>, phase: f64) -> Self {
+    /// Prepares a run. If the bus polls fast and has a `phase`, its polls are shifted by it and aligned to the slots of the process.
+    pub(super) fn new(driver: D, shared: Arc<BusShared>, phase: Option<f64>) -> Self {
         let devices = &shared.spec.devices;
         let at = now();
         let bus_device = |(name, device): (&Name, &DeviceSpec)| BusDevice {
@@ -83,7 +83,10 @@ impl<D: Driver> BusLoop<D> {
         // The first poll is due immediately, because a new owner must read the hardware first.
         let scheduler =
             Scheduler::new(groups.iter().map(|device_groups| device_groups.iter().map(|group| (group.interval, group.step_count()))), at);
-        let scheduler = scheduler.with_keep_alive(D::RECEIVES_PUSHES).with_phase(if is_fast { phase } else { 0.0 });
+        let mut scheduler = scheduler.with_keep_alive(D::RECEIVES_PUSHES);
+        if let Some(phase) = phase.filter(|_| is_fast) {
+            scheduler = scheduler.with_phase(phase).with_slots(*SLOT_ORIGIN);
+        }
         Self {
             driver,
             devices: bus_devices,

@@ -6,12 +6,17 @@
 
 use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime};
 use std::os::fd::OwnedFd;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// The longest interval that uses the kernel timer. For longer intervals, 2 ms is less than 1 %, which is not worth a file descriptor.
 pub(super) const FAST_POLL_MAX: Duration = Duration::from_millis(200);
+
+/// The origin of the slots in which fast buses poll. All buses of the process use it, so that several of them share each wake-up. Waking
+/// an idle process costs about as much processor time as a poll.
+pub(super) static SLOT_ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Reads tokio's monotonic clock, which a test can pause.
 pub(super) fn now() -> Instant {
