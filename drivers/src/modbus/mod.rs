@@ -23,6 +23,7 @@ pub mod plan;
 mod raw_data;
 pub mod register;
 mod transport;
+mod widen;
 mod write;
 
 pub use client::{ModbusClient, UnitTarget};

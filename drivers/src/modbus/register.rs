@@ -12,6 +12,7 @@
 //! This module does not depend on tags, requests or devices.
 
 use super::RawData;
+use super::widen::widen;
 use crate::scale::Scale;
 use labkeeper_model::site::{TagValueError, ValueType, WordOrder};
 use labkeeper_model::{BadReason, Value};
@@ -171,11 +172,6 @@ impl Layout {
 /// Decodes eight BCD digits of four bits each.
 fn decode_bcd(bits: u64) -> Option<u64> {
     (0..8).rev().map(|place| bits >> (4 * place) & 0xf).try_fold(0, |number, digit| (digit <= 9).then_some(number * 10 + digit))
-}
-
-/// Widens an `f32` through its shortest decimal form.
-fn widen(single: f32) -> f64 {
-    ryu::Buffer::new().format(single).parse().unwrap_or_else(|_| f64::from(single))
 }
 
 /// Returns the bytes of a string, which ends at the first zero byte, or after `len` bytes.
