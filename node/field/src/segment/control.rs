@@ -14,8 +14,8 @@ use super::Segment;
 use crate::execute::Execution;
 use crate::execute::policy_ramp::PolicyRamp;
 use crate::execute::runner::Runner;
-use futures::future::select_all;
-use labkeeper_drivers::bus::Milestones;
+use futures::StreamExt as _;
+use futures::stream::{BoxStream, SelectAll, unfold};
 use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, TakeoverReport};
 use labkeeper_model::site::DriverKind;
@@ -28,11 +28,11 @@ use labkeeper_supervision::{ChildError, Context};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::task::{Id, JoinSet};
-use tokio::time::sleep;
+use tokio::time::{MissedTickBehavior, interval};
 
-/// How often devices are checked when no event arrives. It is a tenth of the delay that a user would notice in a takeover.
+/// How often the takeover's timeout and the devices' reachability are checked. It is a tenth of the delay that a user would notice in a
+/// takeover.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The time without progress after which the supervisor considers this task hung. It is 50 times [`CHECK_INTERVAL`].
 pub const HANG_AFTER: Duration = Duration::from_secs(5);
@@ -45,25 +45,32 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     let mut control = Control::new(segment);
     let mut applied = control.segment.context.cluster.applied();
     let mut expiry_warnings = control.segment.context.lease_handle.expiry_warnings();
-    let mut milestones: Vec<_> = control.segment.buses().map(|(_, handle)| handle.watch_milestones()).collect();
+    let mut milestones = milestone_changes(&control.segment);
+    let mut checks = interval(CHECK_INTERVAL);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ctx.ready();
+    control.update_takeover();
+    // The loop runs after each applied entry, and a job that it starts usually runs only once the loop waits again. Work that visits every
+    // bus therefore belongs in a branch below, or it would delay each setpoint.
     loop {
         ctx.progress();
-        control.update_takeover();
         control.handle_takeover_events();
         control.start_jobs();
-        control.update_reach();
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
             () = control.segment.handover.cancelled() => break,
             Ok(()) = expiry_warnings.changed() => control.write_safe_values(),
-            () = milestones_changed(&mut milestones) => {}
+            // This branch precedes the frequent events, so that they cannot starve it.
+            _ = checks.tick() => {
+                control.update_takeover();
+                control.update_reach();
+            }
+            Some(()) = milestones.next() => control.update_takeover(),
             Some(_) = control.policy_ramps.join_next() => {}
             Some(written) = control.writes.join_next() => control.handle_write_result(written.ok()),
             Some(ended) = control.jobs.join_next_with_id() => control.mark_job_finished(ended.map_or_else(|error| error.id(), |(id, ())| id)),
             changed = applied.changed() => if changed.is_err() { return Ok(()) },
-            () = sleep(CHECK_INTERVAL) => {}
         }
     }
     // The segment has a successor, so each job exits before its next step. The segment manager bounds this wait.
@@ -71,13 +78,17 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     Ok(())
 }
 
-/// Waits until the milestones of any bus change.
-async fn milestones_changed(milestones: &mut [watch::Receiver<BTreeMap<Name, Milestones>>]) {
-    if milestones.is_empty() {
-        return std::future::pending().await;
+/// Returns a stream with one item for each change of a bus's milestones. Polling it visits only the buses that have changed.
+fn milestone_changes(segment: &Segment) -> SelectAll<BoxStream<'static, ()>> {
+    let mut changes = SelectAll::new();
+    for (_, handle) in segment.buses() {
+        let bus_changes = unfold(handle.watch_milestones(), |mut milestones| async move {
+            milestones.changed().await.ok()?;
+            Some(((), milestones))
+        });
+        changes.push(bus_changes.boxed());
     }
-    // A closed channel can be ignored, because a bus is dropped only together with its segment.
-    let _ = select_all(milestones.iter_mut().map(|bus| Box::pin(bus.changed()))).await;
+    changes
 }
 
 struct Control {
