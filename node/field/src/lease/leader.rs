@@ -33,12 +33,12 @@ pub async fn run(cluster: Cluster, ctx: Context) -> Result<(), ChildError> {
     ctx.ready();
     loop {
         ctx.progress();
-        let now = clock::boot();
         let raft = cluster.status();
         let is_leader = raft.role == Role::Leader;
-        expiry.handle_leadership(is_leader, raft.term, now);
-        cluster.read(|machine| expiry.handle_sessions(machine.sessions().iter().map(|(node, session)| (*node, session)), now));
-        for expired in expiry.handle_timeout(now) {
+        expiry.handle_leadership(is_leader, raft.term, clock::boot());
+        // The clock is read after the state. Otherwise, a pause between the two could start a timer before its renewal was sent.
+        cluster.read(|machine| expiry.handle_sessions(machine.sessions().iter().map(|(node, session)| (*node, session)), clock::boot()));
+        for expired in expiry.handle_timeout(clock::boot()) {
             // Log each expiry only once. Without a quorum, it is proposed four times a second.
             if logged.insert(expired.node, expired.session) != Some(expired.session) {
                 tracing::warn!(node = expired.node.0, session = expired.session.0, "a node has not renewed its session; expiring it");
