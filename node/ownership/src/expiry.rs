@@ -1,25 +1,28 @@
-//! The leader's side of the lease. Decides when the leader proposes to end a session that has not been renewed.
+//! The expiry of sessions. Every node keeps a timer for each session, and the leader proposes to end a session whose timer has run out.
 //!
 //! ```text
-//!  another renewal applied              timer ran out
+//!  another renewal applied      timer ran out, and this node leads
 //!     +---> counting ---------------------------------> Expire proposed --+
 //!     |        |  ^                                          ^             | every EXPIRE_RETRY_DELAY, until the session has ended
-//!     +--------+  +---- a new leader restarts all timers     +-------------+
+//!     +--------+  +---- elected: extend to the grace period  +-------------+
 //! ```
 //!
-//! The timer runs on the leader's boot clock. Its duration is [`LeaseTerms::expiry_delay`] of the terms with which the holder opened the
-//! session. It starts when the leader has applied the renewal. The holder counts its lease from the earlier moment at which it sent the
-//! renewal. The proposal names the last renewal that the leader has seen. The state machine ends the session only if there is no newer one,
-//! so a renewal that is committed first wins.
+//! A timer runs on this node's boot clock. Its duration is [`LeaseTerms::expiry_delay`] of the terms with which the holder opened the
+//! session. It starts when this node has applied the renewal. The holder counts its lease from the earlier moment at which it sent the
+//! renewal. That order holds on followers too, so a timer is safe to use after an election. The proposal names the last renewal that this
+//! node has seen. The state machine ends the session only if there is no newer one, so a renewal that is committed first wins.
 //!
-//! A new leader restarts every timer with its full duration. No holder could renew while there was no leader, so healthy holders must be
-//! given the time to do so.
+//! No holder can renew while there is no leader. Two rules let healthy holders keep their sessions. Safety depends on neither.
+//!
+//! - **A new leader gives every session a grace period.** After a short election, it ends before the timer does, and delays no takeover.
+//! - **Only the leader that decided an expiry may append it.** The caller must not forward the proposal to a later leader, because that
+//!   would bypass the later leader's grace period.
 //!
 //! This module knows nothing of segments. The state machine reassigns them in the entry that ends the session.
 
 use crate::Moment;
 use labkeeper_machine::{LogCommand, Session};
-use labkeeper_model::{NodeId, SessionId};
+use labkeeper_model::{LeaseTerms, NodeId, SessionId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -43,7 +46,7 @@ impl From<Expire> for LogCommand {
     }
 }
 
-/// A node's session timers, which run while it is the leader.
+/// A node's session timers. They run in every role, but fire only while the node is the leader.
 #[derive(Clone, Debug, Default)]
 pub struct Expiry {
     /// The term in which this node is the leader; `None` if it is not.
@@ -56,7 +59,29 @@ pub struct Expiry {
 struct Timer {
     session: SessionId,
     seq: u64,
+    terms: LeaseTerms,
+    /// When this node first saw renewal `seq`.
+    started: Moment,
     due: Moment,
+}
+
+impl Timer {
+    fn start(session: &Session, now: Moment) -> Self {
+        let Session { id, seq, terms, .. } = *session;
+        Self { session: id, seq, terms, started: now, due: now.saturating_add(terms.expiry_delay()) }
+    }
+
+    /// Returns how long a leader that is elected at `now` waits for the holder, at least.
+    ///
+    /// The minimum is `2 x renew + guard`. The holder's next renewal is due within `renew`. If its lease runs out first, it opens a new
+    /// session `guard` later. The second `renew` is for learning of the leader and for the request's transit.
+    ///
+    /// After a longer outage, the holder may first have to reconnect, or wait for the timeout of a request to the previous leader. The
+    /// grace period therefore grows with the age of the timer, up to the timer's full duration.
+    fn grace_period(&self, now: Moment) -> Duration {
+        let minimum = self.terms.renew.saturating_mul(2).saturating_add(self.terms.guard);
+        now.saturating_since(self.started).max(minimum).min(self.terms.expiry_delay())
+    }
 }
 
 impl Expiry {
@@ -66,39 +91,37 @@ impl Expiry {
         Self::default()
     }
 
-    /// Records whether this node is the leader in `term`. In a new term of leadership, every timer restarts with its full duration at the
-    /// next [`Expiry::handle_sessions`], which must follow.
-    pub fn handle_leadership(&mut self, leading: bool, term: u64, _now: Moment) {
-        let term = leading.then_some(term);
-        if term != self.term {
-            self.timers.clear();
-            self.term = term;
+    /// Records whether this node is the leader in `term`. A new term of leadership extends every timer to the end of its grace period.
+    pub fn handle_leadership(&mut self, leading: bool, term: u64, now: Moment) {
+        if leading && self.term != Some(term) {
+            for timer in self.timers.values_mut() {
+                timer.due = timer.due.max(now.saturating_add(timer.grace_period(now)));
+            }
         }
+        self.term = leading.then_some(term);
     }
 
-    /// Updates the timers from the sessions in this node's replica. Call it after each change of the sessions.
+    /// Updates the timers from the sessions in this node's replica. Call it after each change of the sessions, in every role. `now` must
+    /// be read after the sessions.
     pub fn handle_sessions<'a>(&mut self, sessions: impl IntoIterator<Item = (NodeId, &'a Session)>, now: Moment) {
-        if self.term.is_none() {
-            return;
-        }
         let mut before = std::mem::take(&mut self.timers);
         for (node, session) in sessions.into_iter().filter(|(_, session)| session.alive) {
             let running = before.remove(&node).filter(|timer| (timer.session, timer.seq) == (session.id, session.seq));
-            let start = || Timer { session: session.id, seq: session.seq, due: now.saturating_add(session.terms.expiry_delay()) };
-            self.timers.insert(node, running.unwrap_or_else(start));
+            self.timers.insert(node, running.unwrap_or_else(|| Timer::start(session, now)));
         }
     }
 
     /// Returns when [`Expiry::handle_timeout`] is next due, and why.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
-        self.timers.values().map(|timer| (timer.due, "a session was not renewed")).min()
+        self.timers.values().map(|timer| (timer.due, "a session was not renewed")).min().filter(|_| self.term.is_some())
     }
 
     /// Returns the expiries to propose now. Each is returned again periodically while its session is alive.
     #[must_use]
     pub fn handle_timeout(&mut self, now: Moment) -> Vec<Expire> {
-        let due = self.timers.iter_mut().filter(|(_, timer)| now >= timer.due);
+        let is_leader = self.term.is_some();
+        let due = self.timers.iter_mut().filter(|(_, timer)| is_leader && now >= timer.due);
         due.map(|(node, timer)| {
             timer.due = now.saturating_add(EXPIRE_RETRY_DELAY);
             Expire { node: *node, session: timer.session, seq: timer.seq }
@@ -110,7 +133,7 @@ impl Expiry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::{LeaseTerms, Timestamp};
+    use labkeeper_model::Timestamp;
 
     fn at(ms: u64) -> Moment {
         Moment(ms * 1_000_000)
@@ -167,21 +190,49 @@ mod tests {
         assert_eq!((expiry.poll_timeout(), expiry.handle_timeout(at(60_000))), (None, vec![]));
     }
 
-    #[test]
-    fn new_leader_restarts_every_timer() {
-        let mut expiry = leading();
+    /// Returns a follower that applied a renewal at time zero.
+    fn following() -> Expiry {
+        let mut expiry = Expiry::new();
         expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 4))], at(0));
-        expiry.handle_leadership(false, 1, at(1_000));
-        assert_eq!((expiry.poll_timeout(), expiry.handle_timeout(at(1_900))), (None, vec![]));
-        expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 4))], at(1_500));
-        assert_eq!(expiry.poll_timeout(), None, "a follower must have no timers");
-        expiry.handle_leadership(true, 3, at(1_950));
-        expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 4))], at(1_950));
-        assert_eq!(expiry.poll_timeout().map(|due| due.0), Some(at(3_850)));
+        expiry
+    }
+
+    #[test]
+    fn only_the_leader_proposes_an_expiry() {
+        let mut expiry = following();
+        assert_eq!((expiry.poll_timeout(), expiry.handle_timeout(at(60_000))), (None, vec![]));
+        expiry.handle_leadership(true, 2, at(60_000));
+        expiry.handle_leadership(false, 3, at(60_100));
+        assert_eq!((expiry.poll_timeout(), expiry.handle_timeout(at(120_000))), (None, vec![]));
+    }
+
+    #[test]
+    fn new_leader_keeps_its_timers_and_extends_them_to_the_grace_period() {
+        // The timer is kept up to 900 ms. The grace period is then 1,000 ms, then the timer's age, and at most 1,900 ms.
+        for (elected, due) in [(100, 1_900), (900, 1_900), (950, 1_950), (1_400, 2_800), (1_900, 3_800), (60_000, 61_900)] {
+            let mut expiry = following();
+            expiry.handle_leadership(true, 2, at(elected));
+            expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 4))], at(elected));
+            assert_eq!(expiry.handle_timeout(at(due - 1)), [], "elected at {elected}");
+            assert_eq!(expiry.handle_timeout(at(due)), [expire(NodeId(1), SessionId(7), 4)], "elected at {elected}");
+        }
+    }
+
+    #[test]
+    fn renewal_restarts_the_timer_of_a_follower() {
+        let mut expiry = following();
+        expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 5))], at(300));
+        expiry.handle_leadership(true, 2, at(400));
+        assert_eq!(expiry.poll_timeout().map(|due| due.0), Some(at(2_200)));
+    }
+
+    #[test]
+    fn each_term_of_leadership_has_one_grace_period() {
+        let mut expiry = following();
         expiry.handle_leadership(true, 3, at(2_000));
-        assert_eq!(expiry.poll_timeout().map(|due| due.0), Some(at(3_850)), "a repeated notification of the same term must change nothing");
+        expiry.handle_leadership(true, 3, at(2_400));
+        assert_eq!(expiry.poll_timeout().map(|due| due.0), Some(at(3_900)), "a repeated notification of the same term must change nothing");
         expiry.handle_leadership(true, 5, at(2_500));
-        expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 4))], at(2_500));
         assert_eq!(expiry.poll_timeout().map(|due| due.0), Some(at(4_400)));
     }
 }

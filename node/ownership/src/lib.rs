@@ -6,7 +6,7 @@
 //!               own boot clock              replicated state                 buses
 //!                    |                            |                            |
 //!   lease      may I write? --- Open, Renew ---> log          Fence ---------> disconnect
-//!   expiry     which session has expired? -----> log          (leader only)
+//!   expiry     which session has expired? -----> log          (only the leader proposes)
 //!   health     is a node stalled? -------------> log          readiness, leadership transfer
 //!   assignment which segments, which epoch? <-----+---------- take, release -> start, stop
 //!   read_only  what to poll without a lease <-----+---------- read ----------> start, stop

@@ -30,7 +30,7 @@ impl ReadOnlyPolling {
     #[must_use]
     pub fn new(terms: LeaseTerms, now: Moment) -> Self {
         // A successor is assigned after this node's lease has ended, with a delay of one guard time plus the drift of two clocks. If the
-        // leader changes, the new leader assigns the successor after waiting for a full lease.
+        // leader changes, the new leader assigns the successor after a grace period of up to a full lease.
         let wait = terms.lease.saturating_add(terms.guard * 2).saturating_add(CONNECT_MAX);
         Self { wait, begins_at: Some(now.saturating_add(wait)) }
     }

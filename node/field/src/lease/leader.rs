@@ -1,12 +1,13 @@
 //! The leader's periodic work. It expires sessions that were not renewed, reviews segment placement, expires overdue commands that have no
 //! owner, and fires timers.
 //!
-//! Followers run the same loop but propose nothing. Every replica applies the resulting entries in the same way.
+//! Followers run the same loop, so that their expiry timers are running when they are elected. They propose nothing.
 
 use labkeeper_host::clock;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::{NodeId, SessionId};
-use labkeeper_ownership::expiry::Expiry;
+use labkeeper_ownership::expiry::{Expire, Expiry};
+use labkeeper_raft::codec::command::encode;
 use labkeeper_raft::{Cluster, Role};
 use labkeeper_supervision::{ChildError, Context};
 use std::collections::BTreeMap;
@@ -43,7 +44,7 @@ pub async fn run(cluster: Cluster, ctx: Context) -> Result<(), ChildError> {
             if logged.insert(expired.node, expired.session) != Some(expired.session) {
                 tracing::warn!(node = expired.node.0, session = expired.session.0, "a node has not renewed its session; expiring it");
             }
-            propose(&cluster, LogCommand::ExpireSession { node: expired.node, session: expired.session, seq: expired.seq });
+            propose_expiry(&cluster, expired);
         }
         if is_leader && Instant::now() >= next_check {
             next_check = Instant::now() + CHECK_INTERVAL;
@@ -70,6 +71,18 @@ fn due_commands(cluster: &Cluster) -> Vec<LogCommand> {
     let review = is_due(review).then_some(LogCommand::PlaceSegments);
     let timers = is_due(timer).then_some(LogCommand::FireTimers);
     overdue.into_iter().chain(review).chain(timers).collect()
+}
+
+/// Proposes an expiry in the background, on this node only. During a leadership transfer, this node's timers run while no holder can renew.
+/// If the proposal were forwarded to the next leader, it would end the session of a healthy holder.
+fn propose_expiry(cluster: &Cluster, expire: Expire) {
+    let cluster = cluster.clone();
+    tokio::spawn(async move {
+        let command = encode(&LogCommand::from(expire));
+        if let Err(error) = cluster.propose_local(command, Instant::now() + PROPOSE_TIMEOUT).await {
+            tracing::debug!(%error, "an expiry failed and will be retried while this node is the leader");
+        }
+    });
 }
 
 /// Proposes in the background. A lost proposal is still due at the next check, and is repeated then.

@@ -5,8 +5,8 @@
 //!     |---- poll -----|----- election -----|- lease, guard -|------ connect -------|
 //! ```
 //!
-//! The phases add up because the owner may also be the leader. A new leader cannot know when a lease started, so it waits for the full
-//! lease from its first entry. If the failed node is not the leader, there is no election.
+//! The election usually overlaps the lease. The phases add up in the worst case: the owner is also the leader, and the new leader applies
+//! its last renewal only after the election. If the failed node is not the leader, there is no election.
 
 use super::DeviceSpec;
 use crate::LeaseTerms;
