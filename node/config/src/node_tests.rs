@@ -200,3 +200,18 @@ fn optional_listen_keys_are_parsed_and_validated() {
         assert!(error.contains(expected) && error.contains("node.toml:9"), "{error}");
     }
 }
+
+#[test]
+fn documented_fast_preset_is_valid_and_reassigns_within_a_second() {
+    let page = include_str!("../../../docs/concepts/failover.md");
+    let (_, section) = page.split_once("## Fast timing preset").expect("the page has the section");
+    let (_, block) = section.split_once("```toml\n").expect("the section has a TOML block");
+    let (preset, _) = block.split_once("```").expect("the block ends");
+    let timing = NodeConfig::parse(&format!("{MINIMAL}{preset}"), "node.toml").expect("a valid file").timing;
+    let ms = Duration::from_millis;
+    // tests/sim/src/config.rs simulates these values.
+    assert_eq!(timing.terms(), LeaseTerms { renew: ms(75), lease: ms(500), guard: ms(150), ..LeaseTerms::default() });
+    assert_eq!([timing.write_timeout, timing.stall, timing.longest_election()], [100, 50, 275].map(ms));
+    assert!(timing.longest_election() + timing.terms().expiry_delay() <= ms(936));
+    assert_eq!([75, 76].map(|sync| timing.slow_disk_warning(ms(sync)).is_some()), [false, true]);
+}
