@@ -7,6 +7,7 @@ use crate::event::Event;
 use crate::half_alive::HalfAlive;
 use crate::node::ProcessState;
 use crate::observation::Observation;
+use crate::scenario::Scenario;
 use crate::world::World;
 use labkeeper_model::Value;
 use std::time::Duration;
@@ -16,6 +17,8 @@ use std::time::Duration;
 pub enum FaultEvent {
     /// Injects a random fault and schedules the next one.
     InjectRandom,
+    /// The single fault of a scenario begins.
+    BeginScenario(Scenario),
     /// The lasting fault begins.
     BeginLastingFault,
     /// The lasting fault is about to end.
@@ -63,6 +66,7 @@ impl World {
                 let gap = self.env.rng.ms(200, 3_500);
                 self.schedule_fault_event(gap, FaultEvent::InjectRandom);
             }
+            FaultEvent::BeginScenario(scenario) => self.begin_scenario(scenario),
             FaultEvent::BeginLastingFault => self.begin_lasting_fault(),
             FaultEvent::EndOfLastingFault => self.env.observations.push(Observation::LastingFaultOver),
             FaultEvent::Flap(fault) => self.flap(fault),

@@ -37,6 +37,7 @@ pub mod observation;
 pub mod plant;
 pub mod rng;
 pub mod runner;
+pub mod scenario;
 pub mod timers;
 pub mod trace;
 pub mod world;
@@ -46,6 +47,7 @@ use crate::env::Counts;
 use crate::invariants::Invariant;
 use crate::mutation::Mutation;
 use crate::observation::Observation;
+use crate::scenario::Scenario;
 use crate::trace::Trace;
 use crate::world::World;
 use labkeeper_machine::LogCommand;
@@ -56,6 +58,10 @@ use std::fmt;
 pub struct RunOptions {
     /// The rule to disable, if any.
     pub mutation: Option<Mutation>,
+    /// The single fault to inject instead of the lasting fault and the random faults, if any.
+    pub scenario: Option<Scenario>,
+    /// Whether the nodes use the fast timing preset.
+    pub is_fast: bool,
     /// Whether to record the trace.
     pub is_traced: bool,
     /// The names of the invariants to check. If empty, all are checked.
@@ -93,9 +99,12 @@ impl fmt::Display for Violation {
 /// Simulates a seed until the end of the run or the first invariant violation.
 #[must_use]
 pub fn simulate(seed: u64, options: RunOptions) -> RunResult {
-    let mut world = World::new(seed, options.mutation, Trace::new(options.is_traced));
+    let mut world = World::new(seed, options, Trace::new(options.is_traced));
     let mut invariants = invariants::all();
     invariants.retain(|invariant| options.invariants.is_empty() || options.invariants.contains(&invariant.name()));
+    if options.scenario.is_some() || options.is_fast {
+        invariants.retain(|invariant| !crate::invariants::RECOVERY.contains(&invariant.name()));
+    }
     let mut violation = check_invariants(&mut world, &mut invariants);
     while violation.is_none() {
         let Some(event) = world.env.next() else { break };

@@ -15,8 +15,14 @@ pub enum Mutation {
     CountFromAck,
     /// An expiry ends the session even if a newer renewal was committed.
     NoCompareAndSet,
-    /// A leader keeps the timers of its earlier term.
+    /// A follower does not restart its timers when it applies a renewal, and uses them when it is elected again.
     KeepTimers,
+    /// A new leader restarts every timer with its full duration.
+    RestartTimers,
+    /// A new leader gives the sessions no grace period.
+    NoGracePeriod,
+    /// A leader that cannot append an expiry forwards it to the next leader.
+    ForwardExpiry,
     /// The leader does not wait for the guard interval.
     NoGuard,
     /// The leader does not allow for clock drift.
@@ -45,10 +51,13 @@ pub enum Mutation {
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 18] = [
         Self::CountFromAck,
         Self::NoCompareAndSet,
         Self::KeepTimers,
+        Self::RestartTimers,
+        Self::NoGracePeriod,
+        Self::ForwardExpiry,
         Self::NoGuard,
         Self::NoDriftFactor,
         Self::NoSelfFence,

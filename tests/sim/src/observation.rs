@@ -35,6 +35,8 @@ pub enum Observation {
     LastingFault(HalfAlive),
     /// The lasting fault is about to end.
     LastingFaultOver,
+    /// A node was killed or frozen for good. No other fault occurs in this run.
+    NodeDied { node: usize },
     /// All faults have ended.
     FaultsEnded,
     /// A client received the acknowledgement that its setpoint is committed.

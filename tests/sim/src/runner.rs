@@ -71,7 +71,10 @@ fn simulate_catching_panic(seed: u64, options: RunOptions) -> (Option<Violation>
 #[must_use]
 pub fn explain(seed: u64, options: RunOptions, violation: &Violation) -> String {
     let mutation_arg = options.mutation.map_or(String::new(), |mutation| format!(" {mutation:?}"));
-    let mut text = format!("seed {seed}: {violation}\nto reproduce: cargo run -p labkeeper-sim -- {seed}{mutation_arg}\n");
+    let scenario_arg = options.scenario.map_or(String::new(), |scenario| format!(" {scenario:?}"));
+    let fast_arg = if options.is_fast { " Fast" } else { "" };
+    let command = format!("cargo run -p labkeeper-sim -- {seed}{mutation_arg}{scenario_arg}{fast_arg}");
+    let mut text = format!("seed {seed}: {violation}\nto reproduce: {command}\n");
     let traced = || simulate(seed, RunOptions { is_traced: true, ..options });
     let trace = catch_unwind(AssertUnwindSafe(traced)).map(|outcome| outcome.trace).unwrap_or_default();
     for line in trace.iter().skip(trace.len().saturating_sub(TRACE_TAIL_LINES)) {

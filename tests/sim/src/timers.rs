@@ -1,7 +1,9 @@
-//! Wraps the product's session expiry timers, so that a mutation can make a leader keep the timers of its earlier term.
+//! Wraps the product's session expiry timers, so that a mutation can disable one of their rules.
 //!
-//! That mutation ([`Mutation::KeepTimers`]) is the naive implementation. It has one deadline for each node, extends it whenever a renewal
-//! is applied while leading, and checks it whenever leading.
+//! - [`Mutation::KeepTimers`] is the naive implementation. It has one deadline for each node, extends it whenever a renewal is applied
+//!   while leading, and checks it whenever leading.
+//! - [`Mutation::RestartTimers`] discards the timers at each change of leadership.
+//! - [`Mutation::NoGracePeriod`] hides elections from the timers. They act as if the node always led, and are ignored while it does not.
 
 use crate::mutation::Mutation;
 use labkeeper_machine::Session;
@@ -15,6 +17,9 @@ use std::collections::BTreeMap;
 pub struct ExpiryTimers {
     expiry: Expiry,
     naive: Option<NaiveTimers>,
+    mutation: Option<Mutation>,
+    /// Whether the timers are ignored, under [`Mutation::NoGracePeriod`].
+    is_ignored: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -27,11 +32,21 @@ struct NaiveTimers {
 impl ExpiryTimers {
     pub(crate) fn new(mutation: Option<Mutation>) -> Self {
         let is_naive = mutation == Some(Mutation::KeepTimers);
-        Self { expiry: Expiry::new(), naive: is_naive.then(NaiveTimers::default) }
+        let is_ignored = mutation == Some(Mutation::NoGracePeriod);
+        let mut expiry = Expiry::new();
+        expiry.handle_leadership(is_ignored, 0, Moment(0));
+        Self { expiry, naive: is_naive.then(NaiveTimers::default), mutation, is_ignored }
     }
 
     pub(crate) fn handle_leadership(&mut self, leading: bool, term: u64, now: Moment) {
-        self.expiry.handle_leadership(leading, term, now);
+        if self.mutation == Some(Mutation::RestartTimers) {
+            self.expiry = Expiry::new();
+        }
+        if self.mutation == Some(Mutation::NoGracePeriod) {
+            self.is_ignored = !leading;
+        } else {
+            self.expiry.handle_leadership(leading, term, now);
+        }
         if let Some(naive) = &mut self.naive {
             naive.is_leading = leading;
         }
@@ -48,6 +63,7 @@ impl ExpiryTimers {
 
     pub(crate) fn poll_timeout(&self) -> Option<Moment> {
         match &self.naive {
+            None if self.is_ignored => None,
             None => self.expiry.poll_timeout().map(|due| due.0),
             Some(naive) => naive.due.values().min().copied().filter(|_| naive.is_leading),
         }
@@ -55,6 +71,7 @@ impl ExpiryTimers {
 
     pub(crate) fn handle_timeout(&mut self, now: Moment) -> Vec<Expire> {
         match &mut self.naive {
+            None if self.is_ignored => vec![],
             None => self.expiry.handle_timeout(now),
             Some(naive) => naive.handle_timeout(now),
         }

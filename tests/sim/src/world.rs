@@ -1,5 +1,6 @@
 //! The simulated world: owns all components, dispatches events, and models leader election and replication.
 
+use crate::RunOptions;
 use crate::client::{Client, DesiredState};
 use crate::clock::SimTime;
 use crate::config::SimConfig;
@@ -9,7 +10,6 @@ use crate::fault::FaultEvent;
 use crate::field::Field;
 use crate::half_alive::{HalfAlive, HalfAliveKind};
 use crate::log::Log;
-use crate::mutation::Mutation;
 use crate::network::Network;
 use crate::node::Node;
 use crate::observation::{Observation, WriteRecord};
@@ -46,15 +46,17 @@ pub struct World {
     /// The state that the operator works towards.
     pub(crate) desired: DesiredState,
     /// The time since which no leader has had a majority, and the election timeout.
-    leaderless: Option<(SimTime, Duration)>,
+    pub(crate) leaderless: Option<(SimTime, Duration)>,
+    /// Whether a slow leadership transfer is in progress. The leader refuses all proposals until another node is elected.
+    pub(crate) is_transferring: bool,
 }
 
 impl World {
     /// Creates the initial world of a seed.
     #[must_use]
-    pub fn new(seed: u64, mutation: Option<Mutation>, trace: Trace) -> Self {
+    pub fn new(seed: u64, options: RunOptions, trace: Trace) -> Self {
         let mut rng = SimRng::new(seed);
-        let config = SimConfig::draw(seed, mutation, &mut rng);
+        let config = SimConfig::draw(seed, options, &mut rng);
         let plant = Arc::new(Plant::new(&config));
         let mut env = Env::new(config, rng, trace);
         let clocks = env.config.clocks.clone();
@@ -68,16 +70,20 @@ impl World {
             let phase = env.rng.ms(0, 500);
             env.after(phase, Event::Health(index));
         }
-        let lasting_fault_start = env.rng.ms(4_000, 5_000);
-        env.after(lasting_fault_start, Event::Fault(FaultEvent::BeginLastingFault));
-        env.at(env.config.random_faults_from, Event::Fault(FaultEvent::InjectRandom));
-        let faults_until = env.config.random_faults_until;
-        env.at(faults_until, Event::Fault(FaultEvent::FaultsEnded));
+        let first_fault_start = env.rng.ms(4_000, 5_000);
+        if let Some(scenario) = options.scenario {
+            env.after(first_fault_start, Event::Fault(FaultEvent::BeginScenario(scenario)));
+        } else {
+            env.after(first_fault_start, Event::Fault(FaultEvent::BeginLastingFault));
+            env.at(env.config.random_faults_from, Event::Fault(FaultEvent::InjectRandom));
+            let faults_until = env.config.random_faults_until;
+            env.at(faults_until, Event::Fault(FaultEvent::FaultsEnded));
+        }
         let network = Network::new(nodes.len());
         let field = Field::new(&plant);
         let log = Log::new(plant.initial_state.clone());
         let desired = DesiredState { site: plant.initial_site.clone(), ..DesiredState::default() };
-        Self { env, nodes, log, network, field, half_alive: vec![], clients, desired, plant, leaderless: None }
+        Self { env, nodes, log, network, field, half_alive: vec![], clients, desired, plant, leaderless: None, is_transferring: false }
     }
 
     /// Dispatches an event.
@@ -164,14 +170,14 @@ impl World {
             return self.env.after(TICK, Event::ProposalArrives(to, proposal));
         }
         let (leader, term) = self.log.leader();
-        if leader == Some(to) {
+        if leader == Some(to) && !self.is_transferring {
             let (now, is_stable) = (self.env.now, self.env.is_stable());
             let wall = self.nodes[to].clock.wall(now);
             if let Some(due) = self.log.append(proposal, wall, now, is_stable, &mut self.env.rng) {
                 self.env.at(due, Event::Commit(term));
             }
             self.replicate_pending(to);
-        } else if !self.nodes[to].process.is_leader
+        } else if (self.is_transferring || !self.nodes[to].process.is_leader)
             && let Some(after) = self.network.delay(to, proposal.from, self.env.is_stable(), &mut self.env.rng)
         {
             self.reply_not_leader(&proposal, after);
@@ -284,14 +290,16 @@ impl World {
 
     fn elect_if_leaderless(&mut self) {
         let (leader, _) = self.log.leader();
-        if leader.is_some_and(|leader| self.has_majority(leader)) {
+        if !self.is_transferring && leader.is_some_and(|leader| self.has_majority(leader)) {
             self.leaderless = None;
             return;
         }
-        let timeout = self.env.rng.ms(200, 550);
+        let (timeout_min, timeout_max) = self.env.config.election_timeout_ms;
+        let timeout = self.env.rng.ms(timeout_min, timeout_max);
         let (since, timeout) = *self.leaderless.get_or_insert((self.env.now, timeout));
         if self.env.now.since(since) >= timeout {
-            let electable: Vec<usize> = (0..self.nodes.len()).filter(|index| self.can_be_elected(*index)).collect();
+            let electable: Vec<usize> =
+                (0..self.nodes.len()).filter(|index| Some(*index) != leader && self.can_be_elected(*index)).collect();
             if !electable.is_empty() {
                 let next = *self.env.rng.pick(&electable);
                 self.elect(next);
@@ -303,6 +311,7 @@ impl World {
     pub(crate) fn elect(&mut self, leader: usize) {
         self.log.elect(leader, &mut self.env.rng);
         self.leaderless = None;
+        self.is_transferring = false;
         let (_, term) = self.log.leader();
         self.env.log(|| format!("n{leader} leads in term {term}"));
         self.env.counts.elections += 1;

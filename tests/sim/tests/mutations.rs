@@ -5,6 +5,7 @@
 #![expect(clippy::print_stdout, reason = "prints how many seeds detected the mutation")]
 
 use labkeeper_sim::mutation::Mutation;
+use labkeeper_sim::scenario::Scenario;
 use labkeeper_sim::{RunOptions, runner};
 use std::collections::BTreeMap;
 
@@ -15,8 +16,13 @@ const EFFECT_INVARIANTS: &[&str] = &["i1_fencing", "i2_one_owner", "i9_epochs_so
 
 /// Simulates up to `seeds_max` seeds with `mutation`, and asserts that one of `invariants` detects it.
 fn assert_detected(mutation: Mutation, seeds_max: u64, invariants: &'static [&'static str]) {
+    assert_detected_in(None, mutation, seeds_max, invariants);
+}
+
+/// Like [`assert_detected`], but with the single fault of `scenario` if there is one.
+fn assert_detected_in(scenario: Option<Scenario>, mutation: Mutation, seeds_max: u64, invariants: &'static [&'static str]) {
     let failures_max = if std::env::var_os("LABKEEPER_ALL_FAILURES").is_some() { usize::MAX } else { 1 };
-    let options = RunOptions { mutation: Some(mutation), invariants, ..RunOptions::default() };
+    let options = RunOptions { mutation: Some(mutation), scenario, invariants, ..RunOptions::default() };
     let summary = runner::run(0..seeds_max, options, failures_max);
     let mut found: BTreeMap<&str, u32> = BTreeMap::new();
     summary.failed.iter().for_each(|(_, violation)| *found.entry(violation.invariant).or_default() += 1);
@@ -44,6 +50,22 @@ fn detects_expiry_without_compare_and_set() {
 #[test]
 fn detects_leader_that_keeps_old_timers() {
     assert_lease_mutation_detected(Mutation::KeepTimers);
+}
+
+#[test]
+fn detects_new_leader_that_restarts_its_timers() {
+    assert_detected_in(Some(Scenario::NodeDies), Mutation::RestartTimers, 400, &["expiry_in_time"]);
+}
+
+#[test]
+fn detects_new_leader_without_a_grace_period() {
+    assert_detected_in(Some(Scenario::LongElection), Mutation::NoGracePeriod, 400, &["healthy_keep_sessions"]);
+    assert_detected_in(Some(Scenario::SlowTransfer), Mutation::NoGracePeriod, 400, &["healthy_keep_sessions"]);
+}
+
+#[test]
+fn detects_expiry_forwarded_to_the_next_leader() {
+    assert_detected_in(Some(Scenario::SlowTransfer), Mutation::ForwardExpiry, 400, &["healthy_keep_sessions"]);
 }
 
 #[test]

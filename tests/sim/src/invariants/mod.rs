@@ -2,6 +2,8 @@
 //! `tests/mutations.rs` shows that each rule of the protocol is necessary for them, by disabling it.
 
 mod accepted_once;
+mod expiry_in_time;
+mod healthy_keep_sessions;
 mod i1_fencing;
 mod i2_one_owner;
 mod i3_lease_before_expiry;
@@ -33,6 +35,9 @@ pub trait Invariant {
     fn observe(&mut self, observation: &Observation, world: &World) -> Result<(), String>;
 }
 
+/// The invariants whose bounds assume the default or a longer lease, and the long stable phase after the random faults.
+pub(crate) const RECOVERY: [&str; 3] = ["i8_control_restored", "liveness", "settled"];
+
 /// Returns all invariants in their initial state.
 #[must_use]
 pub fn all() -> Vec<Box<dyn Invariant>> {
@@ -53,6 +58,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(replicas_equal::ReplicasEqual),
         Box::new(reports_in_epoch::ReportsInEpoch::default()),
         Box::new(settled::Settled),
+        Box::new(healthy_keep_sessions::HealthyKeepSessions),
+        Box::new(expiry_in_time::ExpiryInTime::default()),
     ]
 }
 

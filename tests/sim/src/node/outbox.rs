@@ -96,7 +96,9 @@ impl Node {
     pub(crate) fn handle_proposal_outcome(&mut self, env: &mut Env, proposal_id: u64, outcome: ProposalOutcome) {
         match outcome {
             ProposalOutcome::NotLeader => {
-                if let Some((_, proposal)) = self.process.outbox.in_flight.get(&proposal_id) {
+                if let Some((_, proposal)) = self.process.outbox.in_flight.get(&proposal_id)
+                    && (env.config.forwards_expiries() || !matches!(*proposal.command, LogCommand::ExpireSession { .. }))
+                {
                     env.after(NOT_LEADER_RETRY_DELAY, Event::Propose(proposal.clone()));
                 }
             }
