@@ -102,8 +102,8 @@ impl SimConfig {
     }
 
     /// Returns the maximum true time from a node's death to the end of its session, if there is no other fault. It is the leader's wait on
-    /// the slowest clock, plus 30 ms to wake up and commit. A renewal that is in flight at the death adds an election, and 50 ms for the new
-    /// leader to apply that renewal.
+    /// the slowest clock, plus 30 ms to wake up and commit. A renewal that is in flight at the death adds an election, and 50 ms for the
+    /// new leader to apply that renewal.
     #[must_use]
     pub fn expiry_max(&self, has_renewal_in_flight: bool) -> Duration {
         let ms = Duration::from_millis;

@@ -1,5 +1,5 @@
-//! Scenarios: runs with a single fault on a stable network. Without other faults, the invariants can tell which nodes are healthy, and can
-//! require exact times.
+//! Scenarios: runs with a single fault on a stable network. Without other faults, the set of healthy nodes is known, and the invariants
+//! can require exact times.
 
 use crate::observation::Observation;
 use crate::world::World;
