@@ -15,6 +15,7 @@ use crate::codec::{command, reply};
 use crate::error::ProposeError;
 use crate::network::errors::{from_status, never_sent};
 use crate::network::pool::Lane;
+use crate::options::READ_POLICY;
 use crate::propose::{COMMAND_BYTES_MAX, check_level};
 use crate::run_blocking::{LARGE_COMMAND_BYTES, run_blocking};
 use crate::types::{ProposalOutcome, ReadKind};
@@ -24,7 +25,6 @@ use labkeeper_model::time::max_transfer_time;
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::propose_response::Kind;
-use openraft::ReadPolicy;
 use openraft::errors::LinearizableReadError;
 use openraft_rt::WatchReceiver as _;
 use std::time::Duration;
@@ -164,16 +164,12 @@ impl Cluster {
     }
 
     /// Returns the index that a node must have applied to read everything committed before this call. This node must be the leader.
-    /// `PeerService.ReadIndex` calls this.
+    /// `PeerService.ReadIndex` calls this. A quorum confirms the leadership for every [`ReadKind`].
     ///
     /// # Errors
     /// Returns [`ProposeError::NoLeader`] if this node is not the leader, or if no quorum confirms its leadership.
-    pub async fn read_index_local(&self, kind: ReadKind) -> Result<LogIndex, ProposeError> {
-        let policy = match kind {
-            ReadKind::ReadIndex => ReadPolicy::ReadIndex,
-            ReadKind::Lease => ReadPolicy::LeaseRead,
-        };
-        match self.member()?.raft.get_read_log_id(policy).await {
+    pub async fn read_index_local(&self, _kind: ReadKind) -> Result<LogIndex, ProposeError> {
+        match self.member()?.raft.get_read_log_id(READ_POLICY).await {
             Ok((read, _)) => Ok(read.index()),
             Err(error) => Err(match error.into_api_error() {
                 Some(LinearizableReadError::ForwardToLeader(to)) => ProposeError::NoLeader { leader: to.leader_id },
@@ -183,9 +179,10 @@ impl Cluster {
         }
     }
 
-    async fn read_index_remote(&self, address: &str, kind: ReadKind, deadline: Instant) -> Result<LogIndex, ProposeError> {
+    async fn read_index_remote(&self, address: &str, _kind: ReadKind, deadline: Instant) -> Result<LogIndex, ProposeError> {
         let mut peer = self.peer(address).map_err(|_| ProposeError::NoLeader { leader: None })?;
-        let request = v1::ReadIndexRequest { lease: kind == ReadKind::Lease };
+        // A leader of version 0.2 would serve a lease read, although its followers may already have elected another leader.
+        let request = v1::ReadIndexRequest { lease: false };
         match timeout_at(deadline, peer.read_index(request)).await {
             Err(_) => Err(deadline_exceeded()),
             // A read changes nothing, so every failure can be retried.

@@ -3,10 +3,14 @@
 use crate::error::OpenError;
 use labkeeper_machine::FeatureLevel;
 use labkeeper_model::{Name, Timestamp};
-use openraft::{Config, SnapshotPolicy};
+use openraft::{Config, ReadPolicy, SnapshotPolicy};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// How the leader confirms a linearizable read. A lease read would be unsafe, because followers may elect another leader before the lease
+/// ends (ADR 0048).
+pub const READ_POLICY: ReadPolicy = ReadPolicy::ReadIndex;
 
 /// The consensus options of one node.
 #[derive(Clone, Debug)]

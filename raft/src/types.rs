@@ -120,7 +120,8 @@ pub enum ReadKind {
     /// The leader confirms its leadership with a quorum. This costs one round trip, and makes no assumption about clocks.
     #[default]
     ReadIndex,
-    /// The leader relies on its lease. This costs no round trip, but assumes that clocks run at nearly the same rate.
+    /// The caller would accept the leader's lease as confirmation. The read is still served like [`ReadKind::ReadIndex`]; see
+    /// [`crate::options::READ_POLICY`].
     Lease,
 }
 

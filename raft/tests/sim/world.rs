@@ -9,13 +9,12 @@ use bytes::Bytes;
 use labkeeper_machine::{LogCommand, Machine, Reply};
 use labkeeper_model::{ErrorCode, NodeId, Revision, Timestamp};
 use labkeeper_raft::codec::command::{encode, encode_batch};
-use labkeeper_raft::options::config;
+use labkeeper_raft::options::{READ_POLICY, config};
 use labkeeper_raft::replica::{Replica, StateMachine};
 use labkeeper_raft::store::log::LogStore;
 use labkeeper_raft::store::snapshots::Snapshots;
 use labkeeper_raft::types::{EncodedBatch, Member};
 use labkeeper_raft::{ProposalOutcome, Timing};
-use openraft::ReadPolicy;
 use openraft_rt::{AsyncRuntime as _, Instant as _};
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::Mutex;
@@ -219,8 +218,7 @@ impl World {
             SimRuntime::sleep(Duration::from_millis(5 + random(30))).await;
             let Some(raft) = self.random_node() else { continue };
             let before = self.oracle.lock().newest();
-            let policy = if random(2) == 0 { ReadPolicy::ReadIndex } else { ReadPolicy::LeaseRead };
-            let barrier = SimRuntime::timeout(Duration::from_millis(400), raft.ensure_linearizable(policy)).await;
+            let barrier = SimRuntime::timeout(Duration::from_millis(400), raft.ensure_linearizable(READ_POLICY)).await;
             let id = *raft.node_id();
             let replica = self.replicas.lock().get(&id.0).cloned();
             if let (Ok(Ok(_)), Some(replica)) = (barrier, replica)
