@@ -7,6 +7,7 @@ use crate::compare::StateAgreement;
 use crate::error::{ClusterError, OpenError, ProposeError};
 use crate::fault::{Fault, Faults};
 use crate::keys::peer_auth::PeerAuth;
+use crate::leader_monitor::LeaderMonitor;
 use crate::membership::site_conflict::SiteConflictState;
 use crate::network::pool::{self, Lane, Pool};
 use crate::network::rpc_metadata::AddressBook;
@@ -62,6 +63,7 @@ pub(crate) struct Shared {
     pub(crate) pool: Pool,
     pub(crate) addresses: AddressBook,
     pub(crate) core: RaftSlot,
+    pub(crate) leader_monitor: Arc<LeaderMonitor>,
     pub(crate) member: OnceLock<RunningMember>,
     pub(crate) status: watch::Sender<RaftStatus>,
     pub(crate) recovered: watch::Sender<bool>,
@@ -150,6 +152,7 @@ impl Cluster {
             peer_auth: PeerAuth::default(),
             addresses: AddressBook::default(),
             core: RaftSlot::default(),
+            leader_monitor: Arc::default(),
             member: OnceLock::new(),
             status: watch::channel(RaftStatus::default()).0,
             recovered: watch::channel(false).0,
@@ -184,7 +187,8 @@ impl Cluster {
     /// `NotInitialised` until the node belongs to a site.
     #[must_use]
     pub fn service(&self) -> RaftServiceServer<RaftRpc> {
-        RaftRpc::service(self.shared.core.clone(), self.shared.replica.clone(), self.shared.addresses.clone(), self.shared.faults.clone())
+        let Shared { core, replica, addresses, faults, leader_monitor, .. } = &*self.shared;
+        RaftRpc::service(core.clone(), replica.clone(), addresses.clone(), faults.clone(), leader_monitor.clone())
     }
 
     /// Returns the runtime that consensus runs on.
@@ -244,7 +248,8 @@ impl Cluster {
         let _ = recovered.wait_for(|recovered| *recovered).await;
     }
 
-    /// Returns whether this node is the leader and a quorum has acknowledged it within the leader lease.
+    /// Returns whether this node is the leader and a quorum has acknowledged it within the leader lease. Another node may have been
+    /// elected since then, so no safety rule may depend on the result.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         let status = self.status();

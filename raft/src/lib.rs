@@ -34,6 +34,7 @@ mod feature_level;
 mod forward;
 mod health;
 mod keys;
+pub mod leader_monitor;
 mod lone_voter;
 mod majority_time;
 mod membership;

@@ -39,14 +39,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Allows this node to stand for election. A lone voter first checks that no other node has applied more of the log than it holds.
-pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeId) {
+/// Returns false if the node stops instead.
+pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeId) -> bool {
     let started = Instant::now();
     let mut highest_applied: LogIndex = 0;
     loop {
         let state = raft.with_raft_state(move |state| {
             (state.vote_ref().leader_id.term, learners_of_lone_voter(me, state.membership_state.effective()))
         });
-        let (Ok((term, others)), Some(shared)) = (state.await, shared.upgrade()) else { return };
+        let (Ok((term, others)), Some(shared)) = (state.await, shared.upgrade()) else { return false };
         // A node that knows other members has a log, so a missing index means that the Raft core has not published it yet.
         let log_end = raft.metrics().borrow_watched().last_log_index;
         if log_end.is_none() && !others.is_empty() {
@@ -62,14 +63,14 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
         let waited = started.elapsed();
         if log_end >= highest_applied && (have_all_responded || waited >= PEER_WAIT_TIMEOUT) {
             raft.runtime_config().elect(true);
-            return;
+            return true;
         }
         if log_end < highest_applied && waited >= RESTORE_TIMEOUT {
             let message = format!(
                 "this node's log ends at entry {log_end}, but it had stored entry {highest_applied}: the data directory is an older copy, and the nodes that have the missing entries did not send them"
             );
             cluster.shared.faults.report(ErrorCode::DataDirOld, message);
-            return;
+            return false;
         }
         cluster.yield_then_drop().await;
         sleep(QUERY_INTERVAL).await;

@@ -63,8 +63,8 @@ fn wall_clock() -> Timestamp {
     Timestamp(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))
 }
 
-/// Heartbeat and election timing. Replacing a crashed leader takes `election_max`, plus a random time between `election_min` and
-/// `election_max`, plus one round of voting.
+/// Heartbeat and election timing. [`crate::leader_monitor`] replaces a dead leader at once, and a silent leader after `election_max`. If
+/// that fails, the election starts after `election_max` plus a random time between `election_min` and `election_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// The heartbeat interval.

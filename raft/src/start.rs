@@ -58,7 +58,13 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
     // This cannot fail, because `core` is set together with `member`, either under `setup_lock` or before the handle is shared.
     let _ = shared.core.set((identity, raft.clone()));
     handle.spawn(watch_status(Arc::downgrade(shared), raft.clone()));
-    handle.spawn(lone_voter::enable_elections(Arc::downgrade(shared), raft.clone(), identity.node_id));
+    let enable_elections = lone_voter::enable_elections(Arc::downgrade(shared), raft.clone(), identity.node_id);
+    let monitor_leader = shared.leader_monitor.clone().run(raft.clone(), dialer(shared, identity), shared.options.timing);
+    handle.spawn(async move {
+        if enable_elections.await {
+            monitor_leader.await;
+        }
+    });
     handle.spawn(compare::run(Arc::downgrade(shared)));
     handle.spawn(watch_recovery(Arc::downgrade(shared), raft));
     handle.spawn(reconciler::run(Arc::downgrade(shared)));
@@ -145,16 +151,19 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember,
     let config = config(options.timing, options.snapshot_every, options.snapshot_keep)?;
     // Elections stay disabled until `lone_voter` enables them.
     let config = Arc::new(openraft::Config { enable_elect: false, ..(*config).clone() });
-    let dialer = Dialer {
+    let raft = Raft::new(identity.node_id, config, dialer(shared, identity), log, machine).await;
+    let raft = raft.map_err(|e| OpenError::NotStarted(e.to_string()))?;
+    Ok(RunningMember { identity, proposer: Proposer::start(raft.clone(), shared), raft, writers })
+}
+
+fn dialer(shared: &Shared, me: Identity) -> Dialer {
+    Dialer {
         pool: shared.pool.clone(),
-        me: identity,
+        me,
         replica: shared.replica.clone(),
         addresses: shared.addresses.clone(),
         stall_timeout: shared.stall_timeout(),
-    };
-    let raft = Raft::new(identity.node_id, config, dialer, log, machine).await;
-    let raft = raft.map_err(|e| OpenError::NotStarted(e.to_string()))?;
-    Ok(RunningMember { identity, proposer: Proposer::start(raft.clone(), shared), raft, writers })
+    }
 }
 
 /// Opens the log and the snapshot. If either is corrupt, all of the node's data is moved aside, because a partial data directory is

@@ -2,6 +2,7 @@
 //! order. Large requests are split into parts ([`super::parts`]).
 
 use crate::codec::rpc;
+use crate::leader_monitor::LeaderMonitor;
 use crate::network::MESSAGE_BYTES_MAX;
 use crate::network::client::{AppendResult, Client, invalid_response, stalled_error, status_to_rpc_error};
 use crate::network::errors::to_status;
@@ -126,11 +127,13 @@ async fn read_response(state: Option<ResponseReader>) -> Option<(AppendResult, O
     }
 }
 
-/// Passes another node's append requests to this node's Raft core, and returns the stream of responses.
+/// Passes another node's append requests to this node's Raft core, and returns the stream of responses. A broken stream is a hint that
+/// the leader has died.
 pub(crate) fn serve(
     raft: &Raft,
     requests: Streaming<v1::AppendRequest>,
     sends_acks: bool,
+    leader_monitor: Arc<LeaderMonitor>,
 ) -> BoxStream<'static, Result<v1::AppendResponse, Status>> {
     // The Raft core accepts only requests, not errors. The first error ends its input, and is sent after the responses to all earlier
     // requests.
@@ -141,9 +144,11 @@ pub(crate) fn serve(
     let error_slot = first_error.clone();
     let requests = futures::stream::unfold(incoming, move |mut incoming| {
         let error_slot = error_slot.clone();
+        let leader_monitor = leader_monitor.clone();
         async move {
             let request = incoming.read().await.unwrap_or_else(|status| {
                 *error_slot.lock() = Some(status);
+                leader_monitor.hint();
                 None
             });
             request.map(|request| (request, incoming))

@@ -3,6 +3,7 @@
 
 use crate::codec::rpc;
 use crate::fault::Faults;
+use crate::leader_monitor::LeaderMonitor;
 use crate::network::errors::to_status;
 use crate::network::rpc_metadata::{self, AddressBook, ExpectedLog};
 use crate::network::{MESSAGE_BYTES_MAX, append, snapshot};
@@ -30,13 +31,21 @@ pub struct RaftRpc {
     replica: Replica,
     addresses: AddressBook,
     faults: Faults,
+    leader_monitor: Arc<LeaderMonitor>,
     /// Whether a check for a disk rollback is running.
     is_checking_rollback: Arc<AtomicBool>,
 }
 
 impl RaftRpc {
-    pub(crate) fn service(core: RaftSlot, replica: Replica, addresses: AddressBook, faults: Faults) -> RaftServiceServer<Self> {
-        let service = RaftServiceServer::new(Self { core, replica, addresses, faults, is_checking_rollback: Arc::default() });
+    pub(crate) fn service(
+        core: RaftSlot,
+        replica: Replica,
+        addresses: AddressBook,
+        faults: Faults,
+        leader_monitor: Arc<LeaderMonitor>,
+    ) -> RaftServiceServer<Self> {
+        let service =
+            RaftServiceServer::new(Self { core, replica, addresses, faults, leader_monitor, is_checking_rollback: Arc::default() });
         service.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
@@ -96,7 +105,7 @@ impl RaftService for RaftRpc {
     async fn append(&self, request: Request<Streaming<v1::AppendRequest>>) -> Result<Response<Self::AppendStream>, Status> {
         let raft = self.check_request(&request)?;
         let sends_acks = rpc_metadata::supports_parts(request.metadata());
-        let mut response = Response::new(append::serve(&raft, request.into_inner(), sends_acks));
+        let mut response = Response::new(append::serve(&raft, request.into_inner(), sends_acks, self.leader_monitor.clone()));
         if sends_acks {
             rpc_metadata::announce_parts_support(response.metadata_mut());
         }
@@ -113,7 +122,7 @@ impl RaftService for RaftRpc {
     async fn pre_vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
         let raft = self.check_request(&request)?;
         let request = rpc::vote_request_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
-        let response = raft.pre_vote(request).await.map_err(consensus_stopped)?;
+        let response = self.leader_monitor.handle_pre_vote(&raft, request).await.map_err(consensus_stopped)?;
         Ok(Response::new(rpc::vote_response_to_wire::<TokioRuntime>(&response)))
     }
 

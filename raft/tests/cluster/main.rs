@@ -4,6 +4,7 @@
 
 mod bad_input;
 mod disk_full;
+mod elections;
 mod harness;
 mod interrupted;
 mod levels;

@@ -1,5 +1,5 @@
-//! Injects faults: partitions, slow links, power loss, needless elections, large site configurations, and the rollback of a disk to an
-//! older copy.
+//! Injects faults: partitions, slow links, power loss, needless elections, wrong hints that the leader has died, large site
+//! configurations, and the rollback of a disk to an older copy.
 
 use crate::disk::random;
 use crate::site::apply_site_command;
@@ -17,7 +17,28 @@ const ROLLBACK_DETECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl World {
     pub(crate) async fn inject_fault(&self) {
+        self.inject_main_fault().await;
+        // These hints are wrong if the leader is running. If the fault has cut it off, they cause an election within its lease.
+        let hinted: Vec<u64> = NODES.into_iter().filter(|_| random(2) == 0).collect();
+        self.trace(&format!("nodes {hinted:?} get a hint that the leader has died"));
+        self.hint(&hinted);
+    }
+
+    /// Gives nodes the hint that a broken connection would give them.
+    pub(crate) fn hint(&self, nodes: &[u64]) {
+        let monitors = self.network.lock().monitors.clone();
+        for monitor in nodes.iter().filter_map(|id| monitors.get(id)) {
+            monitor.hint();
+        }
+    }
+
+    async fn inject_main_fault(&self) {
         match random(8) {
+            0 if random(4) == 0 => {
+                let id = 1 + random(3);
+                self.trace(&format!("node {id} becomes silent"));
+                self.network.lock().silent.insert(id);
+            }
             0 => self.isolate(1 + random(3), random(3) > 0),
             1 => {
                 self.trace("the network heals");
@@ -54,7 +75,7 @@ impl World {
     }
 
     /// Drops all messages from a node. If `both_directions` is set, also drops all messages to it.
-    fn isolate(&self, isolated: u64, both_directions: bool) {
+    pub(crate) fn isolate(&self, isolated: u64, both_directions: bool) {
         self.trace(&format!("node {isolated} is isolated"));
         let mut state = self.network.lock();
         for other in NODES.into_iter().filter(|other| *other != isolated) {
@@ -68,13 +89,17 @@ impl World {
     async fn lose_power(&self, targets: &[u64]) {
         let targets: Vec<u64> = targets.iter().copied().filter(|id| !self.network.lock().stopped.contains(id)).collect();
         targets.iter().for_each(|id| self.switch_off(*id));
+        // If only the processes have died, the other nodes see their connections break.
+        if random(2) == 0 {
+            self.hint(&NODES);
+        }
         SimRuntime::sleep(Duration::from_millis(random(500))).await;
         for id in targets {
             self.start(id).await;
         }
     }
 
-    fn switch_off(&self, id: u64) {
+    pub(crate) fn switch_off(&self, id: u64) {
         let raft = self.network.lock().nodes.remove(&id);
         let next_boot = self.disks.lock()[&id].lose_power();
         self.disks.lock().insert(id, next_boot);

@@ -6,6 +6,7 @@
 #![expect(clippy::panic, clippy::print_stdout, reason = "tests state their expectations by panicking, and say which seed failed")]
 
 mod disk;
+mod elections;
 mod faults;
 mod network;
 mod oracle;

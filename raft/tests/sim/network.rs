@@ -5,6 +5,7 @@ use crate::disk::{SimDisk, random};
 use bytes::Bytes;
 use labkeeper_model::{LogIndex, NodeId};
 use labkeeper_raft::codec::rpc;
+use labkeeper_raft::leader_monitor::LeaderMonitor;
 use labkeeper_raft::replica::Replica;
 use labkeeper_raft::rollback_check::{detect_rollback, log_reaches};
 use labkeeper_raft::types::{Member, RaftOf, Snapshot, Types, Vote};
@@ -31,10 +32,14 @@ type RpcError = RPCError<Config>;
 #[derive(Default)]
 pub(crate) struct NetworkState {
     pub(crate) nodes: BTreeMap<u64, Raft>,
+    /// The leader monitor of each node. A node that behaves like version 0.2 has none.
+    pub(crate) monitors: BTreeMap<u64, Arc<LeaderMonitor<SimRuntime>>>,
     /// How often each node has been started.
     pub(crate) starts: BTreeMap<u64, u64>,
     /// The directions (from, to) in which all messages are dropped.
     pub(crate) cut: BTreeSet<(u64, u64)>,
+    /// Nodes whose messages are dropped in both directions without an error, so that calls time out.
+    pub(crate) silent: BTreeSet<u64>,
     /// Lost messages per thousand.
     pub(crate) loss: u64,
     /// The bandwidth, in bytes per second, of each node whose links are slow.
@@ -50,6 +55,7 @@ impl NetworkState {
     /// Removes all partitions and bandwidth limits.
     pub(crate) fn heal(&mut self) {
         self.cut.clear();
+        self.silent.clear();
         self.bandwidth.clear();
     }
 
@@ -99,6 +105,10 @@ fn over_the_wire<M: prost::Message + Default>(message: &M) -> M {
 impl SimLink {
     async fn hop(&self, from: u64, to: u64) -> Result<(), RpcError> {
         SimRuntime::sleep(Duration::from_micros(50 + random(3_000))).await;
+        let is_silent = !self.network.state.lock().silent.is_disjoint(&BTreeSet::from([from, to]));
+        if is_silent {
+            std::future::pending::<()>().await;
+        }
         let state = self.network.state.lock();
         let (cut, loss) = (state.cut.contains(&(from, to)), state.loss);
         drop(state);
@@ -188,7 +198,14 @@ impl RaftNetworkV2<Config> for SimLink {
 
     async fn pre_vote(&mut self, request: VoteRequest<Config>, option: RPCOption) -> Result<VoteResponse<Config>, RpcError> {
         let request = rpc::vote_request_from_wire(over_the_wire(&rpc::vote_request_to_wire(&request))).map_err(failed)?;
-        let response = self.call(&option, 0, |target| async move { target.pre_vote(request).await.map_err(failed) }).await?;
+        let monitor = self.network.state.lock().monitors.get(&self.to).cloned();
+        let handle = |target: Raft| async move {
+            match monitor {
+                Some(monitor) => monitor.handle_pre_vote(&target, request).await.map_err(failed),
+                None => target.pre_vote(request).await.map_err(failed),
+            }
+        };
+        let response = self.call(&option, 0, handle).await?;
         rpc::vote_response_from_wire(over_the_wire(&rpc::vote_response_to_wire(&response))).map_err(failed)
     }
 

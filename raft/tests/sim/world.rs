@@ -9,6 +9,7 @@ use bytes::Bytes;
 use labkeeper_machine::{LogCommand, Machine, Reply};
 use labkeeper_model::{ErrorCode, NodeId, Revision, Timestamp};
 use labkeeper_raft::codec::command::{encode, encode_batch};
+use labkeeper_raft::leader_monitor::LeaderMonitor;
 use labkeeper_raft::options::{READ_POLICY, config};
 use labkeeper_raft::replica::{Replica, StateMachine};
 use labkeeper_raft::store::log::LogStore;
@@ -27,6 +28,8 @@ use std::time::Duration;
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
 const CLIENTS: u64 = 3;
 const FAULTS_PER_RUN: u64 = 12;
+pub(crate) const TIMING: Timing =
+    Timing { heartbeat: Duration::from_millis(50), election_min: Duration::from_millis(150), election_max: Duration::from_millis(300) };
 
 /// Bugs that are deliberately planted in a run, to test that the oracle detects them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,25 +63,18 @@ pub(crate) struct World {
     /// Earlier copies of the nodes' disks.
     pub(crate) copies: Arc<Mutex<BTreeMap<u64, DiskImage>>>,
     pub(crate) oracle: Arc<Mutex<Oracle>>,
+    /// The node that behaves like version 0.2, which has no leader monitor.
+    old_node: Option<u64>,
     history: Arc<Mutex<String>>,
     started: SimInstant,
     is_finished: Arc<AtomicBool>,
 }
 
-/// Runs one seed to its end. With an even seed the site has authentication, unless a bug is planted.
+/// Runs one seed to its end. With an even seed the site has authentication, unless a bug is planted. With every third seed, one
+/// node behaves like version 0.2.
 pub(crate) fn run_seed(seed: u64, planted: PlantedBugs) -> Outcome {
     SimRuntime::with_seed(seed).block_on(async move {
-        let world = World {
-            planted,
-            network: Arc::new(Mutex::new(NetworkState { loss: random(60), ..NetworkState::default() })),
-            disks: Arc::new(Mutex::new(NODES.map(|id| (id, SimDisk::new(planted.acknowledge_before_sync))).into())),
-            replicas: Arc::default(),
-            copies: Arc::default(),
-            oracle: Arc::default(),
-            history: Arc::default(),
-            started: SimInstant::now(),
-            is_finished: Arc::default(),
-        };
+        let world = World::new(planted, random(60), seed.is_multiple_of(3).then(|| 1 + random(3)));
         world.run(seed.is_multiple_of(2) && planted == PlantedBugs::default()).await;
         let mut oracle = world.oracle.lock();
         Outcome {
@@ -92,13 +88,34 @@ pub(crate) fn run_seed(seed: u64, planted: PlantedBugs) -> Outcome {
 }
 
 impl World {
-    async fn run(&self, with_authentication: bool) {
+    /// Creates three nodes that are switched off. The network loses `loss` messages per thousand.
+    pub(crate) fn new(planted: PlantedBugs, loss: u64, old_node: Option<u64>) -> Self {
+        Self {
+            planted,
+            network: Arc::new(Mutex::new(NetworkState { loss, ..NetworkState::default() })),
+            disks: Arc::new(Mutex::new(NODES.map(|id| (id, SimDisk::new(planted.acknowledge_before_sync))).into())),
+            replicas: Arc::default(),
+            copies: Arc::default(),
+            oracle: Arc::default(),
+            old_node,
+            history: Arc::default(),
+            started: SimInstant::now(),
+            is_finished: Arc::default(),
+        }
+    }
+
+    /// Starts all nodes, and makes them the voters of a new Raft cluster.
+    pub(crate) async fn start_cluster(&self) {
         for id in NODES {
             self.start(id).await;
         }
         let members: BTreeMap<NodeId, Member> = NODES.map(|id| (NodeId(id), Member { grpc: format!("node-{id}:7400") })).into();
         let first = self.raft(1);
         first.initialize(members).await.expect("an empty node");
+    }
+
+    async fn run(&self, with_authentication: bool) {
+        self.start_cluster().await;
         for (id, command) in NODES.into_iter().zip([initialize_command(), admit_command(2), admit_command(3)]) {
             let node_id = loop {
                 if let Some(ProposalOutcome { reply: Ok(Reply::Node(node_id)), .. }) = self.propose(command.clone()).await {
@@ -133,26 +150,26 @@ impl World {
         let (log, name) = LogStore::open(shared.clone(), shared.clone()).expect("an intact log");
         let (snapshots, loaded) = Snapshots::open(shared.clone(), shared, name).expect("an intact snapshot");
         let machine = StateMachine::new(replica.clone(), snapshots, loaded).expect("an intact snapshot");
-        let timing = Timing {
-            heartbeat: Duration::from_millis(50),
-            election_min: Duration::from_millis(150),
-            election_max: Duration::from_millis(300),
-        };
         // Take snapshots after few entries, so that nodes often have to use them.
-        let mut config = openraft::Config::clone(&config(timing, 40, 10).expect("valid timing"));
+        let mut config = openraft::Config::clone(&config(TIMING, 40, 10).expect("valid timing"));
         if self.planted.leader_restore {
             config.enable_leader_restore = None;
         }
         let network =
             SimNetwork { state: self.network.clone(), me: id, disk, replica: replica.clone(), trusts_disks: self.planted.trust_disks };
-        let raft = Raft::new(NodeId(id), Arc::new(config), network, log, machine).await.expect("a Raft instance");
+        let raft = Raft::new(NodeId(id), Arc::new(config), network.clone(), log, machine).await.expect("a Raft instance");
+        if self.old_node != Some(id) {
+            let monitor = Arc::new(LeaderMonitor::<SimRuntime>::default());
+            self.network.lock().monitors.insert(id, monitor.clone());
+            let _detached = SimRuntime::spawn(monitor.run(raft.clone(), network, TIMING));
+        }
         self.replicas.lock().insert(id, replica);
         let mut state = self.network.lock();
         state.nodes.insert(id, raft);
         *state.starts.entry(id).or_default() += 1;
     }
 
-    fn raft(&self, id: u64) -> Raft {
+    pub(crate) fn raft(&self, id: u64) -> Raft {
         self.network.lock().nodes[&id].clone()
     }
 
