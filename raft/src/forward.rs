@@ -202,12 +202,15 @@ impl Cluster {
         })
     }
 
-    /// Waits until a node other than `leader` has become the leader, and then waits for another [`OLD_LEADER_GRACE`].
+    /// Waits until a node other than `leader` has become the leader. Then waits for another [`OLD_LEADER_GRACE`], unless the old
+    /// leader was replaced because it had failed.
     async fn wait_until_replaced(&self, leader: NodeId) {
         let mut changes = self.status_changes();
         // The sender lives as long as this handle.
         let _ = changes.wait_for(|status| status.leader.is_some_and(|current| current != leader)).await;
-        sleep(OLD_LEADER_GRACE).await;
+        if !self.shared.leader_monitor.suspects(leader) {
+            sleep(OLD_LEADER_GRACE).await;
+        }
     }
 
     /// Waits until the Raft status changes, or for [`LEADER_RETRY_DELAY`] at most.

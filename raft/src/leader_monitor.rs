@@ -89,6 +89,11 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
         self.hint.notify_one();
     }
 
+    /// Returns whether this node suspects that `leader` has failed. The result stays true after another leader has been elected.
+    pub(crate) fn suspects(&self, leader: NodeId) -> bool {
+        self.suspicion.lock().is_some_and(|contact| contact.vote.leader_id.node_id == leader)
+    }
+
     /// Handles a pre-vote request. If the request comes from another monitor and this node also suspects the leader, the leader's lease
     /// is ignored.
     ///
@@ -313,6 +318,19 @@ mod tests {
         assert_eq!(step(599, true, false), Step::Probe(ms(1)));
         assert_eq!(step(600, false, false), Step::Campaign);
         assert_eq!(step(900, true, true), Step::Wait(ms(300)));
+    }
+
+    #[test]
+    fn suspicion_outlasts_an_election_but_not_a_message_from_the_suspected_leader() {
+        let monitor = LeaderMonitor::<TokioRuntime>::default();
+        let start = <TokioRuntime as AsyncRuntime>::Instant::now();
+        let contact = |term, leader, ms| Contact { vote: Vote::new_committed(term, NodeId(leader)), at: start + Duration::from_millis(ms) };
+        *monitor.suspicion.lock() = Some(contact(1, 1, 0));
+        assert!(monitor.review_suspicion(contact(1, 1, 0)));
+        assert!(!monitor.review_suspicion(contact(2, 2, 10)));
+        assert!(monitor.suspects(NodeId(1)) && !monitor.suspects(NodeId(2)));
+        assert!(!monitor.review_suspicion(contact(3, 1, 20)));
+        assert!(!monitor.suspects(NodeId(1)));
     }
 
     #[test]

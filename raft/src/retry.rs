@@ -8,9 +8,9 @@ use crate::error::ProposeError;
 use crate::types::ProposalOutcome;
 use labkeeper_machine::LogCommand;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 
-/// Delay between attempts: about a tenth of an election timeout.
+/// Delay between attempts, unless the Raft status has changed since the failed attempt began. It is about a tenth of an election timeout.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Timeout of one attempt when there is no deadline. It is long enough for several leader elections.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,10 +28,11 @@ impl Cluster {
         mut should_retry: impl FnMut(&ProposeError) -> bool,
     ) -> Result<ProposalOutcome, ProposeError> {
         loop {
+            let mut changes = self.status_changes();
             let attempt_deadline = deadline.unwrap_or_else(|| Instant::now() + ATTEMPT_TIMEOUT);
             match self.propose(command.clone(), attempt_deadline).await {
                 Err(error) if deadline.is_none_or(|deadline| Instant::now() + RETRY_DELAY < deadline) && should_retry(&error) => {
-                    sleep(RETRY_DELAY).await
+                    let _ = timeout(RETRY_DELAY, changes.changed()).await;
                 }
                 outcome => return outcome,
             }
