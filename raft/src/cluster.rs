@@ -6,6 +6,7 @@
 use crate::compare::StateAgreement;
 use crate::error::{ClusterError, OpenError, ProposeError};
 use crate::fault::{Fault, Faults};
+use crate::forward::batched::Batchers;
 use crate::keys::peer_auth::PeerAuth;
 use crate::leader_monitor::LeaderMonitor;
 use crate::membership::site_conflict::SiteConflictState;
@@ -59,6 +60,7 @@ pub(crate) struct Shared {
     pub(crate) unreported_outage: parking_lot::Mutex<Option<std::time::Duration>>,
     pub(crate) keyring: Keyring,
     pub(crate) peer_auth: PeerAuth,
+    pub(crate) batchers: Batchers,
     pub(crate) site_conflict: SiteConflictState,
     pub(crate) pool: Pool,
     pub(crate) addresses: AddressBook,
@@ -150,6 +152,7 @@ impl Cluster {
             pool: Pool::new(keyring.clone()),
             keyring,
             peer_auth: PeerAuth::default(),
+            batchers: Batchers::default(),
             addresses: AddressBook::default(),
             core: RaftSlot::default(),
             leader_monitor: Arc::default(),

@@ -10,6 +10,9 @@
 //!            +- no leader ---------------> wait for a leader     +-- in doubt: report it
 //! ```
 
+pub(crate) mod batched;
+mod batcher;
+
 use crate::cluster::{Cluster, RunningMember};
 use crate::codec::{command, reply};
 use crate::error::ProposeError;
@@ -20,6 +23,7 @@ use crate::propose::{COMMAND_BYTES_MAX, check_level};
 use crate::run_blocking::{LARGE_COMMAND_BYTES, run_blocking};
 use crate::types::{ProposalOutcome, ReadKind};
 use bytes::Bytes;
+use futures::future::{join, join_all};
 use labkeeper_machine::LogCommand;
 use labkeeper_model::time::max_transfer_time;
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
@@ -52,6 +56,7 @@ impl Cluster {
     /// # Errors
     /// Returns [`ProposeError`]. A command that may have been proposed is never retried.
     pub async fn propose(&self, command: LogCommand, deadline: Instant) -> Result<ProposalOutcome, ProposeError> {
+        let is_from_client = matches!(command, LogCommand::Request(_));
         let command = command::encode(&command);
         if command.len() > COMMAND_BYTES_MAX {
             return Err(ProposeError::TooLarge { bytes: command.len(), bytes_max: COMMAND_BYTES_MAX });
@@ -67,7 +72,7 @@ impl Cluster {
             let outcome = match self.locate_leader()? {
                 LeaderLocation::Local => self.propose_local(command.clone(), deadline).await,
                 LeaderLocation::Remote(leader, address) => tokio::select! {
-                    outcome = self.propose_remote(&address, command.clone(), deadline) => outcome,
+                    outcome = self.forward_command(&address, command.clone(), is_from_client, deadline) => outcome,
                     // The old leader is frozen or partitioned. It would respond at the deadline, if at all.
                     () = self.wait_until_replaced(leader) => Err(ProposeError::TimedOut { in_doubt: true }),
                 },
@@ -92,12 +97,20 @@ impl Cluster {
     }
 
     /// Handles `PeerService.Propose`.
-    pub async fn serve_propose(&self, request: v1::ProposeRequest) -> v1::ProposeResponse {
+    pub async fn serve_propose(&self, mut request: v1::ProposeRequest) -> v1::ProposeResponse {
+        // Commands beyond the limit get no response, which tells the sender that they were not proposed.
+        let others = std::mem::take(&mut request.batched);
+        let others = join_all(others.into_iter().take(batched::COMMANDS_MAX).map(|other| self.serve_command(other)));
+        let (first, others) = join(self.serve_command(request), others).await;
+        v1::ProposeResponse { batched: others, ..first }
+    }
+
+    async fn serve_command(&self, request: v1::ProposeRequest) -> v1::ProposeResponse {
         let timeout_max = TIMEOUT_MAX + max_transfer_time(request.command.len());
         let deadline = Instant::now() + Duration::from_millis(request.timeout_ms).min(timeout_max);
         match self.propose_local(request.command.into(), deadline).await {
             Ok(ProposalOutcome { reply, log_index }) => {
-                v1::ProposeResponse { kind: Some(Kind::Reply(reply::encode(&reply).into())), log_index }
+                v1::ProposeResponse { kind: Some(Kind::Reply(reply::encode(&reply).into())), log_index, batched: vec![] }
             }
             Err(error) => {
                 let leader_id = match &error {
@@ -109,7 +122,7 @@ impl Cluster {
                     in_doubt: error.in_doubt(),
                     leader_id: leader_id.0,
                 };
-                v1::ProposeResponse { kind: Some(Kind::Refused(refused)), log_index: 0 }
+                v1::ProposeResponse { kind: Some(Kind::Refused(refused)), log_index: 0, batched: vec![] }
             }
         }
     }
@@ -118,9 +131,7 @@ impl Cluster {
         let is_large = command.len() >= LARGE_COMMAND_BYTES;
         let lane = if is_large { Lane::Bulk } else { Lane::Peer };
         let mut peer = self.peer_on(address, lane).map_err(|_| ProposeError::NoLeader { leader: None })?;
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        let timeout_ms = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
-        let request = v1::ProposeRequest { command: command.into(), timeout_ms };
+        let request = propose_request(command, deadline);
         let call = async {
             if is_large {
                 let mut compressing = peer.clone().send_compressed(CompressionEncoding::Gzip);
@@ -242,6 +253,12 @@ const fn deadline_exceeded() -> ProposeError {
     ProposeError::TimedOut { in_doubt: false }
 }
 
+fn propose_request(command: Bytes, deadline: Instant) -> v1::ProposeRequest {
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    let timeout_ms = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
+    v1::ProposeRequest { command: command.into(), timeout_ms, batched: vec![] }
+}
+
 /// Classifies a failed `Propose` RPC. The outcome is in doubt unless the command certainly was not proposed.
 fn classify_rpc_error(status: &Status) -> ProposeError {
     match from_status(status) {
@@ -299,7 +316,7 @@ mod tests {
 
     #[test]
     fn response_shows_whether_the_command_was_proposed() {
-        let respond = |kind| decode_response(v1::ProposeResponse { kind, log_index: 9 });
+        let respond = |kind| decode_response(v1::ProposeResponse { kind, log_index: 9, batched: vec![] });
         let done = Kind::Reply(reply::encode(&Ok(Reply::Done)).into());
         assert_eq!(respond(Some(done)), Ok(ProposalOutcome { reply: Ok(Reply::Done), log_index: 9 }));
         assert_eq!(respond(None), Err(ProposeError::TimedOut { in_doubt: true }));

@@ -310,6 +310,12 @@ pub(crate) async fn wait_for_leader(nodes: &[Node]) -> usize {
 pub(crate) struct PeerFaults {
     pub(crate) ignore_proposals: AtomicBool,
     pub(crate) ignored_proposals: AtomicUsize,
+    /// The number of commands that arrived in the `batched` field of a proposal.
+    pub(crate) batched_commands: AtomicUsize,
+    /// Whether the node ignores that field, as version 0.2 does.
+    pub(crate) ignore_batched: AtomicBool,
+    /// Whether the node handles each proposal and then fails the call, as if the connection had broken.
+    pub(crate) lose_responses: AtomicBool,
     /// Whether the node responds to `PrepareLevel` as version 0.1 does, which does not implement it.
     pub(crate) emulate_version_0_1: AtomicBool,
 }
@@ -339,7 +345,16 @@ impl PeerService for TestPeerService {
             self.1.ignored_proposals.fetch_add(1, Ordering::Relaxed);
             std::future::pending::<()>().await;
         }
-        Ok(Response::new(self.0.serve_propose(request.into_inner()).await))
+        let mut request = request.into_inner();
+        self.1.batched_commands.fetch_add(request.batched.len(), Ordering::Relaxed);
+        if self.1.ignore_batched.load(Ordering::Relaxed) {
+            request.batched.clear();
+        }
+        let response = self.0.serve_propose(request).await;
+        if self.1.lose_responses.load(Ordering::Relaxed) {
+            return Err(Status::unavailable("connection reset"));
+        }
+        Ok(Response::new(response))
     }
 
     async fn read_index(&self, request: Request<v1::ReadIndexRequest>) -> Result<Response<v1::ReadIndexResponse>, Status> {

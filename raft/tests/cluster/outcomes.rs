@@ -51,7 +51,34 @@ async fn minority_commits_nothing_until_the_quorum_is_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_commands_each_get_their_own_reply() {
+    check_concurrent_commands(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_that_ignores_batches_still_gets_every_command() {
+    check_concurrent_commands(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_command_of_a_failed_call_is_in_doubt() {
     let nodes = three_node_site().await;
+    let follower = &nodes[(wait_for_leader(&nodes).await + 1) % 3].cluster;
+    for node in &nodes {
+        node.faults.lose_responses.store(true, Ordering::Relaxed);
+    }
+    let outcomes = futures::future::join_all((1..=100).map(|number| follower.propose(setpoint_command(number), test_deadline()))).await;
+    for outcome in outcomes {
+        // A command can succeed only if an election has made this node the leader.
+        assert!(outcome == Err(ProposeError::TimedOut { in_doubt: true }) || (outcome.is_ok() && follower.is_leader()), "{outcome:?}");
+    }
+}
+
+/// Sends 500 commands through a follower at the same time.
+async fn check_concurrent_commands(ignore_batched: bool) {
+    let nodes = three_node_site().await;
+    for node in &nodes {
+        node.faults.ignore_batched.store(ignore_batched, Ordering::Relaxed);
+    }
     let follower = nodes[(wait_for_leader(&nodes).await + 1) % 3].cluster.clone();
     let tasks: Vec<_> = (1..=500)
         .map(|number| {
@@ -71,6 +98,8 @@ async fn concurrent_commands_each_get_their_own_reply() {
     revisions.sort_unstable();
     assert_eq!(revisions, (1..=500).map(Revision).collect::<Vec<_>>());
     assert!(entries.len() < 500, "concurrent commands should be batched, but each had its own entry");
+    let batched: usize = nodes.iter().map(|node| node.faults.batched_commands.load(Ordering::Relaxed)).sum();
+    assert!(batched > 0, "concurrent commands should share calls to the leader, but each had its own call");
 }
 
 #[tokio::test(flavor = "multi_thread")]
