@@ -158,9 +158,9 @@ impl Cluster {
     pub async fn read_barrier(&self, kind: ReadKind, deadline: Instant) -> Result<LogIndex, ProposeError> {
         let index = loop {
             let outcome = match self.locate_leader()? {
-                LeaderLocation::Local => timeout_at(deadline, self.read_index_local(kind)).await.unwrap_or(Err(deadline_exceeded())),
+                LeaderLocation::Local => self.read_index_at(None, kind, deadline).await,
                 LeaderLocation::Remote(leader, address) => tokio::select! {
-                    outcome = self.read_index_remote(&address, kind, deadline) => outcome,
+                    outcome = self.read_index_at(Some(address.as_str()), kind, deadline) => outcome,
                     () = self.wait_until_replaced(leader) => Err(ProposeError::NoLeader { leader: None }),
                 },
                 LeaderLocation::Unknown => Err(ProposeError::NoLeader { leader: None }),

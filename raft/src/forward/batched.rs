@@ -2,14 +2,18 @@
 //!
 //! Only the commands of clients are batched. Lease renewals and a node's other commands have their own calls, so they never wait behind
 //! clients (A22).
+//!
+//! Linearizable reads share a read index only if its confirmation starts after all of them have arrived. The index therefore covers every
+//! entry that was committed before any of the reads. This needs no assumption about clocks.
 
 use super::batcher::{Batcher, Limits};
-use super::{classify_rpc_error, decode_response, propose_request};
+use super::{TIMEOUT_MAX, classify_rpc_error, deadline_exceeded, decode_response, propose_request};
 use crate::cluster::Cluster;
 use crate::error::ProposeError;
-use crate::types::ProposalOutcome;
+use crate::types::{ProposalOutcome, ReadKind};
 use bytes::Bytes;
 use futures::FutureExt as _;
+use labkeeper_model::LogIndex;
 use labkeeper_proto::v1;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
@@ -20,18 +24,24 @@ pub(super) const COMMANDS_MAX: usize = 256;
 const COMMAND_BYTES_MAX: usize = 1_024;
 /// One call is in transit while the leader commits the other. More calls would only make the batches smaller.
 const COMMAND_LIMITS: Limits = Limits { calls_max: 2, requests_max: COMMANDS_MAX };
+/// The leader sends one heartbeat at a time to each follower, so a second confirmation would only wait for the first. Waking 1,024 readers
+/// takes about a millisecond of a consensus thread.
+const READ_LIMITS: Limits = Limits { calls_max: 1, requests_max: 1_024 };
 
 /// The outcome of a command in a batch. It is `None` if the leader ignored the command, which was therefore not proposed.
 type BatchOutcome = Option<Result<ProposalOutcome, ProposeError>>;
+type ReadOutcome = Result<LogIndex, ProposeError>;
 
 pub(crate) struct Batchers {
     /// Encoded commands with their deadlines.
     commands: Batcher<(Bytes, Instant), BatchOutcome>,
+    local_reads: Batcher<(), ReadOutcome>,
+    remote_reads: Batcher<(), ReadOutcome>,
 }
 
 impl Default for Batchers {
     fn default() -> Self {
-        Self { commands: Batcher::new(COMMAND_LIMITS) }
+        Self { commands: Batcher::new(COMMAND_LIMITS), local_reads: Batcher::new(READ_LIMITS), remote_reads: Batcher::new(READ_LIMITS) }
     }
 }
 
@@ -61,6 +71,33 @@ impl Cluster {
             Ok(response) => split_response(response.into_inner(), count),
             Err(status) => vec![Some(Err(classify_rpc_error(&status))); count],
         }
+    }
+
+    /// Gets a read index from the leader at `address`, or from this node if there is no address.
+    pub(super) async fn read_index_at(&self, address: Option<&str>, kind: ReadKind, deadline: Instant) -> ReadOutcome {
+        let batchers = &self.shared.batchers;
+        let index = async {
+            match (kind, address) {
+                (ReadKind::Lease, None) => Box::pin(self.read_index_local(kind)).await,
+                (ReadKind::Lease, Some(address)) => Box::pin(self.read_index_remote(address, kind, deadline)).await,
+                (ReadKind::ReadIndex, None) => self.submit_batched(&batchers.local_reads, "", (), Self::confirm_local).await.flatten(),
+                (ReadKind::ReadIndex, Some(address)) => {
+                    self.submit_batched(&batchers.remote_reads, address, (), Self::confirm_remote).await.flatten()
+                }
+            }
+        };
+        timeout_at(deadline, index).await.unwrap_or(Err(deadline_exceeded()))
+    }
+
+    async fn confirm_local(self, _address: String, reads: Vec<()>) -> Vec<ReadOutcome> {
+        let outcome = self.read_index_local(ReadKind::ReadIndex).await;
+        vec![outcome; reads.len()]
+    }
+
+    async fn confirm_remote(self, address: String, reads: Vec<()>) -> Vec<ReadOutcome> {
+        // The call is cancelled earlier, when the last of its readers reaches its own deadline.
+        let outcome = self.read_index_remote(&address, ReadKind::ReadIndex, Instant::now() + TIMEOUT_MAX).await;
+        vec![outcome; reads.len()]
     }
 
     /// Submits a request to a batcher, whose calls `send` makes on the consensus runtime.

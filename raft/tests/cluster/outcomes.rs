@@ -73,6 +73,22 @@ async fn every_command_of_a_failed_call_is_in_doubt() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_reads_see_every_earlier_commit() {
+    let nodes = three_node_site().await;
+    let nodes = &nodes;
+    let clients = (0..12_u64).map(|client| async move {
+        for round in 1..=6_u64 {
+            let node = usize::try_from(client + round).expect("a small number");
+            let committed = propose(&nodes[node % 3].cluster, client * 10 + round).await.log_index;
+            let reader = &nodes[(node + 1) % 3].cluster;
+            let index = reader.read_barrier(ReadKind::ReadIndex, test_deadline()).await.expect("a quorum");
+            assert!(index >= committed, "a read got index {index} after entry {committed} was acknowledged");
+        }
+    });
+    futures::future::join_all(clients).await;
+}
+
 /// Sends 500 commands through a follower at the same time.
 async fn check_concurrent_commands(ignore_batched: bool) {
     let nodes = three_node_site().await;
