@@ -1,7 +1,7 @@
 //! Batches proposals on the leader: the queued commands are written as one log entry.
 //!
 //! ```text
-//!   propose --> queue --> batch (<= 256 commands, <= 240 KiB) --> consensus, 4 entries in flight --> reply to each
+//!   propose --> queue --> batch (<= 256 commands, <= 240 KiB) --> consensus, 2 to 4 entries in flight --> reply to each
 //! ```
 //!
 //! At low load, each command gets its own entry without delay. Lease renewals are the exception. All nodes send them at the same time, and
@@ -39,6 +39,9 @@ const BATCH_BYTES_MAX: usize = 240 * 1024;
 /// Maximum number of entries in flight: one being written locally, one being written on a follower, one in transit and one being built. A
 /// higher limit would only make the batches smaller.
 const IN_FLIGHT_MAX: usize = 4;
+/// Maximum number of entries in flight that are not full and have no renewal: one being stored, and the next. Each entry costs a flush on
+/// every node and up to four messages per follower, so further commands wait and share an entry.
+const PARTIAL_IN_FLIGHT_MAX: usize = 2;
 /// Maximum number of commands in a queue. At 10,000 commands a second, this is 400 ms of input. A longer queue would only delay the timeout
 /// errors.
 const QUEUE_LEN_MAX: usize = 4_096;
@@ -167,6 +170,7 @@ pub(crate) fn check_level(replica: &Replica, command: &[u8]) -> Result<(), Propo
 
 async fn run(raft: Raft, mut receivers: QueueReceivers, stamp: impl Fn() -> SiteTime) {
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+    let partial_in_flight = Arc::new(Semaphore::new(PARTIAL_IN_FLIGHT_MAX));
     // Proposals that have been taken from the queue but are not yet in an entry.
     let mut taken = VecDeque::new();
     loop {
@@ -178,6 +182,7 @@ async fn run(raft: Raft, mut receivers: QueueReceivers, stamp: impl Fn() -> Site
         }
         wait_for_more_renewals(&mut taken, &mut receivers).await;
         // The queue fills while this waits for an in-flight entry to finish. This is how batches form.
+        let partial_permit = wait_for_partial_slot(&partial_in_flight, &mut taken, &mut receivers).await;
         let Ok(permit) = in_flight.clone().acquire_owned().await else { return };
         let batch = take_batch(&mut taken, &mut receivers);
         if batch.is_empty() {
@@ -188,7 +193,7 @@ async fn run(raft: Raft, mut receivers: QueueReceivers, stamp: impl Fn() -> Site
         let (responder, outcome) = OneshotResponder::new_pair();
         match raft.client_write_ff(entry, Some(responder)).await {
             Ok(()) => {
-                tokio::spawn(finish(batch, outcome, permit));
+                tokio::spawn(finish(batch, outcome, (permit, partial_permit)));
             }
             Err(fatal) => fail_all(batch, &ProposeError::Stopped(fatal.to_string())),
         }
@@ -202,6 +207,25 @@ async fn wait_for_more_renewals(taken: &mut VecDeque<Proposal>, receivers: &mut 
         match timeout_at(until, receivers.recv()).await {
             Ok(Some(next)) => taken.push_back(next),
             _ => return,
+        }
+    }
+}
+
+/// Waits until another partly filled entry may be in flight. An entry with a renewal or with a full batch needs no slot, and gets `None`.
+async fn wait_for_partial_slot(
+    slots: &Arc<Semaphore>,
+    taken: &mut VecDeque<Proposal>,
+    receivers: &mut QueueReceivers,
+) -> Option<OwnedSemaphorePermit> {
+    if taken.iter().any(|proposal| proposal.is_renewal) || taken.len() + receivers.commands.len() >= BATCH_COMMANDS_MAX {
+        return None;
+    }
+    tokio::select! {
+        biased;
+        permit = slots.clone().acquire_owned() => permit.ok(),
+        Some(renewal) = receivers.renewals.recv() => {
+            taken.push_front(renewal);
+            None
         }
     }
 }
@@ -229,9 +253,13 @@ fn take_batch(taken: &mut VecDeque<Proposal>, receivers: &mut QueueReceivers) ->
     batch
 }
 
-async fn finish(batch: Vec<Proposal>, outcome: Receiver<TokioRuntime, WriteResult<TokioRuntime>>, permit: OwnedSemaphorePermit) {
+async fn finish(
+    batch: Vec<Proposal>,
+    outcome: Receiver<TokioRuntime, WriteResult<TokioRuntime>>,
+    permits: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
+) {
     let outcome = outcome.await;
-    drop(permit);
+    drop(permits);
     let written = match outcome {
         Ok(Ok(written)) => written,
         Ok(Err(error)) => return fail_all(batch, &classify_write_error(&error)),
@@ -285,6 +313,19 @@ mod tests {
     async fn a_renewal_overtakes_a_full_queue_of_commands() {
         let (_queues, mut receivers) = enqueue_all((0..QUEUE_LEN_MAX).map(|_| proposal(false)).chain([proposal(true)]));
         assert!(take_batch(&mut VecDeque::new(), &mut receivers)[0].is_renewal);
+    }
+
+    #[tokio::test]
+    async fn only_a_partial_batch_without_a_renewal_waits_for_a_slot() {
+        let no_slots = Arc::new(Semaphore::new(0));
+        // Whether the first proposal is a renewal, the queued commands, the queued renewals, and whether the batch waits.
+        let cases = [(false, 1, 0, true), (true, 1, 0, false), (false, 1, 1, false), (false, BATCH_COMMANDS_MAX, 0, false)];
+        for (is_renewal, commands, renewals, waits) in cases {
+            let (_queues, mut receivers) = enqueue_all((0..commands).map(|_| proposal(false)).chain((0..renewals).map(|_| proposal(true))));
+            let mut taken = VecDeque::from([proposal(is_renewal)]);
+            let slot = futures::FutureExt::now_or_never(wait_for_partial_slot(&no_slots, &mut taken, &mut receivers));
+            assert_eq!((slot.is_none(), taken.len()), (waits, 1 + renewals), "{is_renewal} {commands} {renewals}");
+        }
     }
 
     /// Batches `first` with the proposals that are queued behind it. Returns the size of the batch and the time spent waiting.
