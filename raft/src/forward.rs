@@ -98,7 +98,7 @@ impl Cluster {
 
     /// Handles `PeerService.Propose`.
     pub async fn serve_propose(&self, mut request: v1::ProposeRequest) -> v1::ProposeResponse {
-        // Commands beyond the limit get no response, which tells the sender that they were not proposed.
+        // Commands beyond the limit get no response. The sender treats them as not proposed.
         let others = std::mem::take(&mut request.batched);
         let others = join_all(others.into_iter().take(batched::COMMANDS_MAX).map(|other| self.serve_command(other)));
         let (first, others) = join(self.serve_command(request), others).await;

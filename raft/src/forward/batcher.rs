@@ -1,4 +1,4 @@
-//! Combines concurrent requests to the leader into few calls. It does not know what a request means.
+//! Combines concurrent requests to the leader into few calls. It does not interpret the requests.
 //!
 //! ```text
 //!   submit --> queue of the current address --> one call for all waiting requests --> one response to each
