@@ -76,6 +76,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".labkeeper.v1.Part.data")
         .bytes(".labkeeper.v1.SnapshotChunk.data")
         .bytes(".labkeeper.v1.PullHistoryResponse.records")
+        // prost does not derive these traits for a message with a list of messages, but the released types implement them.
+        .message_attribute(".labkeeper.v1.ProposeRequest", "#[derive(Eq, Hash)]")
+        .message_attribute(".labkeeper.v1.ProposeResponse", "#[derive(Eq, Hash)]")
         .btree_map(".")
         .compile_fds(descriptors)?;
     pbjson_build::Builder::new().register_descriptors(&encoded)?.btree_map(["."]).exclude(binary).build(&[".labkeeper.v1"])?;
