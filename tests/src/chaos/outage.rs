@@ -109,9 +109,33 @@ where
                     attempts.push(timeout(ATTEMPT_TIMEOUT, attempt(n)));
                     n += 1;
                 }
-                Some(Ok(Ok(response))) = attempts.next() => return response,
+                // The pattern must also match failures. A mismatch would disable this branch until the next tick.
+                Some(result) = attempts.next() => {
+                    if let Ok(Ok(response)) = result {
+                        return response;
+                    }
+                }
             }
         }
     };
     Ok(timeout(CONTROL_TIMEOUT, retries).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{Instant, sleep_until};
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_attempts_do_not_delay_a_success() {
+        let started = Instant::now();
+        // Twenty pending attempts fail together, and the next one succeeds just afterwards.
+        let attempt = |n: usize| async move {
+            let (at_ms, result) = if n < 20 { (1_010, Err(())) } else { (1_020, Ok(n)) };
+            sleep_until(started + Duration::from_millis(at_ms)).await;
+            result
+        };
+        assert_eq!(first_success(RETRY_INTERVAL, attempt).await.unwrap(), 20);
+        assert!(started.elapsed() < Duration::from_millis(1_050), "{:?}", started.elapsed());
+    }
 }
