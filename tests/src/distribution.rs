@@ -40,11 +40,17 @@ impl Distribution {
     /// milliseconds, with two decimals below 10 ms.
     #[must_use]
     pub fn row(&self) -> String {
-        let ms = |fraction| match self.quantile(fraction) {
+        self.row_of(&[0.0, 0.5, 0.9, 1.0])
+    }
+
+    /// Like [`Distribution::row`], with the count and the quantiles for `fractions`.
+    #[must_use]
+    pub fn row_of(&self, fractions: &[f64]) -> String {
+        let ms = |fraction: &f64| match self.quantile(*fraction) {
             short if short.as_millis() < 10 && !short.is_zero() => format!("{:.2}", short.as_secs_f64() * 1e3),
             time => time.as_millis().to_string(),
         };
-        format!("| {} | {} | {} | {} | {} |", self.len(), ms(0.0), ms(0.5), ms(0.9), ms(1.0))
+        format!("| {} | {} |", self.len(), fractions.iter().map(ms).collect::<Vec<_>>().join(" | "))
     }
 }
 

@@ -14,4 +14,5 @@ pub mod outage;
 pub mod ownership_checker;
 pub mod scenario;
 pub mod seed;
+pub mod slow_takeovers;
 pub mod workloads;

@@ -14,7 +14,7 @@
 //! For the same reason, a lease that a debug build loses counts as a fault of its owner, and explains an unknown outcome.
 //!
 //! `make chaos ROUNDS=200` sets the number of scenarios. `LABKEEPER_SEED` reproduces the faults and their timing.
-//! `LABKEEPER_WRITE=docs/reference/benchmarks.md` writes the outage durations to that file.
+//! `LABKEEPER_WRITE=docs/reference/benchmarks.md` writes the outage durations and the slow takeovers to that file.
 
 use anyhow::Context as _;
 use labkeeper_proto::v1::GrantCause;
@@ -22,9 +22,10 @@ use labkeeper_tests::chaos::clock_devices::{self, RecordingStats};
 use labkeeper_tests::chaos::liveness::{self, Monitor};
 use labkeeper_tests::chaos::load::{self, Load};
 use labkeeper_tests::chaos::outage::{until_committed, until_controlled_with_retries};
+use labkeeper_tests::chaos::slow_takeovers::{self, ScenarioRun};
 use labkeeper_tests::chaos::workloads::runner::{self, ScenarioRecords, WorkloadRunner};
 use labkeeper_tests::chaos::{scenario, seed};
-use labkeeper_tests::distribution::{Distribution, ROW_HEADER};
+use labkeeper_tests::distribution::Distribution;
 use labkeeper_tests::harness::history;
 use labkeeper_tests::{Cluster, Evidence, Lab, Nemesis, Oracle, Setup, Step, Victim, doc_section};
 use std::ops::Range;
@@ -53,6 +54,8 @@ struct Outages {
     owner_lost: Distribution,
     /// Recording statistics for each scenario.
     recorded: Vec<RecordingStats>,
+    /// The scenarios so far, in order.
+    scenarios: Vec<ScenarioRun>,
 }
 
 #[tokio::test]
@@ -161,6 +164,8 @@ impl ChaosRun {
     pub(crate) async fn run_scenario(&mut self, cluster: &mut Cluster, steps: &[Step], round: u32) -> anyhow::Result<ScenarioOutcome> {
         let Self { nemesis, oracle, workloads, evidence, outages } = self;
         let start_ms = history::now_ms()?;
+        let fault_steps = steps.strip_suffix(scenario::repair().as_slice()).unwrap_or(steps).to_vec();
+        outages.scenarios.push(ScenarioRun { number: round, start_ms, steps: fault_steps });
         let clients = cluster.clients();
         let segment = match steps.iter().find_map(victim) {
             Some(Victim::Owner(segment)) => segment,
@@ -219,10 +224,12 @@ impl ChaosRun {
     pub(crate) async fn finish(mut self, cluster: &Cluster, rounds: u32, seed: u64) -> anyhow::Result<String> {
         self.workloads.ensure_enough_operations(rounds)?;
         self.oracle.verify_setpoints(&cluster.clients()).await.with_context(|| format!("LABKEEPER_SEED={seed}"))?;
-        for grant in self.evidence.grants().values().filter(|grant| grant.cause() == GrantCause::SessionExpired) {
-            grant.enabled_ms.into_iter().for_each(|ms| self.outages.takeover.add(Duration::from_millis(ms)));
+        let takeovers: Vec<_> = self.evidence.grants().values().filter(|grant| grant.cause() == GrantCause::SessionExpired).collect();
+        for ms in takeovers.iter().filter_map(|grant| grant.enabled_ms) {
+            self.outages.takeover.add(Duration::from_millis(ms));
         }
-        Ok(report(&self.outages, rounds, seed))
+        let slow = slow_takeovers::report(&takeovers, self.nemesis.faults(), &self.outages.scenarios);
+        Ok(format!("{}\n{slow}", report(&self.outages, rounds, seed)))
     }
 }
 
@@ -268,10 +275,11 @@ fn report(outages: &Outages, rounds: u32, seed: u64) -> String {
         rates.first().copied().unwrap_or_default()
     );
     let mut text = format!(
-        "{rounds} random fault scenarios, seed {seed}. {recorded}. Milliseconds:\n\n| outage | {ROW_HEADER}\n|---|--:|--:|--:|--:|--:|\n"
+        "{rounds} random fault scenarios, seed {seed}. {recorded}. Milliseconds:\n\n\
+         | outage | n | min | median | p90 | p99 | max |\n|---|--:|--:|--:|--:|--:|--:|\n"
     );
     for (name, distribution) in rows {
-        text.push_str(&format!("| {name} {}\n", distribution.row()));
+        text.push_str(&format!("| {name} {}\n", distribution.row_of(&[0.0, 0.5, 0.9, 0.99, 1.0])));
     }
     text
 }
