@@ -54,7 +54,7 @@ async fn rows(arguments: &BackupArgs, nodes: usize) -> anyhow::Result<String> {
     let BackupArgs { rate, rounds, .. } = *arguments;
     let cluster = labkeeper::start(&arguments.disk.canonicalize()?, nodes, false).await?;
     let connections = labkeeper::connect_to_leader(&cluster, 8).await?.into_iter();
-    let connections: Vec<_> = connections.map(|client| Client::Labkeeper(client, labkeeper::COMMITTED_ONLY)).collect();
+    let connections: Vec<_> = connections.map(|client| Client::Labkeeper(client.commands(), labkeeper::COMMITTED_ONLY)).collect();
     let leader = cluster.nodes[cluster.leader().await?].grpc.address().to_string();
     let file = cluster.dir().join("site.lkb").display().to_string();
     eprintln!("filling the state");
@@ -90,7 +90,7 @@ async fn run_fixed_rate(connections: &[Client], rate: u32) -> anyhow::Result<Dur
         for n in (first..).step_by(CLIENTS as usize).take_while(|n| interval * *n < RUN_DURATION) {
             let due = started + interval * n;
             sleep_until(due).await;
-            client.write(n.into()).await?;
+            client.send(n.into()).await?;
             times.push(due.elapsed());
         }
         anyhow::Ok(times)

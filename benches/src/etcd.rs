@@ -5,8 +5,8 @@ mod generated {
     tonic::include_proto!("etcdserverpb");
 }
 
-pub(crate) use generated::PutRequest;
 pub(crate) use generated::kv_client::KvClient;
+pub(crate) use generated::{PutRequest, RangeRequest};
 
 use anyhow::{Context as _, ensure};
 use generated::StatusRequest;
@@ -16,6 +16,15 @@ use labkeeper_tests::harness::process::Process;
 use labkeeper_tests::harness::wait;
 use std::path::{Path, PathBuf};
 use tonic::transport::{Channel, Endpoint};
+
+/// Returns the sentences that tell a reader which etcd was measured.
+pub(crate) fn version_note(version: &str) -> String {
+    if version.starts_with("3.4.") {
+        format!("The peer is etcd 3.4 ({version}), which Debian 12 ships. Newer versions were not measured.")
+    } else {
+        format!("The peer is etcd {version}. Other versions were not measured.")
+    }
+}
 
 /// A running cluster.
 #[derive(Debug)]

@@ -6,11 +6,9 @@
 
 use crate::load::TAGS;
 use anyhow::ensure;
-use labkeeper_proto::v1::command_service_client::CommandServiceClient;
-use labkeeper_tests::harness::client::Channel;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Cluster, Lab, Setup};
+use labkeeper_tests::{Client, Cluster, Lab, Setup};
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -65,7 +63,7 @@ fn bank(segment: &str, device: &str, port: &Port) -> String {
 ///
 /// # Errors
 /// Fails if there is no leader.
-pub(crate) async fn connect_to_leader(cluster: &Cluster, count: usize) -> anyhow::Result<Vec<CommandServiceClient<Channel>>> {
+pub(crate) async fn connect_to_leader(cluster: &Cluster, count: usize) -> anyhow::Result<Vec<Client>> {
     connect(cluster, &[cluster.leader().await?], count).await
 }
 
@@ -73,19 +71,19 @@ pub(crate) async fn connect_to_leader(cluster: &Cluster, count: usize) -> anyhow
 ///
 /// # Errors
 /// Fails if a follower does not respond.
-pub(crate) async fn connect_to_followers(cluster: &Cluster, count: usize) -> anyhow::Result<Vec<CommandServiceClient<Channel>>> {
+pub(crate) async fn connect_to_followers(cluster: &Cluster, count: usize) -> anyhow::Result<Vec<Client>> {
     let leader = cluster.leader().await?;
     let followers: Vec<usize> = (0..cluster.nodes.len()).filter(|n| *n != leader).collect();
     connect(cluster, &followers, count).await
 }
 
-async fn connect(cluster: &Cluster, nodes: &[usize], count: usize) -> anyhow::Result<Vec<CommandServiceClient<Channel>>> {
+async fn connect(cluster: &Cluster, nodes: &[usize], count: usize) -> anyhow::Result<Vec<Client>> {
     let mut clients = Vec::new();
     for n in nodes.iter().cycle().take(count.max(nodes.len())) {
         let client = cluster.nodes[*n].client.with_new_connections();
         // The first request establishes the connection.
         client.status().await?;
-        clients.push(client.commands());
+        clients.push(client);
     }
     Ok(clients)
 }

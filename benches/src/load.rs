@@ -1,8 +1,10 @@
-//! A closed-loop load generator. For a fixed time, each client sends its next write as soon as the previous one is acknowledged.
+//! A closed-loop load generator. For a fixed time, each client sends its next request as soon as the previous one has a response.
 
-use crate::etcd::{KvClient, PutRequest};
+use crate::etcd::{KvClient, PutRequest, RangeRequest};
+use crate::labkeeper::COMMITTED_ONLY;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
+use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use prost::Message as _;
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
@@ -12,7 +14,7 @@ const WARM_UP: Duration = Duration::from_millis(500);
 /// Clients share connections, as they do in a client library. There are at most eight connections.
 const CLIENTS_PER_CONNECTION: usize = 16;
 const CONNECTIONS_MAX: usize = 8;
-/// The number of tags (and etcd keys) that the writes are spread over.
+/// The number of tags (and etcd keys) that the requests are spread over.
 pub(crate) const TAGS: u64 = 1_000;
 
 /// A client of either system.
@@ -22,31 +24,47 @@ pub(crate) enum Client {
     Labkeeper(CommandServiceClient<labkeeper_tests::harness::client::Channel>, &'static str),
     /// Puts the same bytes, with the tag names as keys.
     Etcd(KvClient<Channel>),
+    /// Makes linearizable reads of the tags of [`COMMITTED_ONLY`].
+    LabkeeperReader(TagServiceClient<labkeeper_tests::harness::client::Channel>),
+    /// Makes linearizable reads of the keys that [`Client::Etcd`] puts.
+    EtcdReader(KvClient<Channel>),
 }
 
 impl Client {
-    /// Sends one write, and returns once a majority has it on disk.
-    pub(crate) async fn write(&mut self, n: u64) -> anyhow::Result<()> {
+    /// Sends one request. A write returns once a majority has it on disk. A read fails unless it finds its tag or key.
+    pub(crate) async fn send(&mut self, n: u64) -> anyhow::Result<()> {
         match self {
             Self::Labkeeper(client, device) => {
                 let command = client.set_setpoint(request(device, n)).await?.into_inner().command.unwrap_or_default();
                 anyhow::ensure!(command.revision > 0, "rejected: {command:?}");
             }
             Self::Etcd(client) => {
-                let request = request("bench/bank", n);
+                let request = request(COMMITTED_ONLY, n);
                 let put = PutRequest { key: request.tag.clone().into_bytes(), value: request.encode_to_vec() };
                 client.put(put).await?;
+            }
+            Self::LabkeeperReader(client) => {
+                let get = v1::GetTagsRequest { selectors: vec![tag(COMMITTED_ONLY, n)], linearizable: true, ..Default::default() };
+                anyhow::ensure!(client.get_tags(get).await?.into_inner().tags.len() == 1, "the tag was not found");
+            }
+            Self::EtcdReader(client) => {
+                let range = RangeRequest { key: tag(COMMITTED_ONLY, n).into_bytes() };
+                anyhow::ensure!(client.range(range).await?.into_inner().kvs.len() == 1, "the key was not found");
             }
         }
         Ok(())
     }
 }
 
-/// Builds the request for both systems. Labkeeper executes it, and etcd stores its encoded bytes.
+fn tag(device: &str, n: u64) -> String {
+    format!("{device}/s{:03}", n % TAGS)
+}
+
+/// Builds the write request for both systems. Labkeeper executes it, and etcd stores its encoded bytes.
 fn request(device: &str, n: u64) -> v1::SetSetpointRequest {
     v1::SetSetpointRequest {
         id: uuid::Uuid::now_v7().to_string(),
-        tag: format!("{device}/s{:03}", n % TAGS),
+        tag: tag(device, n),
         value: Some(v1::Value { kind: Some(v1::value::Kind::Unsigned(n & 0xffff_ffff)) }),
         wait: v1::WaitLevel::Committed.into(),
         actor: "bench".into(),
@@ -57,13 +75,13 @@ fn request(device: &str, n: u64) -> v1::SetSetpointRequest {
 /// The result of one load run.
 #[derive(Clone, Debug)]
 pub(crate) struct LoadResult {
-    /// Acknowledged writes per second.
+    /// Successful requests per second.
     pub per_s: f64,
     /// The median latency.
     pub p50: Duration,
     /// The 99th percentile of the latency.
     pub p99: Duration,
-    /// The number of writes that were rejected or got no response.
+    /// The number of requests that were rejected or got no response.
     pub failed: usize,
 }
 
@@ -102,7 +120,7 @@ async fn run_client(mut client: Client, n: u64, from: Instant, until: Instant) -
     while Instant::now() < until {
         next = next.wrapping_add(1);
         let sent = Instant::now();
-        let result = client.write(next >> 8).await;
+        let result = client.send(next >> 8).await;
         let finished = Instant::now();
         if result.is_err() {
             failed += 1;

@@ -1,7 +1,7 @@
 //! Benchmarks that compare Labkeeper with similar systems. All systems run on the same host and disk, in the same run, taking turns.
 //!
 //! The subcommands of `labkeeper-bench` include:
-//! - `setpoints`: committed setpoints per second, compared with etcd's puts.
+//! - `setpoints`: committed setpoints and linearizable reads per second, compared with etcd.
 //! - `failover`: the outage after the leader or an owner is killed.
 //! - `writes`: the latency of one write, compared with EPICS.
 //! - `alarms`: the delivery of a burst of alarms.
@@ -43,7 +43,7 @@ use std::time::Duration;
 #[derive(Debug, Parser)]
 #[command(name = "labkeeper-bench", version)]
 enum Arguments {
-    /// Measure committed setpoints per second, compared with etcd
+    /// Measure committed setpoints and linearizable reads per second, compared with etcd
     Setpoints(SetpointsArgs),
     /// Measure the outage after the leader or an owner is killed, compared with etcd
     Failover(FailoverArgs),

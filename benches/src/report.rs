@@ -28,35 +28,39 @@ pub(crate) fn section(arguments: &SetpointsArgs, results: &Results, environment:
     let _ = write!(
         text,
         "\n- Machine: {}; data on {}, where one flush of 4 KiB takes {} us (median of 500).\n\
-         - Labkeeper {}, etcd {} (Debian's etcd-server), both with default settings; three nodes each, on this machine and one disk.\n\
+         - Labkeeper {} and etcd, both with default settings; three nodes each, on this machine and one disk.\n\
+         - {}\n\
          - {} rounds of {} s, after half a second of warm-up; every system runs once per round.\n",
         environment.machine,
         environment.file_system,
         environment.flush.as_micros(),
         environment.labkeeper,
-        environment.etcd,
+        crate::etcd::version_note(&environment.etcd),
         arguments.rounds,
         arguments.seconds
     );
-    for (title, labkeeper, etcd) in [
-        ("Requests to the leader", Contestant::LabkeeperLeader, Contestant::EtcdLeader),
-        ("Requests to the followers", Contestant::LabkeeperFollowers, Contestant::EtcdFollowers),
-    ] {
-        let _ = write!(text, "\n### {title}\n\n{COMPARISON}");
+    let comparison = |title: &str, labkeeper: Contestant, etcd: Contestant| {
+        let mut table = format!("\n### {title}\n\n{COMPARISON}");
         for clients in &arguments.clients {
             if let (Some(labkeeper), Some(etcd)) = (results.get(&(*clients, labkeeper)), results.get(&(*clients, etcd))) {
-                text.push_str(&comparison_row(*clients, labkeeper, etcd));
+                table.push_str(&comparison_row(*clients, labkeeper, etcd));
             }
         }
-    }
+        table
+    };
+    text += &comparison("Requests to the leader", Contestant::LabkeeperLeader, Contestant::EtcdLeader);
+    text += &comparison("Requests to the followers", Contestant::LabkeeperFollowers, Contestant::EtcdFollowers);
     text.push_str(CONTROLLED_INTRO);
     for clients in &arguments.clients {
         if let Some(controlled) = results.get(&(*clients, Contestant::LabkeeperControlled)) {
             let _ = writeln!(text, "| {clients} | {} |", median_cells(controlled));
         }
     }
+    text.push_str(READS_INTRO);
+    text += &comparison("Reads at the leader", Contestant::LabkeeperLeaderReads, Contestant::EtcdLeaderReads);
+    text += &comparison("Reads at the followers", Contestant::LabkeeperFollowerReads, Contestant::EtcdFollowerReads);
     let failed: usize = results.values().flatten().map(|result| result.failed).sum();
-    let _ = write!(text, "\nFailed or rejected writes in all runs: {failed}.\n");
+    let _ = write!(text, "\nFailed or rejected writes and reads in all runs: {failed}.\n");
     text
 }
 
@@ -86,6 +90,14 @@ equivalent.
 |--:|--:|--:|
 ";
 
+const READS_INTRO: &str = "
+## Linearizable reads per second, compared with etcd
+
+The same clusters are measured in the same rounds. Each request reads one of the 1,000 names, all of which have been written. Labkeeper
+receives `TagService.GetTags` with `linearizable` set, and returns the tag's setpoint and configuration. The segment has no owner, so no
+device is read. etcd receives `KV.Range`, which is linearizable by default. No client writes during the reads.
+";
+
 fn comparison_row(clients: usize, labkeeper: &[LoadResult], etcd: &[LoadResult]) -> String {
     // Compute the ratios per round, so that a disturbance of the host affects both systems.
     let mut ratios: Vec<f64> = labkeeper.iter().zip(etcd).map(|(a, b)| a.per_s / b.per_s).collect();
@@ -95,7 +107,7 @@ fn comparison_row(clients: usize, labkeeper: &[LoadResult], etcd: &[LoadResult])
     format!("| {clients} | {} | {} | {median:.2} ({min:.2} to {max:.2}) |\n", median_cells(labkeeper), median_cells(etcd))
 }
 
-/// Formats the medians over all rounds: writes per second, p50 and p99.
+/// Formats the medians over all rounds: requests per second, p50 and p99.
 fn median_cells(rounds: &[LoadResult]) -> String {
     let median = |mut values: Vec<f64>| {
         values.sort_by(f64::total_cmp);

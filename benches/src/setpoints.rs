@@ -1,4 +1,5 @@
-//! Compares committed setpoints per second with etcd's puts. For each number of clients, every system runs once per round.
+//! Compares committed setpoints and linearizable reads per second with etcd's. For each number of clients, every system runs once per
+//! round.
 
 use crate::etcd::Etcd;
 use crate::load::{self, Client, LoadResult};
@@ -18,14 +19,31 @@ pub(crate) enum Contestant {
     LabkeeperFollowers,
     /// Requests go to etcd's followers.
     EtcdFollowers,
+    /// Linearizable reads go to Labkeeper's leader.
+    LabkeeperLeaderReads,
+    /// Linearizable reads go to etcd's leader.
+    EtcdLeaderReads,
+    /// Linearizable reads go to Labkeeper's followers.
+    LabkeeperFollowerReads,
+    /// Linearizable reads go to etcd's followers.
+    EtcdFollowerReads,
     /// Requests go to Labkeeper's leader, and setpoints are written to a device.
     LabkeeperControlled,
 }
 
 impl Contestant {
     /// The order within a round. Each etcd run directly follows the Labkeeper run that it is compared with.
-    pub(crate) const ALL: [Self; 5] =
-        [Self::LabkeeperLeader, Self::EtcdLeader, Self::LabkeeperFollowers, Self::EtcdFollowers, Self::LabkeeperControlled];
+    pub(crate) const ALL: [Self; 9] = [
+        Self::LabkeeperLeader,
+        Self::EtcdLeader,
+        Self::LabkeeperFollowers,
+        Self::EtcdFollowers,
+        Self::LabkeeperLeaderReads,
+        Self::EtcdLeaderReads,
+        Self::LabkeeperFollowerReads,
+        Self::EtcdFollowerReads,
+        Self::LabkeeperControlled,
+    ];
 }
 
 /// All results, by number of clients and contestant, in the order of the rounds.
@@ -41,6 +59,7 @@ pub(crate) async fn run(arguments: &SetpointsArgs) -> anyhow::Result<()> {
     let flush = host_info::flush_time(dir.path())?;
     let etcd = Etcd::start(dir.path()).await?;
     let cluster = labkeeper::start_in(dir.path()).await?;
+    write_every_name(&cluster, &etcd).await?;
     let mut results = Results::new();
     for clients in &arguments.clients {
         for round in 0..arguments.rounds {
@@ -60,6 +79,17 @@ pub(crate) async fn run(arguments: &SetpointsArgs) -> anyhow::Result<()> {
     cluster.finish()
 }
 
+/// Writes each tag and each key once, so that every read finds a value.
+async fn write_every_name(cluster: &Cluster, etcd: &Etcd) -> anyhow::Result<()> {
+    for contestant in [Contestant::LabkeeperLeader, Contestant::EtcdLeader] {
+        let mut clients = connections(contestant, cluster, etcd, 1).await?;
+        for n in 0..load::TAGS {
+            clients[0].send(n).await?;
+        }
+    }
+    Ok(())
+}
+
 fn environment(dir: &Path, etcd: &Etcd, flush: std::time::Duration) -> report::Environment {
     report::Environment {
         machine: host_info::describe(),
@@ -71,7 +101,12 @@ fn environment(dir: &Path, etcd: &Etcd, flush: std::time::Duration) -> report::E
 }
 
 async fn connections(contestant: Contestant, cluster: &Cluster, etcd: &Etcd, count: usize) -> anyhow::Result<Vec<Client>> {
-    let labkeeper = |clients: Vec<_>, device| clients.into_iter().map(|client| Client::Labkeeper(client, device)).collect();
+    let labkeeper = |clients: Vec<labkeeper_tests::Client>, device: &'static str| -> Vec<Client> {
+        clients.iter().map(|client| Client::Labkeeper(client.commands(), device)).collect()
+    };
+    let readers = |clients: Vec<labkeeper_tests::Client>| -> Vec<Client> {
+        clients.iter().map(|client| Client::LabkeeperReader(client.tags())).collect()
+    };
     let etcd_clients = |clients: Vec<_>| clients.into_iter().map(Client::Etcd).collect();
     Ok(match contestant {
         Contestant::LabkeeperLeader => labkeeper(labkeeper::connect_to_leader(cluster, count).await?, labkeeper::COMMITTED_ONLY),
@@ -79,5 +114,9 @@ async fn connections(contestant: Contestant, cluster: &Cluster, etcd: &Etcd, cou
         Contestant::LabkeeperControlled => labkeeper(labkeeper::connect_to_leader(cluster, count).await?, labkeeper::CONTROLLED),
         Contestant::EtcdLeader => etcd_clients(etcd.connect_to_leader(count).await?),
         Contestant::EtcdFollowers => etcd_clients(etcd.connect_to_followers(count).await?),
+        Contestant::LabkeeperLeaderReads => readers(labkeeper::connect_to_leader(cluster, count).await?),
+        Contestant::LabkeeperFollowerReads => readers(labkeeper::connect_to_followers(cluster, count).await?),
+        Contestant::EtcdLeaderReads => etcd.connect_to_leader(count).await?.into_iter().map(Client::EtcdReader).collect(),
+        Contestant::EtcdFollowerReads => etcd.connect_to_followers(count).await?.into_iter().map(Client::EtcdReader).collect(),
     })
 }

@@ -102,7 +102,7 @@ async fn measure_under_load(dir: &Path, rounds: usize) -> anyhow::Result<[Pair; 
 
 async fn run_load(site: &Cluster, clients: usize) -> anyhow::Result<LoadResult> {
     let connections = labkeeper::connect_to_leader(site, load::connections(clients)).await?;
-    let connections: Vec<_> = connections.into_iter().map(|client| load::Client::Labkeeper(client, COMMITTED_ONLY)).collect();
+    let connections: Vec<_> = connections.into_iter().map(|client| load::Client::Labkeeper(client.commands(), COMMITTED_ONLY)).collect();
     let result = load::run(&connections, clients, LOAD_DURATION).await?;
     ensure!(result.failed == 0, "{} commands failed", result.failed);
     Ok(result)
