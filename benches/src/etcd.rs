@@ -1,4 +1,4 @@
-//! Runs three nodes of Debian's etcd with the default settings. Every put is on the disks of a majority before it is acknowledged.
+//! Runs three nodes of Debian's etcd. Every put is on the disks of a majority before it is acknowledged.
 
 mod generated {
     #![allow(clippy::all, missing_docs, unreachable_pub, reason = "generated code")]
@@ -8,12 +8,14 @@ mod generated {
 pub(crate) use generated::kv_client::KvClient;
 pub(crate) use generated::{PutRequest, RangeRequest};
 
+use crate::failover::Fault;
 use anyhow::{Context as _, ensure};
 use generated::StatusRequest;
 use generated::maintenance_client::MaintenanceClient;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::process::Process;
 use labkeeper_tests::harness::wait;
+use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 use tonic::transport::{Channel, Endpoint};
 
@@ -54,11 +56,12 @@ impl Member {
 }
 
 impl Etcd {
-    /// Starts three nodes with their data below `dir`.
+    /// Starts three nodes with their data below `dir`. `flags` override etcd's default settings.
     ///
     /// # Errors
     /// Fails if etcd is not installed or no leader is elected.
-    pub(crate) async fn start(dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) async fn start(dir: &Path, flags: &[&str]) -> anyhow::Result<Self> {
+        std::fs::create_dir_all(dir)?;
         let port = Port::reserve;
         let member = || anyhow::Ok(Member { client: port()?, peer: port()?, args: Vec::new(), log: PathBuf::new(), process: None });
         let mut members = vec![member()?, member()?, member()?];
@@ -81,7 +84,7 @@ impl Etcd {
                 ["--logger", "zap"],
                 ["--log-level", "error"],
             ];
-            member.args = args.as_flattened().iter().map(|arg| (*arg).to_owned()).collect();
+            member.args = args.as_flattened().iter().chain(flags).map(|arg| (*arg).to_owned()).collect();
             member.log = dir.join(format!("etcd-{n}.log"));
             member.start()?;
         }
@@ -100,24 +103,27 @@ impl Etcd {
         Ok(())
     }
 
-    /// Kills the leader with SIGKILL, and returns clients for the other members.
+    /// Kills or freezes the leader.
     ///
     /// # Errors
     /// Fails if the leader is not running.
-    pub(crate) fn kill_leader(&mut self) -> anyhow::Result<Vec<KvClient<Channel>>> {
-        let leader = self.leader;
-        self.members[leader].process.take().context("the leader is not running")?.kill9()?;
-        let others = (0..self.members.len()).filter(|n| *n != leader);
-        others.map(|n| Ok(KvClient::new(self.endpoint(n)?.connect_lazy()))).collect()
+    pub(crate) fn fail_leader(&mut self, fault: Fault) -> anyhow::Result<()> {
+        let process = &mut self.members[self.leader].process;
+        match fault {
+            Fault::Kill => process.take().context("the leader is not running")?.kill9(),
+            Fault::Freeze => process.as_ref().context("the leader is not running")?.signal(Signal::STOP),
+        }
     }
 
-    /// Restarts the killed members and waits until the cluster has settled.
+    /// Restarts or resumes the member that [`Etcd::fail_leader`] has hit, and waits until the cluster has settled.
     ///
     /// # Errors
     /// Fails on timeout.
-    pub(crate) async fn restart(&mut self) -> anyhow::Result<()> {
-        for member in self.members.iter_mut().filter(|member| member.process.is_none()) {
-            member.start()?;
+    pub(crate) async fn repair(&mut self) -> anyhow::Result<()> {
+        let member = &mut self.members[self.leader];
+        match &member.process {
+            Some(process) => process.signal(Signal::CONT)?,
+            None => member.start()?,
         }
         self.wait_settled().await
     }

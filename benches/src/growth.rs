@@ -1,6 +1,6 @@
 //! Measures how a node's resource usage scales with the numbers of devices and nodes.
 
-use crate::failover::measure_owner_loss;
+use crate::failover::{Fault, measure_owner_loss};
 use crate::host_info;
 use labkeeper_tests::harness::lab::node_name;
 use labkeeper_tests::harness::ports::Port;
@@ -97,7 +97,7 @@ async fn measure(cluster: &mut Cluster, duration: Duration) -> anyhow::Result<St
         [cpu_seconds()? - cpu_before, written()? - written_before].map(|delta| delta / started.elapsed().as_secs_f64());
     let memory = mean(|process| Ok(usage::resident_bytes(process)? as f64))?;
     let readings_per_s: f64 = cluster.nodes[0].client.status().await?.nodes.iter().map(|node| node.samples_per_s).sum();
-    let takeover = measure_owner_loss(cluster, 0, false).await?.as_secs_f64();
+    let takeover = measure_owner_loss(cluster, Fault::Kill, 0, false).await?.as_secs_f64();
     Ok(format!("{readings_per_s:.0} | {cores:.3} | {:.0} | {:.1} | {takeover:.2}", memory / 1e6, bytes_per_s / 1e3))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The subcommands of `labkeeper-bench` include:
 //! - `setpoints`: committed setpoints and linearizable reads per second, compared with etcd.
-//! - `failover`: the outage after the leader or an owner is killed.
+//! - `failover`: the outage after the leader or an owner is killed or frozen.
 //! - `writes`: the latency of one write, compared with EPICS.
 //! - `alarms`: the delivery of a burst of alarms.
 //! - `fanout`: live values for many subscribers, compared with NATS and EPICS.
@@ -23,6 +23,7 @@ mod epics;
 mod etcd;
 mod failover;
 mod fanout;
+mod fast_timing;
 mod growth;
 mod history;
 mod labkeeper;
@@ -45,7 +46,7 @@ use std::time::Duration;
 enum Arguments {
     /// Measure committed setpoints and linearizable reads per second, compared with etcd
     Setpoints(SetpointsArgs),
-    /// Measure the outage after the leader or an owner is killed, compared with etcd
+    /// Measure the outage after the leader or an owner is killed or frozen, compared with etcd
     Failover(FailoverArgs),
     /// Measure the latency of one register write, compared with EPICS and a direct Modbus write
     Writes(WritesArgs),
@@ -80,8 +81,8 @@ enum Arguments {
 /// Arguments of the failover benchmark.
 #[derive(Clone, Debug, clap::Args)]
 struct FailoverArgs {
-    /// Number of kills of each kind
-    #[arg(long, default_value_t = 30)]
+    /// Number of faults of each kind; a round of all kinds takes about a minute
+    #[arg(long, default_value_t = 15)]
     rounds: usize,
     /// Directory for the nodes' data
     #[arg(long, default_value = "target")]

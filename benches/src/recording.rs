@@ -6,7 +6,7 @@
 //!   import ─► 130,000 old samples per second ──────┘
 //! ```
 
-use crate::failover::measure_owner_loss;
+use crate::failover::{Fault, measure_owner_loss};
 use crate::{RecordingArgs, host_info};
 use anyhow::Context as _;
 use labkeeper_history::files::DAY_MS;
@@ -78,7 +78,7 @@ async fn measure_cluster(dir: &Path, is_recording: bool, kills: usize, results: 
     commits.into_iter().for_each(|time| results.commits.add(time));
     leases.into_iter().for_each(|left| results.leases.add(left));
     for kill in 0..kills {
-        results.takeovers.add(measure_owner_loss(&mut cluster, kill, false).await?);
+        results.takeovers.add(measure_owner_loss(&mut cluster, Fault::Kill, kill, false).await?);
     }
     cluster.finish()
 }

@@ -57,7 +57,7 @@ pub(crate) type Results = BTreeMap<(usize, Contestant), Vec<LoadResult>>;
 pub(crate) async fn run(arguments: &SetpointsArgs) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
     let flush = host_info::flush_time(dir.path())?;
-    let etcd = Etcd::start(dir.path()).await?;
+    let etcd = Etcd::start(dir.path(), &[]).await?;
     let cluster = labkeeper::start_in(dir.path()).await?;
     write_every_name(&cluster, &etcd).await?;
     let mut results = Results::new();

@@ -2,7 +2,7 @@
 
 mod state_machine;
 
-use crate::failover::measure_leader_loss;
+use crate::failover::{Fault, measure_leader_loss};
 use crate::labkeeper::{self, COMMITTED_ONLY};
 use crate::load::{self, LoadResult};
 use anyhow::ensure;
@@ -128,7 +128,7 @@ async fn failovers(dir: &Path, kills: usize) -> anyhow::Result<Pair> {
     for kill in 1..=kills {
         eprintln!("kill {kill} of {kills}");
         for (site, outages) in sites.iter_mut().zip(&mut outages) {
-            outages.push(ms(measure_leader_loss(site, kill, Duration::from_millis(10)).await?));
+            outages.push(ms(measure_leader_loss(site, Fault::Kill, kill).await?));
         }
     }
     sites.into_iter().try_for_each(Cluster::finish)?;
