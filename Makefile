@@ -17,6 +17,8 @@ ALLOCATE := GLIBC_TUNABLES=glibc.malloc.tcache_count=2000
 # Returns the names of the integration tests in the given directories.
 tests_of = $(foreach dir,$(1),$(basename $(notdir $(wildcard $(dir)/tests/*.rs))) $(notdir $(patsubst %/main.rs,%,$(wildcard $(dir)/tests/*/main.rs))))
 UI_SOURCES := $(shell find ui proto/labkeeper proto/rights.json -type f -not -path '*/node_modules/*' -not -path 'ui/dist/*' -not -path 'ui/src/gen/*' -not -name '*.rs')
+# The targets that measure the node build it with one command, so that none of them replaces the binary of another.
+RELEASE := cargo build --release --features require-ui -p labkeeper
 RULES := architecture tidy
 RAFT := $(call tests_of,raft)
 UNIT := $(sort $(call tests_of,proto/model proto proto/expression raft/alarm raft/keys raft/machine drivers drivers/supervision ui node node/config node/ownership node/detect))
@@ -148,32 +150,32 @@ python-programs: build ## kill and freeze the node of a running program at each 
 	@$(STEP) "anneal" $(IN_PYTHON) -m pytest -s tests/anneal_faults.py
 
 python-faults python-bench: export LABKEEPER_BIN := $(CURDIR)/target/release/labkeeper
-python-faults: ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=docs/reference/benchmarks.md
+python-faults: ui ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
-	@$(STEP) "release build" cargo build --release -p labkeeper
+	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "faults" $(IN_PYTHON) tests/bench_client.py --faults $(MINUTES) $(if $(WRITE),--write $(abspath $(WRITE)))
 
 .PHONY: measure-bench
-measure-bench: ## compare set-and-measure from Python with p4p and a softIOC: make measure-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
+measure-bench: ui ## compare set-and-measure from Python with p4p and a softIOC: make measure-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 	@$(STEP) "EPICS" scripts/setup-epics.sh
-	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" cargo build --release -p labkeeper)
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "set and measure" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
 .PHONY: computed-bench
-computed-bench: ## measure the processor time of 1,000 computed tags at 1 Hz, and fail above 2 % of a core: make computed-bench [LABKEEPER_BIN=PATH]
+computed-bench: ui ## measure the processor time of 1,000 computed tags at 1 Hz, and fail above 2 % of a core: make computed-bench [LABKEEPER_BIN=PATH]
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
-	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" cargo build --release -p labkeeper)
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "computed tags" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) $(IN_PYTHON) tests/bench_computed.py
 
-python-bench: ## benchmark the Python client against grpcio, and driver faults: make python-bench WRITE=docs/reference/benchmarks.md
+python-bench: ui ## benchmark the Python client against grpcio, and driver faults: make python-bench WRITE=docs/reference/benchmarks.md
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
-	@$(STEP) "release build" cargo build --release -p labkeeper
+	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "client" $(IN_PYTHON) tests/bench_client.py $(if $(WRITE),--write $(abspath $(WRITE)))
 	@$(STEP) "drivers" $(IN_PYTHON) tests/bench_drivers.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
 wheel: ui ## build the Python package and the wheel with the program into python/dist
-	@$(STEP) "release build" cargo build --release --features require-ui -p labkeeper
+	@$(STEP) "release build" $(RELEASE)
 	@rm -f python/dist/labkeeper*.whl
 	@python3 scripts/package/sbom.py $$(target/release/labkeeper --version | cut -d' ' -f2) >target/labkeeper.cdx.json
 	@$(STEP) "wheel of the program" python3 scripts/package/node_wheel.py target/release/labkeeper target/labkeeper.cdx.json python/dist
@@ -189,7 +191,7 @@ browser: build ## test every page's appearance and all operator workflows in a b
 
 MINUTES ?= 10
 budgets: build ## check the web UI's resource and latency budgets with 10,000 tags: make budgets MINUTES=60 WRITE=docs/reference/benchmarks.md
-	@$(STEP) "release build" cargo build --release --features require-ui -p labkeeper
+	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "web UI budgets" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test browser -- --ignored --nocapture
 
 fix: ## format Rust, Python and the web UI, apply clippy's suggestions, regenerate docs/reference and pin new stored texts
@@ -224,7 +226,7 @@ soak: build ## repeat the failover tests for hours: make soak ROUNDS=1000
 # Samples per second of the whole lab. The optimised binary must sustain this rate through all faults, sharing two cores with the tests.
 RATE ?= 20000
 chaos: build ## run random fault scenarios at 20,000 samples a second: make chaos ROUNDS=200 WRITE=docs/reference/benchmarks.md
-	@$(STEP) "release build" cargo build --release -p labkeeper
+	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "chaos, $(ROUNDS) scenarios" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_RATE=$(RATE) LABKEEPER_ROUNDS=$(ROUNDS) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- chaos::random_faults --nocapture
 
 chaos-liveness: build ## check liveness in random scenarios with long faults: make chaos-liveness ROUNDS=50
@@ -234,13 +236,24 @@ chaos-liveness: build ## check liveness in random scenarios with long faults: ma
 endurance: RATE = 1800
 endurance: MINUTES = 60
 endurance: setup build ## run every driver, client and fault, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=docs/reference/benchmarks.md
-	@$(STEP) "release build" cargo build --release --features require-ui -p labkeeper
+	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "endurance, $(MINUTES) minutes" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_RATE=$(RATE) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- --ignored endurance:: --nocapture
+
+BENCH := env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench
+.PHONY: bench-build false-takeovers
+# These are two builds, because a single one would add the features of the benchmarks' dependencies to the node.
+bench-build: ui
+	@$(STEP) "release build" $(RELEASE)
+	@$(STEP) "build the benchmarks" cargo build --release -p labkeeper-benches
+
+false-takeovers: MINUTES = 60
+false-takeovers: bench-build ## count false takeovers and elections with the fast timing preset: make false-takeovers MINUTES=60 WRITE=docs/reference/benchmarks.md
+	@$(STEP) "false takeovers, $(MINUTES) minutes" $(BENCH) false-takeovers --minutes $(MINUTES) $(if $(WRITE),--write $(WRITE))
 
 # Compares setpoint throughput and failover with etcd, writes with EPICS, fan-out with NATS, polling with libmodbus and pymodbus, and
 # supervision with Erlang. Compares a day of history with VictoriaMetrics, InfluxDB and DuckDB, and a week with DuckDB. Also measures an
 # alarm burst, and the cost of authentication and of recording.
-bench: ## run all benchmarks and rewrite the results in docs/reference/benchmarks.md
+bench: bench-build ## run all benchmarks and rewrite the results in docs/reference/benchmarks.md
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server
 	@$(STEP) "VictoriaMetrics" scripts/setup-server.sh victoria-metrics victoria-metrics
 	@$(STEP) "libmodbus" scripts/setup-libmodbus.sh
@@ -249,19 +262,18 @@ bench: ## run all benchmarks and rewrite the results in docs/reference/benchmark
 	@$(STEP) "EPICS" scripts/setup-epics.sh
 	@$(STEP) "NATS" scripts/setup-server.sh nats-server nats-server
 	@$(STEP) "DuckDB" scripts/setup-python.sh
-	@$(STEP) "release build" cargo build --release -p labkeeper -p labkeeper-benches
-	@$(STEP) "setpoints" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench setpoints --write docs/reference/benchmarks.md
-	@$(STEP) "failover" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench failover --write docs/reference/benchmarks.md
-	@$(STEP) "authentication" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench closed --write docs/reference/benchmarks.md
-	@$(STEP) "writes" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench writes --write docs/reference/benchmarks.md
-	@$(STEP) "alarms" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench alarms --write docs/reference/benchmarks.md
-	@$(STEP) "backup" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench backup --write docs/reference/benchmarks.md
+	@$(STEP) "setpoints" $(BENCH) setpoints --write docs/reference/benchmarks.md
+	@$(STEP) "failover" $(BENCH) failover --write docs/reference/benchmarks.md
+	@$(STEP) "authentication" $(BENCH) closed --write docs/reference/benchmarks.md
+	@$(STEP) "writes" $(BENCH) writes --write docs/reference/benchmarks.md
+	@$(STEP) "alarms" $(BENCH) alarms --write docs/reference/benchmarks.md
+	@$(STEP) "backup" $(BENCH) backup --write docs/reference/benchmarks.md
 	@$(STEP) "history" target/release/labkeeper-bench history --write docs/reference/benchmarks.md
-	@$(STEP) "recording" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench recording --write docs/reference/benchmarks.md
-	@$(STEP) "polling" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench polling --write docs/reference/benchmarks.md
-	@$(STEP) "growth" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench growth --write docs/reference/benchmarks.md
+	@$(STEP) "recording" $(BENCH) recording --write docs/reference/benchmarks.md
+	@$(STEP) "polling" $(BENCH) polling --write docs/reference/benchmarks.md
+	@$(STEP) "growth" $(BENCH) growth --write docs/reference/benchmarks.md
 	@$(STEP) "supervision" target/release/labkeeper-bench supervision --write docs/reference/benchmarks.md
-	@$(STEP) "one day of history" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench day --write docs/reference/benchmarks.md
+	@$(STEP) "one day of history" $(BENCH) day --write docs/reference/benchmarks.md
 	@$(MAKE) python-bench WRITE=docs/reference/benchmarks.md
 	@$(MAKE) measure-bench WRITE=docs/reference/benchmarks.md LABKEEPER_BIN=target/release/labkeeper
-	@$(STEP) "fan-out" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench fanout --write docs/reference/benchmarks.md
+	@$(STEP) "fan-out" $(BENCH) fanout --write docs/reference/benchmarks.md

@@ -3,6 +3,7 @@
 //! The subcommands of `labkeeper-bench` include:
 //! - `setpoints`: committed setpoints and linearizable reads per second, compared with etcd.
 //! - `failover`: the outage after the leader or an owner is killed or frozen.
+//! - `false-takeovers`: takeovers and elections without a fault, with the fast timing preset.
 //! - `writes`: the latency of one write, compared with EPICS.
 //! - `alarms`: the delivery of a burst of alarms.
 //! - `fanout`: live values for many subscribers, compared with NATS and EPICS.
@@ -22,6 +23,7 @@ mod day;
 mod epics;
 mod etcd;
 mod failover;
+mod false_takeovers;
 mod fanout;
 mod fast_timing;
 mod growth;
@@ -48,6 +50,8 @@ enum Arguments {
     Setpoints(SetpointsArgs),
     /// Measure the outage after the leader or an owner is killed or frozen, compared with etcd
     Failover(FailoverArgs),
+    /// Count the takeovers and elections of a site without faults, with the fast timing preset and the demo's load
+    FalseTakeovers(false_takeovers::FalseTakeoversArgs),
     /// Measure the latency of one register write, compared with EPICS and a direct Modbus write
     Writes(WritesArgs),
     /// Measure how long 10,000 simultaneous alarms take to reach a subscriber
@@ -213,6 +217,7 @@ async fn main() -> anyhow::Result<()> {
     match Arguments::parse() {
         Arguments::Setpoints(arguments) => setpoints::run(&arguments).await,
         Arguments::Failover(arguments) => failover::run(&arguments).await,
+        Arguments::FalseTakeovers(arguments) => false_takeovers::run(&arguments).await,
         Arguments::Writes(arguments) => writes::run(&arguments).await,
         Arguments::Alarms(arguments) => alarms::run(&arguments).await,
         Arguments::Backup(arguments) => backup::run(&arguments).await,

@@ -79,13 +79,14 @@ impl Lab {
         self
     }
 
-    /// Returns the demo lab (`deploy/demo/site.toml`), on ports reserved for this test. It has a chiller, a furnace, a vacuum stand and
+    /// Returns the demo lab (`deploy/demo`), on ports reserved for this test. It has a chiller, a furnace, a vacuum stand and
     /// more, with simulated physics. Its home nodes are the first three nodes.
     ///
     /// # Errors
     /// Fails if the file is missing or there is no free port.
     pub fn demo() -> anyhow::Result<Self> {
-        Self::read(&root().join("deploy/demo/site.toml"))
+        let computed_tags = std::fs::read_to_string(root().join("deploy/demo/computed.toml"))?;
+        Ok(Self::read(&root().join("deploy/demo/site.toml"))?.text(&computed_tags))
     }
 
     /// Loads a site file and moves its devices to ports reserved for this test.
