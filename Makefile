@@ -262,6 +262,7 @@ bench: bench-build ## run all benchmarks and rewrite the results in docs/referen
 	@$(STEP) "EPICS" scripts/setup-epics.sh
 	@$(STEP) "NATS" scripts/setup-server.sh nats-server nats-server
 	@$(STEP) "DuckDB" scripts/setup-python.sh
+	@$(STEP) "size" $(BENCH) size --write docs/reference/benchmarks.md
 	@$(STEP) "setpoints" $(BENCH) setpoints --write docs/reference/benchmarks.md
 	@$(STEP) "failover" $(BENCH) failover --write docs/reference/benchmarks.md
 	@$(STEP) "authentication" $(BENCH) closed --write docs/reference/benchmarks.md

@@ -11,6 +11,7 @@
 //! - `history`: a query over one week, compared with DuckDB.
 //! - `recording`: control with and without history recording.
 //! - `polling`: the cost of a poll, compared with libmodbus and pymodbus.
+//! - `size`: the size of the stripped program, compared with etcd.
 //! - `closed`: a site with authentication, compared with one without.
 //! - `supervision`: a supervised child, compared with Erlang/OTP.
 //!
@@ -34,6 +35,7 @@ mod polling;
 mod recording;
 mod report;
 mod setpoints;
+mod size;
 mod supervision;
 mod writes;
 
@@ -68,6 +70,8 @@ enum Arguments {
     Recording(RecordingArgs),
     /// Measure how CPU time, memory, disk writes and takeover time scale with devices and nodes
     Growth(growth::GrowthArgs),
+    /// Measure the size of the stripped program, compared with etcd
+    Size(size::SizeArgs),
     /// Measure the cost of TLS, authentication and authorization
     Closed(auth::AuthArgs),
     /// Measure the CPU cost and jitter of polling, compared with libmodbus and pymodbus
@@ -226,6 +230,7 @@ async fn main() -> anyhow::Result<()> {
         Arguments::History(arguments) => history::run(&arguments).await,
         Arguments::Recording(arguments) => recording::run(&arguments).await,
         Arguments::Growth(arguments) => growth::run(&arguments).await,
+        Arguments::Size(arguments) => size::run(&arguments),
         Arguments::Closed(arguments) => auth::run(&arguments).await,
         Arguments::Polling(arguments) => polling::run(&arguments).await,
         Arguments::PollingBuses(arguments) => polling::buses::run(&arguments).await,
