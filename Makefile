@@ -250,9 +250,9 @@ false-takeovers: MINUTES = 60
 false-takeovers: bench-build ## count false takeovers and elections with the fast timing preset: make false-takeovers MINUTES=60 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "false takeovers, $(MINUTES) minutes" $(BENCH) false-takeovers --minutes $(MINUTES) $(if $(WRITE),--write $(WRITE))
 
-# Compares setpoint throughput and failover with etcd, writes with EPICS, fan-out with NATS, polling with libmodbus and pymodbus, and
+# Compares commits, reads, failover and size with etcd, writes with EPICS, fan-out with NATS, polling with libmodbus and pymodbus, and
 # supervision with Erlang. Compares a day of history with VictoriaMetrics, InfluxDB and DuckDB, and a week with DuckDB. Also measures an
-# alarm burst, and the cost of authentication and of recording.
+# alarm burst, and the cost of authentication and of recording. The chaos run at the end measures takeovers under load.
 bench: bench-build ## run all benchmarks and rewrite the results in docs/reference/benchmarks.md
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server
 	@$(STEP) "VictoriaMetrics" scripts/setup-server.sh victoria-metrics victoria-metrics
@@ -278,3 +278,4 @@ bench: bench-build ## run all benchmarks and rewrite the results in docs/referen
 	@$(MAKE) python-bench WRITE=docs/reference/benchmarks.md
 	@$(MAKE) measure-bench WRITE=docs/reference/benchmarks.md LABKEEPER_BIN=target/release/labkeeper
 	@$(STEP) "fan-out" $(BENCH) fanout --write docs/reference/benchmarks.md
+	@$(MAKE) chaos WRITE=docs/reference/benchmarks.md

@@ -55,7 +55,11 @@ pub(crate) async fn run(arguments: &GrowthArgs) -> anyhow::Result<()> {
         let apply = ["site", "apply", &cluster.site_file().display().to_string(), "--yes", "--timeout", "18s"];
         cli::run(&cluster.endpoints(), &apply).await?.with_code(0)?;
         cluster.wait_segments_at_home().await?;
-        let row = format!("| {devices} | {nodes} | {} |\n", measure(&mut cluster, Duration::from_secs(arguments.seconds)).await?);
+        let row = format!(
+            "| {devices} | {} | {nodes} | {} |\n",
+            devices * TAGS_PER_DEVICE,
+            measure(&mut cluster, Duration::from_secs(arguments.seconds)).await?
+        );
         cluster.finish()?;
         print!("{row}");
         report += &row;
@@ -117,6 +121,6 @@ setpoint and read it back. Run with `labkeeper-bench growth`.
 ";
 
 const TABLE: &str = "\
-| devices | nodes | readings/s of the site | cores | memory, MB | written to disk, kB/s | takeover, s |
-|--:|--:|--:|--:|--:|--:|--:|
+| devices | tags | nodes | readings/s of the site | cores | memory, MB | written to disk, kB/s | takeover, s |
+|--:|--:|--:|--:|--:|--:|--:|--:|
 ";

@@ -205,6 +205,14 @@ fn report(results: &BTreeMap<usize, Distribution>, arguments: &WritesArgs) -> St
         describe_offset(3, 4),
         describe_offset(6, 7)
     );
+    let ratio = |index: usize| quantile_us(index, 0.5) as f64 / quantile_us(2, 0.5) as f64;
+    let _ = write!(
+        text,
+        "\nThe median time until the register changes is {:.2} times that of the EPICS put that writes the register when the owner is the leader,\n\
+         and {:.2} times through another node. The EPICS time also includes the response to the client.\n",
+        ratio(4),
+        ratio(7)
+    );
     text
 }
 
