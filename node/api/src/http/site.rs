@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use labkeeper_model::Name;
 use labkeeper_model::access::Permission;
-use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
+use labkeeper_model::site::{DeviceSpec, SiteSpec, TagMap, TagSpec};
 use labkeeper_proto::v1;
 use labkeeper_raft::run_blocking;
 use serde::{Serialize, Serializer};
@@ -64,9 +64,9 @@ impl<'a> ResponseJson<'a> {
     }
 }
 
-/// Copies the configuration without its tags. At most one device's tags are copied at a time.
+/// Copies the configuration without its tags.
 fn without_tags(site: &SiteSpec) -> SiteSpec {
-    let devices = site.devices.iter().map(|(name, device)| (name.clone(), DeviceSpec { tags: BTreeMap::new(), ..device.clone() }));
+    let devices = site.devices.iter().map(|(name, device)| (name.clone(), DeviceSpec { tags: TagMap::default(), ..device.clone() }));
     SiteSpec {
         name: site.name.clone(),
         failback: site.failback,
