@@ -28,6 +28,9 @@ pub(crate) type Config = Types<SimRuntime>;
 pub(crate) type Raft = RaftOf<SimRuntime>;
 type RpcError = RPCError<Config>;
 
+/// The real transport ends a call that makes no progress, even if its deadline is later, as that of a snapshot is.
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The running nodes and the state of the links between them.
 #[derive(Default)]
 pub(crate) struct NetworkState {
@@ -107,7 +110,8 @@ impl SimLink {
         SimRuntime::sleep(Duration::from_micros(50 + random(3_000))).await;
         let is_silent = !self.network.state.lock().silent.is_disjoint(&BTreeSet::from([from, to]));
         if is_silent {
-            std::future::pending::<()>().await;
+            SimRuntime::sleep(STALL_TIMEOUT).await;
+            return Err(failed("the call has stalled"));
         }
         let state = self.network.state.lock();
         let (cut, loss) = (state.cut.contains(&(from, to)), state.loss);
