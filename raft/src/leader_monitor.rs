@@ -114,13 +114,20 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
         Ok(response)
     }
 
-    /// Monitors the leader until the Raft core stops. Call it only when this node may stand for election.
-    pub async fn run<N: RaftNetworkFactory<Types<Rt>>>(self: Arc<Self>, raft: RaftOf<Rt>, mut network: N, timing: Timing) {
+    /// Monitors the leader until the Raft core stops. Call it only when this node may stand for election. While `is_unsuitable`
+    /// returns true, the other followers campaign first.
+    pub async fn run<N: RaftNetworkFactory<Types<Rt>>>(
+        self: Arc<Self>,
+        raft: RaftOf<Rt>,
+        mut network: N,
+        timing: Timing,
+        is_unsuitable: impl Fn() -> bool + Sync,
+    ) {
         let mut is_hinted = false;
         loop {
             let Ok(follower) = read_follower(&raft).await else { return };
             let pause = match follower {
-                Some(follower) => self.check_leader(&raft, &mut network, timing, &follower, is_hinted).await,
+                Some(follower) => self.check_leader(&raft, &mut network, timing, &follower, is_hinted, &is_unsuitable).await,
                 // This is shorter than the lease of a leader that is elected in the meantime.
                 None => timing.election_min,
             };
@@ -136,6 +143,7 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
         timing: Timing,
         follower: &Follower<Rt::Instant>,
         is_hinted: bool,
+        is_unsuitable: &(dyn Fn() -> bool + Sync),
     ) -> Duration {
         let contact = follower.contact;
         let leader = contact.vote.leader_id.node_id;
@@ -150,7 +158,7 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
             },
             Step::Campaign => {
                 *self.suspicion.lock() = Some(contact);
-                Rt::sleep(campaign_delay(timing, &follower.membership, follower.id, leader)).await;
+                Rt::sleep(campaign_delay(timing, &follower.membership, follower.id, leader, is_unsuitable())).await;
                 if win_pre_vote::<Rt, N>(network, follower, timing.election_min).await {
                     start_election(raft, contact).await;
                 }
@@ -188,10 +196,11 @@ fn next_step(timing: Timing, silence: Duration, is_hinted: bool, is_suspected: b
 
 /// Returns the delay before each pre-vote round. The followers detect a failure at the same time, so each gets a different delay. They
 /// differ by a quarter of a heartbeat interval, which is enough for a candidate to store its vote and send its request. The first delay
-/// lets the other followers finish their probes.
-fn campaign_delay(timing: Timing, membership: &Membership, me: NodeId, leader: NodeId) -> Duration {
+/// lets the other followers finish their probes. An unsuitable node, which would hand leadership over again, waits for all the others.
+fn campaign_delay(timing: Timing, membership: &Membership, me: NodeId, leader: NodeId, is_unsuitable: bool) -> Duration {
     // The highest id goes first, because openraft prefers it among the candidates of one term.
     let position = membership.voter_ids().filter(|id| *id != leader && *id >= me).count();
+    let position = position + if is_unsuitable { membership.voter_ids().count() - 1 } else { 0 };
     timing.heartbeat / 4 * u32::try_from(position).unwrap_or(1)
 }
 
@@ -336,8 +345,9 @@ mod tests {
     #[test]
     fn followers_campaign_at_different_times() {
         let membership = membership(vec![ids(&[1, 2, 3, 4, 5])]);
-        let delays = [5, 3, 2, 1].map(|id| campaign_delay(Timing::default(), &membership, NodeId(id), NodeId(4)).as_millis());
+        let delays = [5, 3, 2, 1].map(|id| campaign_delay(Timing::default(), &membership, NodeId(id), NodeId(4), false).as_millis());
         assert_eq!(delays, [25, 50, 75, 100]);
+        assert_eq!(campaign_delay(Timing::default(), &membership, NodeId(5), NodeId(4), true).as_millis(), 125);
     }
 
     #[test]

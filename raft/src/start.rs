@@ -59,7 +59,15 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
     let _ = shared.core.set((identity, raft.clone()));
     handle.spawn(watch_status(Arc::downgrade(shared), raft.clone()));
     let enable_elections = lone_voter::enable_elections(Arc::downgrade(shared), raft.clone(), identity.node_id);
-    let monitor_leader = shared.leader_monitor.clone().run(raft.clone(), dialer(shared, identity), shared.options.timing);
+    let (replica, me) = (shared.replica.clone(), identity.node_id);
+    let is_unsuitable = move || {
+        replica.read(|machine| {
+            let is_witness_or_slow =
+                machine.nodes().get(&me).is_some_and(|node| node.reach.is_empty() || machine.has_slow_disk(&node.name));
+            is_witness_or_slow || machine.stall_cause(me).is_some()
+        })
+    };
+    let monitor_leader = shared.leader_monitor.clone().run(raft.clone(), dialer(shared, identity), shared.options.timing, is_unsuitable);
     handle.spawn(async move {
         if enable_elections.await {
             monitor_leader.await;

@@ -161,7 +161,7 @@ impl World {
         if self.old_node != Some(id) {
             let monitor = Arc::new(LeaderMonitor::<SimRuntime>::default());
             self.network.lock().monitors.insert(id, monitor.clone());
-            let _detached = SimRuntime::spawn(monitor.run(raft.clone(), network, TIMING));
+            let _detached = SimRuntime::spawn(monitor.run(raft.clone(), network, TIMING, || false));
         }
         self.replicas.lock().insert(id, replica);
         let mut state = self.network.lock();
