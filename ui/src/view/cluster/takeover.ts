@@ -58,14 +58,17 @@ export function describeControlGap({ takeovers }: Pick<Move, 'takeovers'>): stri
   return known.length < gaps.length ? 'in progress' : `controlled again after ${formatMs(known.reduce((a, b) => (a > b ? a : b), 0n))}`;
 }
 
+/** The tolerated clock skew. An election can start within milliseconds of the last renewal, by another node's clock. */
+const SKEW_MS = 1_000;
+
 /**
  * Describes the election that the group waited for, timed from the group's start. Empty if there was none, or its winner does not report
  * it.
  */
 export function describeElection({ beganMs, takeovers }: Move, nodes: readonly NodeStatus[]): string {
-  const after = (unixMs: bigint) => formatMs(unixMs - BigInt(beganMs));
+  const after = (unixMs: bigint) => formatMs(unixMs > beganMs ? unixMs - BigInt(beganMs) : 0n);
   for (const { name, election } of nodes) {
-    if (!election || election.calledUnixMs < beganMs) continue;
+    if (!election || election.calledUnixMs < beganMs - SKEW_MS) continue;
     const { term, calledUnixMs, wonUnixMs } = election;
     if (takeovers.some(({ beganUnixMs, assignedMs }) => wonUnixMs <= beganUnixMs + assignedMs))
       return `${name} called an election after ${after(calledUnixMs)}, and led term ${term} after ${after(wonUnixMs)}.`;
