@@ -77,7 +77,7 @@ pub struct Timing {
 
 impl Default for Timing {
     /// The shortest election timeout is three heartbeats of 100 ms. The timeout is randomized over another 300 ms, so that three nodes
-    /// rarely start an election at once. A crashed leader is replaced within 600 + 600 ms plus one round of voting. A scheduler or disk
+    /// rarely start an election at once. Even the fallback timer replaces a leader within 600 + 600 ms and a vote. A scheduler or disk
     /// pause of up to 300 ms does not cause an election.
     fn default() -> Self {
         Self { heartbeat: Duration::from_millis(100), election_min: Duration::from_millis(300), election_max: Duration::from_millis(600) }
