@@ -42,7 +42,7 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await addCard(page, 'Trend', 'ion gauge');
   await page.getByLabel('Log scale', { exact: true }).check();
   await addCard(page, 'Trend', 'cold head');
-  await addCard(page, 'Setpoint', 'valve');
+  await addCard(page, 'Setpoint or valve', 'valve');
   const [gauge, head, valve] = ['Ion gauge', 'Cold head', 'Gate valve open'];
   await expectCards(page, [gauge, head, valve]);
   // The valve shows its state, but has no controls.

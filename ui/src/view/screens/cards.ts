@@ -11,6 +11,8 @@ export const COLUMNS = 4;
 
 interface CardType {
   type: string;
+  /** The text of the editor's button, if the type alone is unclear. */
+  label?: string;
   icon: IconName;
   width: number;
   hint: string;
@@ -19,7 +21,7 @@ interface CardType {
 export const CARD_TYPES: readonly CardType[] = [
   { type: 'value', icon: 'value', width: 1, hint: 'One reading, in large digits' },
   { type: 'trend', icon: 'trend', width: 2, hint: 'A plot of tags over time' },
-  { type: 'setpoint', icon: 'preset', width: 1, hint: 'Set a value, or operate a valve or switch' },
+  { type: 'setpoint', label: 'Setpoint or valve', icon: 'preset', width: 1, hint: 'Set a value, or operate a valve or switch' },
   { type: 'table', icon: 'table', width: 2, hint: 'A list of readings' },
   { type: 'drawing', icon: 'drawing', width: 2, hint: 'The apparatus, with live valves, pumps and values' },
   { type: 'alarms', icon: 'alarm', width: 2, hint: 'The active alarms' },

@@ -107,15 +107,18 @@
     <SaveProblems {page} {draft} {save} {discard} />
     <div class="toolbar types" role="group" aria-label="Add a card" inert={isPending}>
       <span class="caption">Add</span>
-      {#each CARD_TYPES as { type, icon, hint } (type)}
-        <button title={hint} onclick={() => add(newCard(type))}><Icon name={icon} /> {humanize(type)}</button>
+      {#each CARD_TYPES as { type, label, icon, hint } (type)}
+        <button title={hint} onclick={() => add(newCard(type))}><Icon name={icon} /> {label ?? humanize(type)}</button>
       {/each}
     </div>
   </div>
   <div inert={isPending}>
     {#if slots.length === 0}
       <Empty icon="screen" title="Add the first card">
-        <p>Choose a type of card above, or start with the readings and controls of a device.</p>
+        <p>
+          Choose a type of card above. A Trend is a plot over time. A Drawing is a diagram of the apparatus, with several valves and pumps.
+        </p>
+        <p>You can also start with the readings and controls of a device.</p>
         <select aria-label="Start from a device" onchange={(event) => addDevice(event.currentTarget.value)}>
           <option value="">Start from a device …</option>
           {#each Object.keys(site?.devices ?? {}).sort() as device (device)}<option>{device}</option>{/each}
