@@ -75,8 +75,8 @@
           </select>
         </label>
         {#if page.isOperable}
-          <GuardedButton {page} call="SavePreset" title="Save the current values" onclick={() => (form = 'update')}>
-            <Icon name="save" />Update …
+          <GuardedButton {page} call="SavePreset" onclick={() => (form = 'update')}>
+            <Icon name="save" />Save current values …
           </GuardedButton>
           <OperationButton {page} call="SavePreset" name="load preset {name}" send={async () => (form = await api.get(name))} noRetry>
             <Icon name="edit" />Edit

@@ -18,9 +18,12 @@
     restore: PresetRestore;
     /** Whether the rows are shown until the user folds them. */
     isOpen: boolean;
-    onundo: () => void;
+    /** An older restore offers its undo only while its rows are shown. */
+    isLatest: boolean;
+    /** Absent while a review is open. */
+    onundo: (() => void) | undefined;
   }
-  let { page, restore, isOpen, onundo }: Props = $props();
+  let { page, restore, isOpen, isLatest, onundo }: Props = $props();
 
   let choice = $state<boolean>();
   const showsRows = $derived(choice ?? isOpen);
@@ -43,8 +46,10 @@
     </p>
     {#if isActive(restore) && page.isOperable}
       <OperationButton {page} call="CancelRestore" name="cancel restore {restore.id}" send={cancel}>Cancel restore</OperationButton>
-    {:else if canOperate(page)}
-      <GuardedButton {page} call="StartRestore" onclick={onundo}><Icon name="undo" />Undo</GuardedButton>
+    {:else if onundo && (isLatest || showsRows) && canOperate(page)}
+      <GuardedButton {page} call="StartRestore" onclick={onundo}
+        ><Icon name="undo" />{restore.undo ? 'Reverse this undo' : 'Undo this restore'} …</GuardedButton
+      >
     {/if}
   </div>
   {#if isRunning}<progress aria-label="Finished rows" max={restore.rows.length} value={doneCount}></progress>{/if}

@@ -99,7 +99,7 @@
         <input
           bind:value={globs}
           list="preset-segments"
-          placeholder={existing ? 'the same as before' : 'all, or such as valve or cryo/**'}
+          placeholder={existing ? 'the same as before' : 'all; filter by valve or cryo/**'}
         />
       </label>
       <datalist id="preset-segments">

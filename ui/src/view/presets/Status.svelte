@@ -80,7 +80,8 @@
         <ul aria-label="Restores">
           {#each all.filter((restore) => !isBrief || restore === latest || isActive(restore)) as restore (restore.id)}
             {@const isOpen = isActive(restore) || (restore === latest && !isBrief)}
-            <Progress {page} {restore} {isOpen} onundo={() => (review = restore.id)} />
+            {@const onundo = review === undefined ? () => (review = restore.id) : undefined}
+            <Progress {page} {restore} {isOpen} isLatest={restore === latest} {onundo} />
           {/each}
         </ul>
       {/snippet}
