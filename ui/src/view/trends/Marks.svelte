@@ -82,6 +82,12 @@
     text-align: left;
     white-space: normal;
   }
+  /* Lets the first word wrap out of sight too, if it does not fit. */
+  .description::before {
+    content: '';
+    display: inline-block;
+    width: 1px;
+  }
   @media (max-width: 699px) {
     .description {
       display: none;
