@@ -127,7 +127,8 @@
     >
       {#snippet cells(entry)}
         {@const member = memberOf(entry.reason)}
-        <span role="rowheader" class="text" title="{entry.action} {entry.target}"><b>{entry.action}</b> {entry.target}</span>
+        {@const target = entry.target.startsWith(`${entry.action} `) ? entry.target.slice(entry.action.length + 1) : entry.target}
+        <span role="rowheader" class="text" title="{entry.action} {entry.target}"><b>{entry.action}</b> {target}</span>
         <span role="gridcell" class="quiet">{formatDay(msOf(entry))}</span>
         <span role="gridcell" class="who" title="{entry.actor}{entry.proof && `, authenticated by ${entry.proof}`}"
           >{entry.proof && '✓ '}{entry.actor}</span
