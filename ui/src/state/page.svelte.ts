@@ -174,6 +174,7 @@ export class AppState {
     this.access.tick();
     this.site.tick();
     this.sound.tick();
+    this.tags.tick();
     this.trends.paint();
     const { phase, sinceMs, url } = this.site.link;
     // A leader that has sent its welcome is about to send everything. Fetching the same data in parallel would only slow down a slow link.

@@ -7,6 +7,9 @@ import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import type { StatePart } from './part';
 import { RowSignals } from './rows.svelte';
 
+/** With more values than this on a page of selected tags, they are shown at the clock's tick. Each update lays out the whole page. */
+const FRAME_VALUES_MAX = 24;
+
 export class Tags implements StatePart {
   readonly store = new TagStore();
   readonly rows = new RowSignals();
@@ -83,9 +86,18 @@ export class Tags implements StatePart {
     this.loaded = true;
   }
 
+  /** Shows the values that `paint` has left out. */
+  tick(): void {
+    if (this.isCrowded()) this.rows.touch(this.store.takeDirty());
+  }
+
+  private isCrowded(): boolean {
+    return this.subscribed !== EVERYTHING && this.rows.watchedIds().length > FRAME_VALUES_MAX;
+  }
+
   /** Shows the values that have changed since the last call. */
   paint(): void {
-    this.rows.touch(this.store.takeDirty());
+    if (!this.isCrowded()) this.rows.touch(this.store.takeDirty());
     // This also runs while the snapshot is still loading, which takes many seconds on a slow link.
     if (this.subscribed === EVERYTHING && this.store.readings.length > 0) this.updateFastTags();
   }
