@@ -98,7 +98,7 @@ mod tests {
             "name": "Lab",
             "segments": {"hall": {}},
             "devices": {"oven": device(json!({"left": tag, "right": tag})), "spare": device(json!({}))},
-            "routes": {"pager": {"webhook": "https://pager.example/key"}},
+            "routes": {"pager": {"webhook": "https://pager.example/key", "minPriority": "low"}},
         }))?;
         let site = SiteSpec::try_from(site)?;
         let whole = |site: &SiteSpec| to_value(v1::GetSiteResponse { site: Some(site.into()), version: 7, ..Default::default() });
