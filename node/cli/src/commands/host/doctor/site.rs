@@ -2,9 +2,10 @@
 
 use super::Finding;
 use labkeeper_host::VERSION;
-use labkeeper_model::ErrorCode;
+use labkeeper_model::{ErrorCode, LeaseTerms};
 use labkeeper_proto::v1::{self, GetClusterStatusResponse as Status, NodeStatus};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The clock offset above which a node also raises an alarm.
 const CLOCK_OFFSET_MAX_MS: f64 = 100.0;
@@ -64,6 +65,7 @@ pub(super) fn findings(status: &Status, now_ms: i64) -> Vec<Finding> {
     checks
         .into_iter()
         .flat_map(|(check, problems, ok_text)| if problems.is_empty() { vec![Finding::ok(check, ok_text)] } else { problems })
+        .chain(timing(status))
         .collect()
 }
 
@@ -156,6 +158,27 @@ fn level(status: &Status) -> Option<Finding> {
     Some(Finding::warning("versions", text, "run `labkeeper cluster level raise` once you are sure that you will not downgrade"))
 }
 
+/// Shows how long the leader waits before it reassigns a failed node's segments. Warns if the nodes have different lease terms.
+fn timing(status: &Status) -> Option<Finding> {
+    let mut nodes_by_terms: BTreeMap<LeaseTerms, Vec<&str>> = BTreeMap::new();
+    for node in &status.nodes {
+        if let Some(session) = node.session.filter(|session| session.alive) {
+            let [renew, lease, guard] = [session.renew_ms, session.lease_ms, session.guard_ms].map(Duration::from_millis);
+            nodes_by_terms.entry(LeaseTerms { renew, lease, guard, drift_ppm: session.drift_ppm }).or_default().push(&node.name);
+        }
+    }
+    let wait = |terms: &LeaseTerms| {
+        format!("{:.2} s (renew {:?}, lease {:?}, guard {:?})", terms.expiry_delay().as_secs_f64(), terms.renew, terms.lease, terms.guard)
+    };
+    if nodes_by_terms.len() <= 1 {
+        let terms = nodes_by_terms.keys().next()?;
+        return Some(Finding::ok("timing", format!("a failed node's segments are reassigned after {}", wait(terms))));
+    }
+    let groups: Vec<String> = nodes_by_terms.iter().map(|(terms, nodes)| format!("{} for {}", wait(terms), nodes.join(", "))).collect();
+    let text = format!("the wait before a takeover differs between nodes: {}", groups.join("; "));
+    Some(Finding::warning("timing", text, "put the same [timing] into every node.toml, and run `labkeeper restart` on each node in turn"))
+}
+
 fn backup(node: &NodeStatus, now_ms: i64) -> Option<Finding> {
     let text = match node.backup_unix_ms.map(|backup_ms| now_ms - backup_ms) {
         Some(age_ms @ BACKUP_AGE_MS_MAX..) => format!("the last backup of {} is {} h old", node.name, age_ms / HOUR_MS),
@@ -224,6 +247,26 @@ mod tests {
         ] {
             assert!(actual.starts_with(expected) && actual.lines().count() == 1, "{expected}\n{actual}");
         }
+    }
+
+    #[test]
+    fn timing_shows_the_takeover_wait_and_warns_if_nodes_differ() {
+        let timing_with = |sessions: [(u64, bool); 2]| {
+            let node = |(name, (lease_ms, alive)): (&str, (u64, bool))| {
+                let session = v1::SessionStatus { alive, renew_ms: 75, lease_ms, guard_ms: 150, drift_ppm: 10_000, ..Default::default() };
+                NodeStatus { name: name.into(), session: Some(session), ..Default::default() }
+            };
+            let nodes = ["a", "b"].into_iter().zip(sessions).map(node).collect();
+            let found = findings(&Status { initialised: true, nodes, ..Default::default() }, 0);
+            found.into_iter().find(|finding| finding.check == "timing").map(|finding| format!("{}: {}", finding.verdict, finding.text))
+        };
+        let (fast, slow) = ("0.66 s (renew 75ms, lease 500ms, guard 150ms)", "1.68 s (renew 75ms, lease 1.5s, guard 150ms)");
+        let same = Some(format!("ok: a failed node's segments are reassigned after {fast}"));
+        assert_eq!(timing_with([(500, true), (500, true)]), same);
+        assert_eq!(timing_with([(500, true), (1500, false)]), same, "an ended session does not count");
+        let mixed = format!("warning: the wait before a takeover differs between nodes: {fast} for b; {slow} for a");
+        assert_eq!(timing_with([(1500, true), (500, true)]), Some(mixed));
+        assert_eq!(timing_with([(500, false), (500, false)]), None);
     }
 
     #[test]
