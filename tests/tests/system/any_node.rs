@@ -132,9 +132,8 @@ async fn concurrent_setpoints_are_each_written_once() -> anyhow::Result<()> {
     cluster.finish()
 }
 
-/// The longest allowed gap in commands after a crash. A crash causes an election, which takes at most 600 ms to detect the crash, at most
-/// 600 ms more until the election starts, and then the vote. The client must also reconnect. Five seconds is four times that, to allow for
-/// a two-core host that runs other tests.
+/// The longest allowed gap in commands after a crash. If the early election fails, the next one starts within a second of the crash. The
+/// client must also reconnect. Five seconds allows for a two-core host that runs other tests.
 const GAP_MAX: Duration = Duration::from_secs(5);
 
 #[tokio::test]
