@@ -181,10 +181,13 @@ impl WritingChild {
         true
     }
 
-    /// Suspends the process with `SIGSTOP`.
+    /// Suspends the process with `SIGSTOP`, and waits until all its threads have stopped. They keep writing until one of them has handled
+    /// the signal, and a copy of the disk from that time would mix old and new blocks.
     pub(crate) fn freeze(&self) {
         let pid = i32::try_from(self.process.id()).ok().and_then(rustix::process::Pid::from_raw).expect("a process id");
         rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("the child is running");
+        let status = rustix::process::waitpid(Some(pid), rustix::process::WaitOptions::UNTRACED).expect("the child exists");
+        assert!(status.is_some_and(|(_, status)| status.stopped()), "the child has not stopped: {status:?}");
     }
 
     /// Kills the process, reads its remaining output, and returns its last acknowledgements.
