@@ -57,9 +57,17 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await expectCards(page, [gauge, head, valve]);
   await slots.first().hover();
   const target = await slots.nth(1).boundingBox();
+  const swaps = await slots.first().evaluateHandle((slot) => {
+    const counter = { count: 0 };
+    new MutationObserver(() => counter.count++).observe(slot.parentElement!, { childList: true });
+    return counter;
+  });
   await page.mouse.down();
   await page.mouse.move((target?.x ?? 0) + (target?.width ?? 0) - 20, (target?.y ?? 0) + 60, { steps: 10 });
   await expectCards(page, [head, gauge, valve]);
+  // The cards keep their order under a resting pointer. Sortable checks the pointer every 50 ms.
+  await page.waitForTimeout(300);
+  expect(await swaps.evaluate(({ count }) => count)).toBe(1);
   await page.mouse.up();
   await button(page, `Edit the card ${valve}`).click();
   await button(page.getByRole('group', { name: 'Width' }), '½').click();

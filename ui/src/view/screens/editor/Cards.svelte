@@ -29,7 +29,8 @@
     let nextSibling: Node | null = null;
     const list = Sortable.create(grid, {
       handle: '.cover',
-      animation: 120,
+      // An animated card stays under the pointer while it moves away, and is then swapped back.
+      animation: 0,
       // Firefox does not start a native drag on a button.
       forceFallback: true,
       fallbackOnBody: true,
