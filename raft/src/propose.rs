@@ -16,16 +16,18 @@ use crate::codec::levels;
 use crate::error::ProposeError;
 use crate::replica::Replica;
 use crate::run_blocking::{LARGE_COMMAND_BYTES, run_blocking};
-use crate::site_clock::SiteTime;
+use crate::site_clock::SiteClock;
 use crate::types::{EncodedBatch, ProposalOutcome, Raft, Receiver, WriteResult};
 use bytes::Bytes;
 use labkeeper_machine::{FeatureLevel, LogCommand};
-use labkeeper_model::LeaseTerms;
+use labkeeper_model::{LeaseTerms, Timestamp};
 use openraft::errors::ClientWriteError;
 use openraft::impls::OneshotResponder;
+use openraft_rt::WatchReceiver as _;
 use openraft_rt_tokio::TokioRuntime;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
@@ -47,6 +49,10 @@ const PARTIAL_IN_FLIGHT_MAX: usize = 2;
 const QUEUE_LEN_MAX: usize = 4_096;
 /// Maximum total size of a queue's waiting and in-flight commands. It fits two of the largest commands, or 300,000 typical ones.
 const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The longest wait for the first clock comparison. It covers two comparisons that each wait 500 ms for a dead node, and their interval.
+const CLOCKS_WAIT_MAX: Duration = Duration::from_millis(1_200);
+/// How often the wait checks the clock. It is a tenth of the interval between comparisons.
+const CLOCKS_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Submits commands to the log on the leader. Clones share the queues.
 #[derive(Clone)]
@@ -107,8 +113,7 @@ impl Proposer {
         let (commands, command_receiver) = Queue::new();
         let receivers = QueueReceivers { renewals: renewal_receiver, commands: command_receiver };
         let replica = shared.replica.clone();
-        let (site_clock, wall_clock) = (shared.clock.clone(), shared.options.clock);
-        tokio::spawn(run(raft, receivers, move || site_clock.stamp(wall_clock())));
+        tokio::spawn(run(raft, receivers, shared.clock.clone(), shared.options.clock));
         Self { replica, renewals, commands }
     }
 
@@ -168,7 +173,24 @@ pub(crate) fn check_level(replica: &Replica, command: &[u8]) -> Result<(), Propo
     Err(ProposeError::LevelNeeded(format!("{record}.{field} requires feature level {}, but the site is at level {level}", required.level)))
 }
 
-async fn run(raft: Raft, mut receivers: QueueReceivers, stamp: impl Fn() -> SiteTime) {
+/// Waits for the first clock comparison after startup. An earlier entry would get the time at which the site was stopped. The wait happens
+/// at most once in a term, so that failing comparisons cannot delay every entry.
+async fn wait_for_clocks(raft: &Raft, site_clock: &SiteClock, waited_in_term: &mut Option<u64>) {
+    if !site_clock.is_unknown() {
+        return;
+    }
+    let term = raft.metrics().borrow_watched().current_term;
+    if waited_in_term.replace(term) == Some(term) {
+        return;
+    }
+    let deadline = Instant::now() + CLOCKS_WAIT_MAX;
+    while site_clock.is_unknown() && Instant::now() < deadline {
+        tokio::time::sleep(CLOCKS_CHECK_INTERVAL).await;
+    }
+}
+
+async fn run(raft: Raft, mut receivers: QueueReceivers, site_clock: SiteClock, wall_clock: fn() -> Timestamp) {
+    let mut waited_in_term = None;
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let partial_in_flight = Arc::new(Semaphore::new(PARTIAL_IN_FLIGHT_MAX));
     // Proposals that have been taken from the queue but are not yet in an entry.
@@ -180,6 +202,7 @@ async fn run(raft: Raft, mut receivers: QueueReceivers, stamp: impl Fn() -> Site
                 None => return,
             }
         }
+        wait_for_clocks(&raft, &site_clock, &mut waited_in_term).await;
         wait_for_more_renewals(&mut taken, &mut receivers).await;
         // The queue fills while this waits for an in-flight entry to finish. This is how batches form.
         let partial_permit = wait_for_partial_slot(&partial_in_flight, &mut taken, &mut receivers).await;
@@ -189,7 +212,7 @@ async fn run(raft: Raft, mut receivers: QueueReceivers, stamp: impl Fn() -> Site
             continue;
         }
         let commands = batch.iter().map(|proposal| proposal.command.clone()).collect();
-        let entry = EncodedBatch(encode_stamped_batch(stamp(), commands));
+        let entry = EncodedBatch(encode_stamped_batch(site_clock.stamp(wall_clock()), commands));
         let (responder, outcome) = OneshotResponder::new_pair();
         match raft.client_write_ff(entry, Some(responder)).await {
             Ok(()) => {

@@ -1,7 +1,7 @@
 //! The life cycle of a cluster: initialization, joining, failover, reads, leadership transfer and removal.
 
 use crate::harness::{
-    Node, TEST_TIMEOUT, apply_site, propose, setpoint_value, single_node_site, state_bytes, test_deadline, three_node_site,
+    Node, TEST_TIMEOUT, apply_site, propose, setpoint_value, single_node_site, state_bytes, test_deadline, three_node_site, unix_time,
     wait_for_leader, wait_until_applied,
 };
 use labkeeper_machine::Reply;
@@ -20,12 +20,15 @@ async fn single_node_recovers_its_state_after_a_crash() {
     let before = state_bytes(&node.cluster);
     let site = node.cluster.identity();
     let (dir, address) = node.kill();
+    let stopped_ns = i64::try_from(unix_time().as_nanos()).expect("before 2262");
 
     let node = Node::start_with("a", dir, Some(address), |_| {}).await;
     tokio::time::timeout(TEST_TIMEOUT, node.cluster.wait_until_recovered()).await.expect("recovery");
     assert_eq!(node.cluster.identity(), site);
     assert_eq!(setpoint_value(&node.cluster), Some(Value::F64(100.0)));
     propose(&node.cluster, 101).await;
+    let stamped = node.cluster.read(|m| m.audit().rev().find(|entry| entry.command_id.is_some()).map(|entry| entry.time.0));
+    assert!(stamped > Some(stopped_ns), "the first command after a restart has a time from before the crash");
     let replayed = labkeeper_raft::codec::snapshot::decode(&before).expect("a valid snapshot");
     assert!(node.cluster.read(|m| m.dump().audit[..replayed.audit.len()] == replayed.audit[..]));
 }
