@@ -128,8 +128,8 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
             let Ok(follower) = read_follower(&raft).await else { return };
             let pause = match follower {
                 Some(follower) => self.check_leader(&raft, &mut network, timing, &follower, is_hinted, &is_unsuitable).await,
-                // This is shorter than the lease of a leader that is elected in the meantime.
-                None => timing.election_min,
+                // A node that becomes a follower in the meantime must check its leader as early as any other follower.
+                None => (timing.heartbeat * 2).min(timing.election_min),
             };
             is_hinted = Rt::timeout(pause, self.hint.notified()).await.is_ok();
         }
