@@ -100,7 +100,7 @@ def test_result_has_history_and_alarms_and_is_bad_where_it_is_undefined(site, la
 
 def test_measure_reads_the_inputs_first_even_in_another_segment(lab):
     for celsius in (21, 22, 23):
-        lab.set(COLD, celsius)
+        lab.set(COLD, celsius, wait="written")
         assert lab.measure("hall/calc/slow").value == pytest.approx(celsius + 273.15)
 
 
