@@ -187,6 +187,9 @@ async fn wait_for_clocks(raft: &Raft, site_clock: &SiteClock, waited_in_term: &m
     while site_clock.is_unknown() && Instant::now() < deadline {
         tokio::time::sleep(CLOCKS_CHECK_INTERVAL).await;
     }
+    if site_clock.is_unknown() {
+        tracing::warn!("the clocks of a majority are still unknown, so new entries may get the time at which the site was stopped");
+    }
 }
 
 async fn run(raft: Raft, mut receivers: QueueReceivers, site_clock: SiteClock, wall_clock: fn() -> Timestamp) {
