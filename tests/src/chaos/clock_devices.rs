@@ -24,6 +24,8 @@ const TAG_OFFSET_MS: i64 = 10_000;
 /// The longest time without a sample that needs no explanation. Devices are polled every 100 ms, but an owner that is frozen for less than
 /// its lease (1.5 s) continues without recording a gap, because no other node could have polled in the meantime.
 const PAUSE_MAX_MS: i64 = 2_000;
+/// The drivers' timeout for opening a connection. A new owner that cannot reach a device records its first bad sample after this time.
+const CONNECT_TIMEOUT_MS: i64 = 2_000;
 /// The maximum age of a value when it is recorded: twice the 300 ms timeout after which a request is retried, plus a margin for a busy
 /// host.
 const VALUE_AGE_MAX_MS: i64 = 1_000;
@@ -209,7 +211,10 @@ fn unexplained_holes(history: &SampleHistory, time_ms: &Range<i64>) -> Vec<Strin
         let overlap_ms = |gap: &HistoryGap| gap.to_unix_ms.min(next_ms) - gap.from_unix_ms.max(previous_ms);
         // Searching the gaps costs more than everything else here, and few samples follow a gap.
         if is_good && next_ms - previous_ms > PAUSE_MAX_MS {
-            let unexplained_ms = next_ms - previous_ms - history.gaps.iter().filter(overlaps).map(overlap_ms).sum::<i64>();
+            let gaps = history.gaps.iter().filter(overlaps);
+            let takeover_ms = gaps.clone().map(|gap| gap.to_unix_ms).max().filter(|_| !next_is_good);
+            let connecting_ms = takeover_ms.map_or(0, |takeover_ms| (next_ms - takeover_ms).clamp(0, CONNECT_TIMEOUT_MS));
+            let unexplained_ms = next_ms - previous_ms - gaps.map(overlap_ms).sum::<i64>() - connecting_ms;
             if unexplained_ms > PAUSE_MAX_MS {
                 violations.push(format!(
                     "no samples from {previous_ms} to {next_ms}, and no gap covers {unexplained_ms} ms of that time: {:?}",

@@ -76,6 +76,21 @@ fn hole_must_be_explained_by_a_gap_or_a_bad_sample() {
 }
 
 #[test]
+fn successor_may_take_one_connection_timeout_to_report_an_unreachable_device() {
+    let hole_until = |index: usize, is_good: bool| {
+        move |samples: &mut Vec<HistorySample>| {
+            samples[index].is_good = is_good;
+            samples.drain(20..index);
+        }
+    };
+    let takeover = [gap(2_200, 2_500)];
+    assert_eq!(count_violations(hole_until(46, false), &takeover), (0, 0));
+    assert_eq!(count_violations(hole_until(46, true), &takeover), (0, 1), "the device was reachable");
+    assert_eq!(count_violations(hole_until(46, false), &[]), (0, 1), "there was no takeover");
+    assert_eq!(count_violations(hole_until(66, false), &takeover), (0, 1), "the report is too late");
+}
+
+#[test]
 fn first_difference_is_reported_and_rate_excludes_gaps() {
     let history = SampleHistory { samples: correct_samples(), gaps: vec![gap(0, 5_000)] };
     let (mut one, mut other) = (HistoryByTag::new(), HistoryByTag::new());
