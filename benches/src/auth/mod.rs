@@ -180,6 +180,5 @@ const INTRO: &str = "\
 ## Cost of authentication and TLS
 
 Two sites of three nodes are measured alternately. One has neither authentication nor TLS. The other uses TLS on all connections and an operator's token on
-each call. The first row measures only the state machine. An election waits a random 200 to 400 ms, so a difference of 20 ms shows only over several
-hundred leader kills (`--deaths`).
+each call. The first row measures only the state machine.
 ";
