@@ -93,8 +93,10 @@ async fn buffered_data_is_dropped_if_the_sender_resets() {
 async fn connection_needs_both_directions_and_a_waiting_client() {
     let mut fixture = Fixture::start().await;
     fixture.set(|links| links.cut_one_way(LinkEnd::Field, LinkEnd::Node(0)));
-    let (abandoned, mut waiting) = (fixture.dial().await, fixture.dial().await);
+    let (mut abandoned, mut waiting) = (fixture.dial().await, fixture.dial().await);
     assert!(timeout(SILENCE_TIMEOUT, fixture.device.accept()).await.is_err());
+    // Dropping alone does not close the socket while a child process that another test is starting still has a copy of it.
+    abandoned.shutdown().await.unwrap();
     drop(abandoned);
     fixture.set(Links::heal);
     let (mut device, _) = timeout(SOON, fixture.device.accept()).await.unwrap().unwrap();
