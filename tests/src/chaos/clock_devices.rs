@@ -7,7 +7,7 @@ use crate::harness::history::{self, HistorySample, SampleHistory};
 use crate::harness::wait;
 use crate::{Cluster, Lab};
 use anyhow::{Context as _, anyhow, ensure};
-use labkeeper_proto::v1::HistoryGap;
+use labkeeper_proto::v1::{HistoryGap, HistoryGapReason};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{AddAssign, Range};
@@ -212,8 +212,8 @@ fn unexplained_holes(history: &SampleHistory, time_ms: &Range<i64>) -> Vec<Strin
         // Searching the gaps costs more than everything else here, and few samples follow a gap.
         if is_good && next_ms - previous_ms > PAUSE_MAX_MS {
             let gaps = history.gaps.iter().filter(overlaps);
-            let takeover_ms = gaps.clone().map(|gap| gap.to_unix_ms).max().filter(|_| !next_is_good);
-            let connecting_ms = takeover_ms.map_or(0, |takeover_ms| (next_ms - takeover_ms).clamp(0, CONNECT_TIMEOUT_MS));
+            let takeover = gaps.clone().max_by_key(|gap| gap.to_unix_ms).filter(|gap| gap.reason() == HistoryGapReason::NoOwner);
+            let connecting_ms = takeover.filter(|_| !next_is_good).map_or(0, |gap| (next_ms - gap.to_unix_ms).clamp(0, CONNECT_TIMEOUT_MS));
             let unexplained_ms = next_ms - previous_ms - gaps.map(overlap_ms).sum::<i64>() - connecting_ms;
             if unexplained_ms > PAUSE_MAX_MS {
                 violations.push(format!(

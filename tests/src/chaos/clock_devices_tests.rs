@@ -83,10 +83,12 @@ fn successor_may_take_one_connection_timeout_to_report_an_unreachable_device() {
             samples.drain(20..index);
         }
     };
-    let takeover = [gap(2_200, 2_500)];
+    let [takeover, full_disk] =
+        [HistoryGapReason::NoOwner, HistoryGapReason::Disk].map(|reason| [HistoryGap { reason: reason.into(), ..gap(2_200, 2_500) }]);
     assert_eq!(count_violations(hole_until(46, false), &takeover), (0, 0));
     assert_eq!(count_violations(hole_until(46, true), &takeover), (0, 1), "the device was reachable");
     assert_eq!(count_violations(hole_until(46, false), &[]), (0, 1), "there was no takeover");
+    assert_eq!(count_violations(hole_until(46, false), &full_disk), (0, 1), "the gap is not a takeover");
     assert_eq!(count_violations(hole_until(66, false), &takeover), (0, 1), "the report is too late");
 }
 

@@ -16,10 +16,11 @@
 use super::links::{LinkEnd, LinkPath, Links};
 use super::socket_owner::{NodePid, owning_node};
 use anyhow::Context as _;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::fd::AsFd as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -160,7 +161,7 @@ impl Proxy {
         let (forward, reverse) = ((LinkEnd::Node(node), self.to), (self.to, LinkEnd::Node(node)));
         // Establishing a connection needs both directions.
         self.links.wait_for(|links| links.carries(forward, forward) && links.carries(forward, reverse)).await.map_err(io::Error::other)?;
-        if is_closed(&client)? {
+        if is_closed(&client) {
             return Ok(());
         }
         let server = self.dial(node).await?;
@@ -179,10 +180,9 @@ impl Proxy {
 }
 
 /// Returns whether the client has given up: it has closed or reset the connection and left nothing to read.
-fn is_closed(client: &TcpStream) -> io::Result<bool> {
-    // Ask the kernel, because tokio may not have received the socket's latest event yet. The copy is non-blocking too.
-    let socket = std::net::TcpStream::from(client.as_fd().try_clone_to_owned()?);
-    Ok(socket.peek(&mut [0]).map_or_else(|error| error.kind() != io::ErrorKind::WouldBlock, |len| len == 0))
+fn is_closed(client: &TcpStream) -> bool {
+    // Ask the kernel, because tokio may not have received the socket's latest event yet.
+    recv(client, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT).map_or_else(|error| error != Errno::AGAIN, |(len, _)| len == 0)
 }
 
 /// Forwards both directions until both have ended. If one direction fails, both ends see a reset.
