@@ -26,6 +26,8 @@ SIMULATION := $(call tests_of,tests/sim)
 SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time. Three tests at a time keep two cores busy without starving heartbeats.
 SYSTEM_THREADS := 3
+# This test applies a configuration near the limit that the lease allows. That limit holds only on a machine that is not overloaded.
+SYSTEM_ALONE := expensive::many_expensive_requests_at_once
 
 .PHONY: help demo clean-demo package package-test package-again ui ui-shots pictures test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-qcodes python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
 
@@ -115,7 +117,8 @@ simulation: ## simulate ownership with thousands of seeds, and with each rule di
 	@$(STEP) "ownership simulation" env $(ALLOCATE) $(TEST) $(IDLE) $(addprefix --test ,$(SIMULATION)) -- --nocapture
 
 system: build ## run the system tests: real nodes, simulated devices, killed processes
-	@$(STEP) "system tests" $(TEST) $(addprefix --test ,$(SYSTEM)) -- --test-threads=$(SYSTEM_THREADS)
+	@$(STEP) "system tests" $(TEST) $(addprefix --test ,$(SYSTEM)) -- --test-threads=$(SYSTEM_THREADS) --skip $(SYSTEM_ALONE)
+	@$(STEP) "system test that runs alone" $(TEST) --test system -- $(SYSTEM_ALONE)
 
 IN_PYTHON := env -C python .venv/bin/python
 python: build ## check the Python package: ruff, mypy, pytest against real nodes, the wheel, both Qt bindings, the examples in the docs
