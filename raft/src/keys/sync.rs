@@ -186,7 +186,7 @@ impl Cluster {
         join_all(pings).await;
     }
 
-    fn other_nodes(&self) -> Vec<(NodeId, String)> {
+    pub(crate) fn other_nodes(&self) -> Vec<(NodeId, String)> {
         let me = self.identity().map(|me| me.node_id);
         let others: Vec<_> = self.read(|machine| machine.nodes().keys().copied().filter(|id| Some(*id) != me).collect());
         others.into_iter().filter_map(|id| Some((id, self.address_of(id)?))).collect()

@@ -1,13 +1,23 @@
 //! Removes nodes from the cluster, and transfers leadership.
 
-use super::STEP_TIMEOUT;
+use super::{STEP_TIMEOUT, call_with_timeout};
 use crate::cluster::Cluster;
 use crate::error::{ClusterError, ProposeError};
+use crate::store::data_dir::Identity;
+use futures::future::join_all;
 use labkeeper_machine::{Operation, RequestOrigin};
-use labkeeper_model::NodeId;
+use labkeeper_model::{ErrorCode, NodeId};
+use labkeeper_proto::convert::uuid_text;
+use labkeeper_proto::v1;
 use openraft::ServerState;
 use openraft_rt::WatchReceiver as _;
-use tokio::time::timeout;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// Interval at which a leader that removes itself asks the other nodes whether the removal is complete.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
+/// Timeout for their responses. It is long enough for a connection across a continent, including the handshake.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Removes a node permanently. Must run on the leader, which may remove itself. The removal is first committed to the state machine.
@@ -46,7 +56,36 @@ impl Cluster {
                 }
             }
         };
-        timeout(STEP_TIMEOUT, removal).await.map_err(|_| ClusterError::TimedOut("removing the node"))
+        tokio::select! {
+            () = removal => Ok(()),
+            () = self.wait_for_confirmed_removal(member.identity, actor), if id == member.identity.node_id => Ok(()),
+            () = sleep(STEP_TIMEOUT) => Err(ClusterError::TimedOut("removing the node")),
+        }
+    }
+
+    /// Waits until another node confirms that this node has been removed. The next leader may drop this node before it has told it that the
+    /// change of voters was committed. This node's own log then never shows the result.
+    async fn wait_for_confirmed_removal(&self, me: Identity, actor: &str) {
+        let confirms = |(_, address): (NodeId, String)| async move {
+            let Ok(mut peer) = self.peer(&address) else { return false };
+            // A node of another site may have taken over the address, and that site may use the same node id.
+            let state = call_with_timeout(&address, RESPONSE_TIMEOUT, peer.get_node_state(v1::GetNodeStateRequest {})).await;
+            if !state.is_ok_and(|state| state.site_id == uuid_text(me.site_id)) {
+                return false;
+            }
+            let request = v1::RemoveRequest { node_id: me.node_id.0, actor: actor.to_owned() };
+            match call_with_timeout(&address, RESPONSE_TIMEOUT, peer.remove(request)).await {
+                Ok(_) => true,
+                // Once this node has been dropped, the leader does not know its id, and a node with keys rejects its calls.
+                Err(error) => matches!(error.code(), ErrorCode::UnknownNode | ErrorCode::NodeRemoved),
+            }
+        };
+        loop {
+            sleep(CONFIRM_INTERVAL).await;
+            if join_all(self.other_nodes().into_iter().map(confirms)).await.contains(&true) {
+                return;
+            }
+        }
     }
 
     /// Transfers leadership to another node, and returns the new term. If that node is a learner, it first replaces this node as a voter.

@@ -58,7 +58,11 @@ impl Node {
         let address = local_address(&listener);
         let faults = Arc::new(PeerFaults::default());
         let peer = PeerServiceServer::new(TestPeerService(cluster.clone(), faults.clone()));
-        let router = tonic::transport::Server::builder().add_service(cluster.service()).add_service(peer);
+        let call_faults = faults.clone();
+        let firewall = tonic::service::InterceptorLayer::new(move |request| {
+            if call_faults.refuse_calls.load(Ordering::Relaxed) { Err(Status::unavailable("connection refused")) } else { Ok(request) }
+        });
+        let router = tonic::transport::Server::builder().layer(firewall).add_service(cluster.service()).add_service(peer);
         // Serve on the Raft runtime, so that killing the runtime also kills the server and its connections.
         let listener = listener.into_std().expect("a listener");
         let server = cluster.runtime().spawn(async move {
@@ -318,6 +322,8 @@ pub(crate) struct PeerFaults {
     pub(crate) lose_responses: AtomicBool,
     /// Whether the node responds to `PrepareLevel` as version 0.1 does, which does not implement it.
     pub(crate) emulate_version_0_1: AtomicBool,
+    /// Whether the node fails all new incoming calls, including Raft's. Its own calls still work.
+    pub(crate) refuse_calls: AtomicBool,
 }
 
 /// A minimal implementation of the peer service.

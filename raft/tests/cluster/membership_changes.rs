@@ -3,6 +3,7 @@
 use crate::harness::{Node, propose, single_node_site, test_deadline, three_node_site, wait_for_leader};
 use labkeeper_machine::NodeInfo;
 use labkeeper_model::{ErrorCode, NodeId};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -105,4 +106,32 @@ async fn node_removed_while_offline_learns_of_its_removal() {
     let error =
         restarted.cluster.join(&nodes[leader_index].address, restarted.info(), |_| {}).await.expect_err("its node id cannot be reused");
     assert_eq!(error.code(), ErrorCode::NodeRemoved);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_reports_its_own_removal_although_it_never_receives_the_last_entries() {
+    let mut nodes = three_node_site().await;
+    let leaving = nodes.remove(wait_for_leader(&nodes).await);
+    let voters: Vec<NodeId> = nodes.iter().map(Node::id).chain([leaving.id()]).collect();
+    leaving.faults.refuse_calls.store(true, Ordering::Relaxed);
+    // The pending change keeps the leader from changing the voters, so its successor must do that.
+    let _pending_change = leaving.cluster.begin_joint_config(&voters).await.expect("a first step");
+    let hand_over = async {
+        let deadline = test_deadline();
+        while !leaving.cluster.is_removed() {
+            assert!(Instant::now() < deadline, "the removal was not committed");
+            sleep(Duration::from_millis(10)).await;
+        }
+        // The result is not checked, because the new leader cannot report its election to this node.
+        drop(leaving.cluster.transfer(voters[0]).await);
+    };
+    let removal = async {
+        leaving.cluster.remove(leaving.id(), "ann").await.expect("a removal");
+        let is_complete = |node: &Node| {
+            let status = node.cluster.status();
+            !status.voters.contains(&leaving.id()) && !status.learners.contains(&leaving.id())
+        };
+        assert!(nodes.iter().any(is_complete), "the removal was reported before it was complete");
+    };
+    tokio::join!(removal, hand_over);
 }
