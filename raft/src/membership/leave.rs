@@ -63,8 +63,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until another node confirms that this node has been removed. The next leader may drop this node before it has told it that the
-    /// change of voters was committed. This node's own log then never shows the result.
+    /// Waits until another node confirms that this node has been removed. The next leader may stop replicating to this node before
+    /// sending the commit of the membership change. In that case, the local log never shows the removal.
     async fn wait_for_confirmed_removal(&self, me: Identity, actor: &str) {
         let confirms = |(_, address): (NodeId, String)| async move {
             let Ok(mut peer) = self.peer(&address) else { return false };

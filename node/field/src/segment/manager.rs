@@ -193,13 +193,14 @@ impl SegmentManager {
         let (name, epoch) = (segment.name.clone(), segment.epoch);
         // Publish this before the first connection is made, because opening a new session waits until no segment is controlled.
         self.context.lease_handle.set_controlling(Some(segment.session));
+        // Log before the segment's tasks start, so that this line precedes their first connection and their own log lines.
+        tracing::info!(segment = name, epoch = epoch.0, "taking a segment over");
         if let Err(error) = self.children.start_child(subtree(&segment)).await {
             tracing::error!(segment = name, epoch = epoch.0, %error, "failed to start a segment's tasks");
             segment.kept_connections.reset();
             self.publish_controlling_session();
             return;
         }
-        tracing::info!(segment = name, epoch = epoch.0, "taking a segment over");
         self.register_buses(&name, segment.factories());
         self.controlled.insert(name, segment);
     }
