@@ -13,6 +13,7 @@
 
 pub mod acks;
 pub mod actions;
+mod audit_log;
 pub mod config_changes;
 pub mod control_contention;
 pub mod journal;

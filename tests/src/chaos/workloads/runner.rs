@@ -1,12 +1,12 @@
 //! Runs all workloads concurrently for the duration of a scenario, and checks their records.
 
-use super::{acks, actions, config_changes, control_contention, journal, shelves};
+use super::{acks, actions, audit_log, config_changes, control_contention, journal, shelves};
 use crate::chaos::faults::{FaultKind, Faults};
 use crate::harness::alarms;
 use crate::harness::wait;
 use crate::{Client, Cluster, Evidence, Lab, Nemesis};
 use anyhow::{Context as _, ensure};
-use labkeeper_proto::v1::{self, CommandState, GrantCause, audit_service_client::AuditServiceClient};
+use labkeeper_proto::v1::{self, CommandState, GrantCause};
 use std::collections::BTreeMap;
 use std::fmt;
 use tokio::sync::watch;
@@ -15,8 +15,6 @@ use tokio::sync::watch;
 const VALUES_PER_SCENARIO: u32 = 60_000;
 /// The maximum number of scenarios with distinct action values.
 pub const SCENARIOS_MAX: u32 = (1 << 24) / VALUES_PER_SCENARIO;
-/// Audit entries per request.
-const PAGE_SIZE: u32 = 1_000;
 
 /// Adds the devices and alarms of the workloads to a lab: a counting device in each segment, a contended device, and the alarms to
 /// acknowledge and shelve. The action of one counting device has no probe, so its owner cannot query whether it was executed.
@@ -58,7 +56,11 @@ pub struct WorkloadRunner {
 
 /// The records of one scenario that are checked against that scenario's audit entries.
 #[derive(Debug)]
-pub struct ScenarioRecords(control_contention::ControlRecords, Vec<config_changes::ConfigChangeRecord>);
+pub struct ScenarioRecords {
+    control: control_contention::ControlRecords,
+    config_changes: Vec<config_changes::ConfigChangeRecord>,
+    copied_audit: Vec<v1::AuditEntry>,
+}
 
 impl WorkloadRunner {
     /// Runs all workloads until `done` is set.
@@ -67,12 +69,13 @@ impl WorkloadRunner {
     /// Fails if no node responds to one of them, or an alarm is not raised.
     pub async fn run(&mut self, nodes: &[Client], done: &watch::Receiver<bool>, scenario: u32) -> anyhow::Result<ScenarioRecords> {
         let first = scenario * VALUES_PER_SCENARIO + 1;
-        let (action_records, control_records, ack_records, shelve_records, config_records) = tokio::try_join!(
+        let (action_records, control_records, ack_records, shelve_records, config_records, copied_audit) = tokio::try_join!(
             actions::run(nodes, done, first),
             control_contention::run(nodes, done, u64::from(scenario) * 1_000_000),
             acks::run(nodes, done.clone(), &mut self.alarm_counters.0, &self.acks),
             shelves::run(nodes, done.clone(), &mut self.alarm_counters.1),
             async { Ok(config_changes::run(nodes, done.clone(), &mut self.config_counter).await) },
+            async { Ok(audit_log::copy_until(nodes, done.clone(), self.last_audit_entry + 1).await) },
         )?;
         self.actions.extend(action_records);
         self.acks.extend(ack_records);
@@ -80,7 +83,7 @@ impl WorkloadRunner {
         let (acquisitions, writes) = control_records.counts();
         (self.acquisitions, self.writes) = (self.acquisitions + acquisitions, self.writes + writes);
         self.config_changes += config_records.iter().filter(|record| record.outcome.result.is_ok()).count();
-        Ok(ScenarioRecords(control_records, config_records))
+        Ok(ScenarioRecords { control: control_records, config_changes: config_records, copied_audit })
     }
 
     /// Checks every recorded response against the cluster and the devices.
@@ -109,9 +112,10 @@ impl WorkloadRunner {
         self.rows.extend(rows.await?);
         violations.extend(journal::find_violations(&self.rows, &self.acks, &self.shelves));
         let from = self.last_audit_entry + 1;
-        let entries = same_on_all_nodes("audit", &clients, |client| async move { audit(&client, from).await }).await?;
-        violations.extend(self.lock_checker.find_violations(&entries, &records.0));
-        violations.extend(config_changes::find_violations(&entries, &records.1));
+        let copied = &records.copied_audit;
+        let entries = same_on_all_nodes("audit", &clients, |client| async move { audit_log::read(&client, from, copied).await }).await?;
+        violations.extend(self.lock_checker.find_violations(&entries, &records.control));
+        violations.extend(config_changes::find_violations(&entries, &records.config_changes));
         self.last_audit_entry = entries.last().map_or(self.last_audit_entry, |last| last.number);
         ensure!(
             violations.is_empty(),
@@ -218,19 +222,4 @@ where
         first.context("the cluster has no nodes")
     })
     .await
-}
-
-/// Returns the audit entries from number `from` onwards.
-async fn audit(client: &Client, from: u64) -> anyhow::Result<Vec<v1::AuditEntry>> {
-    let mut entries: Vec<v1::AuditEntry> = Vec::new();
-    loop {
-        let from = entries.last().map_or(from, |last| last.number + 1);
-        let request = v1::ListAuditRequest { from, limit: PAGE_SIZE, ..Default::default() };
-        let page = AuditServiceClient::new(client.channel()).list_audit(request).await?.into_inner();
-        if page.entries.is_empty() {
-            return Ok(entries);
-        }
-        ensure!(page.entries[0].number == from, "entry {from} has been dropped from the audit log: check it more often");
-        entries.extend(page.entries);
-    }
 }
