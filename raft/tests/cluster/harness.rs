@@ -300,7 +300,10 @@ pub(crate) async fn wait_for_leader(nodes: &[Node]) -> usize {
     let deadline = test_deadline();
     loop {
         let leaders: Vec<_> = nodes.iter().map(|node| node.cluster.status().leader).collect();
-        let position = nodes.iter().position(|node| node.cluster.is_leader() && leaders.iter().all(|l| *l == Some(node.id())));
+        // openraft publishes the role before the replication state, which membership changes need. The acknowledgement is part of the
+        // second message. `is_leader` does not wait for it on a sole voter.
+        let is_ready = |node: &Node| node.cluster.is_leader() && node.cluster.status().quorum_acked_ago.is_some();
+        let position = nodes.iter().position(|node| is_ready(node) && leaders.iter().all(|l| *l == Some(node.id())));
         match position {
             Some(position) => return position,
             None => assert!(Instant::now() < deadline, "the nodes do not agree on a leader: {leaders:?}"),
