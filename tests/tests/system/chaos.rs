@@ -150,6 +150,8 @@ pub(crate) struct ChaosRun {
 pub(crate) struct ScenarioOutcome {
     workloads: ScenarioRecords,
     time_ms: Range<i64>,
+    /// The longest time between two verified commands of a client.
+    longest_gap: Duration,
 }
 
 impl ChaosRun {
@@ -199,7 +201,7 @@ impl ChaosRun {
             Some(Victim::Owner(_)) => outages.owner_lost.add(controlled),
             _ => {}
         }
-        Ok(ScenarioOutcome { workloads: workload_results, time_ms: start_ms..history::now_ms()? })
+        Ok(ScenarioOutcome { workloads: workload_results, time_ms: start_ms..history::now_ms()?, longest_gap: controlled })
     }
 
     /// Checks one scenario while no client sends commands. Returns a summary of how much was checked.
@@ -216,19 +218,20 @@ impl ChaosRun {
             RecordingStats::default()
         };
         self.outages.recorded.push(recorded);
-        let commands = self.oracle.len();
-        Ok(format!("{commands} commands acknowledged; checked {checked_writes} writes and claims, {samples} setpoint samples, {recorded}"))
+        let (commands, gap) = (self.oracle.len(), outcome.longest_gap);
+        let checked = format!("{checked_writes} writes and claims, {samples} setpoint samples, {recorded}");
+        Ok(format!("{commands} commands acknowledged; at most {gap:.1?} between verified commands; checked {checked}"))
     }
 
     /// Checks the final state after all scenarios, and returns a report of the outages.
     pub(crate) async fn finish(mut self, cluster: &Cluster, rounds: u32, seed: u64) -> anyhow::Result<String> {
         self.workloads.ensure_enough_operations(rounds)?;
         self.oracle.verify_setpoints(&cluster.clients()).await.with_context(|| format!("LABKEEPER_SEED={seed}"))?;
-        let takeovers: Vec<_> = self.evidence.grants().values().filter(|grant| grant.cause() == GrantCause::SessionExpired).collect();
-        for ms in takeovers.iter().filter_map(|grant| grant.enabled_ms) {
+        let grants: Vec<_> = self.evidence.grants().values().collect();
+        for ms in grants.iter().filter(|grant| grant.cause() == GrantCause::SessionExpired).filter_map(|grant| grant.enabled_ms) {
             self.outages.takeover.add(Duration::from_millis(ms));
         }
-        let slow = slow_takeovers::report(&takeovers, self.nemesis.faults(), &self.outages.scenarios);
+        let slow = slow_takeovers::report(&grants, self.nemesis.faults(), &self.outages.scenarios);
         Ok(format!("{}\n{slow}", report(&self.outages, rounds, seed)))
     }
 }
