@@ -7,7 +7,7 @@ use crate::harness::history::{self, HistorySample, SampleHistory};
 use crate::harness::wait;
 use crate::{Cluster, Lab};
 use anyhow::{Context as _, anyhow, ensure};
-use labkeeper_proto::v1::{HistoryGap, HistoryGapReason};
+use labkeeper_proto::v1::{HistoryGap, HistoryGapReason, TakeoverStatus};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{AddAssign, Range};
@@ -102,17 +102,19 @@ impl fmt::Display for RecordingStats {
     }
 }
 
-/// Waits until all nodes return the same clock history for `time_ms`, and verifies it.
+/// Waits until all nodes return the same clock history for `time_ms`, and verifies it. `grants` are the site's changes of ownership.
 ///
 /// # Errors
 /// Fails with the violations, or if the nodes do not converge on one history without unexplained holes.
-pub async fn check_history(cluster: &Cluster, time_ms: Range<i64>) -> anyhow::Result<RecordingStats> {
+pub async fn check_history(cluster: &Cluster, time_ms: Range<i64>, grants: &[&TakeoverStatus]) -> anyhow::Result<RecordingStats> {
     let mut stats = RecordingStats::default();
     for segment in SEGMENTS {
         let selector = format!("{segment}/clock-*/*");
+        let segment_grants = grants.iter().filter(|grant| grant.segment == segment);
+        let grants_ms: Vec<i64> = segment_grants.map(|grant| grant.began_unix_ms.saturating_add_unsigned(grant.assigned_ms)).collect();
         // Missing samples may still be replicating, so they cause a retry. A wrong sample fails the check at once.
         let condition = format!("every node to return the same complete history of {selector}");
-        let histories = wait::until(&condition, AGREEMENT_TIMEOUT, || query_all_nodes(cluster, &selector, &time_ms)).await??;
+        let histories = wait::until(&condition, AGREEMENT_TIMEOUT, || query_all_nodes(cluster, &selector, &time_ms, &grants_ms)).await??;
         stats += recording_stats(&histories, &time_ms);
     }
     Ok(stats)
@@ -122,7 +124,12 @@ type HistoryByTag = BTreeMap<String, SampleHistory>;
 
 /// Queries all running nodes and returns their common history. The outer error means that the caller should retry. The inner error means
 /// that a node returned an impossible sample.
-async fn query_all_nodes(cluster: &Cluster, selector: &str, time_ms: &Range<i64>) -> anyhow::Result<anyhow::Result<HistoryByTag>> {
+async fn query_all_nodes(
+    cluster: &Cluster,
+    selector: &str,
+    time_ms: &Range<i64>,
+    grants_ms: &[i64],
+) -> anyhow::Result<anyhow::Result<HistoryByTag>> {
     let mut agreed: Option<(&str, HistoryByTag)> = None;
     for node in cluster.nodes.iter().filter(|node| node.is_running()) {
         let histories = history::query_tags(&node.client, selector, time_ms.clone()).await.with_context(|| node.name.clone())?;
@@ -140,7 +147,7 @@ async fn query_all_nodes(cluster: &Cluster, selector: &str, time_ms: &Range<i64>
     let clocks =
         devices.iter().filter(|(device, device_segment)| is_clock(device) && selector.starts_with(device_segment.as_str())).count();
     ensure!(histories.len() == clocks * TAGS_PER_DEVICE as usize, "the history has {} tags for {clocks} clocks", histories.len());
-    let missing = check_each_tag(&histories, |_, history| unexplained_holes(history, time_ms))?;
+    let missing = check_each_tag(&histories, |_, history| unexplained_holes(history, time_ms, grants_ms))?;
     ensure!(missing.is_empty(), "the history has unexplained holes:\n{missing}");
     Ok(Ok(histories))
 }
@@ -200,8 +207,9 @@ fn read_ms(n: i64, sample: &HistorySample) -> Option<i64> {
     (age_ms <= VALUE_AGE_MAX_MS).then_some(sample.time_ms - age_ms)
 }
 
-/// Finds periods without samples that neither a recorded gap nor a bad-quality sample explains.
-fn unexplained_holes(history: &SampleHistory, time_ms: &Range<i64>) -> Vec<String> {
+/// Finds periods without samples that neither a recorded gap nor a bad-quality sample explains. `grants_ms` are the times at which
+/// the segment was assigned to a node, in ascending order.
+fn unexplained_holes(history: &SampleHistory, time_ms: &Range<i64>, grants_ms: &[i64]) -> Vec<String> {
     let ends = history.samples.iter().map(|sample| (sample.time_ms, sample.is_good)).chain([(time_ms.end, true)]);
     let mut violations = Vec::new();
     let mut previous_ms = time_ms.start;
@@ -213,7 +221,11 @@ fn unexplained_holes(history: &SampleHistory, time_ms: &Range<i64>) -> Vec<Strin
         if is_good && next_ms - previous_ms > PAUSE_MAX_MS {
             let gaps = history.gaps.iter().filter(overlaps);
             let takeover = gaps.clone().max_by_key(|gap| gap.to_unix_ms).filter(|gap| gap.reason() == HistoryGapReason::NoOwner);
-            let connecting_ms = takeover.filter(|_| !next_is_good).map_or(0, |gap| (next_ms - gap.to_unix_ms).clamp(0, CONNECT_TIMEOUT_MS));
+            // A planned handover may leave no gap, because the former owner's stream extends to its next sync.
+            let handover_ms =
+                grants_ms.iter().copied().rfind(|ms| (previous_ms..next_ms).contains(ms)).filter(|_| gaps.clone().count() == 0);
+            let owned_since_ms = takeover.map(|gap| gap.to_unix_ms).or(handover_ms);
+            let connecting_ms = owned_since_ms.filter(|_| !next_is_good).map_or(0, |ms| (next_ms - ms).clamp(0, CONNECT_TIMEOUT_MS));
             let unexplained_ms = next_ms - previous_ms - gaps.map(overlap_ms).sum::<i64>() - connecting_ms;
             if unexplained_ms > PAUSE_MAX_MS {
                 violations.push(format!(

@@ -24,7 +24,7 @@ fn gap(from_ms: i64, to_ms: i64) -> HistoryGap {
 fn count_violations(change: impl FnOnce(&mut Vec<HistorySample>), gaps: &[HistoryGap]) -> (usize, usize) {
     let mut history = SampleHistory { samples: correct_samples(), gaps: gaps.to_vec() };
     change(&mut history.samples);
-    (invalid_samples(3, &history).len(), unexplained_holes(&history, &TIME).len())
+    (invalid_samples(3, &history).len(), unexplained_holes(&history, &TIME, &[]).len())
 }
 
 #[test]
@@ -90,6 +90,20 @@ fn successor_may_take_one_connection_timeout_to_report_an_unreachable_device() {
     assert_eq!(count_violations(hole_until(46, false), &[]), (0, 1), "there was no takeover");
     assert_eq!(count_violations(hole_until(46, false), &full_disk), (0, 1), "the gap is not a takeover");
     assert_eq!(count_violations(hole_until(66, false), &takeover), (0, 1), "the report is too late");
+}
+
+#[test]
+fn successor_has_the_same_time_after_a_handover_that_leaves_no_gap() {
+    let count_holes = |index: usize, is_good: bool, grant_ms: i64| {
+        let mut samples = correct_samples();
+        samples[index].is_good = is_good;
+        samples.drain(20..index);
+        unexplained_holes(&SampleHistory { samples, gaps: vec![] }, &TIME, &[START_MS + grant_ms]).len()
+    };
+    assert_eq!(count_holes(40, false, 1_950), 0);
+    assert_eq!(count_holes(40, true, 1_950), 1, "the device was reachable");
+    assert_eq!(count_holes(40, false, 1_800), 1, "the handover preceded the last sample");
+    assert_eq!(count_holes(60, false, 1_950), 1, "the report is too late");
 }
 
 #[test]

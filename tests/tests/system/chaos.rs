@@ -213,7 +213,7 @@ impl ChaosRun {
             samples += history::check_setpoint_history(cluster, segment, 0, outcome.time_ms.start).await?;
         }
         let recorded = if clock_devices::rate() > 0 {
-            clock_devices::check_history(cluster, outcome.time_ms).await?
+            clock_devices::check_history(cluster, outcome.time_ms, &self.evidence.grants().values().collect::<Vec<_>>()).await?
         } else {
             RecordingStats::default()
         };
