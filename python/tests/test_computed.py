@@ -106,7 +106,7 @@ def test_measure_reads_the_inputs_first_even_in_another_segment(lab):
 
 def test_interlock_writes_the_safe_value_when_an_input_goes_silent(site, lab):
     until(lambda: not site.json("why", POWER)["refused"], "the interlock is healthy")
-    lab.set(POWER, 5)
+    lab.set(POWER, 5, wait="verified")
     site.fault("probe", "no_answer")
     try:
         until(lambda: lab.read(POWER).value == 0, "the safe value is written")

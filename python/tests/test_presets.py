@@ -21,8 +21,8 @@ def run(site, *arguments):
 
 
 def test_save_takes_setpoints_or_readings_and_lists_what_it_omits(site, lab):
-    lab.set(LEVEL, 100.04)
-    lab.set(COUNT, 2**63 + 1)
+    lab.set(LEVEL, 100.04, wait="verified")
+    lab.set(COUNT, 2**63 + 1, wait="verified")
     site.fault("rack", "clamp:15")
     with pytest.raises(labkeeper.VerifyFailed):
         lab.set(PICKY, 99, wait="verified")
@@ -66,7 +66,7 @@ def test_save_at_a_past_time_keeps_the_order_of_the_existing_rows(lab):
 
 def test_failed_row_stops_the_restore_raises_an_alarm_and_can_be_undone(site, lab):
     for tag, value in [(MODE, 0), (PICKY, 1), (LEVEL, 1)]:
-        lab.set(tag, value)
+        lab.set(tag, value, wait="verified")
     lab.save_preset("half", rows=[PresetRow(MODE, 1), PresetRow(PICKY, 99), PresetRow(LEVEL, 2)])
     site.fault("rack", "clamp:15")
     with pytest.raises(labkeeper.RestoreStopped, match=PICKY) as stopped:
@@ -80,7 +80,7 @@ def test_failed_row_stops_the_restore_raises_an_alarm_and_can_be_undone(site, la
 
 
 def test_cli_reviews_refuses_restores_and_undoes(site, lab):
-    lab.set(LEVEL, 1)
+    lab.set(LEVEL, 1, wait="verified")
     lab.save_preset("cli", rows=[PresetRow(LEVEL, 3.25, "V"), PresetRow(CHILLER, 999), PresetRow(MODE, 1, "A")])
     refused = run(site, "restore", "cli", "--yes")
     assert (refused.returncode, refused.stdout.count("refused: LAB")) == (1, 2)
