@@ -50,6 +50,9 @@ async fn history_follow_loses_no_sample_when_its_node_dies() -> anyhow::Result<(
     cluster.nodes[0].kill9()?;
     set_values(&cluster.clients_except(0), 6..9).await?;
     rows.extend(rows_until(8.0, &mut lines).await?);
+    // The killed node may have sent samples that it had not yet replicated. The history is complete only when that node has returned.
+    cluster.nodes[0].launch()?;
+    cluster.nodes[0].wait_responding().await?;
     let recorded =
         wait_for_agreement(&cluster, TAG, from, |history| history.samples.last().is_some_and(|sample| sample.value == Some(8.0))).await?;
     let expected: Vec<_> = recorded.samples.iter().filter_map(|sample| Some((sample.time_ms, sample.value?))).collect();
