@@ -81,6 +81,18 @@ def test_command_is_retried_with_identical_bytes_at_discovered_nodes():
     assert fake_site.sent[-1].endpoint == "c", "the client stays with the responding node"
 
 
+def test_key_that_is_repeated_within_one_millisecond_is_marked_as_a_replay():
+    def first_command(_):
+        response = command_status("COMMITTED")
+        response.command.deadline_unix_ms = pb.SetSetpointRequest.FromString(fake_site.sent[0].request).deadline_unix_ms
+        return response
+
+    fake_site = FakeSite(first_command)
+    fake_site.session.nodes.clock.now = lambda: NOW
+    assert [fake_site.set(key="point").replayed for _ in range(3)] == [False, True, True]
+    assert all(pb.SetSetpointRequest.FromString(step.request).deadline_unix_ms <= (NOW + 10) * 1000 for step in fake_site.sent)
+
+
 def test_errors_claim_that_nothing_was_written_only_if_that_is_certain():
     seen = set()
     for seed in range(300):

@@ -181,7 +181,8 @@ def _submit(
         fields |= {"id": id, "value": None if value is None else to_value(value), "actor": session.actor}
         yield from _control.check_lock(session, tag)
         now = yield from session.nodes.site_time(send_deadline)
-        fields |= {"deadline_unix_ms": round((now + lifetime) * 1e3), "wait": level, "wait_ms_max": WAIT_MS}
+        deadline_ms = session.unique_deadline_ms(id, round((now + lifetime) * 1e3))
+        fields |= {"deadline_unix_ms": deadline_ms, "wait": level, "wait_ms_max": WAIT_MS}
         waits = 0.0 if wait == "committed" else WAIT_MS / 1e3
         response = yield from session.nodes.call(f"CommandService/{method}", fields, send_deadline, waits=waits, is_write=True)
         if response.command.error.code in _WITHOUT_CONTROL:
@@ -189,7 +190,7 @@ def _submit(
         until += response.command.action_timeout_ms / 1e3 if timeout is None else 0
         outcome = yield from _follow(session, response.command, wait, until, follows_ramp=timeout is None)
         # The site stores the deadline of the first request with this id, and all retries of this call have the same deadline.
-        return outcome if response.command.deadline_unix_ms in (0, fields["deadline_unix_ms"]) else _as_replayed(outcome)
+        return outcome if response.command.deadline_unix_ms in (0, deadline_ms) else _as_replayed(outcome)
     except LabError as error:
         if isinstance(error, InDoubt):
             error.remedy = f"Call lab.command({id!r}) for its outcome once the site is reachable."

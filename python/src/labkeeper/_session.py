@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from ._core import Nodes, Plan
@@ -24,9 +25,17 @@ class Session:
         # Control locks and selections belong to one client program of a user.
         self.client = f"python {os.urandom(4).hex()}"
         self.locks: list[ControlLock] = []
+        self._recent_deadlines: deque[tuple[str, int]] = deque(maxlen=64)
 
     def until(self, timeout: Duration | None = None) -> float:
         return self.nodes.clock.monotonic() + (self.timeout if timeout is None else seconds(timeout))
+
+    def unique_deadline_ms(self, id: str, deadline_ms: int) -> int:
+        """Returns the deadline, or a slightly earlier one if a recent call used it with this id. It identifies the call in a response."""
+        while (id, deadline_ms) in self._recent_deadlines:
+            deadline_ms -= 1
+        self._recent_deadlines.append((id, deadline_ms))
+        return deadline_ms
 
     def call(self, method: str, **fields: Any) -> Plan[Message]:
         """Makes a read-only or idempotent call."""
