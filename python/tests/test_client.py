@@ -127,7 +127,7 @@ def test_idempotency_key_deduplicates_commands_and_returns_the_same_rejection(si
     assert lab.set(LEVEL, 5, if_revision=next_revision, key="early", check=False).error.code == "LAB3007"
 
 
-def test_device_failures_map_to_exceptions(site, lab):
+def test_device_failures_map_to_exceptions(site, lab, monkeypatch):
     assert lab.set(WRITE_ONLY, 1, wait="verified").state == "written"
     site.fault("rack", "clamp:15")
     with pytest.raises(labkeeper.VerifyFailed) as raised:
@@ -137,6 +137,8 @@ def test_device_failures_map_to_exceptions(site, lab):
     site.fault("rack", "exception:3")
     with pytest.raises(labkeeper.DeviceFailed):
         lab.set(PICKY, 2, wait="written")
+    # The request seems to have taken ten seconds. With `expires=0` alone, a fast node can start the write in the deadline's millisecond.
+    monkeypatch.setattr(lab._session.nodes.clock, "now", lambda: time.time() - 10)
     with pytest.raises(labkeeper.Expired):
         lab.set(PICKY, 3, wait="written", expires=0)
 
