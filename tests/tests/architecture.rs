@@ -37,9 +37,10 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "it identifies a connection; authorization belongs to other crates",
     ),
     ("labkeeper-supervision", &[], "it supervises all other crates, so it must not depend on them"),
+    ("labkeeper-epics", &["labkeeper-model"], "its sessions are fuzzed, so it must do no I/O and be independent of the node"),
     (
         "labkeeper-drivers",
-        &["labkeeper-model", "labkeeper-supervision"],
+        &["labkeeper-epics", "labkeeper-model", "labkeeper-supervision"],
         "a driver receives a value and a write guard, and is independent of the cluster",
     ),
     ("labkeeper-ui", &[], "it only embeds the built web UI"),
@@ -125,7 +126,9 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "labkeeper-outputs",
         &[
             "labkeeper-api",
+            "labkeeper-config",
             "labkeeper-drivers",
+            "labkeeper-epics",
             "labkeeper-field",
             "labkeeper-history",
             "labkeeper-host",
@@ -220,6 +223,7 @@ const RESTRICTED_EXTERNAL_CRATES: &[(&str, &[&str], &str)] = &[
     ("parquet", &["labkeeper-parquet"], "it has four major versions a year, so one crate wraps it"),
     ("zstd", &["labkeeper-history", "labkeeper-parquet"], "one crate compresses records, and one compresses Parquet pages"),
     ("mqttbytes", &["labkeeper-drivers"], "one crate handles MQTT packets and the limitations of the codec"),
+    ("async-opcua", &["labkeeper-drivers"], "it has its own licence and advisory, and must write only through the guarded stream"),
     ("tokio-modbus", &["labkeeper-drivers"], "the node works with tags, not registers"),
     (
         "axum",
