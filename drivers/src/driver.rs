@@ -176,6 +176,8 @@ pub enum Reading {
 pub enum Pushed {
     /// A new reading of a tag.
     Reading { device: usize, tag: usize, reading: Reading },
+    /// A change of a polled tag between two polls. Unlike a pushed reading, it is not repeated.
+    Change { device: usize, tag: usize, reading: Reading },
     /// The device went offline while the connection stayed open. Its tags are bad and it is not written to until it is online again or the
     /// bus reconnects.
     Offline {
@@ -285,6 +287,12 @@ impl DriverError {
         Self::Transient { cause: TransientCause::Unreachable, message: message.into() }
     }
 
+    /// Creates the error for a request while there is no connection.
+    #[must_use]
+    pub fn not_connected() -> Self {
+        Self::unreachable("there is no connection")
+    }
+
     /// Creates the error for a request that cannot succeed with the current configuration.
     pub fn permanent(message: impl Into<String>) -> Self {
         Self::Permanent { message: message.into() }
@@ -369,6 +377,18 @@ impl WriteError {
     #[must_use]
     pub const fn after_sending(error: DriverError) -> Self {
         if error.device_responded() { Self::Refused(error) } else { Self::MayHaveReached(error) }
+    }
+
+    /// Classifies a write that ended without a response, by whether its frame had been sent.
+    #[must_use]
+    pub fn interrupted(error: DriverError, permit: &SendPermit) -> Self {
+        if permit.was_sent() { Self::MayHaveReached(error) } else { Self::NotSent(error.into()) }
+    }
+
+    /// Returns whether the connection is in a known state after this failure, so that it can be used further.
+    #[must_use]
+    pub const fn keeps_connection(&self) -> bool {
+        !matches!(self, Self::MayHaveReached(_) | Self::NotSent(NotSentReason::Driver(_)))
     }
 
     /// Returns the stable error code that users see.

@@ -7,7 +7,7 @@
 //!                                 │           └── health.rs         online, offline, backoff   (pure)
 //!                          driver.rs (trait: values per tag), send_permit.rs (last check before a write)
 //!                                 │
-//!                          modbus/, line/, mqtt/, python/, computed.rs: one driver each; open.rs selects it
+//!                          modbus/, line/, mqtt/, epics/, opcua/, secop/, python/, computed.rs: one driver each; open.rs selects it
 //!                                 │
 //!                          link.rs, gate.rs, socket.rs ═══════ a device, or sim/ (the simulated plant)
 //! ```
@@ -19,14 +19,17 @@
 //! whether a write may be sent. Samples are passed to the caller's sink.
 
 pub mod array;
+mod buffered;
 pub mod bus;
 pub mod clock;
 pub mod computed;
 pub mod driver;
+pub mod epics;
 pub mod gate;
 pub mod health;
 pub mod line;
 pub mod link;
+mod missing;
 pub mod modbus;
 pub mod mqtt;
 mod open;
@@ -39,6 +42,7 @@ mod scheduler;
 pub mod send_permit;
 pub mod sim;
 pub mod socket;
+pub mod variable;
 
 pub use bus::{
     BusFactory, BusHandle, BusOptions, BusSpec, BusStats, BusTask, DeviceStats, Milestones, SampleSink, ValueStatus, WriteEntry,
@@ -48,5 +52,6 @@ pub use clock::{Clock, SystemClock};
 pub use driver::{Delivery, Driver, DriverError, NotSentReason, TransientCause, WriteError};
 pub use health::HealthState;
 pub use modbus::RawData;
+pub use open::browse;
 pub use protocol_settings::ProtocolSettings;
 pub use send_permit::SendPermit;

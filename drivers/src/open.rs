@@ -3,12 +3,16 @@
 use crate::bus::{BusFactory, BusHandle, BusOptions, BusSpec, SampleSink};
 use crate::clock::Clock;
 use crate::computed::ComputedDriver;
+use crate::driver::DriverError;
+use crate::epics::EpicsDriver;
 use crate::gate::GateHandshake;
 use crate::line::LineDriver;
 use crate::link::Link;
+use crate::missing::MissingDriver;
 use crate::modbus::ModbusDriver;
 use crate::mqtt::MqttDriver;
 use crate::python::PythonDriver;
+use crate::variable::{BrowseRequest, Catalog};
 use labkeeper_model::site::DriverKind;
 use std::sync::Arc;
 
@@ -32,6 +36,11 @@ impl BusHandle {
                 let calculator = options.protocols.calculator.clone();
                 Self::open_with(move |spec| ComputedDriver::new(spec, calculator.clone()), spec, options, sink, clock)
             }
+            DriverKind::Epics => {
+                let site = options.protocols.mqtt.site;
+                Self::open_with(move |spec| EpicsDriver::new(spec, link.clone(), site), spec, options, sink, clock)
+            }
+            DriverKind::OpcUa | DriverKind::Secop => Self::open_with(|spec| MissingDriver(spec.driver), spec, options, sink, clock),
             DriverKind::Mqtt => {
                 let driver_options = options.clone();
                 let driver_clock = Arc::clone(&clock);
@@ -57,4 +66,15 @@ fn link(spec: &BusSpec, options: &BusOptions) -> Link {
         node: options.node.clone(),
     });
     Link { address: spec.address.clone(), source: options.source, write_timeout: options.write_timeout, gate }
+}
+
+/// Lists the variables of a server, over a connection of its own. It writes nothing.
+///
+/// # Errors
+/// Fails if the server cannot be reached, refuses the client or does not respond.
+pub async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverError> {
+    match request.driver {
+        DriverKind::Epics => crate::epics::browse(request).await,
+        other => Err(MissingDriver(other).error()),
+    }
 }

@@ -52,10 +52,7 @@ pub async fn send(socket: &(impl Socket + Sync), frame: &[u8], permit: &SendPerm
     match poll_fn(|cx| poll_send(socket, cx, frame, permit)).await {
         Ok(true) => Ok(()),
         Ok(false) => Err(WriteError::NotSent(NotSentReason::Guard(permit.refusal().unwrap_or_default().to_owned()))),
-        Err(error) => {
-            let error = DriverError::unreachable(format!("the connection was lost: {error}"));
-            Err(if permit.was_sent() { WriteError::MayHaveReached(error) } else { WriteError::NotSent(error.into()) })
-        }
+        Err(error) => Err(WriteError::interrupted(DriverError::unreachable(format!("the connection was lost: {error}")), permit)),
     }
 }
 

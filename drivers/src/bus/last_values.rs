@@ -135,6 +135,11 @@ impl LastValues {
         }
     }
 
+    /// Reports a change between two polls. It may be older than the last write, so the tag still counts as outdated.
+    pub(super) fn report_change(&mut self, device: usize, tag: usize, reading: Reading) {
+        self.devices[device].report_reading(&*self.sink, tag, reading, Duration::ZERO, self.clock.now());
+    }
+
     /// Reports that a request for these tags failed. The bad samples carry the last value.
     pub(super) fn report_failure(&mut self, device: usize, tags: impl IntoIterator<Item = usize>, error: &DriverError) {
         let now = self.clock.now();

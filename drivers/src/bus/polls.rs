@@ -164,6 +164,7 @@ impl<D: Driver> BusLoop<D> {
                         last_values.report_pushed(device, &[tag], at);
                     }
                 }
+                Pushed::Change { device, tag, reading } => self.shared.last_values.lock().report_change(device, tag, reading),
                 Pushed::Offline { device, error } => {
                     self.shared.last_values.lock().mark_pushed_stale(device);
                     self.on_device_failed(device, &error, at);

@@ -229,7 +229,7 @@ impl TopicRouter {
         let (mut read, mut offline, mut online) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         self.updates.reverse();
         self.updates.retain(|update| match *update {
-            Pushed::Reading { device, tag, .. } => read.insert((device, tag)),
+            Pushed::Reading { device, tag, .. } | Pushed::Change { device, tag, .. } => read.insert((device, tag)),
             Pushed::Offline { device, .. } => offline.insert(device),
             Pushed::Online { device } => online.insert(device),
         });

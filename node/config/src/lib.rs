@@ -33,12 +33,16 @@ pub use finding::as_clause;
 pub use finding::{ConfigError, Finding};
 pub use history::HistoryConfig;
 pub use lint::{Lint, LintFinding};
+pub use listen::EpicsListen;
 pub use node::NodeConfig;
 pub use preset::{PRESET_ROWS_MAX, Preset, PresetRow};
 pub use profiles::Profile;
 pub use samples::{ConfiguredTag, DayMonthOrder, OptionHints, Samples, SamplesFormat, Zone, parse_samples, tag_lookup};
 pub use site::read::SiteFile;
 pub use site::write::to_toml;
-pub use spreadsheet::{ColumnMapping, CsvKind, ImportResult, Numbering, RegisterMapOptions, TextLength, export, import, import_registers};
+pub use spreadsheet::{
+    ColumnMapping, CsvKind, ImportResult, Numbering, RegisterMapOptions, TextLength, export, import, import_registers, import_variables,
+    parse_names,
+};
 pub use timing::Timing;
 pub use values::is_host_port;

@@ -2,8 +2,32 @@
 
 use super::source::Table;
 use super::values::{self, InvalidValue};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use toml::de::DeValue;
+
+/// The address and the search ports at which a node serves EPICS clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpicsListen {
+    pub address: Ipv4Addr,
+    /// The UDP and TCP port of Channel Access.
+    pub ca_port: u16,
+    /// The UDP port of PVAccess. Its TCP port is the one below.
+    pub pva_port: u16,
+}
+
+impl EpicsListen {
+    pub(super) fn read(listen: &Table<'_>) -> Option<Self> {
+        let port = |key| listen.get(key, values::small_integer_in(2..=u16::MAX - 1));
+        let (ca_port, pva_port) = (port("epics_ca_port").unwrap_or(5064), port("epics_pva_port").unwrap_or(5076));
+        Some(Self { address: listen.get("epics", ipv4_address)?, ca_port, pva_port })
+    }
+}
+
+pub(crate) fn ipv4_address(value: &DeValue<'_>) -> Result<Ipv4Addr, InvalidValue> {
+    let text = values::text(value)?;
+    let address = text.parse().ok().filter(|address: &Ipv4Addr| !address.is_unspecified());
+    address.ok_or_else(|| InvalidValue::new(format!("{text:?} is not one IPv4 address"), "write it without a port, like \"10.2.0.11\""))
+}
 
 /// Reports conflicts between keys: an address that is used twice, or a key that has no effect without another.
 pub(super) fn check_conflicts(listen: &Table<'_>, ports: &[(&'static str, Option<SocketAddr>)]) {
@@ -12,7 +36,13 @@ pub(super) fn check_conflicts(listen: &Table<'_>, ports: &[(&'static str, Option
             listen.error(key, InvalidValue::new(format!("{address} is also listen.{other}"), "give each its own port"));
         }
     }
-    for (key, required) in [("http_cert", "http_key"), ("http_key", "http_cert"), ("view_for", "view")] {
+    for (key, required) in [
+        ("http_cert", "http_key"),
+        ("http_key", "http_cert"),
+        ("view_for", "view"),
+        ("epics_ca_port", "epics"),
+        ("epics_pva_port", "epics"),
+    ] {
         if listen.has(key) && !listen.has(required) {
             listen.error(key, InvalidValue::new(format!("has no effect without listen.{required}"), "add that key, or remove this one"));
         }

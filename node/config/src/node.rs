@@ -7,7 +7,7 @@ use super::drivers::DriversConfig;
 use super::encoding::read_text;
 use super::finding::ConfigError;
 use super::history::HistoryConfig;
-use super::listen::{check_conflicts, host_name, loopback_port, port, proxy, required_port};
+use super::listen::{EpicsListen, check_conflicts, host_name, loopback_port, port, proxy, required_port};
 use super::source::{Table, TomlSource};
 use super::timing::Timing;
 use super::values::{self, InvalidValue, is_host_port};
@@ -45,6 +45,8 @@ pub struct NodeConfig {
     pub view_for_anyone: bool,
     /// The loopback address at which metrics are served without authentication, if any.
     pub listen_metrics: Option<SocketAddr>,
+    /// The address at which the node serves the tags that the site publishes over EPICS, if any.
+    pub listen_epics: Option<EpicsListen>,
     /// The `host:port` at which clients and other nodes reach the gRPC server.
     pub advertise_grpc: String,
     /// The URL at which browsers reach the HTTP server, without a trailing slash.
@@ -141,6 +143,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
     let listen_view = listen.as_ref().and_then(|t| t.get("view", |value| port(value, "\"0.0.0.0:7690\"")));
     let view_for_anyone = listen.as_ref().and_then(|t| t.get("view_for", values::keyword(&[(false, "token"), (true, "anyone")])));
     let listen_metrics = listen.as_ref().and_then(|t| t.get("metrics", loopback_port));
+    let listen_epics = listen.as_ref().and_then(EpicsListen::read);
     if let Some(listen) = &listen {
         check_conflicts(listen, &[("grpc", grpc), ("http", http), ("view", listen_view), ("metrics", listen_metrics)]);
     }
@@ -169,6 +172,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
         listen_view,
         view_for_anyone: view_for_anyone.unwrap_or_default(),
         listen_metrics,
+        listen_epics,
         advertise_grpc: advertise_grpc?,
         advertise_http: advertise_http?,
         seeds,

@@ -51,6 +51,12 @@ impl Peers {
         self.state(id).is_none() && self.polled.lock().contains(&id)
     }
 
+    /// Returns whether a node has recently reported that it listens for EPICS clients.
+    #[must_use]
+    pub fn serves_epics(&self, id: NodeId) -> bool {
+        self.states.lock().get(&id).is_some_and(|(at, state)| state.serves_epics && at.elapsed() < LIVENESS_TIMEOUT)
+    }
+
     /// Returns the latest status of every node that has responded recently.
     #[must_use]
     pub fn states(&self) -> Vec<v1::GetNodeStateResponse> {

@@ -29,7 +29,7 @@ pub use command::{CommandId, CommandState, WaitLevel};
 pub use id::{Epoch, NodeId, Revision, SessionId};
 pub use lease::LeaseTerms;
 pub use moment::Moment;
-pub use name::{Name, NameError, TagPath};
+pub use name::{NAME_LEN_MAX, Name, NameError, TagPath};
 pub use progress::Progress;
 pub use scope::Scope;
 pub use selector::{Selector, SelectorError};

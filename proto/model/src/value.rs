@@ -86,6 +86,8 @@ pub enum UncertainReason {
     Stale,
     /// The value is outside the tag's configured valid range.
     OutOfRange,
+    /// The device itself reports that the value is uncertain, or that its source is disabled.
+    Source,
 }
 
 /// The reason for a bad quality. The list is fixed.
@@ -121,6 +123,7 @@ impl Quality {
             Self::Good => "good",
             Self::Uncertain(UncertainReason::Stale) => "uncertain:stale",
             Self::Uncertain(UncertainReason::OutOfRange) => "uncertain:out_of_range",
+            Self::Uncertain(UncertainReason::Source) => "uncertain:source",
             Self::Bad(BadReason::NotYetRead) => "bad:not_yet_read",
             Self::Bad(BadReason::CommFailure) => "bad:comm_failure",
             Self::Bad(BadReason::Timeout) => "bad:timeout",

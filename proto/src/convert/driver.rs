@@ -6,9 +6,9 @@ use super::site::{millis, name_opt, text_or_empty};
 use super::{ConvertError, unknown_number};
 use crate::v1;
 use labkeeper_model::site::{
-    Bits, BrokerLogin, LineChecksum, LineExchange, LineOptions, LineSource, LineStatus, ModbusOptions, MqttOnline, MqttOptions, MqttReply,
-    MqttRequest, MqttSource, PublishSpec, PythonLink, PythonOptions, Register, RegisterSource, Source, ValueType, WordOrder,
-    WriteFunctions,
+    Bits, BrokerLogin, EpicsClient, EpicsPublish, EpicsWrites, LineChecksum, LineExchange, LineOptions, LineSource, LineStatus,
+    ModbusOptions, MqttOnline, MqttOptions, MqttReply, MqttRequest, MqttSource, Network, PublishSpec, PythonLink, PythonOptions, Register,
+    RegisterSource, ServerOptions, Source, ValueType, VariableSource, WordOrder, WriteFunctions,
 };
 use std::time::Duration;
 
@@ -36,6 +36,10 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
             }
         }
         Source::Method { is_pushed } => v1::Tag { method: Some(v1::Method { pushed: *is_pushed }), ..empty },
+        Source::Variable(variable) => {
+            let VariableSource { pv, node, method, parameter, command, json, index, monitor } = (**variable).clone();
+            v1::Tag { variable: Some(v1::Variable { pv, node, method, parameter, command, json, index, monitor }), ..empty }
+        }
         Source::Expression(text) => v1::Tag { expr: Some(text.clone()), ..empty },
         Source::Mqtt(topic) => {
             let MqttSource { topic, json, time, publish, payload, reply } = (**topic).clone();
@@ -47,8 +51,15 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
 
 /// Converts a tag's source. Exactly one kind of source must be set.
 pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
+    let has_other_source = !tag.register.is_empty() || tag.question.is_some() || tag.topic.is_some() || tag.method.is_some();
+    if let Some(v1::Variable { pv, node, method, parameter, command, json, index, monitor }) = tag.variable.clone() {
+        if has_other_source || tag.expr.is_some() {
+            return Err(ConvertError::new("variable", "a tag with a variable has no register, question, topic, method or expr"));
+        }
+        return Ok(VariableSource { pv, node, method, parameter, command, json, index, monitor }.into());
+    }
     if let Some(text) = &tag.expr {
-        if !tag.register.is_empty() || tag.question.is_some() || tag.topic.is_some() || tag.method.is_some() {
+        if has_other_source {
             return Err(ConvertError::new("expr", "a computed tag has no register, question, topic or method"));
         }
         return Ok(Source::Expression(text.clone()));
@@ -259,14 +270,65 @@ impl TryFrom<v1::MqttOptions> for MqttOptions {
 
 impl From<&PublishSpec> for v1::Publish {
     fn from(publish: &PublishSpec) -> Self {
-        let PublishSpec { mqtt, prefix, tags, login: BrokerLogin { user, password, tls } } = publish.clone();
-        Self { mqtt, prefix, tags, user, password_secret: text_or_empty(password.as_ref()), tls }
+        let PublishSpec { mqtt, epics, prefix, tags, login: BrokerLogin { user, password, tls } } = publish.clone();
+        Self { mqtt, prefix, tags, user, password_secret: text_or_empty(password.as_ref()), tls, epics: epics.as_ref().map(Into::into) }
     }
 }
 
 impl TryFrom<v1::Publish> for PublishSpec {
     type Error = ConvertError;
-    fn try_from(v1::Publish { mqtt, prefix, tags, user, password_secret, tls }: v1::Publish) -> Result<Self, ConvertError> {
-        Ok(Self { mqtt, prefix, tags, login: BrokerLogin { user, password: name_opt("password_secret", &password_secret)?, tls } })
+    fn try_from(v1::Publish { mqtt, prefix, tags, user, password_secret, tls, epics }: v1::Publish) -> Result<Self, ConvertError> {
+        let epics = epics.map(TryInto::try_into).transpose()?;
+        Ok(Self { mqtt, epics, prefix, tags, login: BrokerLogin { user, password: name_opt("password_secret", &password_secret)?, tls } })
+    }
+}
+
+impl From<&EpicsPublish> for v1::EpicsPublish {
+    fn from(EpicsPublish { ca, pva, clients, beacons }: &EpicsPublish) -> Self {
+        let client = |EpicsClient { from, writes }: &EpicsClient| v1::EpicsClient {
+            network: from.to_string(),
+            writes: *writes != EpicsWrites::Never,
+            token_secret: if let EpicsWrites::Token(secret) = writes { secret.to_string() } else { String::new() },
+        };
+        Self {
+            ca: *ca,
+            pva: *pva,
+            clients: clients.iter().map(client).collect(),
+            beacons: beacons.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl TryFrom<v1::EpicsPublish> for EpicsPublish {
+    type Error = ConvertError;
+    fn try_from(v1::EpicsPublish { ca, pva, clients, beacons }: v1::EpicsPublish) -> Result<Self, ConvertError> {
+        let invalid = |field, text: &str| ConvertError::new(field, format!("{text:?} is not a valid IPv4 address or network"));
+        let client = |v1::EpicsClient { network, writes, token_secret }| {
+            let writes = match name_opt("epics.clients.token_secret", &token_secret)? {
+                _ if !writes => EpicsWrites::Never,
+                secret => secret.map_or(EpicsWrites::Anonymous, EpicsWrites::Token),
+            };
+            Ok(EpicsClient { from: Network::parse(&network).ok_or_else(|| invalid("epics.clients.network", &network))?, writes })
+        };
+        let beacons = beacons.iter().map(|text| text.parse().map_err(|_| invalid("epics.beacons", text))).collect::<Result<_, _>>()?;
+        Ok(Self { ca, pva, clients: clients.into_iter().map(client).collect::<Result<_, ConvertError>>()?, beacons })
+    }
+}
+
+impl From<&ServerOptions> for v1::ServerOptions {
+    fn from(options: &ServerOptions) -> Self {
+        let ServerOptions { fingerprint, is_unencrypted, certificate, user, password, equipment_id } = options.clone();
+        let [certificate_secret, password_secret] = [certificate, password].map(|secret| text_or_empty(secret.as_ref()));
+        Self { fingerprint, unencrypted: is_unencrypted, certificate_secret, user, password_secret, equipment_id }
+    }
+}
+
+impl TryFrom<v1::ServerOptions> for ServerOptions {
+    type Error = ConvertError;
+    fn try_from(options: v1::ServerOptions) -> Result<Self, ConvertError> {
+        let v1::ServerOptions { fingerprint, unencrypted, certificate_secret, user, password_secret, equipment_id } = options;
+        let certificate = name_opt("server.certificate_secret", &certificate_secret)?;
+        let password = name_opt("server.password_secret", &password_secret)?;
+        Ok(Self { fingerprint, is_unencrypted: unencrypted, certificate, user, password, equipment_id })
     }
 }

@@ -9,7 +9,7 @@ use super::{ConvertError, fencing, name, unknown_number};
 use crate::v1;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    DeviceSpec, DriverKind, Heartbeat, ModbusOptions, MqttOptions, Priority, SegmentSpec, SinkSpec, SiteSpec, TagSpec,
+    DeviceSpec, DriverKind, Heartbeat, ModbusOptions, MqttOptions, Priority, SegmentSpec, ServerOptions, SinkSpec, SiteSpec, TagSpec,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -170,6 +170,7 @@ impl From<&DeviceSpec> for v1::Device {
             modbus,
             line,
             mqtt,
+            server,
             python,
             quirks,
         } = device;
@@ -196,6 +197,7 @@ impl From<&DeviceSpec> for v1::Device {
             modbus: (*modbus != ModbusOptions::default()).then(|| modbus.into()),
             line: (*line != driver.line_default()).then(|| line.into()),
             mqtt: (*mqtt != MqttOptions::default()).then(|| mqtt.into()),
+            server: (*server != ServerOptions::default()).then(|| server.into()),
             quirks: quirks.clone(),
             python: python.as_ref().map(Into::into),
         }
@@ -235,6 +237,7 @@ impl TryFrom<v1::Device> for DeviceSpec {
             modbus: ModbusOptions::try_from(device.modbus.unwrap_or_default()).map_err(|e| e.within("modbus"))?,
             line: device.line.map_or_else(|| driver.line_default(), Into::into),
             mqtt: device.mqtt.unwrap_or_default().try_into()?,
+            server: device.server.unwrap_or_default().try_into()?,
             quirks: device.quirks,
             python: device.python.map(TryInto::try_into).transpose()?,
         })

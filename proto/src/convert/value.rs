@@ -45,6 +45,7 @@ map_enum! {
         Good => Good,
         Uncertain(UncertainReason::Stale) => UncertainStale,
         Uncertain(UncertainReason::OutOfRange) => UncertainOutOfRange,
+        Uncertain(UncertainReason::Source) => UncertainSource,
         Bad(BadReason::NotYetRead) => BadNotYetRead,
         Bad(BadReason::CommFailure) => BadCommFailure,
         Bad(BadReason::Timeout) => BadTimeout,

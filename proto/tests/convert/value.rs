@@ -5,10 +5,11 @@ use labkeeper_proto::convert::ConvertError;
 use labkeeper_proto::v1;
 use prost::Message as _;
 
-const QUALITIES: [Quality; 13] = [
+const QUALITIES: [Quality; 14] = [
     Quality::Good,
     Quality::Uncertain(UncertainReason::Stale),
     Quality::Uncertain(UncertainReason::OutOfRange),
+    Quality::Uncertain(UncertainReason::Source),
     Quality::Bad(BadReason::NotYetRead),
     Quality::Bad(BadReason::CommFailure),
     Quality::Bad(BadReason::Timeout),

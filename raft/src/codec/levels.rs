@@ -133,7 +133,8 @@ impl Schema {
         if needs_level_two && requirement.level < FeatureLevel::Two {
             *requirement = LevelRequirement { level: FeatureLevel::Two, field: location };
         }
-        if location == ("Device", "driver") && text == b"computed" && requirement.level < FeatureLevel::Three {
+        let is_level_three_driver = matches!(text, b"computed" | b"epics" | b"opcua" | b"secop");
+        if location == ("Device", "driver") && is_level_three_driver && requirement.level < FeatureLevel::Three {
             *requirement = LevelRequirement { level: FeatureLevel::Three, field: location };
         }
         if location != ("Error", "code") {

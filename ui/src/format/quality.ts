@@ -10,6 +10,7 @@ const QUALITIES: Record<Quality, { text: string; trust: Trust }> = {
   [Quality.GOOD]: { text: 'Good', trust: 'good' },
   [Quality.UNCERTAIN_STALE]: { text: 'Stale', trust: 'stale' },
   [Quality.UNCERTAIN_OUT_OF_RANGE]: { text: 'Out of range', trust: 'uncertain' },
+  [Quality.UNCERTAIN_SOURCE]: { text: 'Uncertain', trust: 'uncertain' },
   [Quality.BAD_NOT_YET_READ]: { text: 'Not read yet', trust: 'bad' },
   [Quality.BAD_COMM_FAILURE]: { text: 'No connection', trust: 'bad' },
   [Quality.BAD_TIMEOUT]: { text: 'No answer', trust: 'bad' },

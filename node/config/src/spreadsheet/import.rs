@@ -112,6 +112,9 @@ impl Merge<'_> {
             Some(DriverKind::Scpi | DriverKind::Line) => &["line_ask", "line_write"],
             Some(DriverKind::Mqtt) => &["mqtt_topic", "mqtt_publish"],
             Some(DriverKind::Python) => return report_error(format!("the site has no tag {tag}"), "add it with `labkeeper driver tags`"),
+            Some(driver) if driver.has_variables() => {
+                return report_error(format!("the site has no tag {tag}"), &format!("add it with `site import --{}`", driver.as_str()));
+            }
             Some(DriverKind::Computed) => {
                 return report_error(format!("the site has no tag {tag}"), "add it with its expr in the site file");
             }

@@ -21,10 +21,12 @@ mod import;
 mod inherited;
 pub(crate) mod read;
 mod register_map;
+mod variables;
 
 pub use export::export;
 pub use import::{ImportResult, import};
 pub use register_map::{ColumnMapping, Numbering, RegisterMapOptions, TextLength, import_registers};
+pub use variables::{import_variables, parse_names};
 
 /// The kind of item that the rows of a CSV file describe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,6 +20,8 @@ use tokio::time::{Instant, sleep, timeout};
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of a report. If it is lost, the next probe reports again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The PVs that are searched for to find an IOC. They fit into one datagram, and one existing PV among them is enough.
+const SEARCHED_PVS_MAX: usize = 10;
 
 /// The node's resources that probing needs.
 #[derive(Clone)]
@@ -65,13 +67,13 @@ async fn probe(context: ProbeContext, segment: String) {
             !device.is_computed() && (device.allows_other_connections() || matches!(device.fencing, Fencing::Gate { .. }))
         };
         let probed_devices = machine.site().devices.iter().filter(|(_, device)| device.segment.as_str() == segment && may_probe(device));
-        probed_devices.map(|(name, device)| (name.clone(), first_hop(device).to_owned())).collect::<BTreeMap<Name, String>>()
+        probed_devices.map(|(name, device)| (name.clone(), first_hop(device))).collect::<BTreeMap<Name, FirstHop>>()
     });
     let mut attempts: JoinSet<(Name, bool)> = JoinSet::new();
     let mut probe = Probe::new(devices.keys().cloned().collect(), clock::boot());
-    for (device, address) in devices {
+    for (device, hop) in devices {
         let source = context.source;
-        attempts.spawn(async move { (device, can_connect(&address, source).await) });
+        attempts.spawn(async move { (device, can_connect(hop, source).await) });
     }
     while let Some(Ok((device, reached))) = attempts.join_next().await {
         probe.handle_device(&device, reached);
@@ -82,17 +84,27 @@ async fn probe(context: ProbeContext, segment: String) {
     }
 }
 
-/// Returns the address to connect to: the gate's if the device has one, and otherwise the device's.
-fn first_hop(device: &DeviceSpec) -> &str {
+/// The address to connect to, and for an IOC the PVs by which it must be found first.
+type FirstHop = (String, Vec<String>);
+
+/// Returns the gate's address if the device has one, and otherwise the device's.
+fn first_hop(device: &DeviceSpec) -> FirstHop {
     match &device.fencing {
-        Fencing::Gate { address } => address,
-        _ => &device.address,
+        Fencing::Gate { address } => (address.clone(), vec![]),
+        _ => (
+            device.address.clone(),
+            device.tags.values().filter_map(|tag| tag.source.variable()?.pv.clone()).take(SEARCHED_PVS_MAX).collect(),
+        ),
     }
 }
 
-async fn can_connect(address: &str, source: Option<IpAddr>) -> bool {
+async fn can_connect((address, pvs): FirstHop, source: Option<IpAddr>) -> bool {
     let connect = async {
-        let to = lookup_host(address).await.ok()?.next()?;
+        let to = if pvs.is_empty() {
+            lookup_host(address).await.ok()?.next()?
+        } else {
+            labkeeper_drivers::epics::server_address(&address, source, &pvs.iter().map(String::as_str).collect::<Vec<_>>()).await.ok()?
+        };
         let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.ok()?;
         if let Some(source) = source {
             socket.bind(SocketAddr::new(source, 0)).ok()?;

@@ -8,6 +8,7 @@ mod codes;
 mod computed;
 mod display;
 mod driver;
+mod epics;
 mod fencing;
 mod findings;
 mod line;
@@ -18,6 +19,7 @@ mod python;
 mod safeguards;
 mod sink;
 mod tag;
+mod variable;
 
 pub use fencing::ELECTION_DEFAULT;
 use findings::Findings;
@@ -109,6 +111,8 @@ pub fn check_with(site: &SiteSpec, sharing: UnitSharing) -> Vec<Problem> {
     }
     driver::check_endpoints(&mut findings, site, sharing);
     mqtt::check_site(&mut findings, site);
+    variable::check_site(&mut findings, site);
+    epics::check(&mut findings, site);
     safeguards::check(&mut findings, site);
     notify::check(&mut findings, site);
     sink::check(&mut findings, site);

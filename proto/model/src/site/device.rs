@@ -1,6 +1,6 @@
 //! The configuration of one instrument or PLC.
 
-use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, TagMap, TagSpec};
+use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions, TagMap, TagSpec};
 use crate::Name;
 use std::time::Duration;
 
@@ -21,11 +21,28 @@ pub enum DriverKind {
     Python,
     /// Expressions over other tags, which the segment's owner evaluates. There is no instrument and no connection.
     Computed,
+    /// The process variables of an EPICS IOC, over Channel Access.
+    Epics,
+    /// The variables and methods of an OPC UA server.
+    OpcUa,
+    /// The parameters and commands of a SECoP node.
+    Secop,
 }
 
 impl DriverKind {
     /// All drivers that this version supports.
-    pub const ALL: [Self; 7] = [Self::ModbusTcp, Self::ModbusRtu, Self::Scpi, Self::Line, Self::Mqtt, Self::Python, Self::Computed];
+    pub const ALL: [Self; 10] = [
+        Self::ModbusTcp,
+        Self::ModbusRtu,
+        Self::Scpi,
+        Self::Line,
+        Self::Mqtt,
+        Self::Python,
+        Self::Computed,
+        Self::Epics,
+        Self::OpcUa,
+        Self::Secop,
+    ];
 
     /// Returns the keyword in a site file.
     #[must_use]
@@ -38,6 +55,9 @@ impl DriverKind {
             Self::Mqtt => "mqtt",
             Self::Python => "python",
             Self::Computed => "computed",
+            Self::Epics => "epics",
+            Self::OpcUa => "opcua",
+            Self::Secop => "secop",
         }
     }
 
@@ -136,6 +156,8 @@ pub struct DeviceSpec {
     pub line: LineOptions,
     /// Options for the MQTT driver. Must be the default for other drivers.
     pub mqtt: MqttOptions,
+    /// Options for a server of named variables. Must be the default for other drivers.
+    pub server: ServerOptions,
     /// Options for a Python driver.
     pub python: Option<PythonOptions>,
     /// Misbehaviour that `labkeeper sim` simulates, such as `registers_max:32`. Nothing else uses this field.
@@ -166,6 +188,7 @@ impl Default for DeviceSpec {
             modbus: ModbusOptions::default(),
             line: LineOptions::default(),
             mqtt: MqttOptions::default(),
+            server: ServerOptions::default(),
             python: None,
             quirks: vec![],
         }
@@ -188,7 +211,7 @@ impl DeviceSpec {
             // A Python class may send anything when it is opened or read.
             DriverKind::Python => false,
             DriverKind::ModbusRtu | DriverKind::Scpi | DriverKind::Line => matches!(self.fencing, Fencing::Gate { .. }),
-            DriverKind::ModbusTcp => self.fencing.allows_other_connections(),
+            DriverKind::ModbusTcp | DriverKind::Epics | DriverKind::OpcUa | DriverKind::Secop => self.fencing.allows_other_connections(),
         }
     }
 

@@ -10,6 +10,7 @@ mod check;
 mod codes;
 mod device;
 mod display;
+mod epics;
 mod fencing;
 mod interlock;
 mod line;
@@ -25,6 +26,7 @@ mod tag;
 mod tag_map;
 mod takeover_time;
 mod template;
+mod variable;
 
 pub use accept::TagValueError;
 pub use alarm::{AlarmClass, AlarmKind, AlarmSpec, Guidance, Levels, Priority};
@@ -33,6 +35,7 @@ pub use check::{ELECTION_DEFAULT, Problem, Severity, TAGS_MAX, UnitSharing, chec
 pub use codes::{Labels, NoValueCodes};
 pub use device::{DeviceSpec, DriverKind, Heartbeat, OnLeaseLoss};
 pub use display::TagDisplay;
+pub use epics::{EpicsClient, EpicsPublish, EpicsWrites, Network};
 pub use fencing::{Fencing, FencingLevel};
 pub use interlock::{ConditionSpec, InterlockSpec, InterlockStage};
 pub use line::{LineChecksum, LineExchange, LineOptions, LineSource, LineStatus};
@@ -47,6 +50,7 @@ pub use tag::{Access, ActionSpec, FormerName, Limits, Recording, TagSpec, Takeov
 pub use tag_map::TagMap;
 pub use takeover_time::TakeoverTime;
 pub use template::Template;
+pub use variable::{ServerOptions, VariableSource};
 
 use crate::{Name, TagPath, Value};
 use std::collections::BTreeMap;
@@ -80,7 +84,7 @@ pub struct SiteSpec {
     pub mail: Option<Box<MailSpec>>,
     /// External systems that receive a copy of the history.
     pub sinks: BTreeMap<Name, SinkSpec>,
-    /// MQTT brokers to which tags are published.
+    /// The MQTT brokers and EPICS servers through which tags are published.
     pub publish: BTreeMap<Name, PublishSpec>,
 }
 

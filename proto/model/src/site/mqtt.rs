@@ -1,6 +1,6 @@
 //! The MQTT configuration: topics for readings and commands, and brokers to which tags are published.
 
-use super::{DeviceSpec, TagSpec};
+use super::{DeviceSpec, EpicsPublish, TagSpec};
 use crate::Name;
 
 /// The topics and message formats of one tag. Topics have no wildcards. JSON pointers follow RFC 6901.
@@ -76,12 +76,13 @@ pub fn has_same_reading((old_device, old): (&DeviceSpec, &TagSpec), (new_device,
         && (old.scale, old.offset) == (new.scale, new.offset)
 }
 
-/// A broker to which the owner of each segment publishes its tags, as `PREFIX/segment/device/tag`.
+/// Publishes tags, either to a broker as `PREFIX/segment/device/tag`, or to EPICS clients as `PREFIXsegment:device:tag`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PublishSpec {
-    /// The broker's `host:port`.
+    /// The broker's `host:port`. It is empty if `epics` is set.
     pub mqtt: String,
-    /// The prefix of all topics, without a trailing slash.
+    pub epics: Option<EpicsPublish>,
+    /// The prefix of all PV names, or of all topics without a trailing slash.
     pub prefix: String,
     /// Globs over `segment/device/tag` that select the published tags. Empty means all tags.
     pub tags: Vec<String>,

@@ -1,6 +1,6 @@
 //! Lists the secrets that a site configuration refers to, and redacts the credentials that it contains literally.
 
-use super::{HeaderSource, SiteSpec, Webhook};
+use super::{EpicsWrites, HeaderSource, SiteSpec, Webhook};
 use crate::Name;
 
 /// Replaces redacted text. It is not valid in a URL or as JSON, so a redacted configuration is rejected if it is applied.
@@ -18,11 +18,16 @@ impl SiteSpec {
             HeaderSource::Text(_) => None,
         });
         let brokers = self.devices.values().map(|device| &device.mqtt.login).chain(self.publish.values().map(|publish| &publish.login));
+        let servers = self.devices.values().flat_map(|device| device.server.password.iter().chain(&device.server.certificate));
+        let epics_clients = self.publish.values().flat_map(|publish| &publish.epics).flat_map(|epics| &epics.clients);
+        let tokens = epics_clients.filter_map(|client| if let EpicsWrites::Token(name) = &client.writes { Some(name) } else { None });
         webhooks
             .chain(headers)
             .chain(self.mail.iter().flat_map(|mail| &mail.password))
             .chain(self.sinks.values().flat_map(|sink| &sink.password))
             .chain(brokers.flat_map(|login| &login.password))
+            .chain(servers)
+            .chain(tokens)
     }
 
     /// Returns the configuration as users without the `configure` permission see it. Webhook URLs are reduced to the server. Templates and

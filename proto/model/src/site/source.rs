@@ -1,6 +1,6 @@
 //! A tag's source: where its readings come from and where its setpoints go. It is the only driver-specific part of a tag.
 
-use super::{LineSource, MqttSource, Register, RegisterSource};
+use super::{LineSource, MqttSource, Register, RegisterSource, VariableSource};
 use std::fmt;
 
 /// The driver-specific configuration of one tag. In a validated configuration, each source matches its device's driver.
@@ -12,6 +12,8 @@ pub enum Source {
     Line(Box<LineSource>),
     /// MQTT topics.
     Mqtt(Box<MqttSource>),
+    /// A variable of an EPICS, OPC UA or SECoP server.
+    Variable(Box<VariableSource>),
     /// The member of a Python driver class that has the tag's name.
     Method {
         /// Whether the class pushes values instead of being polled.
@@ -35,6 +37,11 @@ impl Source {
     #[must_use]
     pub fn mqtt(&self) -> Option<&MqttSource> {
         if let Self::Mqtt(topic) = self { Some(topic) } else { None }
+    }
+
+    #[must_use]
+    pub fn variable(&self) -> Option<&VariableSource> {
+        if let Self::Variable(variable) = self { Some(variable) } else { None }
     }
 
     /// Returns the expression, if the tag is computed.
@@ -68,12 +75,19 @@ impl From<MqttSource> for Source {
     }
 }
 
+impl From<VariableSource> for Source {
+    fn from(variable: VariableSource) -> Self {
+        Self::Variable(Box::new(variable))
+    }
+}
+
 impl fmt::Display for Source {
     /// Formats the source as the device's manual names it: `holding:12.3`, `MEAS:VOLT?`, `weather/state`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Register(register) => register.fmt(f),
             Self::Line(line) => f.write_str(line.ask.as_deref().or(line.write.as_deref()).unwrap_or_default()),
+            Self::Variable(variable) => f.write_str(variable.name()),
             Self::Expression(text) => f.write_str(text),
             Self::Method { is_pushed } => f.write_str(if *is_pushed { "pushed" } else { "method" }),
             Self::Mqtt(topic) => f.write_str(topic.topic.as_deref().or(topic.publish.as_deref()).unwrap_or_default()),

@@ -164,6 +164,7 @@ fn device_fields(device: &DeviceSpec) -> Vec<Field> {
         modbus: _,
         line: _,
         mqtt: _,
+        server: _,
         python: _,
         quirks: _,
     } = device;

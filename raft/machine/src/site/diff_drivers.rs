@@ -3,8 +3,8 @@
 use super::guards::{list, secret};
 use super::{Field, duration, or_none, quoted, value};
 use labkeeper_model::site::{
-    BrokerLogin, DeviceSpec, LineExchange, LineOptions, LineSource, ModbusOptions, MqttOptions, MqttSource, NoValueCodes, PublishSpec,
-    Source, TagSpec, WordOrder,
+    BrokerLogin, DeviceSpec, EpicsPublish, LineExchange, LineOptions, LineSource, ModbusOptions, MqttOptions, MqttSource, NoValueCodes,
+    PublishSpec, ServerOptions, Source, TagSpec, VariableSource, WordOrder,
 };
 
 fn quoted_or_none(text: Option<&String>) -> String {
@@ -43,6 +43,8 @@ pub(super) fn device(device: &DeviceSpec) -> Vec<Field> {
     let MqttOptions { login, online, request, is_partial } = &device.mqtt;
     let online: Vec<_> = online.iter().map(|online| format!("{} is {}", quoted(&online.topic), quoted(&online.is))).collect();
     let BrokerLogin { user, password, tls } = login;
+    let ServerOptions { fingerprint, is_unencrypted, certificate, user: server_user, password: server_password, equipment_id } =
+        &device.server;
     let python = device.python.as_ref();
     let settings = python.iter().flat_map(|python| &python.settings).map(|(key, given)| format!("{key}={}", value(given)));
     let loose = [loose_transaction.then_some("transaction"), loose_unit.then_some("unit")];
@@ -80,8 +82,12 @@ pub(super) fn device(device: &DeviceSpec) -> Vec<Field> {
         ("line.settle", duration(*settle)),
         ("line.start", list(&start.iter().map(|line| quoted(line)).collect::<Vec<_>>())),
         ("line.select", quoted_or_none(select.as_ref())),
-        ("user", quoted_or_none(user.as_ref())),
-        ("password", secret(password.as_ref())),
+        ("user", quoted_or_none(user.as_ref().or(server_user.as_ref()))),
+        ("password", secret(password.as_ref().or(server_password.as_ref()))),
+        ("fingerprint", quoted_or_none(fingerprint.as_ref())),
+        ("security", if *is_unencrypted { "none" } else { "encrypted" }.to_owned()),
+        ("certificate", secret(certificate.as_ref())),
+        ("equipment_id", quoted_or_none(equipment_id.as_ref())),
         ("tls", tls.to_string()),
         ("online", list(&online)),
         ("request.topic", quoted_or_none(request.as_ref().map(|request| &request.topic))),
@@ -97,6 +103,8 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
     let LineSource { ask, write, writes_label: _, field, parse, status, reply: line_reply, example } =
         tag.source.line().cloned().unwrap_or_default();
     let MqttSource { topic, json, time, publish, payload, reply } = tag.source.mqtt().cloned().unwrap_or_default();
+    let VariableSource { pv, node, method, parameter, command, json: variable_json, index, monitor } =
+        tag.source.variable().cloned().unwrap_or_default();
     let invalid = match &tag.invalid {
         NoValueCodes::Never => "false".to_owned(),
         NoValueCodes::TypeDefault => "true".to_owned(),
@@ -118,12 +126,19 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
         ("reply", quoted_or_none(line_reply.as_ref())),
         ("example", quoted_or_none(example.as_ref())),
         ("topic", quoted_or_none(topic.as_ref())),
-        ("json", quoted_or_none(json.as_ref())),
+        ("json", quoted_or_none(json.or(variable_json).as_ref())),
         ("time", quoted_or_none(time.as_ref())),
         ("publish", quoted_or_none(publish.as_ref())),
         ("payload", quoted_or_none(payload.as_ref())),
         ("reply.topic", quoted_or_none(reply.as_ref().map(|reply| &reply.topic))),
         ("reply.json", quoted_or_none(reply.as_ref().and_then(|reply| reply.json.as_ref()))),
+        ("pv", quoted_or_none(pv.as_ref())),
+        ("node", quoted_or_none(node.as_ref())),
+        ("method", quoted_or_none(method.as_ref())),
+        ("parameter", quoted_or_none(parameter.as_ref())),
+        ("command", quoted_or_none(command.as_ref())),
+        ("index", or_none(index)),
+        ("monitor", monitor.to_string()),
         ("expr", or_none(tag.source.expression().map(quoted))),
         ("pushed", (tag.source == Source::Method { is_pushed: true }).to_string()),
         ("poll", if tag.on_request { false.to_string() } else { or_none(tag.poll.map(duration)) }),
@@ -134,10 +149,14 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
 }
 
 pub(super) fn publish(publish: &PublishSpec) -> Vec<Field> {
-    let PublishSpec { mqtt, prefix, tags, login } = publish;
+    let PublishSpec { mqtt, epics, prefix, tags, login } = publish;
+    let EpicsPublish { ca, pva, clients, beacons } = epics.clone().unwrap_or_default();
     let BrokerLogin { user, password, tls } = login;
     vec![
         ("mqtt", quoted(mqtt)),
+        ("epics", list(&[ca.then_some("ca"), pva.then_some("pva")].into_iter().flatten().collect::<Vec<_>>())),
+        ("clients", list(&clients.iter().map(|client| quoted(&client.to_string())).collect::<Vec<_>>())),
+        ("beacons", list(&beacons)),
         ("prefix", quoted(prefix)),
         ("tags", list(tags)),
         ("user", quoted_or_none(user.as_ref())),

@@ -39,15 +39,16 @@ class = "Valve"
 tags.level = { type = "f64", access = "rw" }
 "#;
 
+/// The drivers of servers with named variables need third-party peers, so `tests/interop` tests their failover.
 fn writable_drivers() -> impl Iterator<Item = DriverKind> {
-    DriverKind::ALL.into_iter().filter(|driver| *driver != DriverKind::Computed)
+    DriverKind::ALL.into_iter().filter(|driver| *driver != DriverKind::Computed && !driver.has_variables())
 }
 
 fn segment(driver: DriverKind) -> &'static str {
     match driver {
         DriverKind::ModbusTcp | DriverKind::Python | DriverKind::Computed => "cryo",
         DriverKind::ModbusRtu | DriverKind::Scpi => "furnace",
-        DriverKind::Line | DriverKind::Mqtt => "vacuum",
+        DriverKind::Line | DriverKind::Mqtt | DriverKind::Epics | DriverKind::OpcUa | DriverKind::Secop => "vacuum",
     }
 }
 

@@ -23,6 +23,7 @@ fn quality_label(quality: i32) -> (&'static str, bool) {
         Ok(Quality::Good) => ("", true),
         Ok(Quality::UncertainStale) => ("Stale", true),
         Ok(Quality::UncertainOutOfRange) => ("Out of range", true),
+        Ok(Quality::UncertainSource) => ("Uncertain", true),
         Ok(Quality::Unspecified) => ("No reading", false),
         Ok(Quality::BadNotYetRead) => ("Not read yet", false),
         Ok(Quality::BadCommFailure) => ("No connection", false),
@@ -149,13 +150,13 @@ mod tests {
     fn only_good_values_have_no_quality_note() {
         let good = reading(Some(Kind::Number(17.5)), Quality::Good, 0);
         assert_eq!((good.value.as_str(), good.unit.as_str(), good.quality_note.as_str()), ("17.50", "°C", ""));
-        for number in 0..=13 {
+        for number in 0..=14 {
             let Ok(quality) = Quality::try_from(number) else { panic!("quality {number} is not known") };
             let shown = reading(Some(Kind::Number(17.5)), quality, 14);
             let is_shown_as_good = shown.value == "17.50" || shown.quality_note.is_empty();
             assert_eq!(is_shown_as_good, quality == Quality::Good, "{quality:?}: {shown:?}");
         }
-        assert!(Quality::try_from(14).is_err(), "a new quality needs a label here");
+        assert!(Quality::try_from(15).is_err(), "a new quality needs a label here");
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! atomically.
 
 use super::json::ProblemJson;
+use super::variables::VariableArgs;
 use crate::client::ClientArgs;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, value};
@@ -60,6 +61,8 @@ pub(crate) struct ImportArgs {
     csv: CsvArgs,
     #[command(flatten)]
     manual: RegisterTableArgs,
+    #[command(flatten)]
+    variables: VariableArgs,
     /// Encoding of the CSV file, such as windows-1250 [default: UTF-8, or else Windows-1252]
     #[arg(long, value_name = "NAME")]
     encoding: Option<Encoding>,
@@ -158,20 +161,12 @@ pub(crate) async fn run_export(args: &ExportArgs) -> Result<(), CliError> {
 ///
 /// # Errors
 /// Fails if the site file or the CSV file is invalid, or if the result cannot be written. The site file is then unchanged.
-pub(crate) fn run_import(args: &ImportArgs) -> Result<(), CliError> {
-    let (kind, file) = args.csv.kind_and_path();
-    let file = args.manual.registers.as_deref().unwrap_or(file);
-    let bytes = fs::read(file).map_err(|error| file_error(file, &error))?;
+pub(crate) async fn run_import(args: &ImportArgs) -> Result<(), CliError> {
     let name = args.site.display().to_string();
     let text = read_text(&args.site, ErrorCode::SiteUnreadable)?;
-    let file = file.display().to_string();
-    let bytes = match args.encoding {
-        Some(encoding) => encoding.to_utf8(&bytes, &file)?,
-        None => bytes,
-    };
-    let imported = match args.manual.registers {
-        Some(_) => import_registers((&text, &name), &args.manual.options(), (&bytes, &file))?,
-        None => import((&text, &name), kind, (&bytes, &file))?,
+    let imported = match args.variables.import((&text, &name), args.manual.device.as_deref()).await? {
+        Some(imported) => imported,
+        None => import_csv(args, (&text, &name))?,
     };
     let target = args.out.as_ref().unwrap_or(&args.site);
     let is_written = !args.dry_run && (args.out.is_some() || imported.text != text);
@@ -179,6 +174,21 @@ pub(crate) fn run_import(args: &ImportArgs) -> Result<(), CliError> {
         replace_file(target, &imported.text).map_err(|error| file_error(target, &error))?;
     }
     show(&imported, is_written.then_some(target.as_path()), Output { json: args.json })
+}
+
+fn import_csv(args: &ImportArgs, site: (&str, &str)) -> Result<ImportResult, ConfigError> {
+    let (kind, file) = args.csv.kind_and_path();
+    let file = args.manual.registers.as_deref().unwrap_or(file);
+    let bytes = fs::read(file).map_err(|error| file_error(file, &error))?;
+    let file = file.display().to_string();
+    let bytes = match args.encoding {
+        Some(encoding) => encoding.to_utf8(&bytes, &file)?,
+        None => bytes,
+    };
+    match args.manual.registers {
+        Some(_) => import_registers(site, &args.manual.options(), (&bytes, &file)),
+        None => import(site, kind, (&bytes, &file)),
+    }
 }
 
 fn show(imported: &ImportResult, written: Option<&Path>, output: Output) -> Result<(), CliError> {

@@ -11,6 +11,7 @@ pub(crate) mod lint;
 pub(crate) mod notify;
 pub(crate) mod probe;
 pub(crate) mod profile;
+mod variables;
 
 use crate::client::failure::FailureKind;
 use crate::client::{Client, ClientArgs, PAGE_SIZE, RESPONSE_BYTES_MAX, Retry};
@@ -98,7 +99,7 @@ pub(crate) async fn run(command: SiteCommand) -> Result<(), CliError> {
         SiteCommand::Apply(args) => apply(args).await,
         SiteCommand::Show(args) => show(&args).await,
         SiteCommand::Export(args) => csv::run_export(&args).await,
-        SiteCommand::Import(args) => csv::run_import(&args),
+        SiteCommand::Import(args) => csv::run_import(&args).await,
     }
 }
 

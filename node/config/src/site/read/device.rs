@@ -1,18 +1,17 @@
 //! Parses one device in `site.toml`, including its driver options. The device's profile has already been merged into its table.
 
 use super::fence::{self, ON_LEASE_LOSS};
-use super::{python, tag};
+use super::{epics, python, tag};
 use crate::source::Table;
 use crate::values::{self, InvalidValue};
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    BrokerLogin, DeviceSpec, DriverKind, Fencing, Heartbeat, LineChecksum, LineExchange, LineOptions, ModbusOptions, MqttOnline,
-    MqttOptions, MqttRequest, Priority, PublishSpec, PythonLink, WriteFunctions,
+    BrokerLogin, DeviceSpec, DriverKind, EpicsPublish, Fencing, Heartbeat, LineChecksum, LineExchange, LineOptions, ModbusOptions,
+    MqttOnline, MqttOptions, MqttRequest, Priority, PublishSpec, PythonLink, ServerOptions, WriteFunctions,
 };
 use toml::de::DeValue;
 
-/// Names of planned drivers that this version does not have.
-const PLANNED_DRIVERS: [&str; 3] = ["opcua", "secop", "sim"];
+pub(crate) const SECURITY: &[(bool, &str)] = &[(false, "encrypted"), (true, "none")];
 pub(crate) const WRITE: &[(WriteFunctions, &str)] =
     &[(WriteFunctions::Auto, "auto"), (WriteFunctions::Single, "single"), (WriteFunctions::Multiple, "multiple")];
 
@@ -39,11 +38,17 @@ pub(crate) fn read(table: Table<'_>, name: &Name) -> Option<DeviceSpec> {
         device.line = table.read_table("line", |options| Some(line(options, default.clone()))).unwrap_or(default);
     }
     let is_mqtt = driver.is_none_or(|driver| driver == DriverKind::Mqtt);
-    if is_mqtt || is_python {
+    if is_mqtt || is_python || driver.is_some_and(DriverKind::has_variables) {
         device.max_age = table.get("max_age", values::duration);
     }
     if is_mqtt {
         device.mqtt = mqtt(&table);
+    }
+    if driver.is_none_or(|driver| driver == DriverKind::OpcUa) {
+        device.server = opcua(&table);
+    }
+    if driver.is_none_or(|driver| driver == DriverKind::Secop) {
+        device.server.equipment_id = table.get("equipment_id", values::text);
     }
     let fencing = fence::fence(&table).or(host.map(|address| Fencing::Gate { address }));
     let tags = table.tables("tags").into_iter().filter_map(|(name, tag)| Some((name, tag::read(tag, driver, base)?))).collect();
@@ -83,9 +88,6 @@ fn driver(value: &DeValue<'_>) -> Result<DriverKind, InvalidValue> {
     let text = values::text(value)?;
     DriverKind::parse(&text).ok_or_else(|| {
         let known = DriverKind::ALL.map(|driver| format!("{:?}", driver.as_str())).join(", ");
-        if PLANNED_DRIVERS.contains(&text.as_str()) {
-            return InvalidValue::new(format!("this version has no driver {text:?} yet"), format!("use one of {known}"));
-        }
         InvalidValue::new(format!("unknown driver {text:?}"), format!("choose one of {known}"))
     })
 }
@@ -188,6 +190,19 @@ fn mqtt(table: &Table<'_>) -> MqttOptions {
     MqttOptions { login: login(table), online, request, is_partial: table.get("partial", values::flag).unwrap_or_default() }
 }
 
+fn opcua(table: &Table<'_>) -> ServerOptions {
+    let fingerprint = table.get("fingerprint", values::text);
+    let default_certificate = || fingerprint.as_ref().and_then(|_| Name::new(ServerOptions::CERTIFICATE_DEFAULT).ok());
+    ServerOptions {
+        certificate: table.get("certificate", values::secret).or_else(default_certificate),
+        fingerprint,
+        is_unencrypted: table.get("security", values::keyword(SECURITY)).unwrap_or_default(),
+        user: table.get("user", values::text),
+        password: table.get("password", values::secret),
+        equipment_id: None,
+    }
+}
+
 fn login(table: &Table<'_>) -> BrokerLogin {
     BrokerLogin {
         user: table.get("user", values::text),
@@ -198,10 +213,14 @@ fn login(table: &Table<'_>) -> BrokerLogin {
 
 /// Parses `[publish.NAME]`. Its login keys are the same as those of MQTT devices.
 pub(crate) fn publish(table: Table<'_>) -> Option<PublishSpec> {
-    let mqtt = table.require("mqtt", "\"broker.lab:1883\"", values::text);
-    let prefix = table.get("prefix", values::text).unwrap_or_else(|| PublishSpec::PREFIX_DEFAULT.to_owned());
+    let epics = table.has("epics").then(|| epics::read(&table));
+    let (mqtt, prefix_default) = match epics {
+        Some(_) => (Some(table.get("mqtt", values::text).unwrap_or_default()), EpicsPublish::PREFIX_DEFAULT),
+        None => (table.require("mqtt", "\"broker.lab:1883\"", values::text), PublishSpec::PREFIX_DEFAULT),
+    };
+    let prefix = table.get("prefix", values::text).unwrap_or_else(|| prefix_default.to_owned());
     let tags = table.get("tags", values::list(values::text)).unwrap_or_default();
     let login = login(&table);
     table.finish();
-    Some(PublishSpec { mqtt: mqtt?, prefix, tags, login })
+    Some(PublishSpec { mqtt: mqtt?, epics, prefix, tags, login })
 }

@@ -10,6 +10,7 @@
 pub(crate) mod alarm;
 pub(crate) mod device;
 mod display;
+mod epics;
 pub(crate) mod fence;
 mod former_names;
 pub(crate) mod profile;

@@ -4,7 +4,7 @@ use super::tag::value_type;
 use crate::source::Table;
 use crate::values::{self, InvalidValue};
 use labkeeper_model::site::{
-    Bits, DriverKind, LineSource, LineStatus, MqttReply, MqttSource, Register, RegisterSource, Source, ValueType, WordOrder,
+    Bits, DriverKind, LineSource, LineStatus, MqttReply, MqttSource, Register, RegisterSource, Source, ValueType, VariableSource, WordOrder,
 };
 use toml::de::DeValue;
 
@@ -19,6 +19,8 @@ pub(crate) fn read(tag: &Table<'_>, driver: Option<DriverKind>, base: u16) -> Op
         Some(DriverKind::Mqtt) => Some(mqtt_source(tag).into()),
         Some(DriverKind::Python) => Some(Source::Method { is_pushed: tag.get("pushed", values::flag).unwrap_or_default() }),
         Some(DriverKind::Computed) => expression(tag),
+        Some(DriverKind::Epics | DriverKind::OpcUa | DriverKind::Secop) => Some(variable_source(tag).into()),
+        None if tag.has("pv") || tag.has("node") || tag.has("parameter") || tag.has("command") => Some(variable_source(tag).into()),
         None if tag.has("expr") => expression(tag),
         None if tag.has("ask") || tag.has("write") => Some(line_source(tag).into()),
         None if tag.has("topic") || tag.has("publish") => Some(mqtt_source(tag).into()),
@@ -110,6 +112,13 @@ fn mqtt_source(tag: &Table<'_>) -> MqttSource {
         Some(MqttReply { topic: reply.require("topic", "\"weather/ack\"", values::text)?, json })
     });
     MqttSource { topic, json, time, publish, payload, reply }
+}
+
+fn variable_source(tag: &Table<'_>) -> VariableSource {
+    let [pv, node, method, parameter, command, json] =
+        ["pv", "node", "method", "parameter", "command", "json"].map(|key| tag.get(key, values::text));
+    let index = tag.get("index", values::small_integer_in(0..=u32::MAX));
+    VariableSource { pv, node, method, parameter, command, json, index, monitor: tag.get("monitor", values::flag).unwrap_or_default() }
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 
 use super::sections::set_secret;
 use super::{set_duration, set_keyword};
-use crate::site::read::device::WRITE;
+use crate::site::read::device::{SECURITY, WRITE};
 use crate::site::read::source::{ENCODING, WORD_ORDER};
 use labkeeper_model::site::{
-    BrokerLogin, DeviceSpec, LineChecksum, LineOptions, LineSource, LineStatus, ModbusOptions, MqttOnline, MqttOptions, MqttRequest,
-    MqttSource, PublishSpec, RegisterSource, Source, ValueType,
+    BrokerLogin, DeviceSpec, EpicsClient, EpicsPublish, EpicsWrites, LineChecksum, LineOptions, LineSource, LineStatus, ModbusOptions,
+    MqttOnline, MqttOptions, MqttRequest, MqttSource, PublishSpec, RegisterSource, ServerOptions, Source, ValueType,
 };
 use toml_edit::{Array, InlineTable, Item, Table, Value, value};
 
@@ -25,6 +25,7 @@ pub(crate) fn set_options(table: &mut Table, device: &DeviceSpec) {
     }
     set_duration(table, "max_age", device.max_age);
     set_login(table, login);
+    set_server(table, &device.server);
     let availability = |MqttOnline { topic, is }: &MqttOnline| InlineTable::from_iter([("topic", topic), ("is", is)]);
     match online.as_slice() {
         [] => {}
@@ -42,6 +43,14 @@ pub(crate) fn set_options(table: &mut Table, device: &DeviceSpec) {
             table[key] = Item::Table(options);
         }
     }
+}
+
+fn set_server(table: &mut Table, options: &ServerOptions) {
+    let ServerOptions { fingerprint, is_unencrypted, certificate, user, password, equipment_id } = options;
+    set_texts(table, &[("fingerprint", fingerprint), ("user", user), ("equipment_id", equipment_id)]);
+    set_keyword(table, "security", *is_unencrypted, SECURITY);
+    set_secret(table, "certificate", certificate.as_ref().filter(|secret| secret.as_str() != ServerOptions::CERTIFICATE_DEFAULT));
+    set_secret(table, "password", password.as_ref());
 }
 
 fn modbus(options: &ModbusOptions) -> Table {
@@ -122,6 +131,15 @@ pub(crate) fn set_source(table: &mut Table, source: &Source) {
                 table["status"] = value(InlineTable::from_iter([("field", Value::from(i64::from(*field))), ("ok", Value::from(ok))]));
             }
         }
+        Source::Variable(variable) => {
+            set_texts(table, &variable.texts());
+            if let Some(index) = variable.index {
+                table["index"] = value(i64::from(index));
+            }
+            if variable.monitor {
+                table["monitor"] = value(true);
+            }
+        }
         Source::Expression(text) => table["expr"] = value(text),
         Source::Method { is_pushed: true } => table["pushed"] = value(true),
         Source::Method { is_pushed: false } => {}
@@ -158,10 +176,27 @@ pub(crate) fn set_layout(table: &mut Table, source: &RegisterSource) {
 }
 
 pub(crate) fn publish(publish: &PublishSpec) -> Table {
-    let PublishSpec { mqtt, prefix, tags, login } = publish;
-    let mut table = Table::from_iter([("mqtt", mqtt.as_str()), ("prefix", prefix.as_str())]);
+    let PublishSpec { mqtt, epics, prefix, tags, login } = publish;
+    let mut table = epics.as_ref().map_or_else(|| Table::from_iter([("mqtt", mqtt.as_str())]), epics_table);
+    table["prefix"] = value(prefix);
     set_list(&mut table, "tags", tags);
     set_login(&mut table, login);
+    table
+}
+
+fn epics_table(EpicsPublish { ca, pva, clients, beacons }: &EpicsPublish) -> Table {
+    let client = |EpicsClient { from, writes }: &EpicsClient| {
+        let writes = match writes {
+            EpicsWrites::Never => None,
+            EpicsWrites::Anonymous => Some(Value::from(true)),
+            EpicsWrites::Token(secret) => Some(InlineTable::from_iter([("secret", secret.as_str())]).into()),
+        };
+        std::iter::once(("from", from.to_string().into())).chain(writes.map(|writes| ("writes", writes))).collect::<InlineTable>()
+    };
+    let mut table = Table::new();
+    set_list(&mut table, "epics", ca.then_some("ca").into_iter().chain(pva.then_some("pva")));
+    set_list(&mut table, "clients", clients.iter().map(client));
+    set_list(&mut table, "beacons", beacons.iter().map(ToString::to_string));
     table
 }
 

@@ -122,6 +122,7 @@ fn device_table(device: &DeviceSpec) -> Table {
         modbus: _,
         line,
         mqtt: _,
+        server: _,
         python: _,
         quirks,
     } = device;

@@ -1,6 +1,6 @@
 //! Validates that a device's configuration matches its driver, and that devices with the same address can share it.
 
-use super::{Findings, INTERVAL_MAX, POLL_MIN, UnitSharing, computed, line, modbus, mqtt, python};
+use super::{Findings, INTERVAL_MAX, POLL_MIN, UnitSharing, computed, line, modbus, mqtt, python, variable};
 use crate::site::{
     DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions, OnLeaseLoss, SiteSpec, Source, TagSpec, ValueType,
 };
@@ -20,13 +20,15 @@ pub(super) fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name
         DriverKind::Mqtt => mqtt::check_device(findings, device),
         DriverKind::Python => python::check_device(findings, name, device),
         DriverKind::Computed => computed::check_device(findings, name, device),
+        DriverKind::Epics | DriverKind::OpcUa | DriverKind::Secop => {}
     }
+    variable::check_device(findings, device);
     for (key, is_inapplicable) in [
         ("modbus", !driver.is_modbus() && device.modbus != ModbusOptions::default()),
         ("line", !driver.is_line() && device.line != LineOptions::default()),
         ("mqtt", driver != DriverKind::Mqtt && device.mqtt != MqttOptions::default()),
         ("code", driver != DriverKind::Python && device.python.is_some()),
-        ("max_age", !matches!(driver, DriverKind::Mqtt | DriverKind::Python) && device.max_age.is_some()),
+        ("max_age", !matches!(driver, DriverKind::Mqtt | DriverKind::Python) && !driver.has_variables() && device.max_age.is_some()),
     ] {
         if is_inapplicable {
             findings.error(&[key], format!("means nothing to the driver {}", driver.as_str()), "remove it");
@@ -46,6 +48,7 @@ pub(super) fn check_source(findings: &mut Findings, device: &DeviceSpec, tag: &T
         Source::Register(register) if device.driver.is_modbus() => return modbus::check_tag(findings, device, tag, register),
         Source::Line(line_source) if device.driver.is_line() => line::check_tag(findings, device, tag, line_source),
         Source::Mqtt(topic) if device.driver == DriverKind::Mqtt => mqtt::check_tag(findings, tag, topic),
+        Source::Variable(source) if device.driver.has_variables() => variable::check_tag(findings, device, tag, source),
         Source::Method { .. } if device.driver == DriverKind::Python => python::check_tag(findings, tag),
         Source::Expression(_) if device.is_computed() => computed::check_tag(findings, tag),
         other => {
@@ -101,8 +104,8 @@ fn check_heartbeat(findings: &mut Findings, site: &SiteSpec, (name, device): (&N
     }
 }
 
-/// Validates devices that share an address. A unit that is configured in two segments would be controlled by two nodes. A broker is not a
-/// unit and may serve any number of segments.
+/// Validates devices that share an address. A unit that is configured in two segments would be controlled by two nodes. A broker or a
+/// server of named variables is not a unit, and may serve any number of segments.
 pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing: UnitSharing) {
     let mut units: BTreeMap<(&str, u8), Vec<(&Name, &DeviceSpec)>> = BTreeMap::new();
     let (mut connections, mut lines, mut links) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -121,7 +124,7 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
                     findings.error(&["segment"], message, "put both into one segment");
                 }
             }
-            if device.driver != DriverKind::Mqtt {
+            if !device.driver.serves_many_segments() {
                 let unit = units.entry((&device.address, device.unit_id)).or_default();
                 if let Some(other) = unit.last() {
                     check_unit(findings, device, *other, sharing);
@@ -146,6 +149,10 @@ fn check_connection(findings: &mut Findings, device: &DeviceSpec, (name, other):
         ("driver", other.driver != device.driver),
         ("user", other.mqtt.login.user != device.mqtt.login.user),
         ("password", other.mqtt.login.password != device.mqtt.login.password),
+        ("fingerprint", other.server.fingerprint != device.server.fingerprint),
+        ("certificate", other.server.certificate != device.server.certificate),
+        ("user", (&other.server.user, &other.server.password) != (&device.server.user, &device.server.password)),
+        ("equipment_id", other.server.equipment_id != device.server.equipment_id),
         ("tls", other.mqtt.login.tls != device.mqtt.login.tls),
     ] {
         if differs {

@@ -79,7 +79,7 @@ fn check_register(findings: &mut Findings, device: &DeviceSpec, register: Regist
 fn check_gate(findings: &mut Findings, device: &DeviceSpec, address: &str) {
     if !is_host_port(address) {
         findings.error(&["fence", "gate"], format!("{address:?} is not host:port"), "write it like \"10.1.0.9:7502\"");
-    } else if *address == device.address && matches!(device.driver, DriverKind::ModbusTcp | DriverKind::Mqtt) {
+    } else if *address == device.address && (device.driver == DriverKind::ModbusTcp || device.driver.serves_many_segments()) {
         let message = format!("{address} is the device itself");
         findings.error(&["fence", "gate"], message, "name the gate's own address; address stays the device's");
     }
@@ -122,8 +122,7 @@ pub(super) fn check_shared(findings: &mut Findings, site: &SiteSpec) {
     let mut connections = BTreeMap::new();
     let mut gates: BTreeMap<&str, (&Name, &DeviceSpec)> = BTreeMap::new();
     for (name, device) in &site.devices {
-        // A broker has one connection per segment.
-        let segment = (device.driver == DriverKind::Mqtt).then_some(&device.segment);
+        let segment = device.driver.serves_many_segments().then_some(&device.segment);
         let (other, first) = *connections.entry((&device.address, segment)).or_insert((name, device));
         if connection_fencing(&first.fencing) != connection_fencing(&device.fencing) {
             let message = format!("{} at the same address is declared as {}, and this as {}", other, first.fencing, device.fencing);

@@ -88,7 +88,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
         }
     }
     let mut prefixes = BTreeMap::new();
-    for (name, publish) in &site.publish {
+    for (name, publish) in site.publish.iter().filter(|(_, publish)| publish.epics.is_none()) {
         findings.within(&["publish", name.as_str()], |findings| {
             if !is_host_port(&publish.mqtt) || publish.mqtt.contains(['/', '@']) {
                 findings.error(&["mqtt"], format!("{:?} is not host:port", publish.mqtt), "write it like \"broker.lab:1883\"");

@@ -3,7 +3,8 @@
 //! ```text
 //!   address ──► configured? ── yes ──► owner.rs: over the owner's connection ──┬─► registers.rs, lines.rs
 //!      │             └─ no ──────────► direct.rs: over its own connection ─────┴─► limits.rs
-//!      └─ an MQTT broker, which accepts any number of subscribers ───────────────► topics.rs
+//!      ├─ an MQTT broker, which accepts any number of subscribers ───────────────► topics.rs
+//!      └─ an EPICS, OPC UA or SECoP server, which accepts several clients ───────► variables.rs
 //! ```
 
 mod direct;
@@ -12,6 +13,7 @@ mod lines;
 mod owner;
 mod registers;
 mod topics;
+pub(super) mod variables;
 
 use crate::client::{ClientArgs, positive_duration};
 use crate::error::CliError;
@@ -29,29 +31,32 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The address schemes, each with its driver and its default port.
-const SCHEMES: [(&str, DriverKind, Option<u16>); 6] = [
+const SCHEMES: [(&str, DriverKind, Option<u16>); 9] = [
     ("modbus-tcp", DriverKind::ModbusTcp, Some(502)),
     ("modbus-rtu", DriverKind::ModbusRtu, None),
     ("scpi", DriverKind::Scpi, Some(5025)),
     ("line", DriverKind::Line, None),
     ("mqtt", DriverKind::Mqtt, Some(1883)),
     ("mqtts", DriverKind::Mqtt, Some(8883)),
+    ("epics", DriverKind::Epics, Some(5064)),
+    ("opcua", DriverKind::OpcUa, Some(4840)),
+    ("secop", DriverKind::Secop, Some(10767)),
 ];
 
 /// Inspect a device before adding it to the site configuration
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum DeviceCommand {
-    /// Read registers, query an instrument or subscribe to an MQTT broker; sends at most ten requests per second
+    /// Read registers, query an instrument (at most ten requests per second), subscribe to an MQTT broker, or list a server's variables
     Probe(ProbeArgs),
 }
 
 /// Arguments of `probe`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProbeArgs {
-    /// HOST:PORT of a Modbus TCP device; for other protocols, prefix it with modbus-rtu://, scpi://, line://, mqtt:// or mqtts://
+    /// HOST:PORT of a Modbus TCP device; for other protocols, prefix it with modbus-rtu://, scpi://, line://, mqtt://, mqtts://, epics://, opcua:// or secop://
     #[arg(value_parser = DeviceAddress::parse)]
     address: DeviceAddress,
-    /// Register ranges such as holding:0..20 (inclusive), queries such as '*IDN?', or a topic filter such as 'weather/#'
+    /// Register ranges such as holding:0..20 (inclusive), queries such as '*IDN?', a topic filter such as 'weather/#', PV names, OPC UA nodes or SECoP modules
     what: Vec<String>,
     /// Modbus unit id [default: 1, or the configured one]
     #[arg(long)]
@@ -178,6 +183,7 @@ pub(crate) async fn run(DeviceCommand::Probe(args): DeviceCommand) -> Result<(),
         DriverKind::ModbusTcp | DriverKind::ModbusRtu => registers::run(&args).await,
         DriverKind::Scpi | DriverKind::Line => lines::run(&args).await,
         DriverKind::Mqtt => topics::run(&args).await,
+        DriverKind::Epics | DriverKind::OpcUa | DriverKind::Secop => variables::run(&args).await,
         DriverKind::Computed => Err(CliError::internal("computed devices cannot be probed")),
         DriverKind::Python => Err(CliError::internal("Python drivers cannot be probed")),
     }
@@ -193,7 +199,7 @@ mod tests {
         assert_eq!(parse("oven"), Ok((DriverKind::ModbusTcp, "oven:502".into(), false)));
         assert_eq!(parse("SCPI://psu:23/"), Ok((DriverKind::Scpi, "psu:23".into(), false)));
         assert_eq!(parse("mqtts://broker"), Ok((DriverKind::Mqtt, "broker:8883".into(), true)));
-        for invalid in ["", "line://bath", "oven:x", "secop://a:1"] {
+        for invalid in ["", "line://bath", "oven:x", "tango://a:1"] {
             assert!(parse(invalid).is_err(), "{invalid}");
         }
     }

@@ -1,0 +1,307 @@
+//! The connection to one Channel Access server, with one channel for each PV name.
+//!
+//! A channel's id is its position among the names, plus their number for each earlier attempt. caproto refuses an id that has failed once.
+
+use super::locate::Searcher;
+use crate::buffered::BufferedStream;
+use crate::driver::{DriverError, WriteError};
+use crate::link::Link;
+use crate::send_permit::SendPermit;
+use bytes::{Buf as _, Bytes};
+use labkeeper_epics::ca::dbr::{Dbr, Form, Native, VALUE_BYTES_MAX};
+use labkeeper_epics::ca::message::{Header, MAY_READ, MAY_WRITE, MINOR_VERSION, Message, command, mask, status};
+use labkeeper_epics::ca::{OWN_SITE, driver_host_name};
+use labkeeper_model::BadReason;
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// The pause before the PVs that the server lacks are requested again. It doubles from the first value, by which a gateway has found a PV,
+/// to the second, at which a wrong name costs nothing.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The most monitor updates that wait for the bus. Older ones are dropped, which loses nothing that the next poll does not read.
+const EVENTS_MAX: usize = 10_000;
+/// The user name that is claimed. An IOC's access rules can name it.
+const USER: &str = "labkeeper";
+
+/// A channel that the server has created.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Connected {
+    server_id: u32,
+    pub native: Native,
+    /// The most elements that the PV can have.
+    pub count: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct Channel {
+    pub name: String,
+    /// Whether the channel gets a monitor.
+    pub monitor: bool,
+    pub connected: Option<Connected>,
+    /// Whether the server has not yet answered the request to create the channel.
+    is_pending: bool,
+    rights: u32,
+}
+
+impl Channel {
+    pub(super) const fn new(name: String, monitor: bool) -> Self {
+        Self { name, monitor, connected: None, is_pending: false, rights: MAY_READ | MAY_WRITE }
+    }
+
+    pub(super) const fn is_writable(&self) -> bool {
+        self.rights & MAY_WRITE != 0
+    }
+
+    /// Returns the most elements that the PV can have.
+    pub(super) fn count(&self) -> u32 {
+        self.connected.map_or(1, |connected| connected.count)
+    }
+
+    pub(super) fn missing(&self) -> String {
+        format!("the server has no PV {}; check pv and address", self.name)
+    }
+}
+
+/// A value with its header, or the reason why the server has sent none.
+pub(super) type Response = Result<(Header, Bytes), (BadReason, String)>;
+
+/// A message that answers a request.
+enum Answer {
+    Read(u32, Response),
+    WriteRefused(String),
+}
+
+pub(super) struct Circuit {
+    stream: BufferedStream,
+    /// `None` behind a gate, which carries only TCP.
+    searcher: Option<Searcher>,
+    pub channels: Vec<Channel>,
+    /// The updates of monitors that have not been taken yet, each with its channel.
+    pub events: VecDeque<(usize, Response)>,
+    /// The server's minor version, once it has sent that.
+    version: Option<u32>,
+    pending_channels: usize,
+    next_request: u32,
+    /// The number of times that channels were requested.
+    attempts: u32,
+    retry_at: Instant,
+    retry_pause: Duration,
+}
+
+impl Circuit {
+    /// Finds the server, connects, and creates the channels. `site` identifies this site to its own servers.
+    pub(super) async fn open(link: &Link, site: u32, channels: Vec<Channel>, wait: Duration) -> Result<Self, DriverError> {
+        let (mut link, mut searcher) = (link.clone(), None);
+        if link.gate.is_none() {
+            let names: Vec<&str> = channels.iter().map(|channel| channel.name.as_str()).collect();
+            link.address = searcher.insert(Searcher::open(&link.address, link.source).await?).locate(&names).await?.to_string();
+        }
+        let mut stream = BufferedStream::new(link.open().await?);
+        Header::version().put(&mut stream.output);
+        Header::new(command::CLIENT_NAME, 0, 0).put_text(USER, &mut stream.output);
+        Header::new(command::HOST_NAME, 0, 0).put_text(&driver_host_name(site), &mut stream.output);
+        let (events, retry_at) = (VecDeque::new(), Instant::now());
+        let mut circuit = Self {
+            stream,
+            searcher,
+            channels,
+            events,
+            version: None,
+            pending_channels: 0,
+            next_request: 0,
+            attempts: 0,
+            retry_at,
+            retry_pause: RETRY_PAUSE_MIN,
+        };
+        circuit.request_missing_channels();
+        let until = Instant::now() + wait;
+        while circuit.pending_channels > 0 || circuit.version.is_none() {
+            match timeout_at(until, circuit.step()).await {
+                Ok(step) => drop(step?),
+                // A gateway delays its answer for a PV that it has not found.
+                Err(_) if circuit.version.is_some() => break,
+                Err(_) => return Err(no_response(wait)),
+            }
+        }
+        Ok(circuit)
+    }
+
+    fn request_missing_channels(&mut self) {
+        self.retry_at = Instant::now() + self.retry_pause;
+        let is_complete = self.channels.iter().all(|channel| channel.connected.is_some());
+        self.retry_pause = if is_complete { RETRY_PAUSE_MIN } else { RETRY_PAUSE_MAX.min(2 * self.retry_pause) };
+        let count = self.channels.len().max(1) as u32;
+        let first_id = self.attempts % (u32::MAX / count) * count;
+        self.attempts = self.attempts.wrapping_add((!is_complete).into());
+        for (id, channel) in (first_id..).zip(&mut self.channels).filter(|(_, channel)| channel.connected.is_none() && !channel.is_pending)
+        {
+            Header::new(command::CREATE_CHANNEL, id, MINOR_VERSION.into()).put_text(&channel.name, &mut self.stream.output);
+            channel.is_pending = true;
+            self.pending_channels += 1;
+        }
+    }
+
+    /// Waits for the updates of monitors, and meanwhile retries the missing channels. Cancel safe.
+    pub(super) async fn wait_for_events(&mut self) -> Result<(), DriverError> {
+        while self.events.is_empty() {
+            if Instant::now() >= self.retry_at {
+                let missing = (0..).zip(&self.channels).filter(|(_, channel)| channel.connected.is_none());
+                self.searcher.as_ref().inspect(|searcher| searcher.send(missing.map(|(id, channel)| (id, channel.name.as_str()))));
+                self.request_missing_channels();
+            }
+            timeout_at(self.retry_at, self.step()).await.unwrap_or(Ok(None))?;
+        }
+        Ok(())
+    }
+
+    /// Reads channels in one batch. After an error, the connection must be dropped.
+    pub(super) async fn read(&mut self, channels: &[usize], form: Form, wait: Duration) -> Result<Vec<Response>, DriverError> {
+        let first = self.next_request;
+        let mut responses: Vec<Option<Response>> = vec![];
+        for channel in channels.iter().map(|channel| &self.channels[*channel]) {
+            responses.push(match channel.connected {
+                None => Some(Err((BadReason::Configuration, channel.missing()))),
+                Some(_) if channel.rights & MAY_READ == 0 => Some(Err(failure(status::NO_READ_ACCESS, ""))),
+                Some(connected) => {
+                    self.request(command::READ_NOTIFY, connected, form, self.next_request).put(&mut self.stream.output);
+                    None
+                }
+            });
+            self.next_request = self.next_request.wrapping_add(1);
+        }
+        let mut awaited = responses.iter().filter(|response| response.is_none()).count();
+        let collect = async {
+            while awaited > 0 {
+                if let Some(Answer::Read(id, response)) = self.step().await?
+                    && let Some(place @ None) = responses.get_mut(id.wrapping_sub(first) as usize)
+                {
+                    *place = Some(response);
+                    awaited -= 1;
+                }
+            }
+            Ok::<_, DriverError>(())
+        };
+        timeout(wait, collect).await.map_err(|_| no_response(wait))??;
+        Ok(responses.into_iter().flatten().collect())
+    }
+
+    /// Returns the header that requests a channel's value. From version 13 on, a count of 0 asks for the elements that are in use.
+    fn request(&self, command: u16, channel: Connected, form: Form, id: u32) -> Header {
+        let count = if channel.count > 1 && self.version >= Some(13) { 0 } else { channel.count };
+        Header { command, data_type: Dbr { form, native: channel.native }.number(), count, first: channel.server_id, second: id }
+    }
+
+    /// Writes elements of the channel's own type. A read follows in the same frame, so the server reports a refusal before it answers the
+    /// read. WRITE_NOTIFY is never used: an IOC queues it behind another client's, and may apply it after the lease has ended.
+    pub(super) async fn write(&mut self, channel: Connected, elements: &[u8], permit: &SendPermit) -> Result<(), WriteError> {
+        let (id, mut frame) = (self.next_request, vec![]);
+        self.next_request = id.wrapping_add(1);
+        let read = Header { count: 1, ..self.request(command::READ_NOTIFY, channel, Form::Plain, id) };
+        let write = Header { command: command::WRITE, count: (elements.len() / channel.native.size()) as u32, ..read };
+        write.put_with(elements.len(), &mut frame, |frame| frame.extend_from_slice(elements));
+        read.put(&mut frame);
+        self.stream.send_guarded(&frame, permit).await?;
+        loop {
+            match self.step().await.map_err(WriteError::MayHaveReached)? {
+                Some(Answer::WriteRefused(reason)) => {
+                    return Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message: reason }));
+                }
+                Some(Answer::Read(answered, _)) if answered == id => return Ok(()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Handles one received message, or else waits for more bytes. Cancel safe.
+    async fn step(&mut self) -> Result<Option<Answer>, DriverError> {
+        let invalid = |reason: &str| DriverError::protocol(format!("the server does not follow Channel Access: {reason}; check address"));
+        let Some(message) = Message::parse(&self.stream.input, VALUE_BYTES_MAX).map_err(|malformed| invalid(malformed.0))? else {
+            return self.stream.transfer().await.map(|()| None);
+        };
+        let (header, size, length) = (message.header, message.payload.len(), message.length);
+        self.stream.input.advance(length - size);
+        let payload = self.stream.input.split_to(size).freeze();
+        let value = || if header.first == status::NORMAL { Ok((header, payload.clone())) } else { Err(failure(header.first, "")) };
+        match header.command {
+            command::VERSION => self.version = Some(header.count),
+            command::READ_NOTIFY => return Ok(Some(Answer::Read(header.second, value()))),
+            command::EVENT_ADD => self.queue_event(header.second as usize, value()),
+            command::ERROR => {
+                let (request, text) = Message { header, payload: &payload, length }.error().ok_or_else(|| invalid("an error is cut"))?;
+                return self.handle_error(request, header.second, &text);
+            }
+            command::ACCESS_RIGHTS | command::CREATE_CHANNEL | command::CREATE_CHANNEL_FAILED | command::SERVER_DISCONNECT => {
+                self.update_channel(header).ok_or_else(|| invalid("it names an unknown type"))?;
+            }
+            command::ECHO => {}
+            _ => return Err(invalid("a message has an unknown command")),
+        }
+        Ok(None)
+    }
+
+    fn queue_event(&mut self, channel: usize, response: Response) {
+        if self.channels.get(channel).is_some_and(|channel| channel.monitor) {
+            self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX - 1));
+            // A payload keeps its whole receive buffer in memory, so a queued one is copied.
+            self.events.push_back((channel, response.map(|(header, payload)| (header, Bytes::copy_from_slice(&payload)))));
+        }
+    }
+
+    fn handle_error(&mut self, request: Header, status: u32, text: &str) -> Result<Option<Answer>, DriverError> {
+        match request.command {
+            command::READ_NOTIFY => Ok(Some(Answer::Read(request.second, Err(failure(status, text))))),
+            command::WRITE => Ok(Some(Answer::WriteRefused(failure(status, text).1))),
+            command::HOST_NAME if text == OWN_SITE => Err(DriverError::permanent(format!("{OWN_SITE}; use the published tag itself"))),
+            command::EVENT_ADD => {
+                tracing::warn!(
+                    pv = self.channels.get(request.second as usize).map(|channel| &channel.name),
+                    text,
+                    "the server refused a monitor"
+                );
+                Ok(None)
+            }
+            _ => Err(DriverError::protocol(failure(status, text).1)),
+        }
+    }
+
+    fn update_channel(&mut self, header: Header) -> Option<()> {
+        let position = (header.first as usize).checked_rem(self.channels.len())?;
+        let channel = &mut self.channels[position];
+        if header.command == command::ACCESS_RIGHTS {
+            channel.rights = header.second;
+            return Some(());
+        }
+        self.pending_channels -= usize::from(std::mem::take(&mut channel.is_pending));
+        channel.connected = None;
+        if header.command == command::CREATE_CHANNEL {
+            let connected = Connected { server_id: header.second, native: Dbr::from_number(header.data_type)?.native, count: header.count };
+            channel.connected = Some(connected);
+            if channel.monitor {
+                let subscribe = self.request(command::EVENT_ADD, connected, Form::Time, position as u32);
+                subscribe.put_with(16, &mut self.stream.output, |out| {
+                    // Three unused numbers come before the mask.
+                    out.extend([0; 12].into_iter().chain((mask::VALUE | mask::ALARM).to_be_bytes()));
+                });
+            }
+        }
+        Some(())
+    }
+}
+
+fn failure(status: u32, text: &str) -> (BadReason, String) {
+    let cause = match status {
+        status::NO_READ_ACCESS => "the server's access rules deny reading".to_owned(),
+        status::NO_WRITE_ACCESS => "the server's access rules deny writing".to_owned(),
+        status::PUT_FAILED => "the server refused the put".to_owned(),
+        status::GET_FAILED => "the server cannot read the PV".to_owned(),
+        status::TOO_LARGE => "the value is larger than the server's EPICS_CA_MAX_ARRAY_BYTES".to_owned(),
+        _ => format!("the server reports the Channel Access status {status}"),
+    };
+    (BadReason::DeviceError, if text.is_empty() { cause } else { format!("{cause}: {text:.200}") })
+}
+
+pub(super) fn no_response(wait: Duration) -> DriverError {
+    DriverError::timeout(format!("the server did not respond within {wait:?}; check the IOC, address and timeout"))
+}

@@ -1,0 +1,132 @@
+//! The EPICS driver, for the devices of one segment at one address.
+
+use super::circuit::{Channel, Circuit, Response, no_response};
+use super::locate::LOCATE_TIME_MAX;
+use super::value;
+use crate::bus::BusSpec;
+use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::link::Link;
+use crate::send_permit::SendPermit;
+use crate::variable::{self, BusTags};
+use labkeeper_epics::ca::dbr::Form;
+use labkeeper_model::Timestamp;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The EPICS driver for one bus. Each tag has its own channel, at the tag's position in `tags`.
+pub struct EpicsDriver {
+    link: Link,
+    site: u32,
+    timeouts: Vec<Duration>,
+    tags: BusTags,
+    /// The record's time in the last poll of each tag. An IOC may send an older update of a monitor after the response to a read.
+    polled_at: Vec<Option<Timestamp>>,
+    circuit: Option<Circuit>,
+}
+
+impl EpicsDriver {
+    /// Creates a disconnected driver. `site` identifies this site to its own servers.
+    #[must_use]
+    pub fn new(spec: &BusSpec, link: Link, site: u32) -> Self {
+        let (tags, timeouts) = (BusTags::of(spec), spec.devices.values().map(|device| device.timeout).collect());
+        Self { link, site, timeouts, polled_at: vec![None; tags.all.len()], tags, circuit: None }
+    }
+
+    fn timeout_max(&self) -> Duration {
+        self.timeouts.iter().copied().max().unwrap_or_default()
+    }
+
+    async fn convert(&self, position: usize, count: u32, response: Response) -> Reading {
+        let tag = &self.tags.all[position].0;
+        if tag.array.is_none() {
+            return value::reading(tag, count, &response);
+        }
+        let array_tag = tag.clone();
+        let converted = tokio::task::spawn_blocking(move || value::reading(&array_tag, count, &response)).await;
+        converted.unwrap_or_else(|error| variable::misfit(tag, &error.to_string()))
+    }
+}
+
+impl Driver for EpicsDriver {
+    type Query = ();
+    const RECEIVES_PUSHES: bool = true;
+
+    fn plan(&self, device: usize, tags: &[usize]) -> Vec<ReadRequest<()>> {
+        self.tags.batches(device, tags)
+    }
+
+    fn extra_timeout(&self) -> Duration {
+        LOCATE_TIME_MAX + self.timeout_max()
+    }
+
+    async fn connect(&mut self) -> Result<(), DriverError> {
+        self.close();
+        let channels = self.tags.all.iter().map(|(_, source)| Channel::new(source.name().to_owned(), source.monitor)).collect();
+        self.circuit = Some(Circuit::open(&self.link, self.site, channels, self.timeout_max()).await?);
+        Ok(())
+    }
+
+    fn is_connected(&self) -> bool {
+        self.circuit.is_some()
+    }
+
+    fn is_closed_by_peer(&self) -> bool {
+        false
+    }
+
+    async fn read(&mut self, device: usize, request: &ReadRequest<()>) -> Result<Vec<Reading>, DriverError> {
+        // Take the connection out, so that an error or a dropped future closes it.
+        let mut circuit = self.circuit.take().ok_or_else(DriverError::not_connected)?;
+        let positions: Vec<usize> = request.tags.iter().map(|tag| self.tags.position(device, *tag)).collect();
+        let responses = circuit.read(&positions, Form::Time, self.timeouts[device]).await?;
+        circuit.events.retain(|(position, _)| positions.binary_search(position).is_err());
+        let mut readings = Vec::with_capacity(positions.len());
+        for (position, response) in positions.into_iter().zip(responses) {
+            self.polled_at[position] = value::time(&response);
+            readings.push(self.convert(position, circuit.channels[position].count(), response).await);
+        }
+        self.circuit = Some(circuit);
+        Ok(readings)
+    }
+
+    async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+        let position = self.tags.position(request.device, request.tag);
+        let refused = |message| WriteError::Refused(DriverError::Refused { narrower_may_work: false, message });
+        let not_connected = || WriteError::NotSent(DriverError::not_connected().into());
+        let channel = &self.circuit.as_ref().ok_or_else(not_connected)?.channels[position];
+        let connected = channel.connected.ok_or_else(|| WriteError::NotSent(NotSentReason::Unencodable(channel.missing())))?;
+        if !channel.is_writable() {
+            return Err(refused(format!("the server's access rules deny writing {}; allow the user labkeeper", channel.name)));
+        }
+        let elements = value::elements(&self.tags.all[position].0, &request.value, connected)?;
+        let mut circuit = self.circuit.take().ok_or_else(not_connected)?;
+        let wait = self.timeouts[request.device];
+        let outcome = timeout(wait, circuit.write(connected, &elements, permit)).await;
+        let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
+        self.circuit = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(circuit);
+        outcome.map(|()| Delivery::Confirmed)
+    }
+
+    async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
+        let circuit = self.circuit.as_mut().ok_or_else(DriverError::not_connected)?;
+        circuit.wait_for_events().await?;
+        let events = circuit
+            .events
+            .drain(..)
+            .filter(|(position, response)| value::time(response).is_none_or(|time| Some(time) >= self.polled_at[*position]));
+        let change = |(position, response): (usize, Response)| {
+            let (device, tag) = self.tags.locate(position);
+            Pushed::Change {
+                device,
+                tag,
+                reading: value::reading(&self.tags.all[position].0, circuit.channels[position].count(), &response),
+            }
+        };
+        Ok(events.map(change).collect())
+    }
+
+    fn close(&mut self) {
+        self.circuit = None;
+    }
+}

@@ -1,0 +1,240 @@
+//! The parts that the drivers of servers with named variables share: conversion of values, and the result of browsing. Does no I/O.
+//!
+//! A value that does not fit its tag's type gives a bad reading or an unsent write. It is never cut or wrapped.
+
+use crate::array::Array;
+use crate::bus::BusSpec;
+use crate::driver::{NotSentReason, ReadRequest, Reading, WriteError};
+use crate::link::Link;
+use crate::scale::Scale;
+use labkeeper_model::site::{DriverKind, ElementType, Labels, TagSpec, ValueType, VariableSource};
+use labkeeper_model::{BadReason, Quality, Timestamp, UncertainReason, Value};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most tags of one request. A slow IOC or PLC answers that many within the default timeout, and a write waits for only one request.
+const BATCH_TAGS_MAX: usize = 1_000;
+/// The longest label that a site accepts, in bytes, and the most labels of a tag.
+const LABEL_BYTES_MAX: usize = 64;
+const LABELS_MAX: usize = 256;
+
+/// The variables of a server, for `device probe` and `site import`.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    /// Keys of the site file that describe the server, such as its fingerprint.
+    pub keys: Vec<(&'static str, String)>,
+    pub variables: Vec<Variable>,
+    /// The name of each variable that cannot be a tag, with the reason.
+    pub skipped: Vec<(String, String)>,
+}
+
+/// The variables that a user wants to see or import.
+#[derive(Clone, Debug)]
+pub struct BrowseRequest {
+    pub driver: DriverKind,
+    pub link: Link,
+    /// The names of PVs, the ids of OPC UA nodes, or the names of SECoP modules.
+    pub names: Vec<String>,
+    /// The timeout of each request.
+    pub wait: Duration,
+}
+
+/// One variable of a server.
+#[derive(Debug)]
+pub struct Variable {
+    /// The text from which a tag's name is made.
+    pub name: String,
+    /// The tag that matches the variable. It is writable if the server allows that.
+    pub tag: TagSpec,
+    /// `None` for a variable that cannot be read.
+    pub reading: Option<Reading>,
+}
+
+/// The tags of all devices of a bus, in one list.
+#[derive(Debug)]
+pub(crate) struct BusTags {
+    pub all: Vec<(TagSpec, VariableSource)>,
+    /// The position of each device's first tag.
+    starts: Vec<usize>,
+}
+
+impl BusTags {
+    pub(crate) fn of(spec: &BusSpec) -> Self {
+        let mut tags = Self { all: vec![], starts: vec![] };
+        for device in spec.devices.values() {
+            tags.starts.push(tags.all.len());
+            tags.all.extend(device.tags.values().map(|tag| (tag.clone(), tag.source.variable().cloned().unwrap_or_default())));
+        }
+        tags
+    }
+
+    pub(crate) fn position(&self, device: usize, tag: usize) -> usize {
+        self.starts[device] + tag
+    }
+
+    /// Plans a poll: the scalar tags in batches, and each array by itself.
+    pub(crate) fn batches(&self, device: usize, tags: &[usize]) -> Vec<ReadRequest<()>> {
+        let (arrays, scalars): (Vec<usize>, Vec<usize>) =
+            tags.iter().partition(|tag| self.all[self.position(device, **tag)].0.array.is_some());
+        scalars.chunks(BATCH_TAGS_MAX).chain(arrays.chunks(1)).map(|tags| ReadRequest { query: (), tags: tags.to_vec() }).collect()
+    }
+
+    /// Returns the device and the tag at a position.
+    pub(crate) fn locate(&self, position: usize) -> (usize, usize) {
+        let device = self.starts.partition_point(|start| *start <= position) - 1;
+        (device, position - self.starts[device])
+    }
+}
+
+/// Converts a value to a plain type, if the type holds it.
+pub(crate) fn fit(value: &Value, value_type: ValueType) -> Option<Value> {
+    match (value, value_type) {
+        (Value::Bool(flag), _) if value_type.is_number() => fit(&Value::I64((*flag).into()), value_type),
+        (Value::I64(_) | Value::U64(_) | Value::F64(_), ValueType::Bool) => {
+            value.as_f64().filter(|number| [0.0, 1.0].contains(number)).map(|number| Value::Bool(number == 1.0))
+        }
+        // Beyond 2^53, a float does not say which whole number it stands for.
+        (Value::F64(number), _) if value_type.is_integer() && number.abs() > 2_f64.powi(53) => None,
+        _ => TagSpec { value_type, ..TagSpec::default() }.coerce(value).ok(),
+    }
+}
+
+/// Converts a server's value to the reading of a tag. `time` is the server's own.
+pub(crate) fn reading(tag: &TagSpec, raw: &Value, time: Option<Timestamp>) -> Reading {
+    let no_value = || Reading::Bad(BadReason::NoValue, format!("{} is {raw}, which means no value; check the sensor", tag.source));
+    if raw.as_f64().is_some_and(|number| !number.is_finite() || tag.invalid.contains(tag.value_type, number)) {
+        return no_value();
+    }
+    match fit(raw, tag.value_type).map(|raw| Scale::of(tag).apply(raw)) {
+        None => misfit(tag, &format!("{:.80}", raw.to_string())),
+        Some(None) => no_value(),
+        Some(Some(value)) => match time {
+            Some(time) => Reading::Timestamped(value, time),
+            None => Reading::Value(value),
+        },
+    }
+}
+
+/// Returns the reading for a value that does not fit its tag. `found` describes the value.
+pub(crate) fn misfit(tag: &TagSpec, found: &str) -> Reading {
+    let wanted = tag.array.as_ref().map_or_else(|| tag.value_type.to_string(), |array| array.type_name());
+    Reading::Bad(BadReason::Protocol, format!("{} is {found}, which does not fit the type {wanted}; check the tag's type", tag.source))
+}
+
+/// Converts a server's array to the reading of a tag: all of it for an array tag, and otherwise the element at the tag's `index`.
+pub(crate) fn array_reading(tag: &TagSpec, mut values: impl Iterator<Item = Value>, shape: Vec<u32>, time: Option<Timestamp>) -> Reading {
+    let Some(element) = tag.array.as_ref().and_then(|array| array.element) else {
+        let Some(index) = tag.source.variable().and_then(|source| source.index) else { return misfit(tag, "an array") };
+        let missing = || Reading::Bad(BadReason::NoValue, format!("{} has no element {index}; check index", tag.source));
+        return values.nth(index as usize).map_or_else(missing, |value| reading(tag, &value, time));
+    };
+    let mut data = vec![];
+    for value in values {
+        if put_element(element, &value, &mut data).is_none() {
+            return misfit(tag, &format!("an array with {:.80}", value.to_string()));
+        }
+    }
+    Array::new(element, shape, data)
+        .map_or_else(|reason| Reading::Bad(BadReason::Protocol, reason), |array| Reading::Array(Arc::new(array)))
+}
+
+/// Appends one element, unless its type cannot hold the value.
+fn put_element(element: ElementType, value: &Value, data: &mut Vec<u8>) -> Option<()> {
+    let whole = || match *value {
+        Value::Bool(flag) => Some(i128::from(flag)),
+        Value::I64(number) => Some(number.into()),
+        Value::U64(number) => Some(number.into()),
+        Value::F64(number) if number.fract() == 0.0 => Some(number as i128),
+        _ => None,
+    };
+    let bits = 8 * element.size();
+    let range = match element {
+        ElementType::F64 => return value.as_f64().map(|number| data.extend_from_slice(&number.to_le_bytes())),
+        ElementType::F32 => {
+            let number = value.as_f64().filter(|number| (*number as f32).is_finite() == number.is_finite());
+            return number.map(|number| data.extend_from_slice(&(number as f32).to_le_bytes()));
+        }
+        ElementType::U8 | ElementType::U16 | ElementType::U32 | ElementType::U64 => 0..1 << bits,
+        _ => -(1 << (bits - 1))..1 << (bits - 1),
+    };
+    whole().filter(|number| range.contains(number)).map(|number| data.extend_from_slice(&number.to_le_bytes()[..element.size()]))
+}
+
+/// Marks a reading whose server reports it as uncertain. An array has no such state, and is withheld.
+pub(crate) fn uncertain(reading: Reading, message: String) -> Reading {
+    let value = match reading {
+        Reading::Value(value) | Reading::Timestamped(value, _) => Some(value),
+        Reading::Array(_) => return Reading::Bad(BadReason::DeviceError, message),
+        other => return other,
+    };
+    Reading::Degraded { value, quality: Quality::Uncertain(UncertainReason::Source), message, keeps_last_good: false }
+}
+
+/// Converts a setpoint to the raw value for a variable of the server's type.
+pub(crate) fn raw_value(tag: &TagSpec, value: &Value, server_type: ValueType) -> Result<Value, WriteError> {
+    let raw = match value.as_f64().filter(|_| !tag.is_unscaled()).map(|number| Scale::of(tag).raw(number)) {
+        Some(number) => Value::F64(if tag.value_type.is_integer() { number.round() } else { number }),
+        None => value.clone(),
+    };
+    let is_rounded = !server_type.is_integer()
+        && matches!(raw, Value::I64(_) | Value::U64(_))
+        && raw.as_f64().is_some_and(|number| number.abs() >= 2_f64.powi(53));
+    fit(&raw, server_type).filter(|_| !is_rounded).ok_or_else(|| unencodable(tag, &format!("its type {server_type} cannot hold {raw}")))
+}
+
+pub(crate) fn unencodable(tag: &TagSpec, reason: &str) -> WriteError {
+    WriteError::NotSent(NotSentReason::Unencodable(format!("{} cannot be written: {reason}", tag.source)))
+}
+
+/// Converts a server's names of states to labels. It leaves out those that a site would refuse: empty, numeric, long or repeated ones.
+pub(crate) fn labels(states: impl IntoIterator<Item = (i64, String)>) -> Labels {
+    let mut seen = BTreeSet::new();
+    let states = states.into_iter().map(|(code, label)| (code, label.trim().to_owned()));
+    let is_word =
+        |label: &str| (1..=LABEL_BYTES_MAX).contains(&label.len()) && label.parse::<f64>().is_err() && !label.contains(char::is_control);
+    Labels(states.filter(|(_, label)| is_word(label) && seen.insert(label.to_ascii_lowercase())).take(LABELS_MAX).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::site::ArraySpec;
+
+    fn tag(value_type: ValueType) -> TagSpec {
+        TagSpec { value_type, ..TagSpec::default() }
+    }
+
+    #[test]
+    fn value_that_does_not_fit_is_bad_and_never_cut() {
+        let misfits = [
+            (Value::F64(1.5), ValueType::I32),
+            (Value::I64(-1), ValueType::U16),
+            (Value::I64(2), ValueType::Bool),
+            (Value::F64(1e17), ValueType::I64),
+            (Value::F64(1e39), ValueType::F32),
+            (Value::Text("abc".into()), ValueType::Text(2)),
+        ];
+        for (value, value_type) in misfits {
+            assert!(matches!(reading(&tag(value_type), &value, None), Reading::Bad(BadReason::Protocol, _)), "{value} as {value_type}");
+            assert!(raw_value(&tag(ValueType::F64), &value, value_type).is_err(), "{value} to {value_type}");
+        }
+        assert_eq!(reading(&tag(ValueType::Bool), &Value::F64(1.0), None), Reading::Value(Value::Bool(true)));
+        assert!(raw_value(&tag(ValueType::U64), &Value::U64((1 << 53) + 1), ValueType::F64).is_err());
+    }
+
+    #[test]
+    fn scale_applies_in_both_directions() {
+        let tenths = TagSpec { scale: 0.1, ..tag(ValueType::I16) };
+        assert_eq!(reading(&tenths, &Value::I64(3), None), Reading::Value(Value::F64(0.3)));
+        assert_eq!(raw_value(&tenths, &Value::F64(0.26), ValueType::I32), Ok(Value::I64(3)));
+    }
+
+    #[test]
+    fn array_is_refused_if_one_element_does_not_fit() {
+        let bytes = TagSpec { array: Some(ArraySpec { element: Some(ElementType::I8), ..ArraySpec::default() }), ..TagSpec::default() };
+        let read = |last| array_reading(&bytes, [Value::F64(-128.0), Value::I64(last)].into_iter(), vec![2], None);
+        assert!(matches!(read(127), Reading::Array(array) if array.data() == [0x80, 0x7F]));
+        assert!(matches!(read(128), Reading::Bad(BadReason::Protocol, _)));
+    }
+}

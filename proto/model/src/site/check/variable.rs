@@ -1,0 +1,169 @@
+//! Validates the devices that are servers of named variables. It does not check that a server has the variables.
+
+use super::Findings;
+use crate::site::{Access, DeviceSpec, DriverKind, ServerOptions, SiteSpec, TagSpec, VariableSource};
+use std::collections::BTreeMap;
+
+/// The longest PV name, in bytes. EPICS base treats longer names as invalid.
+const PV_LEN_MAX: usize = 500;
+
+/// Validates the options of one device.
+pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
+    let ServerOptions { fingerprint, is_unencrypted, certificate, user, password, equipment_id } = &device.server;
+    let (is_opcua, is_secop) = (device.driver == DriverKind::OpcUa, device.driver == DriverKind::Secop);
+    let given = [
+        ("fingerprint", fingerprint.is_some(), is_opcua),
+        ("security", *is_unencrypted, is_opcua),
+        ("certificate", certificate.is_some(), is_opcua),
+        ("user", user.is_some(), is_opcua),
+        ("password", password.is_some(), is_opcua),
+        ("equipment_id", equipment_id.is_some(), is_secop),
+    ];
+    refuse_foreign_keys(findings, device, given);
+    findings.check_text_len("user", "", user.as_deref().unwrap_or_default());
+    findings.check_text_len("equipment_id", "", equipment_id.as_deref().unwrap_or_default());
+    if is_secop && equipment_id.is_none() {
+        findings.error(&["equipment_id"], "is missing".into(), "add the id that `labkeeper device probe secop://HOST:PORT` shows");
+    }
+    if is_opcua {
+        check_security(findings, &device.server);
+    }
+}
+
+fn check_security(findings: &mut Findings, options: &ServerOptions) {
+    let remedy = "add the fingerprint that `labkeeper device probe opcua://HOST` shows, or else security = \"none\"";
+    let is_digest = |digits: &str| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    match (&options.fingerprint, options.is_unencrypted) {
+        (None, false) => findings.error(&["fingerprint"], "is missing".into(), remedy),
+        (Some(_), true) => findings.error(&["security"], "no certificate is checked without security".into(), "remove it or fingerprint"),
+        (Some(text), false) if !text.strip_prefix("sha256:").is_some_and(is_digest) => {
+            findings.error(&["fingerprint"], "is not sha256: followed by 64 hexadecimal digits".into(), remedy);
+        }
+        _ => {}
+    }
+    if options.certificate.is_some() != options.fingerprint.is_some() {
+        findings.error(&["certificate"], "is needed with a fingerprint, and only then".into(), "give both keys or neither");
+    }
+    if options.user.is_some() != options.password.is_some() {
+        findings.error(&["password"], "is needed with a user, and only then".into(), "give both keys or neither");
+    }
+    if options.password.is_some() && options.is_unencrypted {
+        let message = "any host that answers at this address could learn the password".into();
+        findings.warning(&["security"], message, "use a fingerprint instead");
+    }
+}
+
+/// Refuses the keys that are given although the driver does not have them.
+fn refuse_foreign_keys<const N: usize>(findings: &mut Findings, device: &DeviceSpec, keys: [(&str, bool, bool); N]) {
+    for (key, ..) in keys.into_iter().filter(|(_, is_given, applies)| *is_given && !applies) {
+        findings.error(&[key], format!("does not apply to the driver {}", device.driver.as_str()), "remove it");
+    }
+}
+
+/// Validates the source of one tag.
+pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, source: &VariableSource) {
+    let VariableSource { pv, node, method, parameter, command, json, index, monitor } = source;
+    let [is_epics, is_opcua, is_secop] = [DriverKind::Epics, DriverKind::OpcUa, DriverKind::Secop].map(|driver| device.driver == driver);
+    let given = [
+        ("pv", pv.is_some(), is_epics),
+        ("node", node.is_some(), is_opcua),
+        ("method", method.is_some(), is_opcua),
+        ("parameter", parameter.is_some(), is_secop),
+        ("command", command.is_some(), is_secop),
+        ("json", json.is_some(), is_secop),
+        ("index", index.is_some(), !is_secop),
+        ("monitor", *monitor, !is_secop),
+    ];
+    refuse_foreign_keys(findings, device, given);
+    for (key, text) in source.texts() {
+        findings.check_text_len(key, "", text.as_deref().unwrap_or_default());
+    }
+    check_names(findings, device.driver, source);
+    for (key, is_given) in [("method", method.is_some()), ("command", command.is_some())] {
+        if is_given && (tag.action.is_none() || tag.access != Access::Write) {
+            findings.error(&[key], "can only be run as an action".into(), "add action = true and access = \"w\"");
+        }
+    }
+    for (key, is_given) in [("index", index.is_some()), ("json", json.is_some())] {
+        if is_given && tag.access != Access::Read {
+            findings.error(&[key], "a part of a value cannot be written".into(), "remove access");
+        }
+    }
+    if json.as_ref().is_some_and(|pointer| !pointer.starts_with('/')) {
+        findings.error(&["json"], "is not a JSON pointer".into(), "write it like \"/0\"");
+    }
+    if tag.array.is_some() && index.is_some() {
+        findings.error(&["index"], "selects one element, but the tag is an array".into(), "remove it, or use a type like f64");
+    }
+    if tag.array.as_ref().is_some_and(|array| array.element.is_none()) {
+        findings.error(&["type"], "the element type is missing".into(), "write it like \"array(f32)\"");
+    }
+    if *monitor && (!tag.access.is_readable() || tag.on_request || tag.array.is_some()) {
+        findings.error(&["monitor"], "applies only to a polled tag that is not an array".into(), "remove it");
+    }
+}
+
+fn check_names(findings: &mut Findings, driver: DriverKind, source: &VariableSource) {
+    let is_word = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let is_pv = |text: &str| (1..=PV_LEN_MAX).contains(&text.len()) && !text.contains(|c: char| c.is_control());
+    let is_accessible = |text: &str| text.split_once(':').is_some_and(|(module, name)| is_word(module) && is_word(name));
+    let mut require = |key: &str, text: &Option<String>, is_valid: &dyn Fn(&str) -> bool, example: &str| match text {
+        None => findings.error(&[key], "is missing".into(), &format!("add {key} = {example:?}")),
+        Some(text) if !is_valid(text) => findings.error(&[key], format!("{text:?} is not valid"), &format!("write it like {example:?}")),
+        Some(_) => {}
+    };
+    match driver {
+        DriverKind::Epics => require("pv", &source.pv, &is_pv, "BL:E.RBV"),
+        DriverKind::OpcUa => {
+            require("node", &source.node, &is_node_id, "nsu=urn:plc;s=Tank.Level");
+            if source.method.is_some() {
+                require("method", &source.method, &is_node_id, "nsu=urn:plc;s=Tank.Flush");
+            }
+        }
+        _ if source.command.is_none() => require("parameter", &source.parameter, &is_accessible, "T:value"),
+        _ => require("command", &source.command, &is_accessible, "T:stop"),
+    }
+    if source.command.is_some() && source.parameter.is_some() {
+        findings.error(&["command"], "the tag also has a parameter".into(), "keep one of them");
+    }
+}
+
+/// Checks the text form of an OPC UA node id (Part 6, 5.1.12): an optional namespace, and an identifier with its kind.
+fn is_node_id(text: &str) -> bool {
+    let identifier = match text.split_once(';') {
+        Some((namespace, identifier)) if namespace.starts_with("nsu=") => identifier,
+        Some((namespace, identifier)) if namespace.strip_prefix("ns=").is_some_and(|index| index.parse::<u16>().is_ok()) => identifier,
+        _ => text,
+    };
+    match identifier.split_once('=') {
+        Some(("i", number)) => number.parse::<u32>().is_ok(),
+        Some(("s" | "g" | "b", rest)) => !rest.is_empty(),
+        _ => false,
+    }
+}
+
+/// Checks that no variable has two writers, and warns of the PVs that verify their own writes.
+pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
+    let mut writers = BTreeMap::new();
+    for (name, device) in site.devices.iter().filter(|(_, device)| device.driver.has_variables()) {
+        for (tag_name, tag) in device.tags.iter().filter(|(_, tag)| tag.access.is_writable()) {
+            let Some(source) = tag.source.variable() else { continue };
+            let path = ["devices", name.as_str(), "tags", tag_name.as_str()];
+            let variable = without_default_field(source.name());
+            if let Some((other, other_tag)) = writers.insert((&device.address, &source.node, variable), (name, tag_name)) {
+                let message = format!("{other}/{other_tag} also writes {variable}, without this tag's limits and interlocks");
+                findings.error(&path, message, "make one of them read-only");
+            }
+            let readback = tag.verify.as_ref().map_or(tag.access.is_readable().then_some(tag), |verify| device.tags.get(&verify.readback));
+            let readback = readback.and_then(|readback| readback.source.variable()).map(|source| without_default_field(source.name()));
+            if device.driver == DriverKind::Epics && tag.action.is_none() && readback == Some(variable) {
+                let message = format!("{variable} is its own readback, so a write is verified even if the record drives no hardware");
+                findings.warning(&path, message, "add verify = { readback = \"TAG\", tolerance = 0.1 } with the tag of the measured value");
+            }
+        }
+    }
+}
+
+fn without_default_field(pv: &str) -> &str {
+    pv.strip_suffix(".VAL").unwrap_or(pv)
+}

@@ -1,0 +1,110 @@
+//! The configuration of the EPICS servers that publish tags.
+
+use crate::Name;
+use std::fmt;
+use std::net::Ipv4Addr;
+
+/// The EPICS settings of one `[publish]` table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EpicsPublish {
+    /// Whether the tags are served over Channel Access.
+    pub ca: bool,
+    /// Whether the tags are served over PVAccess.
+    pub pva: bool,
+    /// The only clients that are answered.
+    pub clients: Vec<EpicsClient>,
+    /// The hosts or broadcast addresses that get beacons. Empty means the broadcast address of the node's interface.
+    pub beacons: Vec<Ipv4Addr>,
+}
+
+impl EpicsPublish {
+    /// The default prefix of all names.
+    pub const PREFIX_DEFAULT: &str = "LK:";
+
+    /// Returns the rule for a client. If several rules contain its address, the one with the smallest network applies.
+    #[must_use]
+    pub fn client(&self, address: Ipv4Addr) -> Option<&EpicsClient> {
+        self.clients.iter().filter(|client| client.from.contains(address)).max_by_key(|client| client.from.prefix_bits)
+    }
+}
+
+/// The rights of the clients in one network. EPICS has no authentication, so their address is their only identity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EpicsClient {
+    pub from: Network,
+    pub writes: EpicsWrites,
+}
+
+/// Whether, and under which identity, the puts of a client become commands.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum EpicsWrites {
+    #[default]
+    Never,
+    /// Without a token. A site with authentication refuses such commands.
+    Anonymous,
+    /// With the token in this secret.
+    Token(Name),
+}
+
+impl fmt::Display for EpicsClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.writes {
+            EpicsWrites::Never => write!(f, "{} reads", self.from),
+            EpicsWrites::Anonymous => write!(f, "{} reads, and writes without a token", self.from),
+            EpicsWrites::Token(secret) => write!(f, "{} reads, and writes with the token in the secret {secret}", self.from),
+        }
+    }
+}
+
+/// An IPv4 network, or a single host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Network {
+    address: Ipv4Addr,
+    prefix_bits: u8,
+}
+
+impl Network {
+    /// Parses `10.2.0.0/24` or `10.2.0.7`. Refuses `10.2.0.7/24`, which may mean either the host or its network.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (address, bits) = text.split_once('/').unwrap_or((text, "32"));
+        let network = Self { address: address.parse().ok()?, prefix_bits: bits.parse().ok().filter(|bits| *bits <= 32)? };
+        network.contains(network.address).then_some(network)
+    }
+
+    #[must_use]
+    pub fn contains(self, address: Ipv4Addr) -> bool {
+        let mask = u32::MAX.checked_shl(32 - u32::from(self.prefix_bits)).unwrap_or(0);
+        address.to_bits() & mask == self.address.to_bits()
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.prefix_bits == 32 { self.address.fmt(f) } else { write!(f, "{}/{}", self.address, self.prefix_bits) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn network_round_trips_and_refuses_host_bits() {
+        for text in ["10.2.0.0/24", "10.2.0.7", "0.0.0.0/0"] {
+            assert_eq!(Network::parse(text).map(|network| network.to_string()).as_deref(), Some(text));
+        }
+        for text in ["10.2.0.7/24", "10.2.0.0/33", "10.2.0", "hutch", "::1", ""] {
+            assert_eq!(Network::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn smallest_network_decides_for_a_client() {
+        let client = |from, writes| EpicsClient { from: Network::parse(from).expect("a network"), writes };
+        let clients = vec![client("10.2.0.7", EpicsWrites::Never), client("10.2.0.0/24", EpicsWrites::Anonymous)];
+        let publish = EpicsPublish { clients, ..EpicsPublish::default() };
+        let writes = |last, third| publish.client(Ipv4Addr::new(10, 2, third, last)).map(|client| client.writes.clone());
+        assert_eq!([writes(7, 0), writes(8, 0), writes(7, 1)], [Some(EpicsWrites::Never), Some(EpicsWrites::Anonymous), None]);
+    }
+}
