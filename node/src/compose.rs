@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   node
-//!   ├── api          grpc, http, door (access events)  responds from the moment that the node starts
+//!   ├── api          grpc, http, door (access events), epics   responds from the moment that the node starts
 //!   ├── keys         syncs keys with the site, renews the certificate, disconnects removed nodes
 //!   ├── consensus    transfers leadership on a graceful shutdown, while gRPC is still served
 //!   ├── telemetry    relay, peers, rate
@@ -97,6 +97,7 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         node.worker("grpc", NodeContext::grpc),
         node.worker("http", NodeContext::http),
         node.worker("door", NodeContext::access_events),
+        node.worker("epics", NodeContext::epics),
     ];
     let telemetry =
         vec![node.worker("relay", NodeContext::relay), node.worker("peers", NodeContext::peers), node.worker("rate", NodeContext::rate)];

@@ -56,6 +56,8 @@ pub(crate) struct NodeContext {
     pub(crate) reports: CommandReportQueue,
     /// The current MQTT publishing error, if any.
     pub(crate) publish_error: PublishErrorSender,
+    /// The reason why the tags that the site publishes over EPICS are not served, if any.
+    epics_error: PublishErrorSender,
     backup_alarm: crate::backups::BackupAlarm,
     config: Arc<NodeConfig>,
     me: NodeInfo,
@@ -114,6 +116,7 @@ impl NodeContext {
             disk: Arc::default(),
             last_backup: None.into(),
             elections: Arc::default(),
+            serves_epics: false.into(),
             demo_address: std::env::var(labkeeper_host::DEMO_URL_ENV).unwrap_or_default(),
         });
         let retention = config.history.keep;
@@ -130,6 +133,7 @@ impl NodeContext {
             proposals: Proposals::new(Authenticator::new(cluster.clone(), (&config).into())),
             reports: CommandReportQueue::default(),
             publish_error: PublishErrorSender::default(),
+            epics_error: PublishErrorSender::default(),
             backup_alarm: crate::backups::BackupAlarm::default(),
             config: Arc::new(config),
             listeners: Arc::new(Listeners { grpc, http }),
@@ -203,6 +207,14 @@ impl NodeContext {
         ctx.ready();
         futures::future::try_join_all(serving).await?;
         Ok(())
+    }
+
+    /// Serves the tags that the site publishes over EPICS, on the threads that serve other clients.
+    pub(crate) async fn epics(self, ctx: Context) -> Result<(), ChildError> {
+        let serving = labkeeper_outputs::epics::run(self.services(ctx.token()), self.config.listen_epics, self.epics_error);
+        let serving = AbortOnDropHandle::new(self.api_threads.clients.spawn(serving));
+        ctx.ready();
+        ctx.token().run_until_cancelled(serving).await.unwrap_or(Ok(Ok(())))?
     }
 
     /// Proposes access events, such as denied requests and token use, to the log.
@@ -362,7 +374,7 @@ impl NodeContext {
             config: self.config.clone(),
             recorder: self.history.recorder().clone(),
             lease_handle: self.lease_handle.clone(),
-            publish_error: self.publish_error.subscribe(),
+            publish_errors: [self.publish_error.subscribe(), self.epics_error.subscribe()],
             backup_alarm: self.backup_alarm.subscribe(),
             connections: self.connections.clone(),
         }

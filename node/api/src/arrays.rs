@@ -36,7 +36,7 @@ const HELD_BYTES_MAX: usize = 8 * ARRAY_BYTES_MAX;
 const RELAY_BYTES: usize = 4 << 20;
 
 /// The messages of one response.
-pub(crate) type ArrayStream = ReceiverStream<Result<v1::GetArrayResponse, ApiError>>;
+pub type ArrayStream = ReceiverStream<Result<v1::GetArrayResponse, ApiError>>;
 
 /// The running transfers of a node.
 #[derive(Default)]
@@ -73,7 +73,7 @@ impl ArrayTransfers {
 ///
 /// # Errors
 /// Fails if the tag is not an array tag, too many transfers are running, or the owner does not respond.
-pub(crate) async fn get(services: &Services, request: v1::GetArrayRequest) -> Result<ArrayStream, ApiError> {
+pub async fn get(services: &Services, request: v1::GetArrayRequest) -> Result<ArrayStream, ApiError> {
     let tags = &services.tags;
     let path = TagPath::parse(&request.tag).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("tag: {error}")))?;
     let (mut reading, sample, remote_owner) = look_up(tags, &path)?;

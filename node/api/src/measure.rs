@@ -13,7 +13,7 @@ use labkeeper_field::measure::read_owned;
 use labkeeper_field::telemetry::readings::stale_after;
 use labkeeper_host::clock;
 use labkeeper_model::site::{Access, SiteSpec};
-use labkeeper_model::{CommandState, Epoch, ErrorCode, NodeId, TagPath, Timestamp};
+use labkeeper_model::{CommandState, Epoch, ErrorCode, NodeId, Quality, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::ReadKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +56,7 @@ impl Tags {
         }
         self.measure_readings(&mut tags, until).await?;
         for reading in &mut tags {
-            let has_value = matches!(quality(reading), v1::Quality::Good | v1::Quality::UncertainStale | v1::Quality::UncertainOutOfRange);
+            let has_value = matches!(Quality::try_from(quality(reading)), Ok(Quality::Good | Quality::Uncertain(_)));
             if let Some(sample) = reading.sample.as_mut().filter(|_| !has_value) {
                 sample.value = None;
             }

@@ -23,7 +23,7 @@ use labkeeper_recorder::Recorder;
 use labkeeper_supervision::System;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -59,6 +59,8 @@ pub struct StatusSource {
     pub last_backup: Mutex<Option<Timestamp>>,
     /// The node's election statistics.
     pub elections: Arc<elections::Elections>,
+    /// Whether this node listens for EPICS clients.
+    pub serves_epics: AtomicBool,
     /// The control address of the demo that started this node. Empty outside a demo.
     pub demo_address: String,
 }
@@ -185,6 +187,7 @@ impl StatusSource {
             election: self.elections.last(),
             health: Some(self.health.to_wire()),
             samples_from_day: self.recorder.oldest_day(Tier::Samples),
+            serves_epics: self.serves_epics.load(Ordering::Relaxed),
         }
     }
 

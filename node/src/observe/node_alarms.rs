@@ -46,8 +46,8 @@ pub struct NodeAlarmsContext {
     /// This node's id.
     pub me: NodeId,
     pub config: Arc<NodeConfig>,
-    /// The current MQTT publishing error, if any.
-    pub publish_error: tokio::sync::watch::Receiver<Option<String>>,
+    /// The current errors of publishing to MQTT and over EPICS, if any.
+    pub publish_errors: [tokio::sync::watch::Receiver<Option<String>>; 2],
     /// Whether the backup alarm is active, and its text.
     pub backup_alarm: tokio::sync::watch::Receiver<Option<(bool, String)>>,
     /// Reports whether the node's ports have reached their connection limits.
@@ -110,7 +110,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 check_certificate(&context),
                 connections_id.map(|id| (id, is_short, shortage)),
                 check_recording(&context).map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
-                Some(context.publish_error.borrow().clone())
+                Some(context.publish_errors.iter().find_map(|error| error.borrow().clone()))
                     .map(|reason| (publish_id.clone(), reason.is_some(), reason.unwrap_or_default())),
             ];
             report_changes(&context, session, reports.into_iter().flatten()).await;

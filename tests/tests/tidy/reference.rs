@@ -200,9 +200,6 @@ fn metric_type(value: &str, code_before: &str, all_code: &str) -> Option<&'stati
     })
 }
 
-/// Strings in the parsers that are neither keys nor accepted values. These driver names are recognized only to be rejected.
-const NOT_ACCEPTED: [&str; 3] = ["opcua", "secop", "sim"];
-
 /// The parsers pass keys through helpers and arrays. So this rule checks every string literal that looks like a key, which also covers
 /// keywords such as `"big"`.
 #[test]
@@ -227,7 +224,7 @@ fn every_configuration_key_is_on_its_reference_page() -> anyhow::Result<()> {
         let page = read(path)?;
         for key in text::string_literals(&code) {
             let spellings = [format!("`{key}`"), format!("`[{key}]`"), format!("`\"{key}\"`")];
-            if is_key(&key) && !NOT_ACCEPTED.contains(&key.as_str()) && !spellings.iter().any(|spelling| page.contains(spelling.as_str())) {
+            if is_key(&key) && !spellings.iter().any(|spelling| page.contains(spelling.as_str())) {
                 violations.insert(format!("{path} lacks `{key}`, which is in {}", file.path));
             }
         }

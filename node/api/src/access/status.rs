@@ -7,6 +7,7 @@ use labkeeper_machine::log_command::NodeInfo;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::access_service_client::AccessServiceClient;
 use std::cmp::Reverse;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -16,7 +17,13 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) fn node_status(services: &Services) -> v1::GetAccessStatusResponse {
     let (auth, node) = (services.cluster.auth(), &services.status.me.name);
     let clients = auth.unauthenticated_clients().into_iter().map(|client| v1::Stranger { node: node.to_string(), ..client }).collect();
-    v1::GetAccessStatusResponse { closed: auth.requires_auth(), strangers: clients, silent_nodes: vec![] }
+    let site = services.cluster.read(|machine| Arc::clone(machine.site()));
+    let rules = site
+        .publish
+        .iter()
+        .flat_map(|(name, publish)| publish.epics.iter().flat_map(|epics| &epics.clients).map(move |client| (name, client)));
+    let epics_clients = rules.map(|(name, client)| format!("publish.{name}: {client}")).collect();
+    v1::GetAccessStatusResponse { closed: auth.requires_auth(), strangers: clients, silent_nodes: vec![], epics_clients }
 }
 
 pub(super) async fn site_status(services: &Services) -> v1::GetAccessStatusResponse {

@@ -68,6 +68,11 @@ impl Caller {
         Self { address: credentials.address, is_private: credentials.is_private, ..Self::ANONYMOUS }
     }
 
+    /// Returns an unauthenticated caller whose request has no headers.
+    pub(super) fn at(address: IpAddr, is_restricted: bool, call: &'static str) -> Self {
+        Self { address: Some(address), is_restricted, call, ..Self::ANONYMOUS }
+    }
+
     pub(super) fn authenticated(self, machine: &Machine, credential: Authentication, now: Timestamp) -> Result<Self, ApiError> {
         let identity = machine.identify(&credential, now)?;
         let (grants, audit_credential, stored) = (identity.grants(), identity.auth_method(), identity.credential);

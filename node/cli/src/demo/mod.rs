@@ -60,6 +60,9 @@ pub(super) struct DemoArgs {
     /// Kill or freeze a node about every 15 seconds, then bring it back; type `n` to toggle this
     #[arg(long)]
     nemesis: bool,
+    /// Serve the tags to EPICS clients on this host, which must search at 127.255.255.255
+    #[arg(long)]
+    epics: bool,
 }
 
 /// Runs the demo until it receives a stop signal.
@@ -91,7 +94,10 @@ pub(super) async fn run(args: DemoArgs, missing_ui_warning: Option<&str>) -> Res
 
 /// Decides which demo to run. Also returns whether it is a new one.
 fn choose_plan(args: &DemoArgs, content: DirContents) -> Result<(Plan, bool), CliError> {
-    let new = || Plan::new(args.nodes.unwrap_or(NODES_DEFAULT), args.base_port.unwrap_or(BASE_PORT_DEFAULT));
+    let new = || {
+        Plan::new(args.nodes.unwrap_or(NODES_DEFAULT), args.base_port.unwrap_or(BASE_PORT_DEFAULT))
+            .map(|plan| Plan { epics: args.epics, ..plan })
+    };
     let DirContents::Demo(existing) = content else {
         return if args.resume { Err(nothing_to_resume(args)) } else { Ok((new()?, true)) };
     };
@@ -104,6 +110,10 @@ fn choose_plan(args: &DemoArgs, content: DirContents) -> Result<(Plan, bool), Cl
     if options_conflict {
         let message = format!("{} contains a demo with --nodes {} --base-port {}", args.dir.display(), existing.nodes, existing.base_port);
         return Err(CliError::usage(ErrorCode::BadRequest, message, "omit these options, or pass --fresh to start a new demo"));
+    }
+    if args.epics && !existing.epics {
+        let message = format!("{} contains a demo without --epics", args.dir.display());
+        return Err(CliError::usage(ErrorCode::BadRequest, message, "pass --fresh to start a new demo"));
     }
     Ok((existing, false))
 }
@@ -195,19 +205,19 @@ mod tests {
     use super::*;
 
     fn args(nodes: Option<u16>, fresh: bool, resume: bool) -> DemoArgs {
-        DemoArgs { nodes, dir: "d".into(), base_port: None, fresh, resume, nemesis: false }
+        DemoArgs { nodes, dir: "d".into(), base_port: None, fresh, resume, nemesis: false, epics: false }
     }
 
     #[test]
     fn empty_directory_gets_a_new_demo() {
         let chosen = choose_plan(&args(None, false, false), DirContents::Empty).expect("a choice");
-        assert_eq!(chosen, (Plan { nodes: 3, base_port: 7600 }, true));
+        assert_eq!(chosen, (Plan { nodes: 3, base_port: 7600, epics: false }, true));
         assert!(choose_plan(&args(None, false, true), DirContents::Empty).is_err(), "there is nothing to resume");
     }
 
     #[test]
     fn existing_demo_is_resumed_unchanged_or_replaced() {
-        let existing = Plan { nodes: 5, base_port: 9000 };
+        let existing = Plan { nodes: 5, base_port: 9000, epics: false };
         assert_eq!(choose_plan(&args(None, false, true), DirContents::Demo(existing)).expect("a choice"), (existing, false));
         assert!(choose_plan(&args(None, true, false), DirContents::Demo(existing)).expect("a choice").1, "a new one");
         let error = choose_plan(&args(Some(3), false, true), DirContents::Demo(existing)).expect_err("an error").to_string();

@@ -29,6 +29,9 @@ const BASE_MAX: u16 = u16::MAX - DEVICES_OFFSET - 1_000;
 /// The template of the site file. Its device addresses and home nodes are replaced.
 const SITE: &str = concat!(include_str!("../../../../deploy/demo/site.toml"), include_str!("../../../../deploy/demo/computed.toml"));
 
+/// The table that publishes all tags to the EPICS clients on this host.
+const PUBLISH_EPICS: &str = "\n[publish.epics]\nepics = [\"ca\", \"pva\"]\nclients = [{ from = \"127.0.0.0/8\", writes = true }]\n";
+
 /// The parameters of a demo. They are stored in its directory, so that a later run can resume it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -37,6 +40,9 @@ pub(super) struct Plan {
     pub(super) nodes: u16,
     /// The port from which all other ports are offset.
     pub(super) base_port: u16,
+    /// Whether the nodes serve the tags to EPICS clients on this host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) epics: bool,
 }
 
 /// The name and addresses of one node.
@@ -64,7 +70,7 @@ impl Plan {
             let remedy = format!("choose one between 1024 and {BASE_MAX}");
             return reject(format!("--base-port {base_port} is privileged, or leaves no room for the other ports"), remedy);
         }
-        Ok(Self { nodes, base_port })
+        Ok(Self { nodes, base_port, epics: false })
     }
 
     /// Returns the nodes in the order in which they join.
@@ -112,8 +118,11 @@ impl Plan {
         let NodePlan { name, grpc, http } = node;
         let seeds: Vec<String> = self.nodes().iter().map(|node| format!("{:?}", node.grpc)).collect();
         let seeds = seeds.join(", ");
+        // EPICS has fixed search ports, so each node has its own loopback address.
+        let host = self.nodes().iter().position(|other| other == node).filter(|_| self.epics).map(|index| 11 + index);
+        let epics = host.map(|host| format!("epics = \"127.0.0.{host}\"\n")).unwrap_or_default();
         format!(
-            "[node]\nname = \"{name}\"\ndata_dir = \"{name}\"\nreach = [\"*\"]\n\n[listen]\ngrpc = \"{grpc}\"\nhttp = \"{http}\"\n\n\
+            "[node]\nname = \"{name}\"\ndata_dir = \"{name}\"\nreach = [\"*\"]\n\n[listen]\ngrpc = \"{grpc}\"\nhttp = \"{http}\"\n{epics}\n\
              [cluster]\nseeds = [{seeds}]\n"
         )
     }
@@ -128,7 +137,7 @@ impl Plan {
         set_each(segments, "home", |i| nodes[i % nodes.len()].name.clone());
         let devices = site["devices"].as_table_like_mut().ok_or_else(|| template_error("no devices"))?;
         set_each(devices, "address", |i| format!("127.0.0.1:{}", usize::from(self.base_port + DEVICES_OFFSET) + i));
-        Ok(site.to_string())
+        Ok(site.to_string() + if self.epics { PUBLISH_EPICS } else { "" })
     }
 }
 

@@ -37,7 +37,7 @@ pub async fn run(owner: OwnerContext, last_error: PublishErrorSender, ctx: Conte
         running.retain(|(name, segment), (publisher, _)| {
             site.publish.get(name).is_some_and(|spec| publisher.has_same_target(spec)) && controls(&owner, segment)
         });
-        for (name, spec) in &site.publish {
+        for (name, spec) in site.publish.iter().filter(|(_, spec)| spec.epics.is_none()) {
             for segment in site.segments.keys().filter(|segment| controls(&owner, segment)) {
                 let (_, task) = running.entry((name.clone(), segment.clone())).or_insert_with(|| {
                     let publisher = Arc::new(SegmentPublisher::new(owner.clone(), name.clone(), spec.clone(), segment.clone()));

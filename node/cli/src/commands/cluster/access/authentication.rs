@@ -73,6 +73,12 @@ fn describe(status: &v1::GetAccessStatusResponse) -> String {
         lines.extend(columns(&std::iter::once(header).chain(status.strangers.iter().map(cells)).collect::<Vec<_>>()));
     }
     lines.extend(status.silent_nodes.iter().map(|node| format!("! {node} does not respond, so its clients are not listed")));
+    if !status.epics_clients.is_empty() {
+        lines.push(
+            "\nEPICS has no authentication. These clients are known only by their address, so this is as strong as the network:".to_owned(),
+        );
+        lines.extend(status.epics_clients.iter().map(|client| format!("  {client}")));
+    }
     lines.join("\n")
 }
 
@@ -91,5 +97,5 @@ fn to_json(status: &v1::GetAccessStatusResponse) -> Value {
             "calls": client.calls, "call": client.call, "time": time(client.last_unix_ms), "node": client.node,
         })
     });
-    json!({ "closed": status.closed, "strangers": clients.collect::<Vec<_>>(), "silent_nodes": status.silent_nodes })
+    json!({ "closed": status.closed, "strangers": clients.collect::<Vec<_>>(), "silent_nodes": status.silent_nodes, "epics_clients": status.epics_clients })
 }

@@ -1,0 +1,60 @@
+//! Copies the arrays that clients use from their owners. A tag's sample is only a summary, which shows when the array has changed.
+
+use super::hub::Hub;
+use futures::StreamExt as _;
+use labkeeper_epics::Elements;
+use labkeeper_model::site::ElementType;
+use labkeeper_model::{TagPath, Value};
+use labkeeper_proto::v1;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// The longest time for one transfer. The largest array needs 27 s on a link of 10 Mbit/s.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause after a failed transfer, so that an overloaded owner is not asked again at once.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct ArrayCopy {
+    /// The elements, or the reason why there are none. `None` until the first transfer has ended.
+    pub elements: Option<Result<Arc<Elements>, String>>,
+    /// The summary for which the last transfer was started.
+    summary: Option<Value>,
+    is_fetching: bool,
+}
+
+impl ArrayCopy {
+    /// Starts a transfer, unless one is running or the copy matches the summary.
+    pub(super) fn update(&mut self, hub: &Arc<Hub>, path: &TagPath, summary: Option<Value>) {
+        if self.is_fetching || (self.summary == summary && matches!(self.elements, Some(Ok(_)))) {
+            return;
+        }
+        (self.is_fetching, self.summary) = (true, summary);
+        let (hub, path) = (Arc::clone(hub), path.clone());
+        tokio::spawn(async move {
+            let elements = timeout(FETCH_TIMEOUT, fetch(&hub, &path)).await.unwrap_or_else(|_| Err("the owner is too slow".to_owned()));
+            let has_failed = elements.is_err();
+            hub.change_tag(&path, |entry| {
+                entry.derived_from = None;
+                entry.array.iter_mut().for_each(|copy| copy.elements = Some(elements.clone()));
+            });
+            if has_failed {
+                sleep(RETRY_DELAY).await;
+            }
+            hub.change_tag(&path, |entry| entry.array.iter_mut().for_each(|copy| copy.is_fetching = false));
+        });
+    }
+}
+
+async fn fetch(hub: &Hub, path: &TagPath) -> Result<Arc<Elements>, String> {
+    let request = v1::GetArrayRequest { tag: path.to_string(), ..Default::default() };
+    let mut parts = labkeeper_api::arrays::get(&hub.services, request).await.map_err(|error| error.message)?;
+    let (mut element, mut bytes) = (None, vec![]);
+    while let Some(part) = parts.next().await {
+        let part = part.map_err(|error| error.message)?;
+        element = element.or(ElementType::parse(&part.element));
+        bytes.extend_from_slice(&part.data);
+    }
+    Ok(Arc::new(Elements { element: element.ok_or("the owner has not read the array")?, bytes }))
+}

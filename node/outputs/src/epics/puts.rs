@@ -1,0 +1,212 @@
+//! Turns puts into ordinary commands. Each tag has a lane that commits its puts in order, one at a time:
+//!
+//! ```text
+//!   put ─► lane: waiting ─► being committed ─► (its own task) until verified ─► the reading is posted ─► completion
+//!            └─ a newer setpoint replaces a waiting one, which fails. Actions and stops are never merged.
+//! ```
+//!
+//! A lane outlives the connection, because `caput` disconnects right after its put. No connection ever waits for a lane.
+
+use super::hub::Hub;
+use super::view::{Outcome, describe};
+use labkeeper_api::auth::DelegatedCaller;
+use labkeeper_api::error::ApiError;
+use labkeeper_api::{operate, request};
+use labkeeper_epics::name::{PvName, Role};
+use labkeeper_epics::{Put, Ticket};
+use labkeeper_model::site::{SiteSpec, TagSpec};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Quality, Sample, TagPath, Value, WaitLevel};
+use labkeeper_proto::v1;
+use parking_lot::Mutex;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+/// The most puts that wait in one lane. Only actions and stops accumulate, and no operator clicks that often during one commit.
+const WAITING_MAX: usize = 64;
+/// How long to wait until this node has applied a committed put. A follower is at most one heartbeat behind.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Carries the outcomes of puts to their connection. A connection reads no requests while its output is full, which bounds this queue.
+pub(super) type Completions = mpsc::UnboundedSender<(Ticket, Result<(), String>)>;
+
+/// An authorized put.
+pub(super) struct QueuedPut {
+    pub put: Put,
+    pub name: PvName,
+    pub caller: DelegatedCaller,
+    /// The name of a caller without a token.
+    pub actor: String,
+    pub reason: String,
+    /// The number of stalls of this process when the put was read.
+    pub stalls: u64,
+    pub completions: Completions,
+}
+
+/// The waiting puts of each tag that has a put being committed.
+#[derive(Default)]
+pub(super) struct Lanes(Mutex<HashMap<TagPath, VecDeque<QueuedPut>>>);
+
+impl Lanes {
+    pub(super) fn submit(&self, hub: &Arc<Hub>, put: QueuedPut) {
+        let is_action = hub.publications().site.tag(&put.name.tag).is_some_and(|(_, tag)| tag.action.is_some());
+        let mut lanes = self.0.lock();
+        let Some(waiting) = lanes.get_mut(&put.name.tag) else {
+            lanes.insert(put.name.tag.clone(), VecDeque::new());
+            tokio::spawn(run_lane(Arc::clone(hub), put));
+            return;
+        };
+        if let Some(replaced) =
+            waiting.pop_back_if(|last| !is_action && (last.name.role, put.name.role) == (Role::Setpoint, Role::Setpoint))
+        {
+            replaced.complete(Err(describe("superseded", ErrorCode::Superseded, "a newer put took its place")));
+        }
+        if waiting.len() < WAITING_MAX {
+            waiting.push_back(put);
+        } else {
+            put.complete(Err(describe("refused", ErrorCode::Overloaded, "too many puts to this tag are waiting")));
+        }
+    }
+
+    /// Takes the next put of a lane, or ends the lane.
+    fn next(&self, tag: &TagPath) -> Option<QueuedPut> {
+        let mut lanes = self.0.lock();
+        lanes.get_mut(tag)?.pop_front().or_else(|| lanes.remove(tag).and(None))
+    }
+}
+
+async fn run_lane(hub: Arc<Hub>, first: QueuedPut) {
+    let (tag, mut next) = (first.name.tag.clone(), Some(first));
+    while let Some(put) = next {
+        match put.caller.scope(put.commit(&hub)).await {
+            Ok(Some(command)) => drop(tokio::spawn(put.finish(Arc::clone(&hub), command))),
+            Ok(None) => put.complete(Ok(())),
+            Err(error) => {
+                let text = describe("failed", error.code, &error.message);
+                hub.with_table(|table, readings| {
+                    table.record_outcome(&tag, Outcome { log_index: readings.machine.applied(), text: text.clone(), is_failure: true });
+                    table.refresh(&tag, readings);
+                });
+                put.complete(Err(text));
+            }
+        }
+        next = hub.lanes.next(&tag);
+    }
+}
+
+impl QueuedPut {
+    fn complete(&self, outcome: Result<(), String>) {
+        // Ignore the error: the client may have disconnected.
+        let _ = self.completions.send((self.put.ticket, outcome));
+    }
+
+    /// Commits the put. Returns its command, or `None` for a stop.
+    async fn commit(&self, hub: &Hub) -> Result<Option<v1::Command>, ApiError> {
+        if hub.stalls.count() != self.stalls {
+            return Err(ApiError::new(ErrorCode::Expired, "the node stood still after it had received the put"));
+        }
+        let site = Arc::clone(&hub.publications().site);
+        let is_action = site.tag(&self.name.tag).is_some_and(|(_, tag)| tag.action.is_some());
+        let value = self.put.pv.snapshot().meta.convert_put(self.put.value.clone());
+        // A button on a screen may write 1 when it is pressed and 0 when it is released.
+        if (is_action && value == Value::Bool(false)) || (self.name.role == Role::Stop && value.as_f64().is_none_or(|number| number == 0.0))
+        {
+            return Err(ApiError::new(ErrorCode::BadRequest, "this value triggers nothing; put 1"));
+        }
+        if self.name.role == Role::Stop {
+            return self.stop(hub, is_action).await.map(|()| None);
+        }
+        let (id, tag, value) = (uuid::Uuid::now_v7().to_string(), self.name.tag.to_string(), Some((&value).into()));
+        let (actor, reason, commands) = (self.actor.clone(), self.reason.clone(), &hub.services.commands);
+        let command = if is_action {
+            commands.run(v1::RunActionRequest { id, tag, value, actor, reason, ..Default::default() }).await
+        } else {
+            commands.set(v1::SetSetpointRequest { id, tag, value, actor, reason, ..Default::default() }).await
+        };
+        command.map(Some)
+    }
+
+    /// Stops the tag's ramp, or cancels its action. It succeeds if nothing is running, because a scan stops all its devices when it ends.
+    async fn stop(&self, hub: &Hub, is_action: bool) -> Result<(), ApiError> {
+        let (services, actor, reason) = (&hub.services, self.actor.clone(), self.reason.clone());
+        if !is_action {
+            let (tag, how) = (self.name.tag.to_string(), v1::RampSteer::Stop.into());
+            let stopped = operate::steer(&services.cluster, v1::SteerRampRequest { tag, how, actor, reason, ..Default::default() }).await;
+            return stopped.map(drop).or_else(|error| if error.code == ErrorCode::NoRamp { Ok(()) } else { Err(error) });
+        }
+        let running = services.cluster.read(|machine| {
+            let running = machine.outstanding(self.name.tag.segment()).filter(|command| command.tag == self.name.tag);
+            running.filter(|command| command.state() < CommandState::Written).map(|command| command.id.to_string()).collect::<Vec<_>>()
+        });
+        for id in running {
+            services.commands.cancel(v1::CancelCommandRequest { id, actor: actor.clone(), reason: reason.clone() }).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for as much of the command as the client has asked for, and completes the put once its PVs show the outcome.
+    async fn finish(self, hub: Arc<Hub>, command: v1::Command) {
+        let site = Arc::clone(&hub.publications().site);
+        let readback = readback(&site, &self.name.tag, &command).filter(|_| self.put.waits);
+        let wait = match (self.put.waits, &readback) {
+            (false, _) => v1::WaitLevel::Committed,
+            (true, None) => v1::WaitLevel::Written,
+            (true, Some(_)) => v1::WaitLevel::Verified,
+        };
+        let outcome = tokio::select! {
+            outcome = self.wait_for(&hub, &command, wait) => outcome,
+            () = self.completions.closed() => return,
+        };
+        if outcome.is_ok() {
+            post_fresh_samples(&hub, readback.into_iter().flat_map(|readback| [self.name.tag.clone(), readback]).collect()).await;
+        }
+        self.complete(outcome);
+    }
+
+    async fn wait_for(&self, hub: &Hub, command: &v1::Command, wait: v1::WaitLevel) -> Result<(), String> {
+        let failed = |error: ApiError| describe("unknown", error.code, &error.message);
+        let (id, level) = (request::id(&command.id).map_err(failed)?, labkeeper_api::wire::wait_level(wait.into()).map_err(failed)?);
+        let _ = timeout(APPLY_TIMEOUT, hub.services.cluster.applied().wait_for(|applied| *applied >= command.log_index)).await;
+        loop {
+            let request =
+                v1::GetCommandRequest { id: command.id.clone(), wait: wait.into(), wait_ms_max: request::WAIT_MAX.as_millis() as u32 };
+            hub.services.commands.get(request).await.map_err(failed)?;
+            if let Some(outcome) = self.publish_state(hub, &id, level) {
+                return outcome;
+            }
+        }
+    }
+
+    /// Shows the command's state in the tag's PVs. Returns the outcome of the put once the command has reached the level or has ended.
+    fn publish_state(&self, hub: &Hub, id: &CommandId, level: WaitLevel) -> Option<Result<(), String>> {
+        hub.with_table(|table, readings| {
+            table.record_command(readings.machine, id);
+            table.refresh(&self.name.tag, readings);
+            let command = readings.machine.command(id).filter(|command| level.is_reached_by(command.state()))?;
+            let is_accepted = level == WaitLevel::Committed && command.accepted.is_some();
+            let has_succeeded = is_accepted || matches!(command.state(), CommandState::Written | CommandState::Verified);
+            Some(if has_succeeded { Ok(()) } else { Err(Outcome::of(command).text) })
+        })
+    }
+}
+
+/// Returns the tag whose reading verifies a command, if there is one.
+fn readback(site: &SiteSpec, path: &TagPath, command: &v1::Command) -> Option<TagPath> {
+    let (device, tag): (_, &TagSpec) = site.tag(path)?;
+    let own = tag.access.is_readable() && command.kind() != v1::CommandKind::Action;
+    let readback = tag.verify.as_ref().map(|verify| verify.readback.clone()).or_else(|| Name::new(path.tag()).ok().filter(|_| own))?;
+    Some(TagPath::new(&device.segment, &Name::new(path.device()).ok()?, &readback))
+}
+
+/// Posts the owner's samples of tags. This node's own may not have arrived yet, or may be held back by a deadband.
+async fn post_fresh_samples(hub: &Hub, mut tags: Vec<TagPath>) {
+    tags.dedup();
+    for path in tags {
+        let request = v1::GetTagsRequest { selectors: vec![path.to_string()], ..Default::default() };
+        let reading = hub.services.tags.get(&request).await.ok().and_then(|mut response| response.tags.pop());
+        let sample = reading.and_then(|reading| Sample::try_from(reading.sample?).ok()).filter(|sample| sample.quality == Quality::Good);
+        hub.change_tag(&path, |entry| entry.fetched = sample);
+    }
+}
