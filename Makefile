@@ -21,7 +21,7 @@ UI_SOURCES := $(shell find ui proto/labkeeper proto/rights.json -type f -not -pa
 RELEASE := cargo build --release --features require-ui -p labkeeper
 RULES := architecture tidy
 RAFT := $(call tests_of,raft)
-UNIT := $(sort $(call tests_of,proto/model proto proto/expression raft/alarm raft/keys raft/machine drivers drivers/supervision ui node node/config node/ownership node/detect))
+UNIT := $(sort $(call tests_of,proto/model proto proto/expression raft/alarm raft/keys raft/machine drivers drivers/epics drivers/supervision ui node node/config node/ownership node/detect))
 SIMULATION := $(call tests_of,tests/sim)
 SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
 # A test runs up to five processes and waits for half of its time. Three tests at a time keep two cores busy without starving heartbeats.
@@ -77,7 +77,7 @@ pictures: ui ## retake the README's pictures from the demo, into docs/images
 
 # The storage tests of `raft` saturate the disk, so nodes that ran beside them would lose their leases.
 test: ## run all checks of CI, then list the failures and skipped tests
-	@scripts/steps.sh setup-system +simulation prepare lint rules unit raft system python browser
+	@scripts/steps.sh setup-system +simulation prepare lint rules unit raft system python interop-quick browser
 
 # The installations mostly wait for downloads, so they run during the build.
 prepare:
@@ -89,6 +89,7 @@ setup-system:
 setup: setup-system ## install the missing test dependencies (Debian; apt needs root)
 	@$(STEP) "Python packages" scripts/setup-python.sh
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "EPICS, OPC UA and SECoP peers" scripts/setup-interop.sh
 	@$(STEP) "browser" tests/browser/setup.sh
 
 lint: build ## check formatting, clippy and the web UI; changes no files
@@ -126,10 +127,31 @@ python: build ## check the Python package: ruff, mypy, pytest against real nodes
 	@$(STEP) "Python: format" $(IN_PYTHON) -m ruff format --check
 	@$(STEP) "Python: ruff" $(IN_PYTHON) -m ruff check
 	@$(STEP) "Python: mypy" $(IN_PYTHON) -m mypy
-	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy ../benches/measure
+	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy ../tests/interop ../benches/measure ../benches/interop
 	@$(STEP) "Python: mypy on the packaging scripts" $(IN_PYTHON) -m mypy ../scripts/package/sbom.py ../scripts/package/node_wheel.py
 	@$(STEP) "Python: tests, with PySide6" env QT_API=pyside6 $(IN_PYTHON) -m pytest
 	@$(STEP) "Python: widgets with PyQt6" env QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py
+
+.PHONY: interop-quick interop interop-bench fuzz
+INTEROP := scripts/interop.sh -m pytest -c tests/interop/pytest.ini
+interop-quick: build ## test the main cases of EPICS, OPC UA and SECoP against third-party peers
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "peers" scripts/setup-interop.sh
+	@$(STEP) "EPICS, OPC UA and SECoP" $(INTEROP) -m quick tests/interop
+
+interop: build ## test all cases of EPICS, OPC UA, SECoP and TANGO against all third-party peers (needs micromamba)
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "peers" scripts/setup-interop.sh full
+	@$(STEP) "EPICS, OPC UA, SECoP and TANGO" $(INTEROP) tests/interop
+
+interop-bench: ui ## compare the EPICS servers and the drivers with their peers: make interop-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
+	@$(STEP) "Python: install the package" scripts/setup-package.sh
+	@$(STEP) "peers" scripts/setup-interop.sh full
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
+	@$(STEP) "benchmarks" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) scripts/interop.sh benches/interop/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
+
+fuzz: ## fuzz the codecs of EPICS and SECoP with libFuzzer: make fuzz MINUTES=10 (needs g++)
+	@$(STEP) "fuzz" scripts/fuzz.sh $(MINUTES)
 
 python-airflow: build ## test the Airflow example, in its own virtual environment
 	@$(STEP) "Python: install the package" scripts/setup-package.sh

@@ -1,0 +1,9 @@
+"""Refuses to run outside a private network namespace, because the peers broadcast and use fixed ports."""
+
+from pathlib import Path
+
+import pytest
+
+# Kernels with tunnel modules add their idle devices to each new namespace. A host always has a route.
+if len(Path("/proc/net/route").read_text().splitlines()) > 1:
+    pytest.exit("run these tests with `make interop` or scripts/interop.sh", 2)

@@ -1,0 +1,61 @@
+"""The behaviour that only the EPICS driver has: monitors, searches and the warning about readbacks."""
+
+import subprocess
+
+import peers
+import pytest
+from caproto.sync import client
+from harness import PROGRAM, free_port, until
+from support import HEAD, reading, running_site
+
+
+@pytest.fixture
+def ioc(tmp_path, monkeypatch):
+    with peers.BaseIoc(tmp_path / "ioc") as ioc:
+        monkeypatch.setenv("EPICS_CA_ADDR_LIST", ioc.endpoint)
+        yield ioc
+
+
+def device(address, keys):
+    return f'[devices.dev]\nsegment = "hall"\ndriver = "epics"\naddress = "{address}"\n{keys}\n'
+
+
+def test_monitor_adds_changes_and_a_poll_finds_those_within_the_deadband(ioc, tmp_path):
+    with running_site(tmp_path, HEAD + device(ioc.endpoint, 'poll = "1h"\ntags.level = { pv = "T:level", type = "f64", monitor = true }')) as site:
+        reading(site.lab, "hall/dev/level", value=20)
+        client.write("T:level", 100, notify=True, repeater=False)
+        reading(site.lab, "hall/dev/level", value=100)
+        client.write("T:level", 97, notify=True, repeater=False)
+        assert site.lab.get("hall/dev/level").value == 100
+        assert site.lab.measure("hall/dev/level").value == 97
+
+
+def test_old_time_of_a_record_makes_it_stale_only_with_max_age(ioc, tmp_path):
+    with running_site(tmp_path, HEAD + device(ioc.endpoint, 'max_age = "500ms"\ntags.level = { pv = "T:level", type = "f64" }')) as site:
+        assert "max_age" in reading(site.lab, "hall/dev/level", "uncertain:stale").why
+
+
+def test_broadcast_finds_one_server_and_refuses_two(ioc, tmp_path):
+    with running_site(tmp_path, HEAD + device(f"127.255.255.255:{ioc.port}", 'tags.level = { pv = "T:level", type = "f64" }')) as site:
+        reading(site.lab, "hall/dev/level")
+        twin = peers.BaseIoc(tmp_path / "twin")
+        twin.env, twin.port = ioc.env, ioc.port
+        with twin:
+            until(lambda: "complete" in (twin.dir / "log").read_text(), "the second IOC runs")
+            site.apply(site.text.replace("tags.level", 'poll = "200ms"\ntags.level'))
+            assert "a device is one server" in reading(site.lab, "hall/dev/level", "bad:configuration").why
+
+
+def test_server_of_the_own_site_is_refused(tmp_path):
+    text = HEAD + device("127.0.0.11:5064", 'tags.echo = { pv = "LK:hall:dev:echo", type = "f64" }')
+    with running_site(tmp_path, text + '[publish.all]\nepics = ["ca"]\nclients = [{ from = "127.0.0.0/8" }]', epics=True) as site:
+        assert "same site" in reading(site.lab, "hall/dev/echo", "bad:configuration").why
+
+
+@pytest.mark.quick
+def test_check_warns_of_a_pv_that_is_its_own_readback_and_of_unusable_names(tmp_path):
+    tags = f'tags."a.b" = {{ pv = "T:a", type = "f64", access = "rw" }}\ntags.{"x" * 50} = {{ pv = "T:x", type = "f64" }}'
+    (tmp_path / "site.toml").write_text(HEAD + device(f"ioc:{free_port()}", tags) + '[publish.all]\nepics = ["ca"]\nclients = [{ from = "10.0.0.1" }]')
+    result = subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], capture_output=True, text=True, check=True)
+    for warning in ("T:a is its own readback", "has a dot", "more than 59 characters"):
+        assert warning in result.stdout + result.stderr
