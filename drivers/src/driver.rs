@@ -98,6 +98,11 @@ pub trait Driver: Send {
         async { Ok(()) }
     }
 
+    /// Returns whether the device reports that it is still moving, so that a tag's reading must not verify a write yet.
+    fn is_settling(&self, _device: usize, _tag: usize) -> bool {
+        false
+    }
+
     /// Writes one tag.
     ///
     /// Once the whole frame can be sent without blocking, the driver calls [`SendPermit::check`]. If the check passes, it sends the frame

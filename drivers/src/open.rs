@@ -8,10 +8,11 @@ use crate::epics::EpicsDriver;
 use crate::gate::GateHandshake;
 use crate::line::LineDriver;
 use crate::link::Link;
-use crate::missing::MissingDriver;
 use crate::modbus::ModbusDriver;
 use crate::mqtt::MqttDriver;
+use crate::opcua::OpcUaDriver;
 use crate::python::PythonDriver;
+use crate::secop::SecopDriver;
 use crate::variable::{BrowseRequest, Catalog};
 use labkeeper_model::site::DriverKind;
 use std::sync::Arc;
@@ -37,10 +38,14 @@ impl BusHandle {
                 Self::open_with(move |spec| ComputedDriver::new(spec, calculator.clone()), spec, options, sink, clock)
             }
             DriverKind::Epics => {
-                let site = options.protocols.mqtt.site;
+                let site = options.protocols.site();
                 Self::open_with(move |spec| EpicsDriver::new(spec, link.clone(), site), spec, options, sink, clock)
             }
-            DriverKind::OpcUa | DriverKind::Secop => Self::open_with(|spec| MissingDriver(spec.driver), spec, options, sink, clock),
+            DriverKind::OpcUa => {
+                let protocols = options.protocols.clone();
+                Self::open_with(move |spec| OpcUaDriver::new(spec, link.clone(), protocols.clone()), spec, options, sink, clock)
+            }
+            DriverKind::Secop => Self::open_with(move |spec| SecopDriver::new(spec, link.clone()), spec, options, sink, clock),
             DriverKind::Mqtt => {
                 let driver_options = options.clone();
                 let driver_clock = Arc::clone(&clock);
@@ -75,6 +80,16 @@ fn link(spec: &BusSpec, options: &BusOptions) -> Link {
 pub async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverError> {
     match request.driver {
         DriverKind::Epics => crate::epics::browse(request).await,
-        other => Err(MissingDriver(other).error()),
+        DriverKind::OpcUa => crate::opcua::browse(request).await,
+        DriverKind::Secop => crate::secop::browse(request).await,
+        other => Err(DriverError::permanent(format!("the driver {} cannot list a device's variables", other.as_str()))),
     }
+}
+
+/// Generates an OPC UA client certificate. Returns it with its key in PEM, and alone in DER.
+///
+/// # Errors
+/// Fails if this binary was built without OPC UA.
+pub fn generate_opcua_certificate() -> Result<(String, Vec<u8>), DriverError> {
+    crate::opcua::generate_certificate()
 }

@@ -1,13 +1,13 @@
-//! The parts that the drivers of servers with named variables share: conversion of values, and the result of browsing. Does no I/O.
+//! The parts that the drivers of servers with named variables share: conversion of values, and the result of browsing. It does no I/O.
 //!
 //! A value that does not fit its tag's type gives a bad reading or an unsent write. It is never cut or wrapped.
 
 use crate::array::Array;
 use crate::bus::BusSpec;
-use crate::driver::{NotSentReason, ReadRequest, Reading, WriteError};
+use crate::driver::{DriverError, NotSentReason, ReadRequest, Reading, WriteError};
 use crate::link::Link;
 use crate::scale::Scale;
-use labkeeper_model::site::{DriverKind, ElementType, Labels, TagSpec, ValueType, VariableSource};
+use labkeeper_model::site::{DriverKind, ElementType, Labels, Limits, ServerOptions, TagSpec, ValueType, VariableSource};
 use labkeeper_model::{BadReason, Quality, Timestamp, UncertainReason, Value};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +30,6 @@ pub struct Catalog {
 }
 
 /// The variables that a user wants to see or import.
-#[derive(Clone, Debug)]
 pub struct BrowseRequest {
     pub driver: DriverKind,
     pub link: Link,
@@ -38,6 +37,18 @@ pub struct BrowseRequest {
     pub names: Vec<String>,
     /// The timeout of each request.
     pub wait: Duration,
+    pub login: Login,
+    /// Called during a long browse, with the number of variables found so far.
+    pub progress: Box<dyn Fn(usize) + Send + Sync>,
+}
+
+/// The options for connecting to a server, with the contents of the secrets that they name.
+#[derive(Clone, Default)]
+pub struct Login {
+    pub options: ServerOptions,
+    /// The client's certificate and its key, in PEM.
+    pub certificate: Option<String>,
+    pub password: String,
 }
 
 /// One variable of a server.
@@ -55,18 +66,24 @@ pub struct Variable {
 #[derive(Debug)]
 pub(crate) struct BusTags {
     pub all: Vec<(TagSpec, VariableSource)>,
+    /// The timeout of each device.
+    pub timeouts: Vec<Duration>,
     /// The position of each device's first tag.
     starts: Vec<usize>,
 }
 
 impl BusTags {
     pub(crate) fn of(spec: &BusSpec) -> Self {
-        let mut tags = Self { all: vec![], starts: vec![] };
+        let mut tags = Self { all: vec![], timeouts: spec.devices.values().map(|device| device.timeout).collect(), starts: vec![] };
         for device in spec.devices.values() {
             tags.starts.push(tags.all.len());
             tags.all.extend(device.tags.values().map(|tag| (tag.clone(), tag.source.variable().cloned().unwrap_or_default())));
         }
         tags
+    }
+
+    pub(crate) fn timeout_max(&self) -> Duration {
+        self.timeouts.iter().copied().max().unwrap_or_default()
     }
 
     pub(crate) fn position(&self, device: usize, tag: usize) -> usize {
@@ -85,6 +102,19 @@ impl BusTags {
         let device = self.starts.partition_point(|start| *start <= position) - 1;
         (device, position - self.starts[device])
     }
+}
+
+pub(crate) fn no_response(wait: Duration) -> DriverError {
+    DriverError::timeout(format!("the server did not respond within {wait:?}; check the server, address and timeout"))
+}
+
+/// Runs the conversion of a response. That of an array runs on a blocking thread, because it may have millions of elements.
+pub(crate) async fn convert(tag: &TagSpec, conversion: impl FnOnce(&TagSpec) -> Reading + Send + 'static) -> Reading {
+    if tag.array.is_none() {
+        return conversion(tag);
+    }
+    let array_tag = tag.clone();
+    tokio::task::spawn_blocking(move || conversion(&array_tag)).await.unwrap_or_else(|error| misfit(tag, &error.to_string()))
 }
 
 /// Converts a value to a plain type, if the type holds it.
@@ -185,6 +215,15 @@ pub(crate) fn raw_value(tag: &TagSpec, value: &Value, server_type: ValueType) ->
 
 pub(crate) fn unencodable(tag: &TagSpec, reason: &str) -> WriteError {
     WriteError::NotSent(NotSentReason::Unencodable(format!("{} cannot be written: {reason}", tag.source)))
+}
+
+/// Gives a numeric tag the range that its server states: as its display range, and as its limits if it is writable.
+pub(crate) fn set_range(tag: &mut TagSpec, range: Option<Limits>) {
+    let Some((lowest, highest)) = tag.value_type.raw_range().filter(|_| tag.value_type.is_number()) else { return };
+    let range = range.map(|range| Limits { min: range.min.max(lowest), max: range.max.min(highest) }).filter(|range| range.min < range.max);
+    tag.limits = range.filter(|_| tag.access.is_writable());
+    (tag.display.min, tag.display.max) =
+        range.filter(|range| (range.max - range.min).is_finite()).map(|range| (range.min, range.max)).unzip();
 }
 
 /// Converts a server's names of states to labels. It leaves out those that a site would refuse: empty, numeric, long or repeated ones.

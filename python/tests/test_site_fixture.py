@@ -165,9 +165,16 @@ def test_simulated_configuration_has_no_original_address_and_keeps_shared_ones_s
     site = _config.simulate(original, lambda: f"127.0.0.1:{next(ports)}", None).site
     assert site["devices"]["a"] == site["devices"]["b"] and not {"notify", "mail"} & site.keys()
     assert all(device["address"].startswith("127.0.0.1:") for device in site["devices"].values())
-    for unknown in ({"archive": {}}, {"devices": {"a": {"driver": "opcua"}}}):
+    for unknown in ({"archive": {}}, {"devices": {"a": {"driver": "future"}}}):
         with pytest.raises(ValueError, match="cannot be simulated"):
             _config.simulate(unknown, None, None)
+
+
+def test_devices_without_a_simulator_lose_their_address_and_secrets():
+    plc = {"driver": "opcua", "address": "plc.example.org:4840", "fingerprint": "sha256:00", "certificate": {"secret": "plant"}}
+    simulation = _config.simulate({"devices": {"plc": plc}}, lambda: "127.0.0.1:1", None)
+    assert simulation.site["devices"]["plc"] == {"driver": "opcua", "address": "127.0.0.1:1", "security": "none"}
+    assert simulation.unsimulated == {"plc": "there is no simulator for OPC UA devices"}
 
 
 def test_any_document_survives_being_written_as_toml():

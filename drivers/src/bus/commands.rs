@@ -216,7 +216,7 @@ impl<D: Driver> BusLoop<D> {
         } else {
             self.shared.last_values.lock().report_pushed(device, &[tag], started);
         }
-        Ok(self.shared.last_values.lock().read_back(device, tag))
+        Ok(self.shared.last_values.lock().read_back(device, tag, self.driver.is_settling(device, tag)))
     }
 
     /// Performs one read request, and its confirmation if the driver needs one. Also returns when the response arrived.

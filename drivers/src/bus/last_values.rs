@@ -177,10 +177,13 @@ impl LastValues {
         readback.is_superseded |= readback.pushed.is_some() && !readback.last.value.as_ref().is_some_and(|last| last.within(value, 0.0));
     }
 
-    /// Returns the last sample of a tag, for verifying a write. A superseded value is returned as stale.
-    pub(super) fn read_back(&self, device: usize, tag: usize) -> Sample {
+    /// Returns the last sample of a tag, for verifying a write. It is stale if it is superseded, or if the device is still settling.
+    pub(super) fn read_back(&self, device: usize, tag: usize, is_settling: bool) -> Sample {
         let TagState { last, is_superseded, .. } = &self.devices[device].tags[tag];
-        Sample { quality: if *is_superseded && last.quality == Quality::Good { STALE } else { last.quality }, ..last.clone() }
+        Sample {
+            quality: if (*is_superseded || is_settling) && last.quality == Quality::Good { STALE } else { last.quality },
+            ..last.clone()
+        }
     }
 
     /// Marks the pushed values of a device as being of unknown age, because updates may have been missed.

@@ -21,6 +21,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
     let mut catalog = Catalog::default();
     let prefix = common_prefix(names);
     for batch in (0..names.len()).collect::<Vec<_>>().chunks(BATCH_MAX) {
+        (request.progress)(catalog.variables.len());
         let properties = circuit.read(batch, Form::Control, wait).await?;
         let values = circuit.read(batch, Form::Time, wait).await?;
         let descriptions = circuit.read(&batch.iter().map(|index| index + names.len()).collect::<Vec<_>>(), Form::Plain, wait).await?;
@@ -80,8 +81,8 @@ fn tag(channel: &Channel, Connected { native, count, .. }: Connected, meta: Meta
     }
     tag.value_type = value_type;
     tag.labels = variable::labels((0..).zip(meta.states));
-    tag.limits = meta.control.filter(|_| channel.is_writable());
-    (tag.display.min, tag.display.max) = meta.display.map(|range| (range.min, range.max)).unzip();
+    variable::set_range(&mut tag, meta.control);
+    (tag.display.min, tag.display.max) = meta.display.or(meta.control).map(|range| (range.min, range.max)).unzip();
     // PREC is 0 unless a database sets it, and would then hide every fraction.
     tag.display.decimals = Some(meta.precision).filter(|decimals| (1..=TagDisplay::DIGITS_MAX).contains(decimals));
     Ok(tag)

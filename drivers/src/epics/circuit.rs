@@ -7,6 +7,7 @@ use crate::buffered::BufferedStream;
 use crate::driver::{DriverError, WriteError};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
+use crate::variable::no_response;
 use bytes::{Buf as _, Bytes};
 use labkeeper_epics::ca::dbr::{Dbr, Form, Native, VALUE_BYTES_MAX};
 use labkeeper_epics::ca::message::{Header, MAY_READ, MAY_WRITE, MINOR_VERSION, Message, command, mask, status};
@@ -300,8 +301,4 @@ fn failure(status: u32, text: &str) -> (BadReason, String) {
         _ => format!("the server reports the Channel Access status {status}"),
     };
     (BadReason::DeviceError, if text.is_empty() { cause } else { format!("{cause}: {text:.200}") })
-}
-
-pub(super) fn no_response(wait: Duration) -> DriverError {
-    DriverError::timeout(format!("the server did not respond within {wait:?}; check the IOC, address and timeout"))
 }

@@ -1,13 +1,13 @@
 //! The EPICS driver, for the devices of one segment at one address.
 
-use super::circuit::{Channel, Circuit, Response, no_response};
+use super::circuit::{Channel, Circuit, Response};
 use super::locate::LOCATE_TIME_MAX;
 use super::value;
 use crate::bus::BusSpec;
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
-use crate::variable::{self, BusTags};
+use crate::variable::{self, BusTags, no_response};
 use labkeeper_epics::ca::dbr::Form;
 use labkeeper_model::Timestamp;
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use tokio::time::timeout;
 pub struct EpicsDriver {
     link: Link,
     site: u32,
-    timeouts: Vec<Duration>,
     tags: BusTags,
     /// The record's time in the last poll of each tag. An IOC may send an older update of a monitor after the response to a read.
     polled_at: Vec<Option<Timestamp>>,
@@ -29,22 +28,8 @@ impl EpicsDriver {
     /// Creates a disconnected driver. `site` identifies this site to its own servers.
     #[must_use]
     pub fn new(spec: &BusSpec, link: Link, site: u32) -> Self {
-        let (tags, timeouts) = (BusTags::of(spec), spec.devices.values().map(|device| device.timeout).collect());
-        Self { link, site, timeouts, polled_at: vec![None; tags.all.len()], tags, circuit: None }
-    }
-
-    fn timeout_max(&self) -> Duration {
-        self.timeouts.iter().copied().max().unwrap_or_default()
-    }
-
-    async fn convert(&self, position: usize, count: u32, response: Response) -> Reading {
-        let tag = &self.tags.all[position].0;
-        if tag.array.is_none() {
-            return value::reading(tag, count, &response);
-        }
-        let array_tag = tag.clone();
-        let converted = tokio::task::spawn_blocking(move || value::reading(&array_tag, count, &response)).await;
-        converted.unwrap_or_else(|error| variable::misfit(tag, &error.to_string()))
+        let tags = BusTags::of(spec);
+        Self { link, site, polled_at: vec![None; tags.all.len()], tags, circuit: None }
     }
 }
 
@@ -57,13 +42,13 @@ impl Driver for EpicsDriver {
     }
 
     fn extra_timeout(&self) -> Duration {
-        LOCATE_TIME_MAX + self.timeout_max()
+        LOCATE_TIME_MAX + self.tags.timeout_max()
     }
 
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
         let channels = self.tags.all.iter().map(|(_, source)| Channel::new(source.name().to_owned(), source.monitor)).collect();
-        self.circuit = Some(Circuit::open(&self.link, self.site, channels, self.timeout_max()).await?);
+        self.circuit = Some(Circuit::open(&self.link, self.site, channels, self.tags.timeout_max()).await?);
         Ok(())
     }
 
@@ -79,12 +64,13 @@ impl Driver for EpicsDriver {
         // Take the connection out, so that an error or a dropped future closes it.
         let mut circuit = self.circuit.take().ok_or_else(DriverError::not_connected)?;
         let positions: Vec<usize> = request.tags.iter().map(|tag| self.tags.position(device, *tag)).collect();
-        let responses = circuit.read(&positions, Form::Time, self.timeouts[device]).await?;
+        let responses = circuit.read(&positions, Form::Time, self.tags.timeouts[device]).await?;
         circuit.events.retain(|(position, _)| positions.binary_search(position).is_err());
         let mut readings = Vec::with_capacity(positions.len());
         for (position, response) in positions.into_iter().zip(responses) {
             self.polled_at[position] = value::time(&response);
-            readings.push(self.convert(position, circuit.channels[position].count(), response).await);
+            let count = circuit.channels[position].count();
+            readings.push(variable::convert(&self.tags.all[position].0, move |tag| value::reading(tag, count, &response)).await);
         }
         self.circuit = Some(circuit);
         Ok(readings)
@@ -101,7 +87,7 @@ impl Driver for EpicsDriver {
         }
         let elements = value::elements(&self.tags.all[position].0, &request.value, connected)?;
         let mut circuit = self.circuit.take().ok_or_else(not_connected)?;
-        let wait = self.timeouts[request.device];
+        let wait = self.tags.timeouts[request.device];
         let outcome = timeout(wait, circuit.write(connected, &elements, permit)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
         self.circuit = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(circuit);

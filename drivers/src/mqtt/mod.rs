@@ -31,3 +31,4 @@ pub use kept::KeptConnections;
 pub use labkeeper_model::site::BrokerLogin;
 pub use listen::listen;
 pub use publisher::RetainedPublisher;
+pub(crate) use value::parse_json;

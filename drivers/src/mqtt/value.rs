@@ -123,7 +123,7 @@ impl<'m> Message<'m> {
 
 /// Parses JSON. In an object or array, a non-finite number is read as `null`. JSON does not allow such numbers, but firmware and Python's
 /// `json.dumps` write them for a broken sensor, and the other values of the message are still valid.
-fn parse_json(text: &str) -> Option<Json> {
+pub(crate) fn parse_json(text: &str) -> Option<Json> {
     /// Matches a whole string, so that its content stays unchanged, or an unquoted word.
     static TOKEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*"|[^\s"{}\[\],:]+"#).expect("the pattern is valid"));
     match serde_json::from_str(text) {

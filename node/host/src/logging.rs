@@ -12,7 +12,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 /// The filter that applies if `LABKEEPER_LOG` is not set. It logs Labkeeper's own events (the targets of all its crates start with
 /// `labkeeper`) and only the errors of libraries. The Raft library warns many times per second about a node that is down; the task that
 /// monitors the nodes logs that once. The NATS client logs an error for each connection attempt; the sink reports that instead.
-const FILTER_DEFAULT: &str = "error,async_nats=off,labkeeper=info";
+const FILTER_DEFAULT: &str = "error,async_nats=off,opcua=off,labkeeper=info";
 
 /// Sets up logging to standard error. `LABKEEPER_LOG` sets the filter (`debug`, `labkeeper=trace`, ...). A second call in the same process
 /// has no effect.

@@ -59,12 +59,17 @@ pub(crate) fn new_password(name: &str) -> Result<String, CliError> {
     Ok(password)
 }
 
-/// As [`read_secret`], but the line must be the entire input.
+/// As [`read_secret`], but the line must be the entire input, unless that is a certificate or key in PEM.
 ///
 /// # Errors
 /// As [`read_secret`]. Also fails if more input follows, which would otherwise be lost.
 pub(crate) fn read_single_line_secret(label: &str) -> Result<String, CliError> {
-    let text = read_secret(label)?;
+    let mut text = read_secret(label)?;
+    if text.starts_with("-----BEGIN ") && !can_prompt() {
+        text.push('\n');
+        let read = stdin().lock().take(LINE_MAX as u64).read_to_string(&mut text);
+        read.map_err(|error| CliError::usage(ErrorCode::BadRequest, format!("cannot read the {label}: {error}"), "pass a PEM file"))?;
+    }
     if !can_prompt() && !stdin().lock().bytes().all(|byte| byte.is_ok_and(|byte| byte.is_ascii_whitespace())) {
         return Err(CliError::usage(ErrorCode::BadRequest, format!("the {label} has several lines"), "pass a single line"));
     }

@@ -16,6 +16,7 @@ Table = dict[str, Any]
 _KEPT = {"site", "segments", "devices", "profiles", "classes", "groups", "conditions", "interlocks"}
 _OUTPUTS = {"notify", "mail", "sinks", "publish"}
 _SIMULATED = {"modbus-tcp", "modbus-rtu", "scpi", "line"}
+_NOT_SIMULATED = {"mqtt": "MQTT", "epics": "EPICS", "opcua": "OPC UA", "secop": "SECoP"}
 
 
 class NotSimulated(Exception):
@@ -55,7 +56,7 @@ def simulate(original: Table, new_address: Callable[[], str], python_keys: Calla
 
     # These keys are removed everywhere, and each device gets its own again if it needs them.
     for table in (*site.get("profiles", {}).values(), *site.get("devices", {}).values()):
-        for key in ("link", "settings", "fence", "user", "password", "tls"):
+        for key in ("link", "settings", "fence", "user", "password", "tls", "fingerprint", "certificate", "security"):
             table.pop(key, None)
     for name, device in site.get("devices", {}).items():
         own = original["devices"][name]
@@ -67,10 +68,12 @@ def simulate(original: Table, new_address: Callable[[], str], python_keys: Calla
             except NotSimulated as reason:
                 # With a driver host as its link, the node does not start the driver's code.
                 device["link"], result.unsimulated[name], fence = f"host://{new_address()}", str(reason), None
-        elif keys["driver"] in _SIMULATED | {"mqtt"}:
+        elif keys["driver"] in _SIMULATED | _NOT_SIMULATED.keys():
             device["address"] = local(keys["address"])
-            if keys["driver"] == "mqtt":
-                result.unsimulated[name] = "there is no simulator for MQTT devices"
+            if protocol := _NOT_SIMULATED.get(keys["driver"]):
+                result.unsimulated[name] = f"there is no simulator for {protocol} devices"
+            if keys["driver"] == "opcua":
+                device["security"] = "none"
         elif keys["driver"] != "computed":
             raise ValueError(f"{name}: the driver {keys['driver']} cannot be simulated: use the package that has the node's version")
         if isinstance(fence, dict) and "gate" in fence:

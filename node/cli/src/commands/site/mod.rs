@@ -1,7 +1,7 @@
 //! `labkeeper site`: validates a site configuration, shows what it would change, applies it, and shows the active one.
 //!
 //! ```text
-//! check, lint, import: file only    export: file or cluster    plan: file and cluster    apply: plan, confirm, then commit one log entry
+//! check, lint, import: no cluster    export: file or cluster    plan: file and cluster    apply: plan, confirm, then commit one log entry
 //! ```
 
 pub(crate) mod csv;
@@ -48,8 +48,8 @@ pub(crate) enum SiteCommand {
     Show(ClientArgs),
     /// Export alarms or tags to a CSV file
     Export(ExportArgs),
-    /// Import alarms, tags or a register table from a CSV file into a site file
-    Import(ImportArgs),
+    /// Import alarms, tags or a register table from a CSV file, or the variables of an EPICS, OPC UA or SECoP server, into a site file
+    Import(Box<ImportArgs>),
 }
 
 /// Arguments of `check` and `lint`.

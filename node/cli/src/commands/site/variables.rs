@@ -1,6 +1,6 @@
 //! `labkeeper site import --epics`, `--opcua` and `--secop`: adds the variables of a device's server to a site file.
 
-use super::probe::variables::browse;
+use super::probe::variables::{browse, login, progress};
 use crate::client::positive_duration;
 use crate::error::CliError;
 use labkeeper_config::{ImportResult, SiteFile, import_variables, parse_names, read_text};
@@ -20,6 +20,18 @@ pub(super) struct VariableArgs {
     /// Text file with the names of an IOC's PVs, such as the output of `dbl`
     #[arg(long, value_name = "FILE", group = "CsvArgs")]
     epics: Option<PathBuf>,
+    /// OPC UA node whose variables are imported, such as 'nsu=urn:plc;s=Tank', or i=85 for all
+    #[arg(long, value_name = "NODE", group = "CsvArgs")]
+    opcua: Option<String>,
+    /// Import the parameters of a SECoP node, from all its modules or from the named ones
+    #[arg(long, value_name = "MODULE,...", group = "CsvArgs", num_args = 0..=1, value_delimiter = ',')]
+    secop: Option<Vec<String>>,
+    /// OPC UA client certificate with its key, in PEM [default: a new one, which few servers trust]
+    #[arg(long, value_name = "FILE", conflicts_with_all = FILE_FLAGS)]
+    certificate: Option<PathBuf>,
+    /// File with the password of the device's OPC UA user
+    #[arg(long, value_name = "FILE", conflicts_with_all = FILE_FLAGS)]
+    password_file: Option<PathBuf>,
     /// Make the tags writable if the server allows it, and import its commands; by default all tags are read-only
     #[arg(long, conflicts_with_all = FILE_FLAGS)]
     writable: bool,
@@ -42,7 +54,8 @@ impl VariableArgs {
             }
             return Ok(Some((DriverKind::Epics, names)));
         }
-        Ok(None)
+        let opcua = self.opcua.clone().map(|node| (DriverKind::OpcUa, vec![node]));
+        Ok(opcua.or_else(|| Some((DriverKind::Secop, self.secop.clone()?))))
     }
 
     /// Imports into the text of a site file. Returns `None` if the import has another source.
@@ -52,7 +65,8 @@ impl VariableArgs {
         let (name, spec) = find_device(&site, driver, device)?;
         // A gate is bypassed, because a connection through it would displace the owner's. Browsing only reads.
         let link = Link { address: spec.address.clone(), source: None, write_timeout: self.wait, gate: None };
-        let catalog = browse(&BrowseRequest { driver, link, names, wait: self.wait }).await?;
+        let login = login(spec.server.clone(), self.certificate.as_deref(), self.password_file.as_deref())?;
+        let catalog = browse(&BrowseRequest { driver, link, names, wait: self.wait, login, progress: progress() }).await?;
         let tags = catalog.variables.into_iter().filter_map(|Variable { name, tag, .. }| match tag.access {
             _ if self.writable => Some((name, tag)),
             Access::Write => None,

@@ -7,6 +7,7 @@
 //!      └─ an EPICS, OPC UA or SECoP server, which accepts several clients ───────► variables.rs
 //! ```
 
+mod certificate;
 mod direct;
 mod limits;
 mod lines;
@@ -27,7 +28,7 @@ use labkeeper_drivers::modbus::Span;
 use labkeeper_model::site::DriverKind;
 use labkeeper_model::{Epoch, ErrorCode, Name};
 use owner::OwnerConnection;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The address schemes, each with its driver and its default port.
@@ -47,7 +48,9 @@ const SCHEMES: [(&str, DriverKind, Option<u16>); 9] = [
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum DeviceCommand {
     /// Read registers, query an instrument (at most ten requests per second), subscribe to an MQTT broker, or list a server's variables
-    Probe(ProbeArgs),
+    Probe(Box<ProbeArgs>),
+    /// Create the site's client certificate for OPC UA servers
+    Certificate(certificate::CertificateArgs),
 }
 
 /// Arguments of `probe`.
@@ -79,12 +82,15 @@ pub(crate) struct ProbeArgs {
     /// Connect without checking whether a node controls the device; this may disconnect its owner
     #[arg(long)]
     direct: bool,
-    /// User name for the MQTT broker
+    /// User name for the MQTT broker or the OPC UA server
     #[arg(long, requires = "password_file")]
     user: Option<String>,
-    /// File with the password for the MQTT broker
+    /// File with that user's password
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
+    /// OPC UA client certificate with its key, in PEM [default: a new one, which few servers trust]
+    #[arg(long, value_name = "FILE")]
+    certificate: Option<PathBuf>,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -164,6 +170,12 @@ fn usage_error(message: impl AsRef<str>, remedy: &str) -> CliError {
     CliError::usage(ErrorCode::BadRequest, message, remedy)
 }
 
+/// Reads a file with a password or a key, without its final line ending.
+fn read_secret_file(flag: &str, file: &Path) -> Result<String, CliError> {
+    let unreadable = |error| usage_error(format!("{flag} {}: {error}", file.display()), "check the path and its permissions");
+    Ok(std::fs::read_to_string(file).map_err(unreadable)?.trim_end_matches(['\r', '\n']).to_owned())
+}
+
 fn no_response_error(error: &DriverError) -> CliError {
     driver_error(error, "check the address, the cable, --unit, --wait and --ends; pass --gate if the address belongs to a gate")
 }
@@ -178,7 +190,11 @@ fn driver_error(error: &DriverError, remedy: &str) -> CliError {
 ///
 /// # Errors
 /// Fails if the arguments are invalid or the device does not respond.
-pub(crate) async fn run(DeviceCommand::Probe(args): DeviceCommand) -> Result<(), CliError> {
+pub(crate) async fn run(command: DeviceCommand) -> Result<(), CliError> {
+    let args = match command {
+        DeviceCommand::Probe(args) => args,
+        DeviceCommand::Certificate(args) => return certificate::run(&args),
+    };
     match args.address.driver {
         DriverKind::ModbusTcp | DriverKind::ModbusRtu => registers::run(&args).await,
         DriverKind::Scpi | DriverKind::Line => lines::run(&args).await,

@@ -1,7 +1,7 @@
 //! Subscribes to an MQTT broker for a while. Prints the last message of each topic, with the JSON pointers that tags would use.
 
 use super::lines::escape_control;
-use super::{ProbeArgs, driver_error, usage_error};
+use super::{ProbeArgs, driver_error, read_secret_file, usage_error};
 use crate::error::CliError;
 use crate::output::{JsonLayout, note, row};
 use labkeeper_drivers::mqtt::{BrokerAccess, BrokerLogin, listen};
@@ -67,8 +67,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
 
 fn access(args: &ProbeArgs) -> Result<BrokerAccess, CliError> {
     let Some(file) = &args.password_file else { return Ok(BrokerAccess::default()) };
-    let unreadable = |error| usage_error(format!("--password-file {}: {error}", file.display()), "check the path and its permissions");
-    Ok(BrokerAccess::with_password(std::fs::read_to_string(file).map_err(unreadable)?.trim_end_matches(['\r', '\n']).to_owned()))
+    read_secret_file("--password-file", file).map(BrokerAccess::with_password)
 }
 
 fn print(args: &ProbeArgs, topics: &BTreeMap<String, TopicJson>) -> Result<(), CliError> {

@@ -1,15 +1,20 @@
 //! Prints the variables of an EPICS, OPC UA or SECoP server, with their types, units and values.
 
 use super::lines::escape_control;
-use super::{ProbeArgs, driver_error, usage_error};
+use super::{ProbeArgs, driver_error, read_secret_file, usage_error};
 use crate::error::CliError;
 use crate::output::{JsonLayout, note, row};
 use labkeeper_drivers::driver::Reading;
-use labkeeper_drivers::variable::{BrowseRequest, Catalog, Variable};
-use labkeeper_model::site::{Access, DriverKind};
+use labkeeper_drivers::variable::{BrowseRequest, Catalog, Login, Variable};
+use labkeeper_model::site::{Access, DriverKind, ServerOptions};
 use labkeeper_model::{ErrorCode, Quality, Value};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The number of variables between two progress notes. A PLC describes that many in a few seconds.
+const PROGRESS_STEP: usize = 500;
 
 /// A server and its variables. The keys are stable.
 #[derive(Debug, Serialize)]
@@ -33,6 +38,30 @@ struct VariableJson<'c> {
     quality: &'static str,
     /// The cause of a quality other than good.
     why: &'c str,
+}
+
+/// Reads the secrets for a server from files, because the CLI cannot read those of the site.
+pub(in crate::commands::site) fn login(
+    options: ServerOptions,
+    certificate: Option<&Path>,
+    password: Option<&Path>,
+) -> Result<Login, CliError> {
+    if let (Some(user), None) = (&options.user, password) {
+        return Err(usage_error(format!("the password of the user {user} is missing"), "pass --password-file"));
+    }
+    let certificate = certificate.map(|file| read_secret_file("--certificate", file)).transpose()?;
+    let password = password.map(|file| read_secret_file("--password-file", file)).transpose()?.unwrap_or_default();
+    Ok(Login { options, certificate, password })
+}
+
+/// Returns the function that shows the progress of a long browse.
+pub(in crate::commands::site) fn progress() -> Box<dyn Fn(usize) + Send + Sync> {
+    let shown = AtomicUsize::new(0);
+    Box::new(move |found| {
+        if shown.swap(found / PROGRESS_STEP, Ordering::Relaxed) != found / PROGRESS_STEP {
+            note(format!("{found} variables so far"));
+        }
+    })
 }
 
 /// Lists a server's variables, and reports those that cannot be tags on standard error.
@@ -60,7 +89,11 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             "use a form such as epics://ioc1 BL:E BL:E.RBV",
         ));
     }
-    let catalog = browse(&BrowseRequest { driver, link: args.link(), names: args.what.clone(), wait: args.wait }).await?;
+    let options = ServerOptions { user: args.user.clone(), ..ServerOptions::default() };
+    let login = login(options, args.certificate.as_deref(), args.password_file.as_deref())?;
+    let catalog =
+        browse(&BrowseRequest { driver, link: args.link(), names: args.what.clone(), wait: args.wait, login, progress: progress() })
+            .await?;
     let variables: Vec<VariableJson<'_>> = catalog.variables.iter().map(describe).collect();
     if args.client.json {
         let device = catalog.keys.iter().map(|(key, value)| (*key, value.as_str())).collect();

@@ -1,0 +1,269 @@
+//! The OPC UA driver, for the devices of one segment at one address. They share one session.
+
+use super::browse::input_type;
+use super::connection::{Connection, HANDSHAKE_TIMEOUT, attribute};
+use super::value::{self, Builtin};
+use crate::ProtocolSettings;
+use crate::bus::BusSpec;
+use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::link::Link;
+use crate::send_permit::SendPermit;
+use crate::variable::{self, BusTags, Login};
+use labkeeper_model::site::{ServerOptions, TagSpec};
+use labkeeper_model::{BadReason, Timestamp, Value};
+use opcua::client::{DataChangeCallback, MonitoredItem};
+use opcua::types::{
+    AttributeId, CallMethodRequest, DataValue, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters, NodeId, StatusCode,
+    TimestampsToReturn, Variant, WriteValue,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// How often the server sends the changes of monitored tags. Few PLCs sample faster.
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
+/// The publish intervals after which a silent subscription sends a keep-alive. It ends after three times as many without a client.
+const KEEP_ALIVE_INTERVALS: u32 = 30;
+/// The changes of one tag that the server keeps between two messages.
+const SERVER_QUEUE_LEN: u32 = 10;
+/// The most changes that wait for the bus. Further ones are dropped, which loses nothing that the next poll does not read.
+const CHANGES_MAX: usize = 10_000;
+/// The requests of one poll that may each take their whole timeout: 1,000 tags at a PLC that reads 20 at a time.
+const REQUESTS_PER_POLL_MAX: u32 = 50;
+
+/// The OPC UA driver for one bus.
+pub(crate) struct OpcUaDriver {
+    link: Link,
+    options: ServerOptions,
+    protocols: ProtocolSettings,
+    tags: BusTags,
+    /// The source's time in the last poll of each tag. A change that is older than that has been overtaken.
+    polled_at: Vec<Option<Timestamp>>,
+    session: Option<OpenSession>,
+}
+
+struct OpenSession {
+    connection: Connection,
+    /// The node of each tag, or the reason why it has none.
+    nodes: Vec<Result<NodeId, String>>,
+    /// The type of each tag that has been written. `None` for a method without an argument.
+    write_types: BTreeMap<usize, Option<Builtin>>,
+    changes: mpsc::Receiver<(usize, DataValue)>,
+}
+
+impl OpcUaDriver {
+    pub(crate) fn new(spec: &BusSpec, link: Link, protocols: ProtocolSettings) -> Self {
+        let (tags, options) = (BusTags::of(spec), spec.devices.values().next().map(|device| device.server.clone()).unwrap_or_default());
+        Self { link, options, protocols, polled_at: vec![None; tags.all.len()], tags, session: None }
+    }
+
+    /// Takes the session out, so that an error or a dropped future closes it.
+    fn take_session(&mut self, device: usize) -> Result<OpenSession, DriverError> {
+        let mut session = self.session.take().ok_or_else(DriverError::not_connected)?;
+        session.connection.wait = self.tags.timeouts[device];
+        Ok(session)
+    }
+}
+
+impl OpenSession {
+    fn resolve_nodes(&mut self, tags: &BusTags) {
+        self.nodes =
+            tags.all.iter().map(|(_, source)| self.connection.namespaces.resolve(source.node.as_deref().unwrap_or_default())).collect();
+    }
+
+    /// Subscribes to the monitored tags. A refusal is only logged, because polls read the same tags.
+    async fn subscribe(&mut self, tags: &BusTags, sender: mpsc::Sender<(usize, DataValue)>) -> Result<(), DriverError> {
+        let monitored = (1..).zip(tags.all.iter().zip(&self.nodes)).filter(|(_, ((_, source), _))| source.monitor);
+        let items = monitored.filter_map(|(client_handle, (_, node))| {
+            let sampling_interval = PUBLISH_INTERVAL.as_secs_f64() * 1e3 / f64::from(SERVER_QUEUE_LEN);
+            let parameters = MonitoringParameters {
+                client_handle,
+                sampling_interval,
+                queue_size: SERVER_QUEUE_LEN,
+                discard_oldest: true,
+                ..Default::default()
+            };
+            Some(MonitoredItemCreateRequest::new(attribute(node.clone().ok()?, AttributeId::Value), MonitoringMode::Reporting, parameters))
+        });
+        let items: Vec<_> = items.collect();
+        if items.is_empty() {
+            return Ok(());
+        }
+        let session = Arc::clone(&self.connection.session);
+        let on_change = move |value, item: &MonitoredItem| drop(sender.try_send(((item.client_handle() as usize).wrapping_sub(1), value)));
+        let create = session.create_subscription(
+            PUBLISH_INTERVAL,
+            3 * KEEP_ALIVE_INTERVALS,
+            KEEP_ALIVE_INTERVALS,
+            0,
+            0,
+            true,
+            DataChangeCallback::new(on_change),
+        );
+        let subscription = self.connection.request(create).await?;
+        for batch in items.chunks(self.connection.nodes_per_request) {
+            let created = match subscription {
+                Ok(id) => self.connection.request(session.create_monitored_items(id, TimestampsToReturn::Source, batch.to_vec())).await?,
+                Err(status) => Err(status),
+            };
+            let refusal = created.map_or_else(Some, |created| created.iter().map(|item| item.result.status_code).find(StatusCode::is_bad));
+            refusal.inspect(|status| tracing::warn!(%status, "the OPC UA server refused a monitor, so its tag is only polled"));
+        }
+        Ok(())
+    }
+
+    /// Returns the value to send, in the type of the variable or of the method's argument. The type is read before the first write.
+    async fn encode(&mut self, position: usize, tag: &TagSpec, target: &NodeId, value: &Value) -> Result<Option<Variant>, WriteError> {
+        if !self.write_types.contains_key(&position) {
+            let write_type = if tag.source.variable().is_some_and(|source| source.method.is_some()) {
+                input_type(&mut self.connection, target).await
+            } else {
+                self.variable_type(target).await.map(|found| found.map(Some))
+            };
+            let write_type = write_type.map_err(|error| WriteError::NotSent(error.into()))?;
+            self.write_types.insert(position, write_type.map_err(|reason| variable::unencodable(tag, &reason))?);
+        }
+        self.write_types[&position].map(|builtin| builtin.variant(tag, value)).transpose()
+    }
+
+    async fn variable_type(&mut self, node: &NodeId) -> Result<Result<Builtin, String>, DriverError> {
+        let read = self.connection.read(&[AttributeId::DataType, AttributeId::Value].map(|id| attribute(node.clone(), id))).await?;
+        Ok(match &read[0].value {
+            Some(Variant::NodeId(data_type)) => {
+                Builtin::of(data_type, read[1].value.as_ref()).ok_or_else(|| "no tag has its type".to_owned())
+            }
+            _ => Err(format!("the server reports {}", read[0].status().sub_code())),
+        })
+    }
+
+    async fn write(&mut self, position: usize, tag: &TagSpec, value: &Value, permit: &Arc<SendPermit>) -> Result<StatusCode, WriteError> {
+        let unknown = |reason: String| variable::unencodable(tag, &reason);
+        let node_id = self.nodes[position].clone().map_err(unknown)?;
+        let method = tag.source.variable().and_then(|source| source.method.as_deref());
+        let method = method.map(|method| self.connection.namespaces.resolve(method)).transpose().map_err(unknown)?;
+        let variant = self.encode(position, tag, method.as_ref().unwrap_or(&node_id), value).await?;
+        // A later refusal costs the connection, so one that is already certain is found here.
+        if !permit.check() {
+            return Err(WriteError::NotSent(NotSentReason::Guard(permit.refusal().unwrap_or_default().to_owned())));
+        }
+        let session = Arc::clone(&self.connection.session);
+        if let Some(method_id) = method {
+            let call = CallMethodRequest { object_id: node_id, method_id, input_arguments: Some(variant.into_iter().collect()) };
+            return Ok(self.connection.guarded(session.call_one(call), permit).await?.status_code);
+        }
+        // Many PLCs refuse a write that has a time or a status.
+        let value = DataValue { value: variant, ..DataValue::null() };
+        let write = [WriteValue { node_id, attribute_id: AttributeId::Value as u32, value, ..WriteValue::default() }];
+        let statuses = self.connection.guarded(session.write(&write), permit).await?;
+        statuses.first().copied().ok_or_else(|| WriteError::MayHaveReached(DriverError::protocol("the response has no result")))
+    }
+}
+
+/// Returns whether a bad status leaves it open whether the device has acted. A server that is a gateway reports its own link's failures so.
+fn is_inconclusive(status: StatusCode) -> bool {
+    [StatusCode::BadTimeout, StatusCode::BadCommunicationError, StatusCode::BadNoCommunication]
+        .iter()
+        .any(|open| open.sub_code() == status.sub_code())
+}
+
+impl Driver for OpcUaDriver {
+    type Query = ();
+    const RECEIVES_PUSHES: bool = true;
+
+    fn plan(&self, device: usize, tags: &[usize]) -> Vec<ReadRequest<()>> {
+        self.tags.batches(device, tags)
+    }
+
+    fn extra_timeout(&self) -> Duration {
+        // Connecting has two steps and four reads, and opens two connections.
+        8 * self.tags.timeout_max().max(HANDSHAKE_TIMEOUT) + REQUESTS_PER_POLL_MAX * self.tags.timeout_max()
+    }
+
+    async fn connect(&mut self) -> Result<(), DriverError> {
+        self.close();
+        let certificate = self.protocols.secret(self.options.certificate.as_ref()).await?;
+        let password = self.protocols.secret(self.options.password.as_ref()).await?.unwrap_or_default();
+        let connection =
+            Connection::open(&self.link, Login { options: self.options.clone(), certificate, password }, self.tags.timeout_max()).await?;
+        let (sender, changes) = mpsc::channel(CHANGES_MAX);
+        let mut session = OpenSession { connection, nodes: vec![], write_types: BTreeMap::new(), changes };
+        session.resolve_nodes(&self.tags);
+        session.subscribe(&self.tags, sender).await?;
+        self.session = Some(session);
+        Ok(())
+    }
+
+    fn is_connected(&self) -> bool {
+        self.session.is_some()
+    }
+
+    fn is_closed_by_peer(&self) -> bool {
+        false
+    }
+
+    async fn read(&mut self, device: usize, request: &ReadRequest<()>) -> Result<Vec<Reading>, DriverError> {
+        let mut session = self.take_session(device)?;
+        let positions: Vec<usize> = request.tags.iter().map(|tag| self.tags.position(device, *tag)).collect();
+        // A server that is starting may add a namespace after it has accepted the session.
+        if positions.iter().any(|position| session.nodes[*position].is_err()) {
+            session.connection.read_namespaces().await?;
+            session.resolve_nodes(&self.tags);
+        }
+        let nodes = positions.iter().filter_map(|position| session.nodes[*position].clone().ok());
+        let mut values =
+            session.connection.read(&nodes.map(|node| attribute(node, AttributeId::Value)).collect::<Vec<_>>()).await?.into_iter();
+        let mut readings = Vec::with_capacity(positions.len());
+        for position in positions {
+            readings.push(match &session.nodes[position] {
+                Err(reason) => Reading::Bad(BadReason::Configuration, reason.clone()),
+                Ok(_) => {
+                    let value = values.next().unwrap_or_default();
+                    self.polled_at[position] = value::time(&value);
+                    variable::convert(&self.tags.all[position].0, move |tag| value::reading(tag, &value)).await
+                }
+            });
+        }
+        self.session = Some(session);
+        Ok(readings)
+    }
+
+    async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+        let mut session = self.take_session(request.device).map_err(|error| WriteError::NotSent(error.into()))?;
+        let position = self.tags.position(request.device, request.tag);
+        let tag = &self.tags.all[position].0;
+        let outcome = session.write(position, tag, &request.value, permit).await;
+        if outcome.as_ref().is_ok_and(StatusCode::is_bad) {
+            // A new program in the PLC may have changed the type.
+            session.write_types.remove(&position);
+        }
+        self.session = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(session);
+        let status = outcome?;
+        let message = format!("the server refused {} with {}", tag.source, status.sub_code());
+        match status.is_bad() {
+            false => Ok(Delivery::Confirmed),
+            true if is_inconclusive(status) => Err(WriteError::MayHaveReached(DriverError::timeout(message))),
+            true => Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message })),
+        }
+    }
+
+    async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
+        let OpenSession { connection, changes, .. } = self.session.as_mut().ok_or_else(DriverError::not_connected)?;
+        let mut received = vec![];
+        tokio::select! {
+            biased;
+            1.. = changes.recv_many(&mut received, CHANGES_MAX) => {}
+            ended = connection.run() => return Err(ended),
+        }
+        let change = |(position, value): (usize, DataValue)| {
+            let is_current = value::time(&value) >= *self.polled_at.get(position)?;
+            let (device, tag) = self.tags.locate(position);
+            is_current.then(|| Pushed::Change { device, tag, reading: value::reading(&self.tags.all[position].0, &value) })
+        };
+        Ok(received.into_iter().filter_map(change).collect())
+    }
+
+    fn close(&mut self) {
+        self.session = None;
+    }
+}

@@ -1,0 +1,21 @@
+//! The driver for OPC UA servers, on the client of `async-opcua` (ADR 0053).
+//!
+//! ```text
+//!   driver.rs, browse.rs ──┬── connection.rs ──┬── stream.rs       checks the send permit before each write to the socket
+//!                          │                   └── certificate.rs  the client's certificate, and the server's fingerprint
+//!                          └── value.rs, node_id.rs                variants <-> values, text <-> node ids      (pure)
+//! ```
+//!
+//! The library runs no task of its own: the bus polls its event loop. It never reconnects, and so never repeats a request.
+
+mod browse;
+mod certificate;
+mod connection;
+mod driver;
+mod node_id;
+mod stream;
+mod value;
+
+pub(crate) use browse::browse;
+pub(crate) use certificate::generate as generate_certificate;
+pub(crate) use driver::OpcUaDriver;

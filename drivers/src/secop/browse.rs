@@ -1,0 +1,137 @@
+//! Describes a node's parameters and commands as tags, from its own description.
+
+use super::connection::Connection;
+use super::datainfo::DataInfo;
+use super::parameters::Parameters;
+use crate::driver::DriverError;
+use crate::variable::{self, BrowseRequest, Catalog, Variable};
+use labkeeper_model::Name;
+use labkeeper_model::site::{Access, ActionSpec, ArraySpec, ElementType, TagSpec, ValueType, VariableSource, Verify};
+use serde_json::Value as Json;
+use std::time::Duration;
+
+/// How long an imported `target` may stay busy. A cryostat or a magnet takes most of an hour for its whole range.
+const DRIVE_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// The relative resolution of a number whose node states none. It is the protocol's default.
+const RESOLUTION_DEFAULT: f64 = 1.2e-7;
+
+/// Lists the modules of the request, or else all modules.
+pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverError> {
+    let parameters = Connection::open(&request.link, request.login.options.equipment_id.as_deref(), request.wait).await?.parameters;
+    let modules = &parameters.description["modules"];
+    if let Some(unknown) = request.names.iter().find(|name| modules.get(name).is_none()) {
+        return Err(DriverError::permanent(format!("the node has no module {unknown}; probe it without names to see its modules")));
+    }
+    let mut catalog = Catalog::default();
+    catalog.keys.push(("equipment_id", text(&parameters.description["equipment_id"])));
+    for (module, description) in members(modules).filter(|(module, _)| request.names.is_empty() || request.names.contains(module)) {
+        for (name, accessible) in members(&description["accessibles"]) {
+            let accessible = Accessible { parameters: &parameters, module, description, name, json: accessible };
+            accessible.describe(DataInfo(&accessible.json["datainfo"]), String::new(), &mut catalog);
+        }
+    }
+    Ok(catalog)
+}
+
+fn members(object: &Json) -> impl Iterator<Item = (&String, &Json)> {
+    object.as_object().into_iter().flatten()
+}
+
+/// Returns the first line of a text, which is its summary.
+fn text(json: &Json) -> String {
+    format!("{:.400}", json.as_str().unwrap_or_default().lines().next().unwrap_or_default())
+}
+
+/// One parameter or command.
+struct Accessible<'d> {
+    parameters: &'d Parameters,
+    module: &'d str,
+    /// The module's description.
+    description: &'d Json,
+    name: &'d str,
+    json: &'d Json,
+}
+
+impl Accessible<'_> {
+    /// Adds the part at `pointer` to the catalog. A tuple or a struct becomes one read-only tag for each member.
+    fn describe(&self, info: DataInfo<'_>, pointer: String, catalog: &mut Catalog) {
+        let keys: Vec<String> = match &info.0["members"] {
+            Json::Array(members) if info.kind() == "tuple" => (0..members.len()).map(|index| index.to_string()).collect(),
+            Json::Object(members) if info.kind() == "struct" => members.keys().cloned().collect(),
+            _ => vec![],
+        };
+        if !keys.is_empty() {
+            let members = keys.iter().filter_map(|key| Some((info.member(key)?, key.replace('~', "~0").replace('/', "~1"))));
+            return members.for_each(|(member, key)| self.describe(member, format!("{pointer}/{key}"), catalog));
+        }
+        let name = match (self.name, pointer.as_str()) {
+            ("status", "/0") => format!("{}_status", self.module),
+            ("status", "/1") => format!("{}_status_text", self.module),
+            _ => format!("{}_{}{pointer}", self.module, self.name),
+        };
+        let specifier = format!("{}:{}", self.module, self.name);
+        let tag = if info.kind() == "command" {
+            self.command(DataInfo(&info.0["argument"]), &specifier)
+        } else {
+            self.parameter(info, &specifier, &pointer)
+        };
+        match tag {
+            Some(tag) => {
+                catalog.variables.push(Variable { name, reading: self.parameters.reading(&tag).filter(|_| tag.action.is_none()), tag })
+            }
+            None => catalog.skipped.push((specifier + &pointer, "no tag has its type".into())),
+        }
+    }
+
+    /// Returns a tag with the type, unit, range and labels of a scalar.
+    fn scalar(&self, info: DataInfo<'_>, source: VariableSource, access: Access) -> Option<TagSpec> {
+        let main_unit = text(&self.description["accessibles"]["value"]["datainfo"]["unit"]);
+        let mut tag = TagSpec {
+            description: text(&self.json["description"]),
+            source: source.into(),
+            value_type: info.value_type()?,
+            access,
+            // `$` stands for the unit of the module's value.
+            unit: text(&info.0["unit"]).replace('$', &main_unit),
+            labels: variable::labels(members(&info.0["members"]).filter_map(|(label, code)| Some((code.as_i64()?, label.clone())))),
+            ..TagSpec::default()
+        };
+        variable::set_range(&mut tag, info.range());
+        Some(tag)
+    }
+
+    fn command(&self, argument: DataInfo<'_>, specifier: &str) -> Option<TagSpec> {
+        let source = VariableSource { command: Some(specifier.to_owned()), ..VariableSource::default() };
+        let flag = serde_json::json!({ "type": "bool" });
+        let tag = self.scalar(if argument.0.is_null() { DataInfo(&flag) } else { argument }, source, Access::Write)?;
+        Some(TagSpec { action: Some(ActionSpec::default()), ..tag })
+    }
+
+    fn parameter(&self, info: DataInfo<'_>, specifier: &str, pointer: &str) -> Option<TagSpec> {
+        let json = Some(pointer.to_owned()).filter(|pointer| !pointer.is_empty());
+        let is_writable = self.json["readonly"] == false && json.is_none();
+        let source = VariableSource { parameter: Some(specifier.to_owned()), json, ..VariableSource::default() };
+        if info.kind() == "array" {
+            let TagSpec { description, source, value_type, unit, .. } = self.scalar(info.member("0")?, source, Access::Read)?;
+            let element = match value_type {
+                ValueType::Text(_) => return None,
+                ValueType::F64 => ElementType::F64,
+                _ => ElementType::I64,
+            };
+            let array = Some(ArraySpec { element: Some(element), ..ArraySpec::default() });
+            return Some(TagSpec { description, source, unit, value_type: ArraySpec::SUMMARY_TYPE, array, ..TagSpec::default() });
+        }
+        let mut tag = self.scalar(info, source, if is_writable { Access::ReadWrite } else { Access::Read })?;
+        let is_driven = self.name == "target"
+            && self.description["interface_classes"].as_array().is_some_and(|classes| classes.contains(&"Drivable".into()));
+        if is_writable && (is_driven || info.step().is_some()) {
+            // The node may round the value, and reports the one that it uses.
+            let largest = tag.display.min.zip(tag.display.max).map_or(0.0, |(min, max)| min.abs().max(max.abs()));
+            let resolution = info.0["absolute_resolution"].as_f64().or(info.step()).unwrap_or(largest * RESOLUTION_DEFAULT);
+            let tolerance = if tag.value_type == ValueType::F64 { resolution } else { 0.0 };
+            let timeout = if is_driven { DRIVE_TIMEOUT } else { TagSpec::VERIFY_TIMEOUT_DEFAULT };
+            tag.verify = Name::new(&format!("{}_{}", self.module, self.name)).ok().map(|readback| Verify { readback, tolerance, timeout });
+        }
+        Some(tag)
+    }
+}

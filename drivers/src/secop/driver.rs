@@ -1,0 +1,127 @@
+//! The SECoP driver, for the devices of one segment at one address.
+
+use super::connection::{Connection, HANDSHAKE_TIMEOUT};
+use crate::bus::BusSpec;
+use crate::driver::{Delivery, Driver, DriverError, Pushed, ReadRequest, Reading, TransientCause, WriteError, WriteRequest};
+use crate::link::Link;
+use crate::send_permit::SendPermit;
+use crate::variable::{BusTags, no_response};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The longest interval between pings. A shorter poll interval applies instead, so that a dead node is noticed as fast as a polled one.
+const PING_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The error classes with which a node refuses a request before it acts. After any other, the hardware may have been changed.
+const REFUSALS: [&str; 12] = [
+    "ProtocolError",
+    "NoSuchModule",
+    "NoSuchParameter",
+    "NoSuchCommand",
+    "ReadOnly",
+    "WrongType",
+    "RangeError",
+    "BadValue",
+    "BadJSON",
+    "Disabled",
+    "IsError",
+    "Impossible",
+];
+
+/// The SECoP driver for one bus.
+pub(crate) struct SecopDriver {
+    link: Link,
+    equipment_id: Option<String>,
+    ping_interval: Duration,
+    tags: BusTags,
+    /// The positions of the tags whose reading depends on each parameter.
+    readers: BTreeMap<String, Vec<usize>>,
+    connection: Option<Connection>,
+}
+
+impl SecopDriver {
+    pub(crate) fn new(spec: &BusSpec, link: Link) -> Self {
+        let (tags, mut readers) = (BusTags::of(spec), BTreeMap::<_, Vec<_>>::new());
+        for (position, (_, source)) in tags.all.iter().enumerate().filter(|(_, (tag, _))| tag.access.is_readable()) {
+            let status = source.name().strip_suffix(":value").map(|module| format!("{module}:status"));
+            status.into_iter().chain([source.name().to_owned()]).for_each(|parameter| readers.entry(parameter).or_default().push(position));
+        }
+        let equipment_id = spec.devices.values().find_map(|device| device.server.equipment_id.clone());
+        let ping_interval = spec.devices.values().map(|device| device.poll).fold(PING_INTERVAL_MAX, Duration::min);
+        Self { link, equipment_id, ping_interval, tags, readers, connection: None }
+    }
+}
+
+impl Driver for SecopDriver {
+    type Query = Infallible;
+    const RECEIVES_PUSHES: bool = true;
+
+    fn plan(&self, _: usize, _: &[usize]) -> Vec<ReadRequest<Infallible>> {
+        vec![]
+    }
+
+    fn extra_timeout(&self) -> Duration {
+        HANDSHAKE_TIMEOUT.max(self.tags.timeout_max())
+    }
+
+    async fn connect(&mut self) -> Result<(), DriverError> {
+        self.close();
+        let mut connection = Connection::open(&self.link, self.equipment_id.as_deref(), self.tags.timeout_max()).await?;
+        // Constants and unknown parameters get their reading although the node reports nothing.
+        connection.reported.extend(self.readers.keys().cloned());
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    fn is_connected(&self) -> bool {
+        self.connection.is_some()
+    }
+
+    fn is_closed_by_peer(&self) -> bool {
+        false
+    }
+
+    async fn read(&mut self, _: usize, request: &ReadRequest<Infallible>) -> Result<Vec<Reading>, DriverError> {
+        match request.query {}
+    }
+
+    fn is_settling(&self, device: usize, tag: usize) -> bool {
+        let (_, source) = &self.tags.all[self.tags.position(device, tag)];
+        self.connection.as_ref().is_some_and(|connection| connection.parameters.is_settling(source.name()))
+    }
+
+    async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+        let not_connected = || WriteError::NotSent(DriverError::not_connected().into());
+        let (tag, source) = &self.tags.all[self.tags.position(request.device, request.tag)];
+        let (action, line) = self.connection.as_ref().ok_or_else(not_connected)?.parameters.request(tag, &request.value)?;
+        // Take the connection out, so that an error or a dropped future closes it.
+        let (mut connection, wait) = (self.connection.take().ok_or_else(not_connected)?, self.tags.timeouts[request.device]);
+        let outcome = timeout(wait, connection.write((action, &line), source.name(), permit)).await;
+        let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
+        self.connection = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(connection);
+        let Some((class, text)) = outcome? else { return Ok(Delivery::Confirmed) };
+        let message = format!("the node refused {} with {class}: {text}", source.name());
+        Err(match class.as_str() {
+            "IsBusy" | "CommandRunning" => WriteError::Refused(DriverError::Transient { cause: TransientCause::Busy, message }),
+            class if REFUSALS.contains(&class) => WriteError::Refused(DriverError::Refused { narrower_may_work: false, message }),
+            _ => WriteError::MayHaveReached(DriverError::Refused { narrower_may_work: false, message }),
+        })
+    }
+
+    async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
+        let connection = self.connection.as_mut().ok_or_else(DriverError::not_connected)?;
+        connection.wait_for_reports(self.ping_interval, self.tags.timeout_max()).await?;
+        let positions = std::mem::take(&mut connection.reported).into_iter().filter_map(|parameter| self.readers.get(&parameter)).flatten();
+        let push = |position: &usize| {
+            let (device, tag) = self.tags.locate(*position);
+            Some(Pushed::Reading { device, tag, reading: connection.parameters.reading(&self.tags.all[*position].0)? })
+        };
+        Ok(positions.filter_map(push).collect())
+    }
+
+    fn close(&mut self) {
+        self.connection = None;
+    }
+}
