@@ -93,7 +93,13 @@ class Caproto:
 
         def record(_, response):
             stamp = response.metadata.stamp
-            updates.append({"value": plain(response.data[0]), "severity": response.metadata.severity, "time": (stamp.secondsSinceEpoch, stamp.nanoSeconds)})
+            updates.append(
+                {
+                    "value": plain(response.data[0]),
+                    "severity": response.metadata.severity,
+                    "time": (stamp.secondsSinceEpoch, stamp.nanoSeconds),
+                }
+            )
 
         self._kept += [record, subscription := self.pv(name).subscribe(data_type="time")]
         subscription.add_callback(record)

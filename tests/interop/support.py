@@ -17,9 +17,9 @@ LONG_LEASE = '[timing]\nlease = "10s"'
 
 
 @contextlib.contextmanager
-def running_site(directory, text, nodes=1, secrets=None, epics=False, **options):
-    """Runs a site, and yields it with a client as `lab`. `secrets` is called with the site before the configuration is applied."""
-    site = Site(directory, text, nodes=nodes, node_toml=LONG_LEASE if nodes == 1 else "", **options)
+def running_site(directory, text, nodes=1, secrets=None, epics=False, more_toml=""):
+    """Runs a site, and yields it with a client as `lab`. `secrets` makes it a closed site, and is called before `text` is applied."""
+    site = Site(directory, text, nodes=nodes, node_toml=f"{LONG_LEASE if nodes == 1 else ''}\n{more_toml}", closed=bool(secrets))
     for number, node in enumerate(site.nodes.values(), 11):
         node.epics, file = f"127.0.0.{number}", node.dir / "node.toml"
         if epics:
@@ -37,7 +37,8 @@ def running_site(directory, text, nodes=1, secrets=None, epics=False, **options)
 
 
 def set_secret(site, name, value):
-    subprocess.run([site.program, "secret", "set", name], input=value, env=site.env, text=True, check=True, capture_output=True)
+    result = subprocess.run([site.program, "secret", "set", name], input=value, env=site.env, text=True, capture_output=True)
+    assert result.returncode == 0, result.stderr
 
 
 def reading(lab, tag, quality="good", value=None):

@@ -16,8 +16,8 @@ from support import DelayingProxy, reading, running_site
 
 import labkeeper
 
-QUICK = [peers.BaseIoc]
-OTHERS = [peers.CaprotoIoc]
+QUICK = [peers.BaseIoc, peers.Asyncua, peers.Frappy]
+OTHERS = [peers.CaprotoIoc, peers.NodeOpcua]
 ALL = [pytest.param(kind, marks=pytest.mark.quick) for kind in QUICK] + OTHERS
 ROUNDS = int(os.environ.get("LABKEEPER_ROUNDS", "20"))
 
@@ -87,7 +87,7 @@ def test_probe_shows_types_units_and_values(site):
     level = next(variable for variable in found["variables"] if variable["name"].endswith("level"))
     assert (level["type"], level["unit"], level["access"], level["limits"], level["quality"]) == ("f64", "K", "rw", [0, 100], "good")
     assert float(level["value"]) == site.lab.measure(tag("level")).value
-    assert all(f'{key} = "{value}"' in site.peer.keys() for key, value in found["device"].items())
+    assert all(f'{key} = "{value}"' in site.peer.device_keys() for key, value in found["device"].items())
 
 
 def test_import_gives_units_limits_and_labels_and_a_verified_setpoint(site):
@@ -127,11 +127,13 @@ def test_write_without_a_response_is_verified_by_reading_and_an_action_is_unknow
         peer.freeze()
         threading.Timer(1.5, peer.thaw).start()
         assert site.lab.set(tag("level"), 3, wait="verified").state == "verified"
+        # The OPC UA driver reads the method's arguments before its first call, and a failure of that read would send nothing.
+        site.lab.run(tag("pulse"))
         peer.freeze()
         threading.Timer(1.5, peer.thaw).start()
         with pytest.raises(labkeeper.OutcomeUnknown):
             site.lab.run(tag("pulse"))
-        assert until(lambda: (pulses := site.lab.measure(tag("pulses"))).is_good and [pulses.value], "the server is back") in ([0], [1])
+        assert until(lambda: (pulses := site.lab.measure(tag("pulses"))).is_good and [pulses.value], "the server is back") in ([1], [2])
 
 
 def test_garbage_from_the_server_gives_bad_readings_and_harms_nothing(peer, tmp_path):
@@ -184,7 +186,10 @@ def test_write_that_was_queued_in_a_frozen_owner_never_arrives(peer, tmp_path):
                 writes = lab.measure(tag("writes")).value
                 owner.thaw()
                 with labkeeper.connect(owner.endpoint, timeout=30) as thawed:
-                    until(lambda owner=owner, thawed=thawed: thawed.get(tag("level")).owner not in ("", owner.name), "it knows of the takeover")
+                    until(
+                        lambda owner=owner, thawed=thawed: thawed.get(tag("level")).owner not in ("", owner.name),
+                        "it knows of the takeover",
+                    )
                 assert [lab.measure(tag(name)).value for name in ("level", "writes")] == [50 + number, writes], f"round {number}"
 
 
@@ -195,12 +200,17 @@ def test_write_that_left_before_the_freeze_arrives_at_most_once_and_never_behind
         keys = 'poll = "1h"\ntimeout = "30s"' + (f'\nfence = {{ gate = "127.0.0.1:{proxy.port}" }}' if has_gate else "")
         text = peer.site_toml(keys, port=None if has_gate else proxy.port)
         site = stack.enter_context(running_site(tmp_path, text, nodes=3, secrets=peer.secrets))
-        gate.program, gate.arguments = site.program, ["gate", "--listen", gate.endpoint, "--device", peer.endpoint, "--state", gate.dir / "state"]
+        gate.program, gate.arguments = (
+            site.program,
+            ["gate", "--listen", gate.endpoint, "--device", peer.endpoint, "--state", gate.dir / "state"],
+        )
         gate.start()
         stack.callback(gate.kill)
         site.lab.set(tag("count"), 1, wait="verified")
         owner = site.owner("hall")
-        lab = stack.enter_context(labkeeper.connect(",".join(node.endpoint for node in site.nodes.values() if node is not owner), timeout=30))
+        lab = stack.enter_context(
+            labkeeper.connect(",".join(node.endpoint for node in site.nodes.values() if node is not owner), timeout=30)
+        )
         proxy.hold()
         lab.set(tag("level"), 1, wait="committed")
         assert proxy.has_held.wait(10)

@@ -27,7 +27,9 @@ def site(tmp_path):
 @pytest.mark.quick
 def test_one_node_answers_during_a_handover_and_a_draining_node_disconnects(site):
     answers, is_done = [], threading.Event()
-    searcher = threading.Thread(target=lambda: answers.extend(iter(lambda: None if is_done.is_set() else answering(pv("level"), wait=0.03), None)))
+    searcher = threading.Thread(
+        target=lambda: answers.extend(iter(lambda: None if is_done.is_set() else answering(pv("level"), wait=0.03), None))
+    )
     searcher.start()
     old = site.owner("hall")
     other = next(node for node in site.nodes.values() if node is not old)
@@ -59,7 +61,7 @@ def test_clients_of_a_killed_node_come_back_and_times_rise(site, kind, capfd):
 
 
 def test_pv_that_was_never_read_is_invalid_and_has_a_time(tmp_path):
-    text = site_toml().replace("ramp = 1.0", "ramp = 1.0 }\nunread = { register = \"holding:60\", type = \"u16\", poll = false")
+    text = site_toml().replace("ramp = 1.0", 'ramp = 1.0 }\nunread = { register = "holding:60", type = "u16", poll = false')
     with running_site(tmp_path, text, epics=True) as site:
         for kind in (Libca, Pvxs):
             with contextlib.closing(kind()) as client:
@@ -110,8 +112,9 @@ def test_put_needs_the_token_of_its_network(tmp_path, kind):
     def secrets(site):
         set_secret(site, "hutch", site.cli("token", "create", "hutch", "operator", "--site"))
 
-    publish = '[publish.all]\nepics = ["ca", "pva"]\nclients = [{ from = "127.0.0.1", writes = { secret = "hutch" } }, { from = "127.0.0.2", writes = true }]'
-    with running_site(tmp_path, site_toml(publish), secrets=secrets, epics=True, closed=True) as site, contextlib.closing(kind()) as client:
+    publish = '[publish.all]\nepics = ["ca", "pva"]\n'
+    publish += 'clients = [{ from = "127.0.0.1", writes = { secret = "hutch" } }, { from = "127.0.0.2", writes = true }]'
+    with running_site(tmp_path, site_toml(publish), secrets=secrets, epics=True) as site, contextlib.closing(kind()) as client:
         reading(site.lab, tag("level"))
         client.put(pv("level:SP"), 1.0)
         assert "token:hutch" in site.cli("audit")

@@ -21,7 +21,9 @@ def device(address, keys):
 
 
 def test_monitor_adds_changes_and_a_poll_finds_those_within_the_deadband(ioc, tmp_path):
-    with running_site(tmp_path, HEAD + device(ioc.endpoint, 'poll = "1h"\ntags.level = { pv = "T:level", type = "f64", monitor = true }')) as site:
+    with running_site(
+        tmp_path, HEAD + device(ioc.endpoint, 'poll = "1h"\ntags.level = { pv = "T:level", type = "f64", monitor = true }')
+    ) as site:
         reading(site.lab, "hall/dev/level", value=20)
         client.write("T:level", 100, notify=True, repeater=False)
         reading(site.lab, "hall/dev/level", value=100)
@@ -55,7 +57,9 @@ def test_server_of_the_own_site_is_refused(tmp_path):
 @pytest.mark.quick
 def test_check_warns_of_a_pv_that_is_its_own_readback_and_of_unusable_names(tmp_path):
     tags = f'tags."a.b" = {{ pv = "T:a", type = "f64", access = "rw" }}\ntags.{"x" * 50} = {{ pv = "T:x", type = "f64" }}'
-    (tmp_path / "site.toml").write_text(HEAD + device(f"ioc:{free_port()}", tags) + '[publish.all]\nepics = ["ca"]\nclients = [{ from = "10.0.0.1" }]')
+    (tmp_path / "site.toml").write_text(
+        HEAD + device(f"ioc:{free_port()}", tags) + '[publish.all]\nepics = ["ca"]\nclients = [{ from = "10.0.0.1" }]'
+    )
     result = subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], capture_output=True, text=True, check=True)
     for warning in ("T:a is its own readback", "has a dot", "more than 59 characters"):
         assert warning in result.stdout + result.stderr

@@ -22,7 +22,8 @@ quick = pytest.mark.quick
 def site(tmp_path_factory):
     directory = tmp_path_factory.mktemp("site")
     with peers.BaseIoc(directory / "ioc") as ioc:
-        trace = f'[devices.ioc]\nsegment = "hall"\ndriver = "epics"\naddress = "{ioc.endpoint}"\ntags.trace = {{ pv = "T:trace", type = "array(f32)" }}\n'
+        trace = f'[devices.ioc]\nsegment = "hall"\ndriver = "epics"\naddress = "{ioc.endpoint}"\n'
+        trace += 'tags.trace = { pv = "T:trace", type = "array(f32)" }\n'
         with running_site(directory, site_toml() + trace, epics=True) as site:
             reading(site.lab, tag("level"))
             until(lambda: answering(pv("level")), "the node answers")
@@ -41,13 +42,25 @@ def test_reading_has_its_unit_limits_precision_and_time(site, client):
     level = client.get(pv("level"))
     assert [level[key] for key in ("value", "severity", "unit", "limits", "precision")] == [12.5, 0, "V", (-1000, 1000), 2]
     assert is_recent(level["time"])
-    assert [client.get(pv(f"level.{field}"))["value"] for field in ("VAL", "EGU", "PREC", "NAME", "RTYP")] == [12.5, "V", 2, pv("level"), "labkeeper"]
+    assert [client.get(pv(f"level.{field}"))["value"] for field in ("VAL", "EGU", "PREC", "NAME", "RTYP")] == [
+        12.5,
+        "V",
+        2,
+        pv("level"),
+        "labkeeper",
+    ]
 
 
 @quick
 def test_put_completes_when_the_reading_shows_the_value(site, client):
     offset = CLIENTS.index(type(client))
-    for name, value in [("level", 1.25 + offset), ("count", -5 - offset), ("mode", 2 * (offset % 2)), ("door", offset % 2), ("note", f"run {offset}")]:
+    for name, value in [
+        ("level", 1.25 + offset),
+        ("count", -5 - offset),
+        ("mode", 2 * (offset % 2)),
+        ("door", offset % 2),
+        ("note", f"run {offset}"),
+    ]:
         client.put(pv(f"{name}:SP"), value)
         assert [client.get(pv(name + suffix))["value"] for suffix in ("", ":SP", ":RESULT")] == [value, value, "verified"]
         assert site.lab.measure(tag(name)).value == value
@@ -109,7 +122,12 @@ def test_refused_put_is_reported_and_marks_the_setpoint(site, client, name, valu
 
 def test_write_access_is_withdrawn_while_no_value_would_be_accepted(site):
     with contextlib.closing(Libca()) as client:
-        assert [client.pv(pv(name)).write_access for name in ("level", "level:SP", "level:RESULT", "chosen:SP")] == [False, True, False, False]
+        assert [client.pv(pv(name)).write_access for name in ("level", "level:SP", "level:RESULT", "chosen:SP")] == [
+            False,
+            True,
+            False,
+            False,
+        ]
         for is_closed in (True, False):
             site.lab.set(tag("door"), is_closed, wait="verified")
             until(lambda is_closed=is_closed: client.pv(pv("laser:SP")).write_access == is_closed, "the access follows the interlock")

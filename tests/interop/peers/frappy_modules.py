@@ -1,0 +1,56 @@
+"""The modules of a SECoP node of frappy."""
+
+from frappy.core import BUSY, ERROR, IDLE, Command, Drivable, Parameter, Readable
+from frappy.datatypes import ArrayOf, BoolType, EnumType, FloatRange, IntRange, ScaledInteger, StringType
+from frappy.errors import HardwareError, IsBusyError
+
+
+class Variables(Readable):
+    level = Parameter("Helium level", FloatRange(0, 100, unit="K"), default=20, readonly=False)
+    writes = Parameter("", IntRange(), default=0)
+    pulses = Parameter("", IntRange(), default=0)
+    count = Parameter("", IntRange(), default=7, readonly=False)
+    flag = Parameter("", BoolType(), default=False, readonly=False)
+    mode = Parameter("", EnumType(off=0, heat=1, cool=2), default=0, readonly=False, export="_mode")
+    note = Parameter("", StringType(maxchars=100, isUTF8=True), default="idle", readonly=False)
+    trace = Parameter("", ArrayOf(FloatRange(), 0, 10), default=[1.5, 2.5, 3.5])
+    scaled = Parameter("", ScaledInteger(0.1, 0, 10), default=0, readonly=False)
+    major = Parameter("", FloatRange(), default=9.5)
+    broken = Parameter("", FloatRange())
+    denied = Parameter("", FloatRange(), default=1)
+
+    def write_level(self, value):
+        self.writes += 1
+        return value
+
+    def read_broken(self):
+        raise HardwareError("the sensor is unplugged")
+
+    @Command()
+    def pulse(self):
+        """Counts"""
+        self.pulses += 1
+
+
+class Magnet(Drivable):
+    """It is busy from a new target until the command `finish`, and meanwhile refuses another one."""
+
+    value = Parameter("Field", FloatRange(unit="T"), default=0)
+    target = Parameter("Target field", FloatRange(-5, 5, unit="$"), default=0)
+    was_busy = Parameter("Whether it has refused a target", BoolType(), default=False)
+
+    def write_target(self, value):
+        if self.isBusy():
+            self.was_busy = True
+            raise IsBusyError("the field is ramping")
+        self.status = BUSY, "ramping"
+        return value
+
+    @Command(BoolType())
+    def finish(self, has_quenched):
+        """Ends the ramp"""
+        self.value = self.target
+        self.status = (ERROR, "quench") if has_quenched else (IDLE, "")
+
+    def stop(self):
+        """Does nothing"""

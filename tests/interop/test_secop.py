@@ -1,0 +1,77 @@
+"""The SECoP driver: identity, status and import, against frappy."""
+
+import json
+import socket
+import tomllib
+
+import peers
+import pytest
+from harness import until
+from support import reading, running_site
+
+import labkeeper
+
+pytestmark = pytest.mark.quick
+
+
+def tag(name):
+    return f"hall/dev/{name}"
+
+
+@pytest.fixture
+def site(tmp_path):
+    """A site with all that the node describes."""
+    with peers.Frappy(tmp_path / "peer") as peer, running_site(tmp_path, "") as site:
+        site.peer, file = peer, tmp_path / "imported.toml"
+        file.write_text(peer.site_toml(with_tags=False))
+        site.cli("site", "import", file, "--secop", "--writable")
+        site.text = file.read_text()
+        site.apply(site.text)
+        reading(site.lab, tag("magnet_value"))
+        yield site
+
+
+def test_cryostat_is_imported_from_its_description_and_read(site):
+    tags = tomllib.loads(site.text)["devices"]["dev"]["tags"]
+    assert (tags["cryo_value"]["unit"], tags["cryo_stop"]["action"], tags["cryo_status"]["labels"]["300"]) == ("K", True, "BUSY")
+    assert (tags["magnet_target"]["unit"], tags["magnet_target"]["limits"]) == ("T", {"min": -5, "max": 5})
+    assert 5 < reading(site.lab, tag("cryo_value")).value < 15
+    assert site.lab.set(tag("cryo_ramp"), 6, wait="verified").state == "verified"
+    assert site.lab.set(tag("t_scaled"), 1.23, wait="verified").state == "verified"
+    assert site.lab.measure(tag("t_scaled")).value == pytest.approx(1.2)
+
+
+def test_target_is_verified_only_when_the_module_has_stopped_being_busy(site):
+    command = site.lab.set(tag("magnet_target"), 2, wait="written")
+    reading(site.lab, tag("magnet_target"), value=2)
+    site.lab.set(tag("t_count"), 1, wait="verified")
+    assert site.lab.command(command.id).state == "written"
+    site.lab.run(tag("magnet_finish"), False)
+    until(lambda: site.lab.command(command.id).state == "verified", "the target is verified")
+
+
+def test_busy_module_takes_the_next_target_when_it_is_idle(site):
+    site.lab.set(tag("magnet_target"), 2, wait="written")
+    command = site.lab.set(tag("magnet_target"), 3, wait="committed")
+    reading(site.lab, tag("magnet_was_busy"), value=True)
+    with socket.create_connection(("127.0.0.1", site.peer.port)) as other_client:
+        other_client.sendall(b"do magnet:_finish false\n")
+        reading(site.lab, tag("magnet_target"), value=3)
+    assert site.lab.command(command.id).state != "failed"
+
+
+def test_error_status_makes_the_value_bad_and_verifies_nothing(site):
+    command = site.lab.set(tag("magnet_target"), 2, wait="written")
+    site.lab.run(tag("magnet_finish"), True)
+    assert "400: quench" in reading(site.lab, tag("magnet_value"), "bad:device_error").why
+    reading(site.lab, tag("magnet_status_text"), value="quench")
+    assert site.lab.command(command.id).state != "verified"
+
+
+def test_other_equipment_is_neither_read_nor_written(site):
+    site.apply(site.text.replace("cryo.lab", "oven.lab"))
+    until(lambda: "has the equipment_id cryo.lab" in (reading(site.lab, tag("t_level"), "bad:").why or ""), "the reason names the node")
+    with pytest.raises(labkeeper.LabError):
+        site.lab.set(tag("t_level"), 5, wait="written", timeout=1)
+    probe = json.loads(site.cli("device", "probe", *site.peer.probe_arguments(), "--json"))
+    assert [variable["value"] for variable in probe["variables"] if variable["name"] == "t:_writes"] == ["0"]
