@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The most tags of one request. A slow IOC or PLC answers that many within the default timeout, and a write waits for only one request.
 const BATCH_TAGS_MAX: usize = 1_000;
+/// A limit of this size stands for none. It is just below the largest `f32`.
+const UNBOUNDED: f64 = 1e38;
 /// The longest label that a site accepts, in bytes, and the most labels of a tag.
 const LABEL_BYTES_MAX: usize = 64;
 const LABELS_MAX: usize = 256;
@@ -217,21 +219,24 @@ pub(crate) fn unencodable(tag: &TagSpec, reason: &str) -> WriteError {
     WriteError::NotSent(NotSentReason::Unencodable(format!("{} cannot be written: {reason}", tag.source)))
 }
 
-/// Gives a numeric tag the range that its server states: as its display range, and as its limits if it is writable.
+/// Gives a numeric tag the range that its server states: as its display range, and as its limits if it is writable. Servers state the
+/// largest number of a type to mean that there is no limit, and such a range is ignored.
 pub(crate) fn set_range(tag: &mut TagSpec, range: Option<Limits>) {
     let Some((lowest, highest)) = tag.value_type.raw_range().filter(|_| tag.value_type.is_number()) else { return };
+    let range = range.filter(|range| range.min.abs().max(range.max.abs()) < UNBOUNDED);
     let range = range.map(|range| Limits { min: range.min.max(lowest), max: range.max.min(highest) }).filter(|range| range.min < range.max);
     tag.limits = range.filter(|_| tag.access.is_writable());
-    (tag.display.min, tag.display.max) =
-        range.filter(|range| (range.max - range.min).is_finite()).map(|range| (range.min, range.max)).unzip();
+    (tag.display.min, tag.display.max) = range.map(|range| (range.min, range.max)).unzip();
 }
 
-/// Converts a server's names of states to labels. It leaves out those that a site would refuse: empty, numeric, long or repeated ones.
+/// Converts a server's names of states to labels. A name such as "5" gets brackets, because it would be taken for a code. Names that a
+/// site would still refuse are left out: empty, long or repeated ones.
 pub(crate) fn labels(states: impl IntoIterator<Item = (i64, String)>) -> Labels {
     let mut seen = BTreeSet::new();
-    let states = states.into_iter().map(|(code, label)| (code, label.trim().to_owned()));
-    let is_word =
-        |label: &str| (1..=LABEL_BYTES_MAX).contains(&label.len()) && label.parse::<f64>().is_err() && !label.contains(char::is_control);
+    let is_value = |label: &str| label.parse::<f64>().is_ok() || label.parse::<bool>().is_ok();
+    let distinct = |label: &str| if is_value(label) { format!("[{label}]") } else { label.to_owned() };
+    let states = states.into_iter().map(|(code, label)| (code, distinct(label.trim())));
+    let is_word = |label: &str| (1..=LABEL_BYTES_MAX).contains(&label.len()) && !label.contains(char::is_control);
     Labels(states.filter(|(_, label)| is_word(label) && seen.insert(label.to_ascii_lowercase())).take(LABELS_MAX).collect())
 }
 

@@ -30,6 +30,7 @@ wordy = {{ register = "holding:10", type = "u16", labels = {{ 0 = "{LONG_LABEL}"
 coded = {{ register = "holding:11", type = "u16", labels = {{ 0 = "none", 16 = "many" }} }}
 note = {{ register = "holding:12", type = "string(60)", access = "rw" }}
 field = {{ register = "holding:50", type = "f64", access = "rw", ramp = 1.0 }}
+motor = {{ register = "holding:56", type = "u16", access = "rw", verify = {{ readback = "coded", tolerance = 0, timeout = "1h" }} }}
 pulse = {{ register = "holding:54", type = "u16", access = "w", action = true }}
 chosen = {{ register = "holding:55", type = "u16", access = "rw", select = true }}
 door = {{ register = "coil:0", type = "bool", access = "rw" }}

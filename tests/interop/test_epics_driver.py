@@ -8,6 +8,8 @@ from caproto.sync import client
 from harness import PROGRAM, free_port, until
 from support import HEAD, reading, running_site
 
+import labkeeper
+
 
 @pytest.fixture
 def ioc(tmp_path, monkeypatch):
@@ -63,3 +65,17 @@ def test_check_warns_of_a_pv_that_is_its_own_readback_and_of_unusable_names(tmp_
     result = subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], capture_output=True, text=True, check=True)
     for warning in ("T:a is its own readback", "has a dot", "more than 59 characters"):
         assert warning in result.stdout + result.stderr
+
+
+def test_import_keeps_long_texts_and_numeric_states_and_ignores_unknown_names(ioc, tmp_path):
+    file, names = tmp_path / "imported.toml", tmp_path / "names.txt"
+    file.write_text(ioc.site_toml(with_tags=False))
+    names.write_text("epics> dbl\nT:gain\nT:comment\nT:note\n")
+    with running_site(tmp_path, "") as site:
+        site.cli("site", "import", file, "--epics", names, "--writable")
+        site.apply(file.read_text())
+        assert reading(site.lab, "hall/dev/comment").value.endswith("39 bytes of a STRING")
+        site.cli("set", "hall/dev/gain", "[2]", "--wait", "verified")
+        assert site.lab.measure("hall/dev/gain").value == 1
+        with pytest.raises(labkeeper.Rejected):
+            site.lab.set("hall/dev/gain", 10)

@@ -164,6 +164,16 @@ def test_stop_overtakes_a_ramp_on_one_connection(site):
 
 
 @quick
+def test_stop_fails_while_the_device_moves_by_itself(site):
+    with contextlib.closing(Pvxs()) as client:
+        site.lab.set(tag("motor"), 5, wait="written")
+        with pytest.raises(PutFailed, match="its own stop action"):
+            client.put(pv("motor:STOP"), 1)
+        site.lab.set(tag("motor"), 0, wait="verified")
+        client.put(pv("motor:STOP"), 1)
+
+
+@quick
 def test_every_dbr_type_has_the_layout_that_caproto_expects(site):
     site.lab.set(tag("level"), 65.0, wait="verified")
     with contextlib.closing(Caproto()) as client:

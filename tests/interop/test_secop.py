@@ -50,6 +50,14 @@ def test_target_is_verified_only_when_the_module_has_stopped_being_busy(site):
     until(lambda: site.lab.command(command.id).state == "verified", "the target is verified")
 
 
+def test_stopped_drive_fails_at_once(site):
+    assert "e+308" not in site.text and "1797693" not in site.text
+    command = site.lab.set(tag("magnet_target"), 2, wait="written")
+    site.lab.run(tag("magnet_stop"))
+    until(lambda: site.lab.command(command.id).state == "verify_failed", "the command has failed")
+    assert tomllib.loads(site.text)["devices"]["dev"]["tags"]["cryo_target"]["verify"].get("tolerance", 0) == 0
+
+
 def test_busy_module_takes_the_next_target_when_it_is_idle(site):
     site.lab.set(tag("magnet_target"), 2, wait="written")
     command = site.lab.set(tag("magnet_target"), 3, wait="committed")

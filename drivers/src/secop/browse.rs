@@ -12,8 +12,6 @@ use std::time::Duration;
 
 /// How long an imported `target` may stay busy. A cryostat or a magnet takes most of an hour for its whole range.
 const DRIVE_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// The relative resolution of a number whose node states none. It is the protocol's default.
-const RESOLUTION_DEFAULT: f64 = 1.2e-7;
 
 /// Lists the modules of the request, or else all modules.
 pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverError> {
@@ -126,9 +124,7 @@ impl Accessible<'_> {
             && self.description["interface_classes"].as_array().is_some_and(|classes| classes.contains(&"Drivable".into()));
         if is_writable && (is_driven || info.step().is_some()) {
             // The node may round the value, and reports the one that it uses.
-            let largest = tag.display.min.zip(tag.display.max).map_or(0.0, |(min, max)| min.abs().max(max.abs()));
-            let resolution = info.0["absolute_resolution"].as_f64().or(info.step()).unwrap_or(largest * RESOLUTION_DEFAULT);
-            let tolerance = if tag.value_type == ValueType::F64 { resolution } else { 0.0 };
+            let tolerance = info.0["absolute_resolution"].as_f64().or(info.step()).unwrap_or_default();
             let timeout = if is_driven { DRIVE_TIMEOUT } else { TagSpec::VERIFY_TIMEOUT_DEFAULT };
             tag.verify = Name::new(&format!("{}_{}", self.module, self.name)).ok().map(|readback| Verify { readback, tolerance, timeout });
         }

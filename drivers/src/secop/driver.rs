@@ -89,7 +89,10 @@ impl Driver for SecopDriver {
 
     fn is_settling(&self, device: usize, tag: usize) -> bool {
         let (_, source) = &self.tags.all[self.tags.position(device, tag)];
-        self.connection.as_ref().is_some_and(|connection| connection.parameters.is_settling(source.name()))
+        self.connection.as_ref().is_some_and(|connection| {
+            // The bus has not taken a newer report yet, so its own value may be from before the module stopped.
+            connection.parameters.is_settling(source.name()) || connection.reported.contains(source.name())
+        })
     }
 
     async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {

@@ -85,6 +85,8 @@ pub struct SetpointJob {
     epoch: Epoch,
     wanted: Value,
     verification: Option<Verify>,
+    /// Whether a good readback of a confirmed write is the value that the device will keep.
+    is_readback_final: bool,
     deadline: Timestamp,
     phase: Phase,
     /// Whether the device may have received the value, from this owner or from an earlier one that could not report it.
@@ -112,6 +114,7 @@ impl SetpointJob {
             epoch,
             wanted,
             verification,
+            is_readback_final: false,
             deadline: record.deadline,
             phase: if reads_first { Phase::Comparing } else { Phase::Writing },
             may_be_written,
@@ -121,6 +124,11 @@ impl SetpointJob {
             last_error: String::new(),
             reports: vec![],
         }
+    }
+
+    /// Makes a confirmed write fail at the first good readback with another value, instead of at the end of the verification timeout.
+    pub const fn expect_final_readback(&mut self) {
+        self.is_readback_final = true;
     }
 
     /// Creates a job that only verifies a value, which the device accepted at time `at`. Used at the end of a ramp.
@@ -179,6 +187,9 @@ impl SetpointJob {
         let actual = match reading {
             Ok(sample) if current_value(&sample).is_some_and(|value| value.within(&self.wanted, tolerance)) => {
                 return self.end(CommandState::Verified, sample.time, None);
+            }
+            Ok(sample) if self.is_readback_final && self.was_written && current_value(&sample).is_some() => {
+                return self.verify_failed(&sample.value.map(|value| value.to_string()).unwrap_or_default(), now);
             }
             Ok(sample) => current_value(&sample).map_or_else(|| sample.quality.to_string(), Value::to_string),
             Err(error) => {

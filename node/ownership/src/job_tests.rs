@@ -235,6 +235,16 @@ fn a_tag_that_cannot_be_read_back_ends_at_written() {
 }
 
 #[test]
+fn final_readback_with_another_value_fails_before_the_timeout() {
+    let mut job = job(CommandState::Committed, verify(), false);
+    job.expect_final_readback();
+    let _ = (job.start(ms(0)), job.handle(Event::Written(ms(5)), ms(5)));
+    assert_ne!(job.handle(Event::Read(Err("no response".into())), ms(6)), Next::End);
+    assert_eq!(job.handle(reads(12.0, 7), ms(7)), Next::End);
+    assert_eq!(states(&mut job), [CommandState::Dispatched, CommandState::Written, CommandState::VerifyFailed]);
+}
+
+#[test]
 fn failed_verification_reports_expected_and_actual_value() {
     let mut job = job(CommandState::Committed, verify(), false);
     let _ = job.start(ms(0));

@@ -9,7 +9,6 @@ const QUALITIES: [Quality; 14] = [
     Quality::Good,
     Quality::Uncertain(UncertainReason::Stale),
     Quality::Uncertain(UncertainReason::OutOfRange),
-    Quality::Uncertain(UncertainReason::Source),
     Quality::Bad(BadReason::NotYetRead),
     Quality::Bad(BadReason::CommFailure),
     Quality::Bad(BadReason::Timeout),
@@ -20,6 +19,7 @@ const QUALITIES: [Quality; 14] = [
     Quality::Bad(BadReason::OwnerUnreachable),
     Quality::Bad(BadReason::Quarantined),
     Quality::Bad(BadReason::NoValue),
+    Quality::Uncertain(UncertainReason::Source),
 ];
 
 fn round_trip(value: &Value) -> Value {
@@ -57,8 +57,8 @@ fn qualities_round_trip_with_distinct_numbers() {
         numbers.push(wire.into());
         assert_eq!(Quality::try_from(wire), Ok(quality));
     }
-    assert_eq!(numbers, (1..=13).collect::<Vec<i32>>());
-    assert!(v1::Quality::try_from(14).is_err(), "a quality was added to the proto: add it here");
+    assert_eq!(numbers, (1..=14).collect::<Vec<i32>>());
+    assert!(v1::Quality::try_from(15).is_err(), "a quality was added to the proto: add it here");
 }
 
 #[test]

@@ -53,4 +53,5 @@ class Magnet(Drivable):
         self.status = (ERROR, "quench") if has_quenched else (IDLE, "")
 
     def stop(self):
-        """Does nothing"""
+        """Stays at the present field"""
+        self.target, self.status = self.value, (IDLE, "")

@@ -14,6 +14,7 @@ use labkeeper_api::error::ApiError;
 use labkeeper_api::{operate, request};
 use labkeeper_epics::name::{PvName, Role};
 use labkeeper_epics::{Put, Ticket};
+use labkeeper_machine::Machine;
 use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Quality, Sample, TagPath, Value, WaitLevel};
 use labkeeper_proto::v1;
@@ -134,7 +135,17 @@ impl QueuedPut {
         if !is_action {
             let (tag, how) = (self.name.tag.to_string(), v1::RampSteer::Stop.into());
             let stopped = operate::steer(&services.cluster, v1::SteerRampRequest { tag, how, actor, reason, ..Default::default() }).await;
-            return stopped.map(drop).or_else(|error| if error.code == ErrorCode::NoRamp { Ok(()) } else { Err(error) });
+            let is_moving = |machine: &Machine| {
+                machine.ramp(&self.name.tag).is_none()
+                    && machine.outstanding(self.name.tag.segment()).any(|command| command.tag == self.name.tag)
+            };
+            return match stopped {
+                Err(error) if error.code != ErrorCode::NoRamp => Err(error),
+                Err(_) if services.cluster.read(is_moving) => {
+                    Err(ApiError::new(ErrorCode::NoRamp, "the device is moving by itself; use its own stop action"))
+                }
+                _ => Ok(()),
+            };
         }
         let running = services.cluster.read(|machine| {
             let running = machine.outstanding(self.name.tag.segment()).filter(|command| command.tag == self.name.tag);
