@@ -8,9 +8,10 @@ import subprocess
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from statistics import median
+from unittest import mock
 
 import aioca
 from clients import Libca, Pvxs
@@ -21,9 +22,10 @@ from support import HEAD, reading, running_site
 
 import labkeeper.aio
 
-DEVICES, REGISTERS, MONITORS, WINDOW_S = 100, 100, 10, 15
+DEVICES, REGISTERS, WINDOW_S = 100, 100, 10
 NAMES = [f"LK:hall:d{device}:r{register}" for device in range(DEVICES) for register in range(REGISTERS)]
-TOOLS = {"CA": ("caget", "camonitor"), "PVA": ("pvget", "pvmonitor")}
+# With more than three PVA monitors, softIocPVA and its clients need more than two cores.
+TOOLS = {"CA": ("caget", "camonitor", 10), "PVA": ("pvget", "pvmonitor", 3)}
 
 
 class CountingDevice(socketserver.StreamRequestHandler):
@@ -31,9 +33,10 @@ class CountingDevice(socketserver.StreamRequestHandler):
 
     def handle(self) -> None:
         count = 0
-        while request := self.rfile.read(12):
-            count, size = (count + 1) % 65_521, 2 * int.from_bytes(request[10:])
-            self.wfile.write(request[:4] + struct.pack(">H2sB", size + 3, request[6:8], size) + count.to_bytes(2) * (size // 2))
+        with suppress(ConnectionError):
+            while request := self.rfile.read(12):
+                count, size = (count + 1) % 65_521, 2 * int.from_bytes(request[10:])
+                self.wfile.write(request[:4] + struct.pack(">H2sB", size + 3, request[6:8], size) + count.to_bytes(2) * (size // 2))
 
 
 @contextmanager
@@ -88,9 +91,9 @@ def get_seconds(tool: str, names: list[str]) -> float:
     return time.perf_counter() - began
 
 
-def monitor_load(directory: Path, process_id: int, tool: str) -> tuple[float, float]:
+def monitor_load(directory: Path, process_id: int, tool: str, count: int) -> tuple[float, float]:
     """Returns the server's CPU load, and the updates that all monitors receive each second."""
-    files = [directory / f"{tool}-{number}" for number in range(MONITORS)]
+    files = [directory / f"{tool}-{number}" for number in range(count)]
 
     def lines() -> list[int]:
         return [file.read_bytes().count(b"\n") for file in files]
@@ -99,7 +102,7 @@ def monitor_load(directory: Path, process_id: int, tool: str) -> tuple[float, fl
         for file in files:
             stack.enter_context(started([tool, "-w", "60", *NAMES], file))
             until(lambda file=file: file.read_bytes().count(b"\n") > len(NAMES), "the monitor has its first values")
-        time.sleep(3)
+        time.sleep(2)
         before, began = sum(lines()), time.perf_counter()
         load = cpu_percent(process_id, WINDOW_S)
         return load, (sum(lines()) - before) / (time.perf_counter() - began)
@@ -107,14 +110,16 @@ def monitor_load(directory: Path, process_id: int, tool: str) -> tuple[float, fl
 
 def many_tags(directory: Path) -> Iterator[tuple[str, float, float]]:
     results: dict[str, list[float]] = {}
-    for server in (large_site, large_ioc):
-        with server(place := directory / server.__name__) as process_id:
+    for server, address in [(large_site, "127.0.0.11"), (large_ioc, "127.0.0.1")]:
+        # pvAccessCPP refuses a host with only loopback, unless an interface is named.
+        env = {"EPICS_CA_ADDR_LIST": address, "EPICS_PVA_ADDR_LIST": address, "EPICS_PVAS_INTF_ADDR_LIST": "127.0.0.1"}
+        with mock.patch.dict(os.environ, env), server(place := directory / server.__name__) as process_id:
             get_seconds("caget", NAMES[-1:])
-            found = {"CPU without clients, % of a core": cpu_percent(process_id, 5)}
-            for protocol, (get, monitor) in TOOLS.items():
+            found = {"CPU without clients, % of a core": cpu_percent(process_id, 3)}
+            for protocol, (get, monitor, count) in TOOLS.items():
                 found[f"`{get}` of all, ms"] = 1e3 * median(get_seconds(get, NAMES) for _ in range(3))
-                load, updates = monitor_load(place, process_id, monitor)
-                found |= {f"CPU with ten `{monitor}`, % of a core": load, f"{protocol} updates received per second": updates}
+                load, updates = monitor_load(place, process_id, monitor, count)
+                found |= {f"CPU with {count} `{monitor}`, % of a core": load, f"{protocol} updates received per second": updates}
         for name, value in found.items():
             results.setdefault(name, []).append(value)
     return ((f"10,000 tags: {name}", ours, theirs) for name, (ours, theirs) in results.items())
