@@ -169,12 +169,15 @@ def test_write_that_was_queued_in_a_frozen_owner_never_arrives(peer, tmp_path):
             owner = site.owner("hall")
             others = ",".join(node.endpoint for node in site.nodes.values() if node is not owner)
             with labkeeper.connect(others, timeout=30) as lab:
-                lab.set(tag("count"), number, wait="verified")
-                # The bus waits for the frozen server's response to a poll or a ping, so the write stays in its queue.
+                # After this write, the OPC UA driver knows the type, and sends the next one without reading first.
+                lab.set(tag("level"), 2, wait="verified")
+                # The bus waits for the frozen server's response to a poll, or to a write if the driver does not poll, so the write stays in its
+                # queue.
                 peer.freeze()
                 with contextlib.suppress(labkeeper.LabError):
                     lab.measure(tag("level"), timeout=0.3)
-                lab.set(tag("denied"), 1, wait="committed")
+                if peer.driver == "secop":
+                    lab.set(tag("denied"), 1, wait="committed")
                 queued = lab.set(tag("level"), 1, wait="committed")
                 with labkeeper.connect(owner.endpoint) as direct:
                     direct.command(queued.id)
