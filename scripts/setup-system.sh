@@ -8,6 +8,7 @@
 #   postgres   (postgresql)  a history sink
 #   nats-server              a history sink
 #   mosquitto                an MQTT broker and its clients
+#   openssl                  certificates for the OPC UA servers
 #   libegl1 and others       libraries that Qt needs, even without a display
 # tests/browser/setup.sh installs Chromium for the browser tests.
 set -euo pipefail
@@ -17,6 +18,7 @@ missing=()
 command -v setpriv >/dev/null || missing+=(util-linux)
 PATH=$PATH:/usr/sbin:/sbin command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
 PATH=$PATH:/usr/sbin:/sbin command -v nft >/dev/null || missing+=(nftables)
+command -v openssl >/dev/null || missing+=(openssl)
 command -v ss >/dev/null || missing+=(iproute2)
 command -v xz >/dev/null || missing+=(xz-utils)
 compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)

@@ -171,8 +171,8 @@ def test_write_that_was_queued_in_a_frozen_owner_never_arrives(peer, tmp_path):
             with labkeeper.connect(others, timeout=30) as lab:
                 # After this write, the OPC UA driver knows the type, and sends the next one without reading first.
                 lab.set(tag("level"), 2, wait="verified")
-                # The bus waits for the frozen server's response to a poll, or to a write if the driver does not poll, so the write stays in its
-                # queue.
+                # The bus waits for the frozen server's response to a poll, or to a write if the driver does not poll.
+                # The next write therefore stays in its queue.
                 peer.freeze()
                 with contextlib.suppress(labkeeper.LabError):
                     lab.measure(tag("level"), timeout=0.3)
