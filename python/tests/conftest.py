@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from harness import ROOT, Site, on_free_ports, until
+from harness import ROOT, Site, ignore_host_fonts_and_locale, on_free_ports, until
 from network import Network
 from rigging import HEAD, good, tool
 
@@ -12,6 +12,7 @@ from labkeeper.driver._code import Code
 from labkeeper.driver._site_file import tags, update_site
 
 os.environ["QT_QPA_PLATFORM"] = "offscreen"
+ignore_host_fonts_and_locale()
 
 RACK = """
 [devices.rack]
@@ -31,7 +32,7 @@ note = { register = "holding:12", type = "string(16)", access = "rw" }
 leak = { register = "coil:0", type = "bool", access = "rw", alarms = [{ name = "wet", type = "equals", value = true, priority = "high" }] }
 """
 LAB = (ROOT / "deploy/demo/site.toml").read_text().replace('timeout = "300ms"', 'timeout = "1s"') + RACK
-# A single node needs no fast failover, and must not lose its lease on a busy host.
+# For sites that need no fast failover. Their nodes must not lose their leases on a busy host.
 LONG_LEASE = '[timing]\nlease = "10s"'
 
 

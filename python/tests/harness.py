@@ -1,6 +1,7 @@
 """Real nodes and simulated devices for this repository's tests, built on `labkeeper.testing`. The binary is $LABKEEPER_BIN."""
 
 import json
+import locale
 import os
 import re
 import tomllib
@@ -12,6 +13,14 @@ __all__ = ["DEADLINE_S", "PROGRAM", "ROOT", "Process", "Site", "free_port", "htt
 
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAM = os.environ.get("LABKEEPER_BIN") or str(ROOT / "target/debug/labkeeper")
+
+
+def ignore_host_fonts_and_locale() -> None:
+    """Gives this process and its children the same fonts, text encoding and number format on every host."""
+    os.environ.update(LC_ALL="C.UTF-8", FONTCONFIG_FILE=str(ROOT / "python/tests/fonts.conf"))
+    for name in ("LANGUAGE", "QT_FONT_DPI", "QT_QPA_PLATFORMTHEME", "QT_SCALE_FACTOR", "QT_STYLE_OVERRIDE"):
+        os.environ.pop(name, None)
+    locale.setlocale(locale.LC_ALL, "")
 
 
 def on_free_ports(site):

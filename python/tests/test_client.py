@@ -146,7 +146,7 @@ def test_device_failures_map_to_exceptions(site, lab, monkeypatch):
 def test_ramp_outlasts_its_wait_and_can_be_paused_and_resumed(lab):
     set_and_wait(lab, LEVEL, 0)
     with pytest.raises(labkeeper.StillGoing) as raised:
-        lab.set(LEVEL, 900, ramp_per_s=1, wait="verified", timeout=1)
+        lab.set(LEVEL, 900, ramp_per_s=1, wait="verified", timeout=3)
     until(lambda: lab.get(LEVEL).value > 0, "the ramp has started")
     assert (lab.ramp(LEVEL).hold().ramp.state, lab.ramp(LEVEL).resume().ramp.state) == ("held", "ramping")
     with pytest.raises(labkeeper.Rejected, match="LAB3024"):

@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from anneal_faults import anneal, anneal_site, assert_same_as_undisturbed, journal
+from conftest import LONG_LEASE
 from harness import PROGRAM, Site, http, until
 from rigging import HEAD, RIG, good, hosted, recorder, running, seen, site_toml, state_of, tool
 
@@ -37,8 +38,10 @@ def instrument():
 def start(tmp_path, env):
     with contextlib.ExitStack() as stack:
 
-        def start(text, nodes=1, **more):
-            site = stack.enter_context(Site(tmp_path, text, nodes=nodes, env=env, **more))
+        def start(text, nodes=1, node_toml=""):
+            # Only a site of three nodes can fail over.
+            node_toml += f"\n{LONG_LEASE}" if nodes < 3 else ""
+            site = stack.enter_context(Site(tmp_path, text, nodes=nodes, env=env, node_toml=node_toml))
             return site, stack.enter_context(labkeeper.Lab(site.endpoints, timeout=30))
 
         yield start
@@ -137,8 +140,8 @@ def test_frozen_owner_is_taken_over_and_its_late_writes_are_fenced(start, tmp_pa
 def test_node_link_checks_the_guard_at_send_time(start, instrument):
     _, lab = start(site_toml(valve=over_tcp(instrument)))
     pid = good(lab, "hall/valve/pid")
-    command = lab.run("hall/valve/do", "late", wait="committed", expires=2)
-    deadline = datetime.now(UTC) + timedelta(seconds=2.1)
+    command = lab.run("hall/valve/do", "late", wait="committed", expires=5)
+    deadline = datetime.now(UTC) + timedelta(seconds=5.1)
     until(lambda: state_of(pid) == "T" and datetime.now(UTC) > deadline, "it is stopped inside the method, past the command's deadline")
     os.kill(pid, signal.SIGCONT)
     assert not command.wait(30, until="written", check=False)
@@ -301,9 +304,11 @@ def test_a_stop_during_the_cleanup_does_not_interrupt_it(start, instrument):
     assert (stop(lab), float(instrument.twin.level), operations(instrument)) == ("stopped", 0, ["LEVEL", "LEVEL"])
 
 
-@pytest.mark.parametrize(("kept", "cause"), [({"off": 101}, "off: LAB3005"), ({"pause": True}, "cleanup_timeout of 1s")])
-def test_cleanup_that_fails_or_takes_too_long_raises_an_alarm(start, instrument, kept, cause):
-    lab = start_tidy_program(start, instrument, kept, cleanup_timeout="1s")
+@pytest.mark.parametrize(
+    ("kept", "timeout", "cause"), [({"off": 101}, "30s", "off: LAB3005"), ({"pause": True}, "1s", "cleanup_timeout of 1s")]
+)
+def test_cleanup_that_fails_or_takes_too_long_raises_an_alarm(start, instrument, kept, timeout, cause):
+    lab = start_tidy_program(start, instrument, kept, cleanup_timeout=timeout)
     assert stop(lab) == "failed"
     good(lab, "hall/steps/step", lambda step: "cleanup after the stop is incomplete" in step and cause in step)
     until(lambda: [alarm for alarm in lab.alarms() if "steps/failed" in alarm.name], "the alarm is raised")
@@ -324,7 +329,7 @@ def test_no_failover_alarm_is_active_until_a_second_node_has_the_driver(env, tmp
     def is_alarmed():
         return any(alarm.name == "system/no-failover/hall" and alarm.active for alarm in lab.alarms())
 
-    site = Site(tmp_path, HEAD, nodes=3, env=env, node_toml='[drivers]\ndir = "drivers"')
+    site = Site(tmp_path, HEAD, nodes=3, env=env, node_toml=f'{LONG_LEASE}\n[drivers]\ndir = "drivers"')
     first, second, _ = (node.data.parent / "drivers" for node in site.nodes.values())
     tool("install", RIG.folder, "--into", first)
     with site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
@@ -342,7 +347,7 @@ def test_program_authenticates_with_its_token_even_after_a_rekey(instrument, env
     text = site_toml(valve=over_tcp(instrument), steps=("Steps", "none"), sums=("Sums", "none", {"timeout": "1s"}))
     (token := tmp_path / "token").touch(0o600)
     token.write_text("lk_wrong")
-    with Site(tmp_path, text, nodes=1, env=env, closed=True, node_toml='[drivers]\ntoken_file = "../token"') as site:
+    with Site(tmp_path, text, nodes=1, env=env, closed=True, node_toml=f'{LONG_LEASE}\n[drivers]\ntoken_file = "../token"') as site:
         monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
         with labkeeper.connect(site.endpoints) as lab:
             seen(lab, "hall/steps/state", lambda reading: "token_file" in reading.why)

@@ -11,6 +11,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from conftest import LONG_LEASE
 from harness import PROGRAM, ROOT, Site, free_port
 from rigging import HEAD, good, running, tool
 
@@ -46,7 +47,10 @@ def test_docs_lead_from_driver_new_to_a_polled_instrument_and_a_program(tmp_path
             result = subprocess.run(line, shell=True, cwd=tmp_path, env=site.env, capture_output=True, text=True, stdin=subprocess.DEVNULL)
             assert result.returncode == 0, f"{line}: {result.stdout}{result.stderr}"
 
-    with Site(tmp_path, HEAD.replace("hall", "furnace"), nodes=1, env=env) as site, labkeeper.connect(site.endpoints) as lab:
+    with (
+        Site(tmp_path, HEAD.replace("hall", "furnace"), nodes=1, node_toml=LONG_LEASE, env=env) as site,
+        labkeeper.connect(site.endpoints) as lab,
+    ):
         run_console_block("driver new carbolite")
         run_console_block("--device oven")
         with running(PROGRAM, "sim", "--site", tmp_path / "site.toml", env=site.env):

@@ -3,9 +3,11 @@
 `make test` packs the debug program. `make wheel-test` sets $LABKEEPER_WHEELS to the wheels of `make wheel`.
 """
 
+import contextlib
 import json
 import os
 import runpy
+import socket
 import subprocess
 import sys
 import time
@@ -16,7 +18,7 @@ from pathlib import Path
 
 import pytest
 from harness import PROGRAM, ROOT, free_port, http, is_listening, until
-from test_wheel import run
+from test_wheel import copy_checkout, run
 
 import labkeeper
 
@@ -30,12 +32,29 @@ def wheels(tmp_path):
         return ROOT / built
     (tmp_path / "sbom.json").write_text("{}")
     PACKER["pack"](Path(PROGRAM), tmp_path / "sbom.json", tmp_path / "dist", zipfile.ZIP_STORED)
-    run(sys.executable, "-m", "hatchling", "build", "-d", tmp_path / "dist", "-t", "wheel", cwd=ROOT / "python")
+    # A build rewrites the generated files in its source tree, which other tests read.
+    run(sys.executable, "-m", "hatchling", "build", "-d", tmp_path / "dist", "-t", "wheel", cwd=copy_checkout(tmp_path) / "python")
     return tmp_path / "dist"
 
 
+@pytest.fixture
+def port():
+    """The demo's base port. Its other ports are reserved in the same way as by `free_port`."""
+    for base in iter(free_port, None):
+        others = range(base + 80, base + 120)
+        with contextlib.ExitStack() as reservations:
+            try:
+                for other in others:
+                    reservations.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", other))
+            except OSError:
+                continue
+            if not any(map(is_listening, others)):
+                yield base
+                return
+
+
 @pytest.mark.timeout(600)
-def test_wheels_lead_to_a_measured_value(wheels, tmp_path):
+def test_wheels_lead_to_a_measured_value(wheels, port, tmp_path):
     [node_wheel] = wheels.glob(f"labkeeper_node-{VERSION}-py3-none-manylinux_2_*.whl")
     names = {name.rpartition("/")[2] for name in zipfile.ZipFile(node_wheel).namelist()}
     assert {"LICENSE-MIT", "LICENSE-APACHE", "labkeeper.cdx.json"} <= names
@@ -50,7 +69,6 @@ def test_wheels_lead_to_a_measured_value(wheels, tmp_path):
     run(program, "driver", "new", "oven", **options)
     assert (tmp_path / "oven/oven.py").exists()
 
-    port = next(base for base in iter(free_port, None) if not any(is_listening(base + offset) for offset in range(80, 108)))
     with subprocess.Popen([program, "demo", "--nodes", "1", "--base-port", str(port)], stdin=subprocess.DEVNULL, **options) as demo:
         try:
             script = f"import labkeeper; print(labkeeper.connect('127.0.0.1:{port}', timeout=60).measure('furnace/psu-1/voltage').quality)"

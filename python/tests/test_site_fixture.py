@@ -131,6 +131,10 @@ def test_example_of_the_docs_passes_and_a_follower_of_the_killed_node_gets_every
         site.lab.set("furnace/furnace-1/zone1_setpoint", 900)
         stream = labkeeper.connect(owner.endpoint, timeout=60).follow("furnace/**", everything=True)
         before = take(stream, good_samples)
+        # A node that has no sample from before the takeover reports the gap as expired.
+        for node in site.nodes.values():
+            with labkeeper.connect(node.endpoint, timeout=60) as replica:
+                take(replica.follow("furnace/**", everything=True), good_samples)
         began = datetime.now(UTC)
         example["test_sweep_survives_the_loss_of_the_owner"](site)
         ended = datetime.now(UTC)

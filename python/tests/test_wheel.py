@@ -40,8 +40,7 @@ def install_and_connect(site, directory, *requirements):
     assert output == "verified V\nto_pandas() needs pandas: pip install 'labkeeper[pandas]'\n"
 
 
-@pytest.fixture
-def checkout(tmp_path):
+def copy_checkout(tmp_path):
     """Copies the package's files as a fresh clone has them, without generated files."""
     ignored = shutil.ignore_patterns(".*", "__pycache__", "dist", "descriptors.bin", "demo.toml")
     for folder in ("python", "proto/labkeeper", "deploy/demo"):
@@ -49,6 +48,11 @@ def checkout(tmp_path):
     for file in (*ROOT.glob("LICENSE-*"), ROOT / ".gitignore"):
         shutil.copy(file, tmp_path / "checkout")
     return tmp_path / "checkout"
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    return copy_checkout(tmp_path)
 
 
 def test_wheel_from_the_sdist_is_pure_and_works_with_the_oldest_dependencies(site, checkout, tmp_path):

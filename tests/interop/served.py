@@ -91,16 +91,17 @@ class RawCa:
         return self.receive(18)[4]
 
 
-def answering(name, source="127.0.0.1", wait=0.2):
-    """Broadcasts one search, and returns the addresses that answer."""
+def answering(name, source="127.0.0.1", wait=0.2, first_wait=None):
+    """Broadcasts one search, and returns the addresses that answer. `first_wait` replaces `wait` until the first answer."""
     with socket.socket(type=socket.SOCK_DGRAM) as searcher:
         searcher.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         searcher.bind((source, 0))
-        searcher.settimeout(wait)
+        searcher.settimeout(first_wait or wait)
         searcher.sendto(message(0, 0, 13) + message(6, 5, 13, 1, 1, name.encode() + b"\0"), ("127.255.255.255", 5064))
         found = []
         try:
             while True:
                 found.append(searcher.recvfrom(2000)[1][0])
+                searcher.settimeout(wait)
         except TimeoutError:
             return found

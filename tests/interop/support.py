@@ -12,7 +12,7 @@ from harness import Site, free_port, until
 import labkeeper
 
 HEAD = '[site]\nname = "Interop"\nfailback = "off"\n[segments.hall]\n'
-# A single node needs no fast failover, and must not lose its lease on a busy host.
+# For sites that need no fast failover. Their nodes must not lose their leases on a busy host.
 LONG_LEASE = '[timing]\nlease = "10s"'
 
 

@@ -11,20 +11,21 @@ import pytest
 from clients import Caproto, Libca, PutFailed, Pvxs
 from harness import until
 from served import RawCa, answering, pv, site_toml, tag
-from support import reading, running_site, set_secret
+from support import LONG_LEASE, reading, running_site, set_secret
 
 import labkeeper
 
 
 @pytest.fixture
-def site(tmp_path):
-    with running_site(tmp_path, site_toml(), nodes=3, epics=True) as site:
+def site(request, tmp_path):
+    with running_site(tmp_path, site_toml(), nodes=3, epics=True, more_toml=getattr(request, "param", "")) as site:
         reading(site.lab, tag("level"))
         until(lambda: answering(pv("level")) == [site.owner("hall").epics], "the owner answers")
         yield site
 
 
 @pytest.mark.quick
+@pytest.mark.parametrize("site", [LONG_LEASE], ids=["long_lease"], indirect=True)
 def test_one_node_answers_during_a_handover_and_a_draining_node_disconnects(site):
     answers, is_done = [], threading.Event()
     searcher = threading.Thread(

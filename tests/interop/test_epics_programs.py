@@ -5,7 +5,7 @@ import sys
 
 import pytest
 from served import site_toml, tag
-from support import reading, running_site
+from support import LONG_LEASE, reading, running_site
 
 SCREEN = """
 import sys
@@ -55,7 +55,7 @@ if sys.argv[1] == "pva":
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("site"), site_toml(), nodes=3, epics=True) as site:
+    with running_site(tmp_path_factory.mktemp("site"), site_toml(), nodes=3, epics=True, more_toml=LONG_LEASE) as site:
         reading(site.lab, tag("level"))
         yield site
 

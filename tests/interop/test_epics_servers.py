@@ -228,7 +228,7 @@ def test_new_unit_is_a_property_event_and_a_new_type_disconnects(site):
 
 @quick
 def test_unlisted_address_gets_no_answer_and_a_reader_cannot_write(site):
-    assert (answering(pv("level"), "127.0.0.2"), answering(pv("level"), "127.0.0.3")) == (["127.0.0.11"], [])
+    assert (answering(pv("level"), "127.0.0.2", first_wait=20), answering(pv("level"), "127.0.0.3")) == (["127.0.0.11"], [])
     for port in (5064, 5075):
         with socket.create_connection(("127.0.0.11", port), timeout=20, source_address=("127.0.0.3", 0)) as stranger:
             assert stranger.recv(1) == b""
@@ -253,7 +253,7 @@ def test_garbage_ends_only_its_own_connection(site):
                 sender.sendto(rng.randbytes(1000), ("127.0.0.11", port + port % 2))
         bystander.send(15, 6, 1, channel, 1)
         assert bystander.receive(15)[3] == 1
-    assert answering(pv("level")) == ["127.0.0.11"]
+    assert answering(pv("level"), first_wait=20) == ["127.0.0.11"]
 
 
 def test_client_that_does_not_read_delays_no_other(site):
