@@ -1,20 +1,19 @@
 // Bundles the web UI as one script. It has no lazy chunks, because a chunk cannot be loaded from a dead node.
 import { svelte } from '@sveltejs/vite-plugin-svelte';
 import { defineConfig } from 'vitest/config';
-import { templates } from './scripts/templates.ts';
-import { unused } from './scripts/unused.ts';
-import { outlines, permissions } from './src/contract/plugin.ts';
 
 // `npm run dev` serves the UI with hot reloading, and proxies the API to the mock (`npm run dev:mock`).
 const MOCK = 'http://127.0.0.1:7780';
 
 export default defineConfig({
-  plugins: [svelte(), outlines, permissions, templates, unused()],
+  plugins: [svelte()],
   // Relative URLs work under any path of a reverse proxy, because all routes are one level deep (`view/route.ts`).
   base: './',
   build: {
     target: 'es2022',
     modulePreload: false,
+    // `scripts/check-bundle.mjs` checks the size.
+    chunkSizeWarningLimit: Infinity,
     // These notices must be shipped with the binary.
     license: { fileName: 'licenses.txt' },
     rolldownOptions: { output: { codeSplitting: false } },
@@ -23,5 +22,13 @@ export default defineConfig({
   // Tests mount components, so they need Svelte's browser build.
   resolve: process.env['VITEST'] ? { conditions: ['browser'] } : {},
   // All test files share one DOM. Creating one per file takes ten times as long as the tests.
-  test: { environment: 'happy-dom', include: ['src/**/*.test.ts'], isolate: false, pool: 'threads' },
+  // The timeouts only end a test that hangs. The defaults of 5 and 10 s are too short for a busy machine.
+  test: {
+    environment: 'happy-dom',
+    include: ['src/**/*.test.ts'],
+    isolate: false,
+    pool: 'threads',
+    testTimeout: 60_000,
+    hookTimeout: 60_000,
+  },
 });

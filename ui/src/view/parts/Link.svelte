@@ -5,7 +5,6 @@
   import type { AppState } from '../../state/page.svelte';
   import type { Route } from '../route';
 
-  // The attributes are listed explicitly, because spreading them would add 2 kB to the bundle.
   interface Props extends Pick<HTMLAnchorAttributes, 'class' | 'title' | 'tabindex' | 'aria-current'> {
     page: AppState;
     to: Partial<Route>;
