@@ -34,7 +34,7 @@ const pastTakeover = ({ name, epoch, owner }) => ({
 });
 
 export class Cluster {
-  constructor(lab, basePort, audit, onCommand, onChange) {
+  constructor(lab, urls, audit, onCommand, onChange) {
     Object.assign(this, {
       lab,
       audit,
@@ -51,8 +51,7 @@ export class Cluster {
     this.takeovers = [];
     this.nodes = NAMES.map((name, i) => ({
       name,
-      port: basePort + i,
-      url: `http://127.0.0.1:${basePort + i}`,
+      url: urls[i],
       up: true,
       since: Date.now(),
     }));
@@ -213,7 +212,7 @@ export class Cluster {
         name,
         id: BigInt(i + 1),
         http: url,
-        grpc: url.slice('http://'.length),
+        grpc: `${name}:7600`,
         role: !up ? NodeRole.UNREACHABLE : name === this.leader ? NodeRole.LEADER : NodeRole.FOLLOWER,
         reach: ['*'],
         version: up ? '0.1.0' : '',

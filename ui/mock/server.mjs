@@ -1,7 +1,8 @@
 // A mock cluster of three nodes for UI development. Run `npm run dev:mock` and open http://127.0.0.1:7780, or also run `npm run dev` for
 // hot reloading.
 //
-//   LABKEEPER_MOCK_PORT        the first of three ports (7780)
+//   LABKEEPER_MOCK_PORT        the first of three ports (7780), or 0 for any free ports
+//   LABKEEPER_UI_DIST          the folder of the built UI (../dist)
 //   LABKEEPER_MOCK_TAGS        adds this many tags, to test the UI under load
 //   LABKEEPER_MOCK_AT          freezes the clock at this time, such as 2026-12-17T16:24:05Z
 //
@@ -13,6 +14,7 @@
 //   POST /mock/writes/DEVICE   lists the writes to it
 
 import { create, fromBinary, fromJson, toJson } from '@bufbuild/protobuf';
+import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { extname, join, normalize } from 'node:path';
@@ -68,15 +70,19 @@ if (process.env.LABKEEPER_MOCK_AT) {
 
 const BASE_PORT = Number(process.env.LABKEEPER_MOCK_PORT ?? 7780);
 const HEARTBEAT_MS = 200;
-const DIST = new URL('../dist/', import.meta.url).pathname;
-const TYPES = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml' };
+const DIST = process.env.LABKEEPER_UI_DIST ?? new URL('../dist/', import.meta.url).pathname;
+const TYPES = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml', '.woff2': 'font/woff2' };
 // As strict as a node's policy, so that violations also show up here.
 const CSP =
-  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src *; base-uri 'none'; form-action 'self'; require-trusted-types-for 'script'";
+  "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self' data:; connect-src *; base-uri 'none'; form-action 'self'; require-trusted-types-for 'script'";
+
+const servers = [0, 1, 2].map((i) => createServer().listen(BASE_PORT && BASE_PORT + i, '127.0.0.1'));
+await Promise.all(servers.map((server) => once(server, 'listening')));
+const urls = servers.map((server) => `http://127.0.0.1:${server.address().port}`);
 
 const lab = new Lab(Number(process.env.LABKEEPER_MOCK_TAGS ?? 0));
 const audit = new Audit();
-const cluster = new Cluster(lab, BASE_PORT, audit, onCommand, onChange);
+const cluster = new Cluster(lab, urls, audit, onCommand, onChange);
 const trees = new Trees(lab, cluster);
 const alarms = new Alarms(lab);
 const history = new History(lab, cluster);
@@ -276,8 +282,9 @@ async function bodyOf(request) {
   return text;
 }
 
-for (const node of cluster.nodes) {
-  const server = createServer(async (request, response) => {
+for (const [i, node] of cluster.nodes.entries()) {
+  const server = servers[i];
+  server.on('request', async (request, response) => {
     // A dead node accepts only the mock's own control requests.
     if (!node.up && !request.url.startsWith('/mock/')) return request.socket.destroy();
     const [status, body, type] = request.method === 'OPTIONS' ? [204, ''] : await respond(node, request, new URL(request.url, node.url));
@@ -295,8 +302,8 @@ for (const node of cluster.nodes) {
     if (!node.up) return socket.destroy();
     sockets.handleUpgrade(request, socket, head, (ws) => accept(node, ws));
   });
-  server.listen(node.port, '127.0.0.1', () => console.log(`${node.name} ${node.url}`));
 }
+console.log(`The mock's nodes are at ${urls.join()}`);
 
 function accept(node, socket) {
   const client = { node, socket, generation: 0, subscriptions: [], auditFrom: undefined };

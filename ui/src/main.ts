@@ -2,6 +2,7 @@
 
 import { mount } from 'svelte';
 import { createBrowser } from './browser';
+import { loadFonts } from './fonts';
 import { AppState } from './state/page.svelte';
 import './style.css';
 import App from './view/App.svelte';
@@ -10,7 +11,7 @@ import App from './view/App.svelte';
 for (const icon of document.querySelectorAll<HTMLLinkElement>('link[rel=icon]')) icon.setAttribute('href', icon.href);
 
 const page = new AppState(createBrowser(window));
-await page.access.init();
+await Promise.all([page.access.init(), loadFonts()]);
 // Timers are throttled in a hidden tab and stop while a laptop sleeps. These events signal that the UI must catch up.
 document.addEventListener('visibilitychange', () => document.visibilityState === 'visible' && page.wake());
 for (const event of ['online', 'pageshow']) window.addEventListener(event, page.wake);

@@ -55,7 +55,7 @@
 
 {#each notices as { kind, id, title, detail, link } (id)}
   <div class="strip {kind}" role={kind === 'urgent' ? 'alert' : 'status'} data-testid="notice-{id}">
-    <span class="mark" aria-hidden="true">{kind === 'urgent' ? '!' : kind === 'warning' ? '△' : id === 'past' ? '◷' : '⇄'}</span>
+    <span class="mark" aria-hidden="true">{kind === 'urgent' ? '!' : kind === 'warning' ? '△' : id === 'past' ? '◷' : '↔'}</span>
     <b>{title}</b>
     <span
       >{detail}

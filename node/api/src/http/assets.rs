@@ -12,7 +12,7 @@ const ANY_NODE: &str = " http: https: ws: wss:";
 /// framing.
 pub(super) fn content_security_policy(sources: &str) -> HeaderValue {
     let policy = format!(
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'{sources}; \
+        "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self' data:; connect-src 'self'{sources}; \
          frame-ancestors 'none'; base-uri 'none'; form-action 'self'; require-trusted-types-for 'script'"
     );
     policy.try_into().unwrap_or(HeaderValue::from_static("default-src 'none'"))

@@ -73,6 +73,7 @@ use route_table::Routes;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tower_http::compression::CompressionLayer;
+use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Predicate as _};
 
 /// Maximum request size, the same as for gRPC.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
@@ -128,7 +129,9 @@ fn router(state: HttpState, kind: HttpPortKind) -> Router {
         HttpPortKind::Metrics => metrics_routes().router.with_state(state),
     };
     // Compression shrinks the web UI to a third, and the metadata of 10,000 tags to a tenth. That saves seconds on a slow link.
-    router.layer(CompressionLayer::new()).layer(from_fn_with_state((auth, kind), middleware::check_request))
+    // The fonts are already compressed.
+    let compression = CompressionLayer::new().compress_when(DefaultPredicate::new().and(NotForContentType::const_new("font/")));
+    router.layer(compression).layer(from_fn_with_state((auth, kind), middleware::check_request))
 }
 
 fn api_routes() -> Routes<HttpState> {

@@ -121,5 +121,5 @@ export function floodOf(journal: readonly AlarmJournalEntry[], nowMs: number): F
 function tally(names: readonly string[]): { alarm: string; count: number }[] {
   const counts = new Map<string, number>();
   for (const name of names) counts.set(name, (counts.get(name) ?? 0) + 1);
-  return [...counts].map(([alarm, count]) => ({ alarm, count })).sort((a, b) => b.count - a.count || a.alarm.localeCompare(b.alarm));
+  return [...counts].map(([alarm, count]) => ({ alarm, count })).sort((a, b) => b.count - a.count || a.alarm.localeCompare(b.alarm, 'en'));
 }

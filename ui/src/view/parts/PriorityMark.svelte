@@ -86,9 +86,8 @@
   }
   text {
     fill: var(--on);
-    font:
-      700 11px system-ui,
-      sans-serif;
+    font-size: 11px;
+    font-weight: 700;
     text-anchor: middle;
   }
   @keyframes ring {

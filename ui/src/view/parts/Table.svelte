@@ -195,7 +195,9 @@
   .grid:focus-visible {
     outline-offset: -3px;
   }
+  /* The widths of letters are given in digits of at least 0.69 em. A font with narrower digits need not have narrower letters. */
   .digits {
+    min-width: 6.9em;
     position: absolute;
     visibility: hidden;
     font-weight: 700;

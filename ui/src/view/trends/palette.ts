@@ -53,5 +53,5 @@ export function token(name: string): string {
 
 /** Returns the font of labels on a canvas. */
 export function fontOf(pixels: number): string {
-  return `${pixels}px system-ui, 'DejaVu Sans', sans-serif`;
+  return `${pixels}px 'Source Sans 3', 'Fira Code', sans-serif`;
 }
