@@ -47,7 +47,7 @@ test('an alarm is raised, acknowledged with a comment, and returns to normal', a
   await lab.page.getByLabel('Comment').fill('refilled it');
   await button(lab.page, 'Acknowledge').and(lab.page.locator('.primary')).click();
   await expect(lab.page.getByText('operator: refilled it')).toBeVisible();
-  expect(await stateOf(HELIUM)).toBe('acknowledged');
+  await expect.poll(() => stateOf(HELIUM)).toBe('acknowledged');
   await inject('clear', HELIUM);
   await expect(row(lab, HELIUM)).toHaveCount(0);
   await button(lab.page, 'History').click();
@@ -64,11 +64,12 @@ test('an alarm that has cleared stays listed until it is acknowledged', async ({
   await expect(row(lab, HELIUM)).toContainText('normal since');
   await button(row(lab, HELIUM), 'Acknowledge').click();
   await expect(row(lab, HELIUM)).toHaveCount(0);
-  expect(await stateOf(HELIUM)).toBe('normal');
+  await expect.poll(() => stateOf(HELIUM)).toBe('normal');
 });
 
 test('only the displayed occurrence is acknowledged', async ({ lab }) => {
   await inject('raise', TOO_COLD);
+  await expect.poll(() => stateOf(TOO_COLD)).toBe('unacknowledged');
   await lab.open(NODE, `alarms?of=${TOO_COLD}`);
   const occurrenceNote = lab.page.getByText(/^Occurrence \d+, as you see it/);
   const occurrence = Number(/\d+/.exec((await occurrenceNote.textContent()) ?? '')?.[0]);
@@ -89,15 +90,17 @@ test('shelving expires, and an alarm that is still active needs acknowledgement'
   await inject('raise', SHIELD);
   await lab.open(NODE, `alarms?of=${SHIELD}`);
   await button(lab.page, 'Other').click();
-  await lab.page.getByLabel('Minutes').fill('0.1');
+  await lab.page.getByLabel('Minutes').fill('0.9');
   await expect(button(lab.page, /^Shelve until/)).toBeDisabled();
   await lab.page.getByLabel('Reason').fill('calibration');
   await button(lab.page, /^Shelve until/).click();
   await expect(row(lab, SHIELD)).toHaveCount(0);
   await button(lab.page, 'Shelved 1').click();
   await expect(lab.page.getByRole('listitem').filter({ hasText: 'operator: calibration' })).toContainText(/\d s left, until \d\d:\d\d/);
+  // Shorten the time only now, so that a slow browser has seen the entry.
+  await post('alarms/shelve', { alarm: SHIELD, untilUnixNs: `${Date.now() + 5_000}000000`, reason: 'calibration' });
   await expect(lab.page.getByText('Nothing is shelved.')).toBeVisible();
-  expect(await stateOf(SHIELD)).toBe('unacknowledged');
+  await expect.poll(() => stateOf(SHIELD)).toBe('unacknowledged');
   await button(lab.page, /^Active/).click();
   await button(row(lab, SHIELD), 'Acknowledge').click();
   await expect.poll(() => stateOf(SHIELD)).toBe('acknowledged');

@@ -13,10 +13,11 @@ interface Violation {
 
 /** Returns the axe-core violations of the current page. */
 export async function violations(lab: LabPage): Promise<string[]> {
-  await lab.page.evaluate(AXE);
+  if (!(await lab.page.evaluate(() => 'axe' in globalThis))) await lab.page.evaluate(AXE);
   const found = await lab.page.evaluate(async () => {
-    const { axe } = globalThis as unknown as { axe: { run(): Promise<{ violations: Violation[] }> } };
-    return (await axe.run()).violations;
+    const { axe } = globalThis as unknown as { axe: { run(options: object): Promise<{ violations: Violation[] }> } };
+    // Without this option, axe also describes every element that passes.
+    return (await axe.run({ resultTypes: ['violations'] })).violations;
   });
   return found.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' ')}`);
 }

@@ -59,9 +59,10 @@ async function review(lab: LabPage, value: string): Promise<void> {
   await fill(lab.panel, { 'New value': value });
 }
 
-/** Checks accessibility in both themes, and that the page fits a phone. `LABKEEPER_PICTURES` names a folder for screenshots. */
+/** Checks the fonts, accessibility in both themes, and that the page fits a phone. `LABKEEPER_PICTURES` names a folder for screenshots. */
 async function checkLayout(lab: LabPage, label: string): Promise<void> {
   const folder = process.env['LABKEEPER_PICTURES'];
+  await lab.usesOwnFonts();
   for (const [colorScheme, width] of [
     ['dark', 360],
     ['light', 1280],
@@ -116,7 +117,7 @@ test('wrong passwords are rate-limited, but do not lock the account', async ({ l
   await lab.page.goto(NODE);
   const attempt = async (Password: string) =>
     (await Promise.all([lab.page.waitForResponse('**/access/login'), fill(loginDialog(lab), { Name: 'carl', Password })]))[0].status();
-  await expect.poll(() => attempt('not his password'), { intervals: [0], timeout: 20_000 }).toBe(429);
+  await expect.poll(() => attempt('not his password'), { intervals: [0] }).toBe(429);
   await expect(loginDialog(lab).getByRole('alert')).toContainText('LAB8006');
   await expect.poll(() => attempt(PASSWORD)).toBe(200);
   await lab.isLive();
@@ -231,7 +232,7 @@ test('an admin manages users and tokens, revokes a token in use, and finds it al
   await lab.goTo('Audit');
   await expect(page.getByTestId('chain')).toHaveText('✓ Chain checked');
   await lab.filter('is:refused LAB8004');
-  await expect(lab.rows.first()).toContainText('✓', { timeout: 30_000 });
+  await expect(lab.rows.first()).toContainText('✓');
   await lab.filter('by:ada');
   await lab.rows.first().click();
   await expect(page.getByRole('complementary')).toContainText(/Credential\s*password\s*From\s*127\./);

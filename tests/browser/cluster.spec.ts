@@ -2,6 +2,7 @@
 
 import { expect, test } from './lab-page';
 import { getJson, cluster, isMock, leaderAndFollower, nodeUrls, post, restore, inject } from './nodes';
+import { timeBound } from './timing';
 
 test.describe('a node that dies', () => {
   test.use({ expectsNodeFailures: true });
@@ -84,9 +85,9 @@ test('a drain shows a preview, and does nothing until it is confirmed', async ({
   const ownerOf = async () => (await cluster()).segments.find((segment) => segment.name === first)?.owner;
   await expect.poll(ownerOf, { intervals: [50] }).not.toBe(name);
   const row = lab.page.getByRole('table', { name: 'Segment owners' }).getByRole('row', { name: first });
-  await expect(row.getByRole('cell').first()).not.toHaveText(name, { timeout: 1_000 });
+  await expect(row.getByRole('cell').first()).not.toHaveText(name, { timeout: timeBound(1_000) });
   await expect(card).toContainText('Drained');
-  expect((await cluster()).segments.filter(({ owner }) => owner === name)).toHaveLength(0);
+  await expect.poll(async () => (await cluster()).segments.filter(({ owner }) => owner === name)).toHaveLength(0);
   await card.getByRole('button', { name: 'Undrain' }).click();
   await expect(lab.page.getByRole('region', { name: `Undrain ${name}` }).getByLabel('Reason')).toBeFocused();
   await lab.page.keyboard.press('Control+Enter');

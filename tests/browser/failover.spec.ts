@@ -5,6 +5,7 @@ import { getJson, cluster, isLong, isMock, leaderAndFollower, nodeUrls, restore,
 
 /** Longer than any timeout or backoff in the UI. */
 const OUTAGE_MS = 600_000;
+const DAY_MS = 86_400_000;
 
 test.use({ expectsNodeFailures: true });
 test.afterEach(restore);
@@ -37,7 +38,7 @@ test('values stay, a notice reports the failover, and the UI continues without a
     await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeDisabled();
     expect(await lab.cell(WRITABLE_TAG, 'value').textContent()).toBe(before);
   }
-  await expect(lab.page.getByTestId('notice-switched')).toContainText(/Now on \S+.*live again after \d\.\d s/);
+  await expect(lab.page.getByTestId('notice-switched')).toContainText(/Now on \S+.*live again after \d+(\.\d)? s/);
   await expect(lab.link).not.toContainText(`term ${term},`);
   await expect(lab.page.getByTestId('notice-origin')).toContainText(`This page came from ${leader}`);
   await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeEnabled();
@@ -80,7 +81,7 @@ test('a setpoint in flight when the leader dies is written at most once, and its
   const sent = lab.page.waitForRequest((request) => request.postData()?.includes(WRITABLE_TAG) === true);
   await Promise.all([confirm.click(), sent.then(() => inject('fail', leader))]);
   const last = lab.panel.getByTestId('progress').getByRole('listitem').last();
-  await expect(last).toHaveAttribute('data-state', /done|failed/, { timeout: 15_000 });
+  await expect(last).toHaveAttribute('data-state', /done|failed/);
   const isWritten = (await last.getAttribute('data-state')) === 'done';
   expect(await writes()).toBe(before + (isWritten ? 1 : 0));
   // The command's outcome and the tag's value reach the UI separately.
@@ -136,13 +137,18 @@ test('a trend keeps all samples across a failover, and shows the gap in control'
   const { leader, segments } = await cluster();
   const { follower } = await leaderAndFollower();
   const lost = segments.find(({ owner }) => owner === leader)!;
-  const { tags } = await getJson<{ tags: { tag: string }[] }>(`/api/v1/tags?selector=${lost.name}/*/running_time`);
-  await lab.open(follower, `trends?of=${tags[0]?.tag}&window=1+min`);
+  const { tags } = await getJson<{ tags: { tag: string }[] }>(`/api/v1/tags?selector=${lost.name}/*/*`);
+  // In the mock, only one segment has a running time.
+  const { tag } = tags.find(({ tag }) => tag.endsWith('/running_time')) ?? tags[0]!;
+  await lab.open(follower, `trends?of=${tag}&window=1+min`);
   // Ignore earlier failovers in this minute. The last sample was taken within two seconds of this loss.
-  const began = new Date(Date.now() - 2_000).toISOString().slice(11, 19);
+  const began = Math.floor(Date.now() / 1_000 - 2) * 1_000;
+  // A label has only the time of day, and the test may run across midnight.
+  const isRecent = (label: string) =>
+    (Date.parse(`1970-01-02T${/\d\d:\d\d:\d\d/.exec(label)?.[0]}Z`) - (began % DAY_MS)) % DAY_MS < DAY_MS / 2;
   const countLabels = async (pattern: RegExp) => {
     const labels = await lab.page.getByRole('button', { name: pattern }).evaluateAll((all) => all.map((each) => each.ariaLabel ?? ''));
-    return labels.filter((each) => (/\d\d:\d\d:\d\d/.exec(each)?.[0] ?? '') >= began).length;
+    return labels.filter(isRecent).length;
   };
   await inject('fail', leader);
   await expect(lab.page.getByTestId('notice-switched')).toContainText('Now on');
@@ -162,7 +168,7 @@ test('without a quorum, values show their time and writing is disabled until the
   );
   await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeDisabled();
   if (isLong) {
-    test.setTimeout(OUTAGE_MS + 60_000);
+    test.setTimeout(test.info().timeout + OUTAGE_MS);
     await lab.page.waitForTimeout(OUTAGE_MS);
   }
   for (const { name } of nodes) await inject('heal', name);

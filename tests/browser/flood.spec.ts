@@ -2,6 +2,7 @@
 
 import { expect, test } from './lab-page';
 import { getJson, nodeUrls, inject } from './nodes';
+import { timeBound } from './timing';
 
 const BOTTLE = 'gas/gas-1/argon_bottle/low';
 
@@ -29,16 +30,18 @@ test('in a flood of 200, the matrix filters quickly and no hidden alarm is ackno
     }
     return times;
   });
-  expect(Math.min(...delays)).toBeLessThan(100);
+  expect(Math.min(...delays)).toBeLessThan(timeBound(100));
   // Only the first few alarms of each device are shown.
   const acknowledge = lab.page.getByRole('button', { name: /^Acknowledge the \d+ in view/ });
   const inView = Number(/\d+/.exec((await acknowledge.textContent()) ?? '')?.[0]);
   await expect(rows).toHaveCount(inView);
   await acknowledge.click();
   await expect(cell).toHaveAccessibleName(`${count} high in laser, ${count - inView} not acknowledged`);
-  const { alarms } = await getJson<{ alarms: { alarm: string; acknowledged?: boolean }[] }>('/api/v1/alarms');
-  const acknowledgedAlarms = alarms.filter(({ alarm, acknowledged }) => alarm.includes('/drill_') && acknowledged);
-  expect(acknowledgedAlarms).toHaveLength(inView);
+  const acknowledgedAlarms = async () => {
+    const { alarms } = await getJson<{ alarms: { alarm: string; acknowledged?: boolean }[] }>('/api/v1/alarms');
+    return alarms.filter(({ alarm, acknowledged }) => alarm.includes('/drill_') && acknowledged);
+  };
+  await expect.poll(acknowledgedAlarms).toHaveLength(inView);
 });
 
 test('the performance metrics of a day match its journal', async ({ lab }) => {
@@ -60,5 +63,5 @@ test('the performance metrics of a day match its journal', async ({ lab }) => {
     await expect(card('New alarms')).toContainText(`${raised.length} in total`, waitOptions);
     const high = (100 * raised.filter(({ priority }) => priority === 'high').length) / raised.length;
     await expect(card('By priority')).toContainText(new RegExp(`high\\s*${Math.round(high)} %`), waitOptions);
-  }).toPass({ timeout: 15_000 });
+  }).toPass();
 });

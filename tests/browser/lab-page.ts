@@ -47,6 +47,18 @@ export class LabPage {
     await expect(this.link).toHaveText(/^\S+ leads, term \d+, /);
   }
 
+  /** Checks that the UI's two fonts have loaded, and that no element asks for another. */
+  async usesOwnFonts(): Promise<void> {
+    await expect.poll(() => this.page.evaluate(() => [...document.fonts].map(({ status }) => status))).toEqual(['loaded', 'loaded']);
+    const others = await this.page.evaluate(() =>
+      [...document.querySelectorAll('body *')]
+        .filter((each) => each.textContent || each.matches('input, textarea'))
+        .filter((each) => !/^"(Source Sans 3|Fira Code)"/.test(getComputedStyle(each).fontFamily))
+        .map((each) => each.outerHTML),
+    );
+    expect(others).toEqual([]);
+  }
+
   /** Returns the titles of all pages in the navigation. */
   async pages(): Promise<string[]> {
     const titles = await this.page.getByRole('navigation', { name: 'Pages' }).locator('> a').allTextContents();

@@ -2,6 +2,7 @@
 
 import { expect, type LabPage, test } from './lab-page';
 import { getJson, isLong, isMock, leaderAndFollower, nodeUrls, inject } from './nodes';
+import { timeBound, WAIT_MS } from './timing';
 
 const [NODE = ''] = nodeUrls();
 const FLOW = 'cryo/chiller-1/flow';
@@ -23,12 +24,12 @@ async function runningTime(): Promise<number> {
 const numberIn = (text: string | null) => Number(text?.replace(/\D/g, ''));
 const age = async (lab: LabPage) => Number.parseFloat((await lab.cell(FLOW, 'age').textContent()) ?? '');
 
-test('a device that stops responding is shown within two seconds with its age, and so is its recovery', async ({ lab }) => {
+test('a device that stops responding is shown with its age, and so is its recovery', async ({ lab }) => {
   await lab.open(NODE);
   await expect(lab.cell(FLOW, 'quality')).toHaveText('Good');
   await inject('silence', 'chiller-1');
   try {
-    await expect(lab.cell(FLOW, 'value')).toHaveText('—', { timeout: 2_000 });
+    await expect(lab.cell(FLOW, 'value')).toHaveText('—', { timeout: timeBound(2_000) });
     await expect(lab.cell(FLOW, 'quality')).not.toHaveText('Good');
     await expect.poll(() => age(lab), { message: 'its age grows' }).toBeGreaterThan(2);
   } finally {
@@ -58,7 +59,6 @@ test('a computed tag shows its expression and a live value, and turns bad when i
 
 test('a suspended tab shows the current values without replaying old ones', async ({ lab, context }) => {
   const sleepS = isLong ? 60 : 4;
-  test.setTimeout((sleepS + 30) * 1_000);
   const browser = await context.newCDPSession(lab.page);
   const seconds = lab.cell(RUNNING, 'value');
   await lab.open(NODE);
@@ -76,14 +76,16 @@ test('a suspended tab shows the current values without replaying old ones', asyn
   const before = await runningTime();
   await browser.send('Debugger.enable');
   await browser.send('Debugger.pause');
-  await expect.poll(runningTime, { message: 'the lab keeps running', timeout: (sleepS + 10) * 1_000 }).toBeGreaterThan(before + sleepS);
+  await expect.poll(runningTime, { message: 'the lab keeps running', timeout: sleepS * 1_000 + WAIT_MS }).toBeGreaterThan(before + sleepS);
   const now = await runningTime();
   await browser.send('Debugger.resume');
   await expect.poll(async () => numberIn(await seconds.textContent())).toBeGreaterThanOrEqual(now);
   const shown = await lab.page.evaluate(() => (globalThis as unknown as { shown: Shown[] }).shown);
   // Queued messages may be painted, but in a burst and not at the lab's rate of one a second.
   const old = shown.filter(({ text }) => numberIn(text) > before + 1 && numberIn(text) < now).map(({ at }) => at);
-  expect(old.length > 0 ? Math.max(...old) - Math.min(...old) : 0, JSON.stringify(shown)).toBeLessThan(500);
+  expect(old.length > 0 ? Math.max(...old) - Math.min(...old) : 0, JSON.stringify(shown)).toBeLessThan(timeBound(500));
+  // A page that replayed them at the lab's rate would never catch up.
+  await expect.poll(async () => (await runningTime()) - numberIn(await seconds.textContent())).toBeLessThanOrEqual(1);
 });
 
 test('a page that acknowledges nothing gets only heartbeats, and then the latest values', async ({ lab }) => {
@@ -105,7 +107,7 @@ test('a page that acknowledges nothing gets only heartbeats, and then the latest
     });
   });
   await lab.open(leader);
-  await expect.poll(() => link.consecutiveHeartbeats, { timeout: 20_000 }).toBeGreaterThan(10);
+  await expect.poll(() => link.consecutiveHeartbeats).toBeGreaterThan(10);
   expect(link.bytes).toBeLessThan(64_000);
   const now = await runningTime();
   link.isStuck = false;

@@ -2,9 +2,9 @@
 // `npm run look-alike` compares, and `npm run look-alike -- --update-snapshots` accepts intended changes.
 
 import { expect, test } from './lab-page';
-import { MOCK_NODES } from './nodes';
+import { nodeUrls } from './nodes';
 
-const NODE = MOCK_NODES[0] as string;
+const NODE = nodeUrls()[0] as string;
 
 for (const colorScheme of ['light', 'dark'] as const) {
   test(`all pages look as before, ${colorScheme}`, async ({ lab }) => {
@@ -22,7 +22,9 @@ for (const colorScheme of ['light', 'dark'] as const) {
             document.querySelector('main')?.textContent ?? '',
           ),
       );
-      await expect(page).toHaveScreenshot(`${title.toLowerCase()}-${colorScheme}.png`);
+      await lab.usesOwnFonts();
+      // `toHaveScreenshot` waits only until two screenshots are equal. A page that waits for its curves is just as still.
+      await expect(() => expect(page).toHaveScreenshot(`${title.toLowerCase()}-${colorScheme}.png`)).toPass();
     }
   });
 }

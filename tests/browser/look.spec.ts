@@ -1,5 +1,6 @@
-// Accessibility and layout, in both themes and on small screens.
+// Accessibility, fonts and layout, in both themes and on small screens.
 
+import { readdirSync, readFileSync } from 'node:fs';
 import type { Locator } from '@playwright/test';
 import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
@@ -160,4 +161,63 @@ test('a phone shows the whole trend of a tag', async ({ lab }) => {
   const plot = lab.page.getByTestId('trend').getByRole('img');
   await expect(plot).toBeVisible();
   expect(await bottom(plot)).toBeLessThan(await bottom(lab.panel));
+});
+
+test('the UI’s own fonts have every character of its source and of common units', async ({ lab }) => {
+  const folder = new URL('../../ui/src/', import.meta.url);
+  const source = readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    .filter((name) => /(?<!\.test|\.d)\.(ts|svelte|css)$/.test(name))
+    .map((name) => readFileSync(new URL(name, folder), 'utf8'))
+    .join('')
+    .replace(/\\u([\da-f]{4})/gi, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
+  // Micro and ohm each have two code points.
+  const characters = new Set(`${source}\u00b5\u03bc\u03a9\u2126°Å±²³⁻₂‰√Δ`.match(/[^\0-\x7f]/gu));
+  await lab.open(nodeUrls()[0] as string, 'commands');
+  await lab.usesOwnFonts();
+  // `fonts.conf` leaves the browser no other font, so a missing character looks like a code point that is not assigned.
+  const missing = await lab.page.evaluate(
+    (characters) => {
+      const imageOf = (character: string) => {
+        const context = new OffscreenCanvas(32, 32).getContext('2d')!;
+        context.font = `20px ${getComputedStyle(document.body).fontFamily}`;
+        context.fillText(character, 4, 24);
+        return context.getImageData(0, 0, 32, 32).data.join();
+      };
+      return characters.filter((character) => imageOf(character) === imageOf('\u0378'));
+    },
+    [...characters, '温'],
+  );
+  expect(missing, 'only the Chinese character, which shows that the check works').toEqual(['温']);
+});
+
+test('a canvas is first painted when the font has loaded, and its digits have one width', async ({ lab }) => {
+  // Stop the page's timers, so that it waits for its fonts however busy the machine is.
+  await lab.page.clock.install({ time: 0 });
+  await lab.page.clock.pauseAt(Date.now());
+  await lab.page.route('**/*.woff2', async (route) => {
+    await new Promise((resolve) => setTimeout(resolve, 1_000));
+    await expect(lab.link, 'the UI waits for its fonts').toHaveCount(0);
+    await route.continue();
+  });
+  await lab.page.addInitScript(() => {
+    const { prototype } = CanvasRenderingContext2D;
+    const { fillText } = prototype;
+    prototype.fillText = function () {
+      prototype.fillText = fillText;
+      const widths = new Set([...'0123456789'].map((digit) => this.measureText(digit.repeat(3)).width)).size;
+      Object.assign(globalThis, { firstText: { font: this.font, isLoaded: document.fonts.check(this.font), widths } });
+    };
+  });
+  await lab.page.goto(`${nodeUrls()[0]}/trends?of=${WRITABLE_TAG}`);
+  await lab.usesOwnFonts();
+  await lab.page.clock.resume();
+  await expect
+    .poll(() => lab.page.evaluate('globalThis.firstText'))
+    .toEqual({ font: expect.stringContaining('px "Source Sans 3"'), isLoaded: true, widths: 1 });
+});
+
+test('the UI starts although its fonts never arrive', async ({ lab }) => {
+  await lab.page.route('**/*.woff2', () => {});
+  await lab.page.goto(nodeUrls()[0] as string, { waitUntil: 'commit' });
+  await lab.isLive();
 });

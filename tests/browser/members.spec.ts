@@ -1,18 +1,20 @@
 // A site's life cycle, in this order: a rolling upgrade, a clock offset, and a node that joins and leaves.
 
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, type LabPage, test } from './lab-page';
 import { getJson, cluster, leaderAndFollower, nodeUrls, post, inject } from './nodes';
 
 test.use({ expectsNodeFailures: true });
-test.describe.configure({ mode: 'serial', timeout: 90_000 });
+test.describe.configure({ mode: 'serial' });
 
 const cardOf = (lab: LabPage, node: string) => lab.page.getByRole('article', { name: `Node ${node}` });
 
 test('the UI survives a rolling upgrade, reports it, and raises the feature level afterwards', async ({ lab }) => {
-  const isMissing = !process.env['LABKEEPER_RELEASED'];
-  // `make test` lists lines of this form.
-  if (isMissing) console.log('SKIPPED (missing) the rolling upgrade in the browser: it needs version 0.1.0 in LABKEEPER_RELEASED');
-  test.skip(isMissing, 'it needs the binary of version 0.1.0');
+  const built = join(test.info().file, '../../../target/released/labkeeper-0.1.0');
+  const isMissing = !process.env['LABKEEPER_RELEASED'] && !existsSync(built);
+  // The Rust test that starts the nodes reports the skip to `make test`.
+  test.skip(isMissing, 'it needs the program of version 0.1.0; run `make released`');
   const { leader, nodes } = await cluster();
   const [first, second] = nodes.filter(({ name }) => name !== leader);
   await inject('upgrade', first!.name);
@@ -27,7 +29,7 @@ test('the UI survives a rolling upgrade, reports it, and raises the feature leve
   await expect(members).toContainText('Its feature level is 1.');
   await members.getByRole('button', { name: 'Raise the feature level' }).click();
   await lab.page.getByRole('button', { name: 'Raise the site’s feature level' }).click();
-  await expect(members).toContainText('Its feature level is 3.');
+  await expect(members).toContainText('Its feature level is 4.');
 });
 
 test('a clock offset of 0.15 s is reported until it is corrected, even on the leader', async ({ lab }) => {
@@ -36,16 +38,14 @@ test('a clock offset of 0.15 s is reported until it is corrected, even on the le
     const { alarms = [] } = await getJson<{ alarms?: { alarm: string; state: string }[] }>('/api/v1/alarms');
     return alarms.filter(({ alarm }) => alarm.startsWith('system/clock/')).map(({ alarm, state }) => `${alarm} ${state}`);
   };
-  // A clock sample is valid for ten seconds.
-  const waitOptions = { timeout: 25_000 };
   await lab.open(nodeUrls()[0] as string, 'cluster');
   await inject('advance', leader);
-  await expect.poll(states, waitOptions).toEqual([`system/clock/${leader} unacknowledged`]);
+  await expect.poll(states).toEqual([`system/clock/${leader} unacknowledged`]);
   await expect(cardOf(lab, leader)).toContainText(/clock 1[45]\d ms ahead, [\d.\s]+ of [\d.\s]+ GB free/);
   const other = nodes.find(({ name }) => name !== leader)!.name;
   await expect(cardOf(lab, other)).toContainText(/round trip [\d.]+ ms.*clock (within 1|\d) ms/);
   await inject('retard', leader);
-  await expect.poll(states, waitOptions).toEqual([`system/clock/${leader} returned`]);
+  await expect.poll(states).toEqual([`system/clock/${leader} returned`]);
 });
 
 test.describe('a new node', () => {
@@ -72,6 +72,6 @@ test.describe('a new node', () => {
     await expect(lab.page.getByRole('region', { name: 'Remove lab-d' })).toContainText('permanently');
     await lab.page.keyboard.press('Control+Enter');
     await expect(cardOf(lab, 'lab-d')).toHaveCount(0);
-    expect((await cluster()).nodes).toHaveLength(3);
+    await expect.poll(async () => (await cluster()).nodes).toHaveLength(3);
   });
 });

@@ -1,14 +1,14 @@
 // The addresses of the cluster under test, and helpers for its API and for fault injection.
 
 import { expect } from '@playwright/test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { WAIT_MS } from './timing';
 
 export const isMock = process.env['LABKEEPER_MOCK'] === '1';
-const MOCK_PORT = Number(process.env['LABKEEPER_MOCK_PORT'] ?? 7780);
-export const MOCK_NODES = [0, 1, 2].map((node) => `http://127.0.0.1:${MOCK_PORT + node}`);
 
-/** The fault injection endpoint: the mock, or the harness that started the real nodes. Undefined if the nodes were started separately. */
-const HARNESS = isMock ? `${MOCK_NODES[0]}/mock` : process.env['LABKEEPER_STAGE'];
-export const hasHarness = HARNESS !== undefined;
+/** The fault injection endpoint of the harness that started the real nodes. Undefined if the nodes were started separately. */
+const HARNESS = process.env['LABKEEPER_STAGE'];
+export const hasHarness = isMock || HARNESS !== undefined;
 
 /** Whether tabs are suspended for a minute and outages last ten minutes, instead of seconds. */
 export const isLong = process.env['LABKEEPER_LONG'] === '1';
@@ -46,7 +46,6 @@ export interface Tag {
 
 /** URLs of the nodes, without a trailing slash. */
 export function nodeUrls(): string[] {
-  if (isMock) return MOCK_NODES;
   const urls = (process.env['LABKEEPER_HTTP'] ?? '').split(',').filter((url) => url !== '');
   if (urls.length === 0) throw new Error('LABKEEPER_HTTP must list the nodes, such as http://127.0.0.1:7680,http://127.0.0.1:7681');
   return urls.map((url) => url.trim().replace(/\/$/, ''));
@@ -57,28 +56,32 @@ export function nodeUrls(): string[] {
  * `tests/tests/browser/control_server.rs` lists the verbs.
  */
 export async function inject(verb: string, target: string): Promise<string> {
-  const response = await fetch(`${HARNESS}/${verb}/${target}`, { method: 'POST' });
+  const endpoint = isMock ? `${nodeUrls()[0]}/mock` : HARNESS;
+  const response = await fetch(`${endpoint}/${verb}/${target}`, { method: 'POST' });
   const text = await response.text();
   if (!response.ok) throw new Error(`${verb} ${target}: ${text}`);
   return text;
 }
 
-/** Timeout for a node's response, in ms. A frozen node accepts the request and never responds. */
-const RESPONSE_TIMEOUT_MS = 2_000;
+/** After this time without a response, the next node is asked too, in ms. A frozen node accepts the request and never responds. */
+const NEXT_NODE_MS = 2_000;
 
 /** Returns the response of the first node that has one. */
 export async function getJson<T>(path: string): Promise<T> {
-  let lastError: unknown;
+  const get = async (url: string) => {
+    const response = await fetch(url + path, { headers, signal: AbortSignal.timeout(WAIT_MS) });
+    if (!response.ok) throw new Error(`${url}: HTTP ${response.status}`);
+    return (await response.json()) as T;
+  };
+  const requests: Promise<T>[] = [];
   for (const url of nodeUrls()) {
-    try {
-      const response = await fetch(url + path, { headers, signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
-      if (response.ok) return (await response.json()) as T;
-      lastError = `${url}: HTTP ${response.status}`;
-    } catch (error) {
-      lastError = error;
-    }
+    requests.push(get(url));
+    const response = await Promise.race([Promise.any(requests).catch(() => undefined), sleep(NEXT_NODE_MS)]);
+    if (response) return response;
   }
-  throw new Error(`no node answers ${path}: ${String(lastError)}`);
+  return Promise.any(requests).catch(({ errors }: AggregateError) => {
+    throw new Error(`no node answers ${path}: ${errors.join('; ')}`);
+  });
 }
 
 export const cluster = () => getJson<Cluster>('/api/v1/cluster');
@@ -105,7 +108,7 @@ export async function restore(): Promise<void> {
     ).toEqual([]);
     expect(nodes.filter(({ role }) => !['NODE_ROLE_LEADER', 'NODE_ROLE_FOLLOWER'].includes(role)).map(({ name }) => name)).toEqual([]);
     expect(segments.filter(({ owner, home }) => owner !== home).map(({ name }) => name)).toEqual([]);
-  }).toPass({ timeout: 25_000, intervals: [100] });
+  }).toPass({ intervals: [100] });
   // Dangerous tags stay held until a user confirms them, even after they have returned home.
   for (const { tag } of (await cluster()).segments.flatMap(({ held = [] }) => held)) {
     await post('holds/confirm', { tag, reason: 'the next test' });
@@ -118,7 +121,7 @@ export async function clearAlarms(): Promise<void> {
     const { alarms = [] } = await getJson<{ alarms?: { alarm: string; occurrence: string; acknowledged?: boolean }[] }>('/api/v1/alarms');
     for (const { alarm, occurrence, acknowledged } of alarms) if (!acknowledged) await post('alarms/acknowledge', { alarm, occurrence });
     expect(alarms.map(({ alarm }) => alarm)).toEqual([]);
-  }).toPass({ timeout: 20_000, intervals: [500] });
+  }).toPass({ intervals: [500] });
 }
 
 /** Sends an operation through the API, bypassing the UI. */
@@ -135,7 +138,7 @@ export async function leaderAndFollower(): Promise<{ leader: string; follower: s
   await expect(async () => {
     ({ nodes } = await cluster());
     expect([urlOf('LEADER'), urlOf('FOLLOWER')], JSON.stringify(nodes)).not.toContain('');
-  }).toPass({ timeout: 5_000, intervals: [100] });
+  }).toPass({ intervals: [100] });
   return { leader: urlOf('LEADER'), follower: urlOf('FOLLOWER') };
 }
 

@@ -44,6 +44,7 @@ test('a switch has two buttons', async ({ lab }) => {
 test('an action is run once, and counted by its probe', async ({ lab }) => {
   const card = await openControl(lab, 'furnace-1', 'Start run');
   const count = async () => Number.parseInt((await card.getByTestId('count').textContent()) ?? '');
+  await expect.poll(count).not.toBeNaN();
   const before = await count();
   const { keyboard } = lab.page;
   await keyboard.press('Enter');
@@ -165,7 +166,7 @@ test.describe('the chiller', () => {
     const before = await writes();
     await inject('silence', 'chiller-1');
     await lab.page.keyboard.press('Control+Enter');
-    await expect(card.getByTestId('progress')).toContainText('LAB3017', { timeout: 15_000 });
+    await expect(card.getByTestId('progress')).toContainText('LAB3017');
     await inject('wake', 'chiller-1');
     await expect(card.getByRole('button', { name: /^Set/ })).toBeEnabled();
     expect(await writes()).toBe(before);

@@ -62,7 +62,7 @@ test('a first-time user finds the worst alarm and acknowledges it with a comment
   await banner.getByRole('button', { name: 'Acknowledge' }).click();
   await expect(banner).toContainText(/cleo acknowledged it at \d\d:\d\d: “magnet ramps down”/);
   await expect(banner.getByRole('button', { name: 'Acknowledge' })).toHaveCount(0);
-  expect(await fetchWorstAlarm()).toMatchObject({ acknowledged: true, comments: [{ text: 'magnet ramps down' }] });
+  await expect.poll(fetchWorstAlarm).toMatchObject({ acknowledged: true, comments: [{ text: 'magnet ramps down' }] });
 });
 
 test('every value on the overview fits at any width', async ({ lab }) => {

@@ -45,7 +45,7 @@ test('shows the leader, the nodes and each node’s segments', async ({ lab }) =
       await expect(cells.nth(0)).toHaveText(owner, waitOptions);
       await expect(cells.nth(2)).toHaveText(epoch, waitOptions);
     }
-  }).toPass({ timeout: 15_000 });
+  }).toPass();
 });
 
 test('the script is served compressed, for slow links', async ({ lab }) => {
@@ -64,6 +64,7 @@ test('the script is served compressed, for slow links', async ({ lab }) => {
 test('a follower’s page is as live as the leader’s', async ({ lab }) => {
   const { follower } = await leaderAndFollower();
   await lab.open(follower);
+  await expect(lab.rows.first()).toBeVisible();
   const values = () => lab.rows.getByTestId('value').allTextContents();
   const before = await values();
   expect(before.length).toBeGreaterThan(0);
@@ -83,6 +84,7 @@ test('a selected tag’s history is drawn as far back as it was recorded', async
 
 test('the filter narrows the table and is kept in the URL', async ({ lab }) => {
   await lab.open(nodeUrls()[0] as string);
+  await expect(lab.rows.first()).toBeVisible();
   const all = await lab.page.getByTestId('count').textContent();
   await lab.page.keyboard.press('/');
   await lab.page.keyboard.type(WRITABLE_TAG);

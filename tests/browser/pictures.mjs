@@ -1,5 +1,5 @@
 // Retakes the README's two pictures from a new `labkeeper demo`: its start screen, and the same screen during a failover. Run it with
-// `make pictures`. The pictures use this machine's system font.
+// `make pictures`.
 
 import { chromium } from '@playwright/test';
 import { spawn } from 'node:child_process';

@@ -3,7 +3,8 @@
 
 import { defineConfig } from '@playwright/test';
 import { launchOptions } from './chromium.mjs';
-import { isMock, MOCK_NODES } from './nodes';
+import { isMock } from './nodes';
+import { WAIT_MS } from './timing';
 
 /** The specs that need no fault injection. */
 const WITHOUT_FAULTS = ['page.spec.ts', 'setpoint.spec.ts', 'look.spec.ts'];
@@ -13,10 +14,11 @@ const [FIRST, LAST] = ['colours.spec.ts', 'flood.spec.ts'];
 const REAL_NODES_ONLY = ['budgets.spec.ts', 'closed.spec.ts', 'members.spec.ts', 'screens.spec.ts'];
 /** The spec for which `tests/tests/browser` has started nodes. */
 const SPEC = process.env['LABKEEPER_SPEC'] ?? '';
+/** The file that takes screenshots. */
+const SHOTS = process.env['LABKEEPER_SHOTS'];
 
 function projects() {
-  const screenshots = process.env['LABKEEPER_SHOTS'];
-  if (screenshots) return [{ name: 'pictures', testMatch: screenshots }];
+  if (SHOTS) return [{ name: 'pictures', testMatch: SHOTS }];
   if (!isMock) return [{ name: 'lab', testMatch: SPEC ? `${SPEC}.spec.ts` : WITHOUT_FAULTS }];
   return [
     { name: 'first', testMatch: FIRST },
@@ -29,24 +31,35 @@ export default defineConfig({
   testDir: '.',
   projects: projects(),
   grep: new RegExp(process.env['LABKEEPER_ONLY'] ?? ''),
-  outputDir: `../../target/browser-test/${SPEC}`,
+  // Playwright empties this folder, so runs that overlap must each have their own.
+  outputDir: `../../target/browser-test/${SPEC || SHOTS?.replace('.ts', '') || 'other'}`,
   // Commands to one tag must not overlap, and the machine is shared with the cluster.
   workers: 1,
-  // Three times a command's deadline of 10 s, for a loaded machine. Everything else takes a fraction of a second.
-  timeout: 30_000,
+  // A failed wait should end a test first, because its message says more.
+  timeout: 3 * WAIT_MS,
   // A low threshold, because the default treats different shades of grey as equal.
-  expect: { timeout: 10_000, toHaveScreenshot: { maxDiffPixelRatio: 0.002, threshold: 0.05, stylePath: 'look-alike.css' } },
+  expect: {
+    timeout: WAIT_MS,
+    toPass: { timeout: WAIT_MS },
+    toHaveScreenshot: { maxDiffPixelRatio: 0.002, threshold: 0.05, stylePath: 'look-alike.css' },
+  },
   snapshotPathTemplate: '{testDir}/look-alike/{arg}{ext}',
   forbidOnly: true,
   reporter: 'list',
   use: {
+    actionTimeout: WAIT_MS,
     viewport: { width: 1280, height: 720 },
     // The UI's policy allows only its own styles, but the screenshot comparison adds a stylesheet.
-    bypassCSP: process.env['LABKEEPER_SHOTS'] === 'look-alike.ts',
+    bypassCSP: SHOTS === 'look-alike.ts',
     screenshot: 'only-on-failure',
     launchOptions,
   },
   ...(isMock && {
-    webServer: { command: 'npm --prefix ../../ui run dev:mock', url: `${MOCK_NODES[0]}/api/v1/cluster`, reuseExistingServer: true },
+    // The mock takes free ports. Playwright passes the named group to the tests as an environment variable.
+    webServer: {
+      command: 'node ../../ui/mock/server.mjs',
+      env: { LABKEEPER_MOCK_PORT: '0' },
+      wait: { stdout: /nodes are at (?<LABKEEPER_HTTP>\S+)/ },
+    },
   }),
 });

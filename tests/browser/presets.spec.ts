@@ -21,7 +21,7 @@ const savePreset = (name: string, values: Record<string, number>) =>
 
 async function set(tag: string, number: number): Promise<void> {
   await post('commands', { id: crypto.randomUUID(), tag, value: { number } });
-  await expect.poll(async () => (await setpointOf(tag))?.state).toBe('COMMAND_STATE_VERIFIED');
+  await expect.poll(() => setpointOf(tag)).toMatchObject({ value: { number }, state: 'COMMAND_STATE_VERIFIED' });
 }
 
 test('a preset is saved, compared after a change, restored and undone', async ({ lab }) => {
@@ -95,8 +95,8 @@ test.describe('with a failing node', () => {
 
   test('a restore continues after the leader is killed, and writes each row once', async ({ lab }) => {
     test.slow();
-    // The furnace starts at 614 °C and ramps by 0.5 K/s, so the second row takes 8 s.
-    await savePreset('failover', { [CHILLER]: 17, [FURNACE]: 618, [TURBO]: 4_000 });
+    // The furnace starts at 614 °C and ramps by 0.5 K/s, so the second row takes 16 s. The leader must die within that time.
+    await savePreset('failover', { [CHILLER]: 17, [FURNACE]: 622, [TURBO]: 4_000 });
     const before = [await writes(CHILLER), await writes(TURBO)];
     const { follower } = await leaderAndFollower();
     await lab.open(follower, 'presets?of=failover');
@@ -106,7 +106,7 @@ test.describe('with a failing node', () => {
     await expect(rowOf(lab, 'Restore running', FURNACE)).toContainText('Ramping');
     await inject('fail', (await cluster()).leader);
     expect(await writes(TURBO), 'the last row waits for the ramp').toBe(before[1]);
-    await expect(latest(lab)).toContainText('Restore done, 3 of 3 rows', { timeout: 60_000 });
+    await expect(latest(lab)).toContainText('Restore done, 3 of 3 rows');
     expect([await writes(CHILLER), await writes(TURBO)]).toEqual(before.map((count) => count + 1));
   });
 });

@@ -50,6 +50,7 @@ test('all initial requests go to the proxy’s path', async ({ lab }) => {
 test('a deep link works behind the proxy', async ({ lab }) => {
   await lab.open(await startProxy((await leaderAndFollower()).leader), `tags?of=${WRITABLE_TAG}`);
   await expect(lab.panel).toContainText(WRITABLE_TAG);
+  await lab.usesOwnFonts();
 });
 
 test('a screen opens, and opens again after a reload, behind the proxy', async ({ lab }) => {
@@ -61,6 +62,7 @@ test('a screen opens, and opens again after a reload, behind the proxy', async (
   await lab.page.reload();
   await expect(lab.page.getByRole('article').getByTestId('value')).toHaveText(/\d/);
   await expect(lab.page).toHaveURL(`${url}/screens/stand`);
+  await lab.usesOwnFonts();
 });
 
 test.describe('a page that reaches only one follower', () => {

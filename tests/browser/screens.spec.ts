@@ -27,6 +27,10 @@ const expectCards = (page: Page, titles: string[]) =>
 /** Adds a card as a user does: one click, a search and Enter. The search box must have the focus by itself. */
 async function addCard(page: Page, type: string, search: string): Promise<void> {
   await button(page.getByRole('group', { name: 'Add a card' }), type).click();
+  await pickTag(page, search);
+}
+
+async function pickTag(page: Page, search: string): Promise<void> {
   await expect(page.getByRole('listbox', { name: 'Matching tags' }).getByRole('option', { selected: true })).toBeVisible();
   await page.keyboard.type(search);
   await page.keyboard.press('Enter');
@@ -252,8 +256,8 @@ test.describe('a save that fails', () => {
     });
     try {
       await button(page, 'Save').click();
-      await expect(screenTitle(page, 'Failover')).toBeVisible({ timeout: 15_000 });
-      await expect(card(page, 'Shield').getByTestId('value')).toHaveText(/\d/, { timeout: 15_000 });
+      await expect(screenTitle(page, 'Failover')).toBeVisible();
+      await expect(card(page, 'Shield').getByTestId('value')).toHaveText(/\d/);
       expect(ids.length).toBeGreaterThan(1);
       expect(new Set(ids).size).toBe(1);
       expect(await stored('failover')).toMatchObject({ revision: '2', screen: { cards: [{}, {}] } });
@@ -279,8 +283,7 @@ test('a valve is drawn with its pipe, and operated from the drawing', async ({ l
   await newDrawing(lab, 'Beamline');
   const palette = page.getByRole('group', { name: 'Add a symbol' });
   await button(palette, 'Valve').click();
-  await page.keyboard.type('gate valve');
-  await page.keyboard.press('Enter');
+  await pickTag(page, 'gate valve');
   const valve = button(page, /^Gate valve open: (open|closed)$/);
   await expect(valve).toBeVisible();
 

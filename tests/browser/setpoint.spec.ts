@@ -1,6 +1,6 @@
 // A setpoint's steps: requested, committed, written and verified, or refused with a reason.
 
-import { expect, type LabPage, test } from './lab-page';
+import { expect, LabPage, test } from './lab-page';
 import { isMock, leaderAndFollower, nodeUrls, setpointAt, WRITABLE_TAG } from './nodes';
 
 /** Checks that the table shows the committed setpoint as verified, and the value that was read back. */
@@ -96,8 +96,7 @@ test('the second of two operators is notified of the conflict', async ({ lab, co
     await page.panel.getByRole('button', { name: 'Review' }).click();
   };
   await draft(lab, target);
-  const { LabPage: SecondLabPage } = await import('./lab-page');
-  const other = new SecondLabPage(await context.newPage());
+  const other = new LabPage(await context.newPage());
   await other.open(nodeUrls()[0] as string);
   await draft(other, target + 0.1);
   await other.panel.getByRole('button', { name: /^Confirm/ }).click();

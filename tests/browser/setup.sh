@@ -6,7 +6,7 @@ cd "$(dirname "$0")"
 
 if ! command -v chromium >/dev/null; then
   apt-get update
-  DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends chromium fonts-dejavu-core
+  DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends chromium
 fi
 chromium --version
 

@@ -2,12 +2,10 @@
 // visual change.
 
 import { test } from './lab-page';
-import { MOCK_NODES } from './nodes';
+import { nodeUrls } from './nodes';
 
 const FOLDER = '../../target/ui-shots';
-const NODE = MOCK_NODES[0] as string;
-/** Timeout for about fifteen pages, in ms. Each takes a second or two. */
-const TIMEOUT_MS = 90_000;
+const NODE = nodeUrls()[0] as string;
 /** The heights are those of the smallest devices of each kind. Longer content makes a longer screenshot. */
 const SIZES = [
   { width: 360, height: 640 },
@@ -29,7 +27,6 @@ const DETAIL_VIEWS = {
 for (const colorScheme of ['light', 'dark'] as const) {
   for (const { width, height } of SIZES) {
     test(`${width} px, ${colorScheme}`, async ({ lab }) => {
-      test.setTimeout(TIMEOUT_MS);
       const { page } = lab;
       await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
       await page.setViewportSize({ width, height });

@@ -13,6 +13,8 @@ test('clicking a heading sorts the table, keeps the selection, and stores the or
   // About 4 K, 20 degrees and 40 K. Sorting by name or as text would give another order.
   const ascendingTags = [COLD_HEAD, WRITABLE_TAG, SHIELD];
   const shownOrder = async () => (await order(lab)).filter((tag) => ascendingTags.includes(tag));
+  // The order is computed once, from the values that have arrived.
+  for (const tag of ascendingTags) await expect(lab.cell(tag, 'value')).toHaveText(/^\d/);
   const heading = lab.page.getByRole('columnheader', { name: 'Value' });
   await heading.getByRole('button').click();
   await expect.poll(shownOrder).toEqual(ascendingTags);

@@ -57,9 +57,12 @@ test('by keyboard alone: add a tag, go back in time, and get the same view after
   for (let minute = 0; minute < 3; minute++) await keyboard.press('ArrowLeft');
   await expect(lab.page).toHaveURL(/trends\?of=cryo\/cryostat-1\/cold_head,cryo\/chiller-1\/flow&at=20/);
   await expect(statistics(lab)).toContainText('The 10 minutes until 20');
+  // The URL follows the keys after a delay.
+  const until = await lab.page.getByRole('slider', { name: 'Until when' }).getAttribute('aria-valuetext');
+  await expect.poll(() => new URL(lab.page.url()).searchParams.get('at')).toContain(`T${until?.split(' ')[1]}`);
   // Once the history has loaded, it replaces the live samples.
+  for (const name of ['Cold head', 'Flow chiller-1']) await expect(row(lab, name)).toContainText(/at \d\d:\d\d:\d\d/);
   const read = () => statistics(lab).innerText();
-  await expect.poll(read).toMatch(/at \d\d:\d\d:\d\d/);
   const before = await read();
   await lab.page.reload();
   await lab.isLive();
