@@ -19,6 +19,9 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(14);
 async fn segment_moves_to_a_node_that_reaches_its_devices_and_returns() -> anyhow::Result<()> {
     let mut cluster = Setup::new(3, Lab::for_chaos()?).with_network().start().await?;
     let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    if !can_disconnect_devices(&cluster) {
+        return cluster.finish();
+    }
     let (owner, epoch) = cluster.owner_and_epoch("cryo").await?;
     nemesis.run(&mut cluster, &[Step::DisconnectDevices(Victim::Node(owner))]).await?;
     let cut = Instant::now();
@@ -52,6 +55,15 @@ async fn unresponsive_device_does_not_move_its_segment() -> anyhow::Result<()> {
     cluster.finish()
 }
 
+/// Reports the test as skipped if its network cannot make a device unreachable.
+fn can_disconnect_devices(cluster: &Cluster) -> bool {
+    let is_possible = cluster.network.as_ref().is_some_and(|network| network.loses_handshakes());
+    if !is_possible {
+        labkeeper_tests::skip::unsupported("it needs network namespaces; a proxy accepts every connection");
+    }
+    is_possible
+}
+
 async fn check_moved(cluster: &Cluster, from: usize, epoch: u64) -> anyhow::Result<()> {
     let ownership = cluster.owner_and_epoch("cryo").await?;
     ensure!(ownership.0 != from && ownership.1 > epoch, "{ownership:?}");
@@ -62,8 +74,7 @@ async fn check_moved(cluster: &Cluster, from: usize, epoch: u64) -> anyhow::Resu
 async fn segment_stays_if_no_node_reaches_its_devices() -> anyhow::Result<()> {
     let mut cluster = Setup::new(3, Lab::for_chaos()?).with_network().start().await?;
     let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
-    if cluster.network.as_ref().is_some_and(|network| !network.loses_handshakes()) {
-        labkeeper_tests::skip::unsupported("it needs network namespaces; a proxy accepts every connection");
+    if !can_disconnect_devices(&cluster) {
         return cluster.finish();
     }
     let before = cluster.owner_and_epoch("cryo").await?;

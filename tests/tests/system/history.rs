@@ -363,9 +363,10 @@ async fn glob_finds_a_removed_tag_and_unknown_names_are_rejected() -> anyhow::Re
     let found = values_in_files(&out).await?;
     ensure!(found.ends_with(&[2.0]), "{found:?}");
 
+    let never = cluster.dir().join("never").display().to_string();
     for args in [
-        &["export", "crio/**", "--from", "-1h", "--out", "never"][..],
-        &["export", "cryo/**", "cryo/none", "--from", "-1h", "--out", "never"],
+        &["export", "crio/**", "--from", "-1h", "--out", &never][..],
+        &["export", "cryo/**", "cryo/none", "--from", "-1h", "--out", &never],
     ] {
         let refused = cli::run(&endpoints, args).await?.with_code(1)?;
         ensure!(refused.err.contains("LAB3001 unknown_tag") && refused.err.contains("no tag matches cr"), "{refused:?}");

@@ -1,7 +1,7 @@
 //! Gives a test its own loopback interface, for stored data that contains fixed port numbers.
 //!
 //! The test's thread moves into an empty network namespace, and so does every socket that it opens and every process that it starts.
-//! Without root, the test uses the host's loopback, where the ports may be taken.
+//! Without root, the test uses the host's loopback, and such tests take turns.
 
 use super::namespaces::{NetNamespace, allowed};
 use anyhow::Context as _;
@@ -16,6 +16,8 @@ use std::path::Path;
 pub struct PrivateLoopback {
     /// The host's network namespace, to return to on drop.
     host_namespace: Option<File>,
+    /// A lock that keeps other tests away from the fixed ports of the host's loopback.
+    _turn: Option<File>,
 }
 
 impl PrivateLoopback {
@@ -27,14 +29,16 @@ impl PrivateLoopback {
     pub async fn enter(dir: &Path) -> anyhow::Result<Self> {
         if let Err(error) = allowed() {
             println!("using the host's own ports: {error:#}");
-            return Ok(Self { host_namespace: None });
+            let turn = File::open(crate::repo::root().join("tests/released"))?;
+            turn.lock().context("waiting for the fixed ports")?;
+            return Ok(Self { host_namespace: None, _turn: Some(turn) });
         }
         let host_namespace = File::open("/proc/thread-self/ns/net")?;
         // The holder process keeps the namespace alive until this thread has entered it.
         let namespace = NetNamespace::open("alone", dir).await?;
         namespace.ip("link set dev lo up\n")?;
         enter(&File::open(format!("/proc/{}/ns/net", namespace.pid()))?)?;
-        Ok(Self { host_namespace: Some(host_namespace) })
+        Ok(Self { host_namespace: Some(host_namespace), _turn: None })
     }
 }
 

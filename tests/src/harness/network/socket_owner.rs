@@ -3,6 +3,7 @@
 //! All nodes connect from the same loopback address, so the address does not identify them. Instead, the kernel's socket table gives the
 //! inode of each socket, and a process's open files list the inodes that it holds.
 
+use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
 use std::net::{SocketAddr, SocketAddrV4};
 use std::path::Path;
 use std::sync::Arc;
@@ -27,28 +28,33 @@ impl NodePid {
 /// is the address of this one.
 pub(super) fn owning_node(nodes: &[NodePid], peer: SocketAddr, local: SocketAddr) -> Option<usize> {
     let (SocketAddr::V4(peer), SocketAddr::V4(local)) = (peer, local) else { return None };
-    let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
-    let inode = inode(&table, peer, local)?;
+    let inode = inode(peer, local)?;
     nodes.iter().position(|node| holds_socket(node.get(), inode))
 }
 
-/// Returns the inode of the socket from `local` to `remote` in the kernel's socket table.
-fn inode(table: &str, local: SocketAddrV4, remote: SocketAddrV4) -> Option<u64> {
-    let (local, remote) = (table_format(local), table_format(remote));
-    // sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode
-    let row = |line: &str| {
-        let columns: Vec<&str> = line.split_whitespace().collect();
-        (columns.get(1) == Some(&local.as_str()) && columns.get(2) == Some(&remote.as_str())).then(|| columns.get(9)?.parse().ok())?
-    };
-    table.lines().find_map(row)
+/// Returns the inode of the socket from `local` to `remote`. The layouts are those of sock_diag(7).
+///
+/// `/proc/net/tcp` would list thousands of other tests' sockets. Reading it stalls the proxies for longer than an election timeout.
+fn inode(local: SocketAddrV4, remote: SocketAddrV4) -> Option<u32> {
+    const SOCK_DIAG_BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
+    const INODE_OFFSET: usize = 84;
+    // nlmsghdr: the length, the type, NLM_F_REQUEST, and no sequence number or sender.
+    let header = [&72_u32.to_ne_bytes()[..], &SOCK_DIAG_BY_FAMILY, &1_u16.to_ne_bytes(), &[0; 8]].concat();
+    // inet_diag_req_v2: AF_INET, IPPROTO_TCP, no extensions, padding, and all states.
+    let query = [2, 6, 0, 0, 0xFF, 0xFF, 0xFF, 0xFF];
+    // inet_diag_sockid: the ports, the addresses, any interface, and no cookie.
+    let ports = [local.port().to_be_bytes(), remote.port().to_be_bytes()].concat();
+    let id = [&ports[..], &local.ip().octets(), &[0; 12], &remote.ip().octets(), &[0; 12], &[0; 4], &[0xFF; 8]].concat();
+
+    let kernel = socket_with(AddressFamily::NETLINK, SocketType::DGRAM, SocketFlags::CLOEXEC, Some(netlink::SOCK_DIAG)).ok()?;
+    rustix::io::write(&kernel, &[&header[..], &query, &id].concat()).ok()?;
+    let mut response = [0_u8; INODE_OFFSET + 4];
+    rustix::io::read(&kernel, &mut response).ok()?;
+    // The response has another type if the socket does not exist.
+    (response[4..6] == SOCK_DIAG_BY_FAMILY).then_some(u32::from_ne_bytes(*response.last_chunk()?))
 }
 
-/// Formats an address as the socket table does. The kernel prints an IPv4 address as one number in the host's byte order.
-fn table_format(address: SocketAddrV4) -> String {
-    format!("{:08X}:{:04X}", u32::from_ne_bytes(address.ip().octets()), address.port())
-}
-
-fn holds_socket(pid: u32, inode: u64) -> bool {
+fn holds_socket(pid: u32, inode: u32) -> bool {
     let wanted = format!("socket:[{inode}]");
     let files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     files.filter_map(|file| std::fs::read_link(file.path()).ok()).any(|target| target == Path::new(&wanted))
