@@ -1,34 +1,33 @@
 # `make help` lists the targets. CI runs `make test`, so a local run checks the same things.
-# Every step prints its name, its command and its duration.
+# Every step prints its name, its command, its duration and its processor time.
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
 STEP := scripts/step.sh
-# All test steps use the same compiler, packages and features, so that nothing is compiled twice. The compiler is clippy's driver, so
-# building the tests also produces the warnings for `make lint`. Releases are compiled by plain rustc.
-# Unoptimised code has large stack frames: the property tests need a little more than a thread's default 2 MiB.
-TEST := env RUST_MIN_STACK=4194304 RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/scripts/compiler.sh cargo test --no-fail-fast --workspace --features labkeeper/require-ui
-# Runs CPU-bound tests at idle priority, so that they do not delay timing-sensitive tests.
-IDLE := --config 'target."cfg(unix)".runner = ["chrt", "--idle", "0"]'
+# Tests keep their data in memory, because a disk that they share can delay a sync by more than a lease allows.
+IN_MEMORY := env TMPDIR=$(shell scripts/temp-dir.sh)
+# Runs a suite of .config/nextest.toml. ONLY=failover:: selects tests by name.
+SUITE := $(IN_MEMORY) cargo nextest run --workspace $(ONLY) --profile
+# For soaks and benchmarks, which have no time limit and use the real disk.
+TEST := cargo test --no-fail-fast --workspace
+# Soaks look for new faults, so they draw a seed unless one is given.
+NEW_SEED := LABKEEPER_SEED=$${LABKEEPER_SEED:-$$RANDOM}
 # The simulation makes thousands of small, short-lived allocations. A larger cache than glibc's 7 chunks per size saves a fifth of its time.
 ALLOCATE := GLIBC_TUNABLES=glibc.malloc.tcache_count=2000
-# Returns the names of the integration tests in the given directories.
-tests_of = $(foreach dir,$(1),$(basename $(notdir $(wildcard $(dir)/tests/*.rs))) $(notdir $(patsubst %/main.rs,%,$(wildcard $(dir)/tests/*/main.rs))))
+# These test programs include every file in their folder with `automod`. Neither cargo nor rustfmt sees through that macro.
+TEST_MAINS := $(shell grep -rl --include=main.rs automod:: drivers node proto raft tests/sim tests/tests)
+TEST_MODULES := $(wildcard $(TEST_MAINS:main.rs=*.rs))
 UI_SOURCES := $(shell find ui proto/labkeeper proto/rights.json -type f -not -path '*/node_modules/*' -not -path 'ui/dist/*' -not -path 'ui/src/gen/*' -not -name '*.rs')
+# Published figures come from the profile of the packages. Other measurements save its slow link.
+PROFILE = $(if $(WRITE),dist,release)
+OPTIMISED = $(CURDIR)/target/$(PROFILE)/labkeeper
 # The targets that measure the node build it with one command, so that none of them replaces the binary of another.
-RELEASE := cargo build --release --features require-ui -p labkeeper
-RULES := architecture tidy
-RAFT := $(call tests_of,raft)
-UNIT := $(sort $(call tests_of,proto/model proto proto/expression raft/alarm raft/keys raft/machine drivers drivers/epics drivers/supervision ui node node/config node/ownership node/detect))
-SIMULATION := $(call tests_of,tests/sim)
-SYSTEM := $(filter-out $(RULES) browser,$(call tests_of,tests))
-# A test runs up to five processes and waits for half of its time. Three tests at a time keep two cores busy without starving heartbeats.
-SYSTEM_THREADS := 3
-# This test applies a configuration near the limit that the lease allows. That limit holds only on a machine that is not overloaded.
-SYSTEM_ALONE := expensive::many_expensive_requests_at_once
+RELEASE = cargo build --profile $(PROFILE) --features require-ui -p labkeeper
+PACKAGED := target/package-build/dist/labkeeper
 
+.PHONY: check test-long timing released lint-rust lint-ui lint-python doc-tests python-package browser-setup look-alike
 .PHONY: help demo clean-demo package package-test package-again ui ui-shots pictures test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-qcodes python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
 
 help: ## list the targets
@@ -43,7 +42,7 @@ clean-demo: ## remove the demo's data
 
 package: ui ## build the .deb, tarball and container image into target/package
 	@$(STEP) "release build" scripts/package/build.sh
-	@$(STEP) "build the packages" scripts/package/all.sh target/package-build/release/labkeeper target/package
+	@$(STEP) "build the packages" scripts/package/all.sh $(PACKAGED) target/package
 
 package-test: ## test the packages: the .deb on a clean Debian 12, the image with deploy/compose, the tarball and the alert rules (needs root)
 	@$(STEP) "system packages" scripts/setup-server.sh ip iproute2 lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
@@ -75,9 +74,19 @@ pictures: ui ## retake the README's pictures from the demo, into docs/images
 	@$(STEP) "browser" tests/browser/setup.sh
 	@$(STEP) "pictures" node tests/browser/pictures.mjs target/demo/labkeeper
 
-# The storage tests of `raft` saturate the disk, so nodes that ran beside them would lose their leases.
-test: ## run all checks of CI, then list the failures and skipped tests
-	@scripts/steps.sh setup-system +simulation prepare lint rules unit raft system python interop-quick browser
+check: ## check a change in minutes: format, lints, the tests of what differs from BASE=REVISION, and smoke tests
+	@$(IN_MEMORY) scripts/check.sh $(BASE)
+
+# A stage with a plus runs beside those that follow it. The browser must not overlap the system tests: they add network links to the host,
+# and Chromium then aborts its requests.
+test: ## run every check and test, as CI does, then list the failures and skipped tests
+	@scripts/steps.sh setup-system prepare +simulation lint rules unit raft system +python +interop-quick browser
+
+test-long: released ## run `make test` with the full numbers of seeds and rounds; required before a release
+	@LABKEEPER_FULL=1 $(MAKE) test
+
+released: ## build the released versions from their commits into target/released, for the mixed-version tests
+	@$(STEP) "released versions" scripts/build-released.sh
 
 # The installations mostly wait for downloads, so they run during the build.
 prepare:
@@ -92,74 +101,84 @@ setup: setup-system ## install the missing test dependencies (Debian; apt needs 
 	@$(STEP) "EPICS, OPC UA and SECoP peers" scripts/setup-interop.sh
 	@$(STEP) "browser" tests/browser/setup.sh
 
-lint: build ## check formatting, clippy and the web UI; changes no files
+lint: lint-rust lint-ui ## check formatting, clippy and the web UI; changes no files
+
+# The compiler is clippy's driver (scripts/compiler.sh), so cargo only has to repeat the warnings of the build.
+lint-rust: build
 	@$(STEP) "format" cargo fmt --all --check
+	@rustfmt --edition 2024 --check $(TEST_MODULES)
 	@$(STEP) "clippy" scripts/no-warnings.sh $(TEST) --no-run
+
+lint-ui: ui
 	@$(STEP) "UI: packages" scripts/setup-ui.sh
 	@$(STEP) "UI: check" npm --prefix ui run check:built
 
-build: ui ## compile the node and all tests, once for all test targets
+build: ui $(TEST_MAINS) ## compile the node and all tests, once for all test targets
+	@scripts/setup-rust.sh
 	@$(STEP) "compile" $(TEST) --no-run
 
-rules: build ## check the repository rules: dependencies, text conventions, links, generated pages, stored texts
-	@$(STEP) "rules" $(TEST) $(addprefix --test ,$(RULES))
+# Makes cargo notice a new file in the folder.
+$(TEST_MAINS): %/main.rs: %
+	@touch $@
 
-# Without the exclusion, `--lib` would recompile the generated code of `proto`, which has no unit tests.
-unit: build ## run the tests of the individual crates
-	@$(STEP) "unit tests" $(TEST) --exclude labkeeper-proto --lib --bins
-	@$(STEP) "integration tests" $(TEST) $(addprefix --test ,$(UNIT))
+rules: build ## check the repository rules: dependencies, text conventions, links, generated pages, stored texts
+	@$(STEP) "rules" $(SUITE) rules
+
+unit: build $(if $(ONLY),,doc-tests) ## run the tests of the individual crates
+	@$(STEP) "unit tests" $(SUITE) unit
+
+# nextest cannot run these.
+doc-tests: build
 	@$(STEP) "doc tests" $(TEST) --doc
 
 raft: build ## test consensus: storage suite, kill -9, power cut, growth, simulation
-	@$(STEP) "raft tests" $(TEST) $(addprefix --test ,$(RAFT)) -- --nocapture
+	@$(STEP) "raft tests" $(SUITE) raft
 
-# Does not depend on `build`. Its own tests compile in a minute, and then run on the CPU time that the rest of the build leaves idle.
-simulation: ## simulate ownership with thousands of seeds, and with each rule disabled in turn
-	@$(STEP) "ownership simulation" env $(ALLOCATE) $(TEST) $(IDLE) $(addprefix --test ,$(SIMULATION)) -- --nocapture
+# At idle priority, it uses only the processor time that the other stages leave.
+simulation: build ## simulate ownership with a thousand seeds, and with each rule disabled in turn
+	@$(STEP) "ownership simulation" env $(ALLOCATE) chrt --idle 0 $(SUITE) simulation
 
 system: build ## run the system tests: real nodes, simulated devices, killed processes
-	@$(STEP) "system tests" $(TEST) $(addprefix --test ,$(SYSTEM)) -- --test-threads=$(SYSTEM_THREADS) --skip $(SYSTEM_ALONE)
-	@$(STEP) "system test that runs alone" $(TEST) --test system -- $(SYSTEM_ALONE)
+	@$(STEP) "system tests" $(SUITE) system
 
 IN_PYTHON := env -C python .venv/bin/python
-python: build ## check the Python package: ruff, mypy, pytest against real nodes, the wheel, both Qt bindings, the examples in the docs
+python-package:
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
+
+lint-python: python-package
 	@$(STEP) "Python: format" $(IN_PYTHON) -m ruff format --check
 	@$(STEP) "Python: ruff" $(IN_PYTHON) -m ruff check
 	@$(STEP) "Python: mypy" $(IN_PYTHON) -m mypy
 	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy ../tests/interop ../benches/measure ../benches/interop
 	@$(STEP) "Python: mypy on the packaging scripts" $(IN_PYTHON) -m mypy ../scripts/package/sbom.py ../scripts/package/node_wheel.py
-	@$(STEP) "Python: tests, with PySide6" env QT_API=pyside6 $(IN_PYTHON) -m pytest
-	@$(STEP) "Python: widgets with PyQt6" env QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py
+
+python: build python-package lint-python ## check the Python package: ruff, mypy, pytest against real nodes, the wheel, both Qt bindings, the examples in the docs
+	@$(STEP) "Python: tests, with PySide6" $(IN_MEMORY) QT_API=pyside6 $(IN_PYTHON) -m pytest --numprocesses 2 --dist loadfile --durations 20
+	@$(STEP) "Python: widgets with PyQt6" $(IN_MEMORY) QT_API=pyqt6 $(IN_PYTHON) -m pytest tests/test_qt.py
 
 .PHONY: interop-quick interop interop-bench fuzz
-INTEROP := scripts/interop.sh -m pytest -c tests/interop/pytest.ini
-interop-quick: build ## test the main cases of EPICS, OPC UA and SECoP against third-party peers
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+INTEROP := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/interop/pytest.ini
+interop-quick: build python-package ## test the main cases of EPICS, OPC UA and SECoP against third-party peers
 	@$(STEP) "peers" scripts/setup-interop.sh
 	@$(STEP) "EPICS, OPC UA and SECoP" $(INTEROP) -m quick tests/interop
 
-interop: build ## test all cases of EPICS, OPC UA, SECoP and TANGO against all third-party peers (needs micromamba)
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+interop: build python-package ## test all cases of EPICS, OPC UA, SECoP and TANGO against all third-party peers (needs micromamba)
 	@$(STEP) "peers" scripts/setup-interop.sh full
 	@$(STEP) "EPICS, OPC UA, SECoP and TANGO" $(INTEROP) tests/interop
 
-interop-bench: ui ## compare the EPICS servers and the drivers with their peers: make interop-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+interop-bench: ui python-package ## compare the EPICS servers and the drivers with their peers: make interop-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
 	@$(STEP) "peers" scripts/setup-interop.sh full
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
-	@$(STEP) "benchmarks" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) scripts/interop.sh benches/interop/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
+	@$(STEP) "benchmarks" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) scripts/interop.sh benches/interop/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
 fuzz: ## fuzz the codecs of EPICS and SECoP with libFuzzer: make fuzz MINUTES=10 (needs g++)
 	@$(STEP) "fuzz" scripts/fuzz.sh $(MINUTES)
 
-python-airflow: build ## test the Airflow example, in its own virtual environment
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+python-airflow: build python-package ## test the Airflow example, in its own virtual environment
 	@$(STEP) "Airflow" scripts/setup-python.sh target/airflow python/tests/requirements-airflow.txt
 	@$(STEP) "Airflow DAG" $(IN_PYTHON) -m pytest tests/airflow_example.py
 
-python-qcodes: ## test `driver wrap` with classes of QCoDeS, in its own virtual environment
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+python-qcodes: python-package ## test `driver wrap` with classes of QCoDeS, in its own virtual environment
 	@$(STEP) "QCoDeS" scripts/setup-python.sh target/qcodes python/tests/requirements-qcodes.txt
 	@$(STEP) "driver wrap" env -C python PYTHONPATH=$(CURDIR)/python/src ../target/qcodes/bin/python -m pytest tests/qcodes_example.py
 
@@ -170,62 +189,70 @@ python-queues: build ## test the Redis, RabbitMQ, Kafka, Ray and Dash examples, 
 	@$(STEP) "clients" scripts/setup-python.sh target/queues python/tests/requirements-queues.txt
 	@$(STEP) "examples" env -C python PYTHONPATH=$(CURDIR)/python/src ../target/queues/bin/python -m pytest tests/queue_examples.py
 
-python-programs: build ## kill and freeze the node of a running program at each of its steps
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+python-programs: build python-package ## kill and freeze the node of a running program at each of its steps
 	@$(STEP) "anneal" $(IN_PYTHON) -m pytest -s tests/anneal_faults.py
 
-python-faults python-bench: export LABKEEPER_BIN := $(CURDIR)/target/release/labkeeper
-python-faults: ui ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=docs/reference/benchmarks.md
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+python-faults python-bench: export LABKEEPER_BIN := $(OPTIMISED)
+python-faults: ui python-package ## test the Python client while nodes are killed, frozen and partitioned: make python-faults MINUTES=10 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "faults" $(IN_PYTHON) tests/bench_client.py --faults $(MINUTES) $(if $(WRITE),--write $(abspath $(WRITE)))
 
 .PHONY: measure-bench
-measure-bench: ui ## compare set-and-measure from Python with p4p and a softIOC: make measure-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+measure-bench: ui python-package ## compare set-and-measure from Python with p4p and a softIOC: make measure-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
 	@$(STEP) "EPICS" scripts/setup-epics.sh
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
-	@$(STEP) "set and measure" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
+	@$(STEP) "set and measure" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
 .PHONY: computed-bench
-computed-bench: ui ## measure the processor time of 1,000 computed tags at 1 Hz, and fail above 2 % of a core: make computed-bench [LABKEEPER_BIN=PATH]
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+computed-bench: ui python-package ## measure the processor time of 1,000 computed tags at 1 Hz, and fail above 2 % of a core: make computed-bench [LABKEEPER_BIN=PATH]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
-	@$(STEP) "computed tags" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),target/release/labkeeper)) $(IN_PYTHON) tests/bench_computed.py
+	@$(STEP) "computed tags" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(IN_PYTHON) tests/bench_computed.py
 
-python-bench: ui ## benchmark the Python client against grpcio, and driver faults: make python-bench WRITE=docs/reference/benchmarks.md
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+python-bench: ui python-package ## benchmark the Python client against grpcio, and driver faults: make python-bench WRITE=docs/reference/benchmarks.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "client" $(IN_PYTHON) tests/bench_client.py $(if $(WRITE),--write $(abspath $(WRITE)))
 	@$(STEP) "drivers" $(IN_PYTHON) tests/bench_drivers.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
 wheel: ui ## build the Python package and the wheel with the program into python/dist
-	@$(STEP) "release build" $(RELEASE)
+	@$(STEP) "release build" scripts/package/build.sh
 	@rm -f python/dist/labkeeper*.whl
-	@python3 scripts/package/sbom.py $$(target/release/labkeeper --version | cut -d' ' -f2) >target/labkeeper.cdx.json
-	@$(STEP) "wheel of the program" python3 scripts/package/node_wheel.py target/release/labkeeper target/labkeeper.cdx.json python/dist
+	@python3 scripts/package/sbom.py $$($(PACKAGED) --version | cut -d' ' -f2) >target/labkeeper.cdx.json
+	@$(STEP) "wheel of the program" python3 scripts/package/node_wheel.py $(PACKAGED) target/labkeeper.cdx.json python/dist
 	@$(STEP) "wheel" python3 -m pip wheel --no-deps --wheel-dir python/dist ./python
 
-wheel-test: wheel ## install both wheels in an empty virtual environment, and get a value from the demo
-	@$(STEP) "Python: install the package" scripts/setup-package.sh
+wheel-test: wheel python-package ## install both wheels in an empty virtual environment, and get a value from the demo
 	@$(STEP) "wheels" env LABKEEPER_WHEELS=python/dist $(IN_PYTHON) -m pytest -s tests/test_node_wheel.py
 
-browser: build ## test every page's appearance and all operator workflows in a browser, while nodes are killed and frozen
+browser-setup:
+	@$(STEP) "browser" tests/browser/setup.sh
+
+look-alike: ui browser-setup
 	@$(STEP) "screenshot comparison" npm --prefix tests/browser run look-alike
-	@$(STEP) "browser tests" $(TEST) --test browser -- --nocapture --test-threads=1
+
+browser: build browser-setup $(if $(ONLY),,look-alike) ## test every page's appearance and all operator workflows in a browser, while nodes are killed and frozen
+	@$(STEP) "browser tests" $(SUITE) browser
+
+# The Rust modules and browser specs that have a bound on wall time.
+TIMED_MODULES = $(shell grep -rl 'timing::' raft/tests tests/tests/system | sed -E 's,(/mod)?\.rs$$,,; s,.*/,,')
+TIMED_SPECS = $(notdir $(basename $(basename $(shell grep -l timeBound tests/browser/*.spec.ts))))
+timing: setup build ## check the tests' bounds on wall time, one test at a time, on an idle machine: make timing [LABKEEPER_BIN=PATH]
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
+	@$(STEP) "bounds on wall time" env LABKEEPER_TIMED=1 LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(SUITE) default --test-threads 1 \
+		$(foreach module,$(TIMED_MODULES),-E 'kind(test) & test($(module)::)') $(foreach spec,$(TIMED_SPECS),-E 'test(=$(spec))')
 
 MINUTES ?= 10
-budgets: build ## check the web UI's resource and latency budgets with 10,000 tags: make budgets MINUTES=60 WRITE=docs/reference/benchmarks.md
+budgets: build browser-setup ## check the web UI's resource and latency budgets with 10,000 tags: make budgets MINUTES=60 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "release build" $(RELEASE)
-	@$(STEP) "web UI budgets" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test browser -- --ignored --nocapture
+	@$(STEP) "web UI budgets" env LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test browser -- --ignored --nocapture
 
-fix: ## format Rust, Python and the web UI, apply clippy's suggestions, regenerate docs/reference and pin new stored texts
+fix: ui $(TEST_MAINS) ## format Rust, Python and the web UI, apply clippy's suggestions, regenerate docs/reference and pin new stored texts
 	cargo fmt --all
+	@rustfmt --edition 2024 $(TEST_MODULES)
 	npm --prefix ui run fix
 	scripts/setup-package.sh && $(IN_PYTHON) -m ruff format
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
-	UPDATE=1 $(TEST) --exclude labkeeper-proto --lib --bins -- reference_tests::
-	UPDATE=1 $(TEST) --test tidy
+	UPDATE=1 $(TEST) --tests -- reference_tests::
+	UPDATE=1 $(TEST) --test rules
 
 deny: ## check the licences and sources of crates, and banned crates
 	@cargo deny --version >/dev/null 2>&1 || $(STEP) "install cargo-deny" cargo install cargo-deny --locked
@@ -237,7 +264,7 @@ advisories: ## check for known vulnerabilities (downloads the advisory database 
 
 SEEDS ?= 1..2000
 sim: build ## run the consensus and ownership simulations with any seeds: make sim SEEDS=1..5000
-	@$(STEP) "simulation, seeds $(SEEDS)" env LABKEEPER_SIM_SEEDS=$(SEEDS) LABKEEPER_SEEDS=$(SEEDS) $(TEST) --test sim --test seeds -- --nocapture
+	@$(STEP) "simulation, seeds $(SEEDS)" env LABKEEPER_SIM_SEEDS=$(SEEDS) LABKEEPER_SEEDS=$(SEEDS) $(TEST) --test sim --test it -- guarantees_hold_under_random_faults no_seed_breaks_an_invariant --nocapture
 
 history-sim: nights ## simulate the history under hours of faults: make history-sim SEEDS=1..500, or SEEDS=1..2 RATE=20000
 
@@ -246,30 +273,30 @@ nights: ## same as history-sim
 
 ROUNDS ?= 100
 soak: build ## repeat the failover tests for hours: make soak ROUNDS=1000
-	@$(STEP) "soak, $(ROUNDS) rounds" env LABKEEPER_ROUNDS=$(ROUNDS) $(TEST) --test system -- failover:: acked_writes:: --nocapture --test-threads=1
+	@$(STEP) "soak, $(ROUNDS) rounds" env $(NEW_SEED) LABKEEPER_ROUNDS=$(ROUNDS) $(TEST) --test system -- failover:: acked_writes:: --nocapture --test-threads=1
 
 # Samples per second of the whole lab. The optimised binary must sustain this rate through all faults, sharing two cores with the tests.
 RATE ?= 20000
 chaos: build ## run random fault scenarios at 20,000 samples a second: make chaos ROUNDS=200 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "release build" $(RELEASE)
-	@$(STEP) "chaos, $(ROUNDS) scenarios" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_RATE=$(RATE) LABKEEPER_ROUNDS=$(ROUNDS) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- chaos::random_faults --nocapture
+	@$(STEP) "chaos, $(ROUNDS) scenarios" env $(NEW_SEED) LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_RATE=$(RATE) LABKEEPER_ROUNDS=$(ROUNDS) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- chaos::random_faults --nocapture
 
 chaos-liveness: build ## check liveness in random scenarios with long faults: make chaos-liveness ROUNDS=50
-	@$(STEP) "liveness, $(ROUNDS) scenarios" env LABKEEPER_SEED=$${LABKEEPER_SEED:-$$RANDOM} LABKEEPER_ROUNDS=$(ROUNDS) $(TEST) --test system -- chaos::under_long_faults --nocapture
+	@$(STEP) "liveness, $(ROUNDS) scenarios" env $(NEW_SEED) LABKEEPER_ROUNDS=$(ROUNDS) $(TEST) --test system -- chaos::under_long_faults --nocapture
 
 # One simulated clock device per segment, because five nodes, a browser and all clients share two cores.
 endurance: RATE = 1800
 endurance: MINUTES = 60
 endurance: setup build ## run every driver, client and fault, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "release build" $(RELEASE)
-	@$(STEP) "endurance, $(MINUTES) minutes" env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper LABKEEPER_RATE=$(RATE) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- --ignored endurance:: --nocapture
+	@$(STEP) "endurance, $(MINUTES) minutes" env $(NEW_SEED) LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_RATE=$(RATE) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- --ignored endurance:: --nocapture
 
-BENCH := env LABKEEPER_BIN=$(CURDIR)/target/release/labkeeper target/release/labkeeper-bench
+BENCH = env LABKEEPER_BIN=$(OPTIMISED) $(OPTIMISED)-bench
 .PHONY: bench-build false-takeovers
 # These are two builds, because a single one would add the features of the benchmarks' dependencies to the node.
 bench-build: ui
 	@$(STEP) "release build" $(RELEASE)
-	@$(STEP) "build the benchmarks" cargo build --release -p labkeeper-benches
+	@$(STEP) "build the benchmarks" cargo build --profile $(PROFILE) -p labkeeper-benches
 
 false-takeovers: MINUTES = 60
 false-takeovers: bench-build ## count false takeovers and elections with the fast timing preset: make false-takeovers MINUTES=60 WRITE=docs/reference/benchmarks.md
@@ -278,6 +305,7 @@ false-takeovers: bench-build ## count false takeovers and elections with the fas
 # Compares commits, reads, failover and size with etcd, writes with EPICS, fan-out with NATS, polling with libmodbus and pymodbus, and
 # supervision with Erlang. Compares a day of history with VictoriaMetrics, InfluxDB and DuckDB, and a week with DuckDB. Also measures an
 # alarm burst, and the cost of authentication and of recording. The chaos run at the end measures takeovers under load.
+bench: PROFILE = dist
 bench: bench-build ## run all benchmarks and rewrite the results in docs/reference/benchmarks.md
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server
 	@$(STEP) "VictoriaMetrics" scripts/setup-server.sh victoria-metrics victoria-metrics
@@ -294,13 +322,13 @@ bench: bench-build ## run all benchmarks and rewrite the results in docs/referen
 	@$(STEP) "writes" $(BENCH) writes --write docs/reference/benchmarks.md
 	@$(STEP) "alarms" $(BENCH) alarms --write docs/reference/benchmarks.md
 	@$(STEP) "backup" $(BENCH) backup --write docs/reference/benchmarks.md
-	@$(STEP) "history" target/release/labkeeper-bench history --write docs/reference/benchmarks.md
+	@$(STEP) "history" $(OPTIMISED)-bench history --write docs/reference/benchmarks.md
 	@$(STEP) "recording" $(BENCH) recording --write docs/reference/benchmarks.md
 	@$(STEP) "polling" $(BENCH) polling --write docs/reference/benchmarks.md
 	@$(STEP) "growth" $(BENCH) growth --write docs/reference/benchmarks.md
-	@$(STEP) "supervision" target/release/labkeeper-bench supervision --write docs/reference/benchmarks.md
+	@$(STEP) "supervision" $(OPTIMISED)-bench supervision --write docs/reference/benchmarks.md
 	@$(STEP) "one day of history" $(BENCH) day --write docs/reference/benchmarks.md
 	@$(MAKE) python-bench WRITE=docs/reference/benchmarks.md
-	@$(MAKE) measure-bench WRITE=docs/reference/benchmarks.md LABKEEPER_BIN=target/release/labkeeper
+	@$(MAKE) measure-bench WRITE=docs/reference/benchmarks.md LABKEEPER_BIN=$(OPTIMISED)
 	@$(STEP) "fan-out" $(BENCH) fanout --write docs/reference/benchmarks.md
 	@$(MAKE) chaos WRITE=docs/reference/benchmarks.md

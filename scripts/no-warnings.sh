@@ -4,7 +4,7 @@
 # Usage: scripts/no-warnings.sh CARGO [ARG...]
 set -uo pipefail
 
-output=$("$@" 2>&1)
+output=$(CARGO_TERM_COLOR=never "$@" 2>&1)
 status=$?
 if [ "$status" -ne 0 ] || grep -q '^warning' <<<"$output"; then
     printf '%s\n' "$output"

@@ -9,6 +9,7 @@
 #   nats-server              a history sink
 #   mosquitto                an MQTT broker and its clients
 #   openssl                  certificates for the OPC UA servers
+#   python3-venv             the virtual environments of the Python tests
 #   libegl1 and others       libraries that Qt needs, even without a display
 # tests/browser/setup.sh installs Chromium for the browser tests.
 set -euo pipefail
@@ -18,6 +19,7 @@ missing=()
 command -v setpriv >/dev/null || missing+=(util-linux)
 PATH=$PATH:/usr/sbin:/sbin command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
 PATH=$PATH:/usr/sbin:/sbin command -v nft >/dev/null || missing+=(nftables)
+python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
 command -v openssl >/dev/null || missing+=(openssl)
 command -v ss >/dev/null || missing+=(iproute2)
 command -v xz >/dev/null || missing+=(xz-utils)
@@ -46,9 +48,3 @@ if [ ${#missing[@]} -gt 0 ]; then
     echo "create_main_cluster = false" >/etc/postgresql-common/createcluster.d/labkeeper-tests.conf
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
 fi
-
-for component in fmt clippy; do
-    cargo "$component" --version >/dev/null 2>&1 && continue
-    name=$([ "$component" = fmt ] && echo rustfmt || echo clippy)
-    rustup component add "$name"
-done

@@ -1,87 +1,94 @@
 #!/usr/bin/env bash
-# Runs make targets in order, then lists the skipped tests, the failures and the result of each target.
-# A target with a plus runs in the background, and its output is shown last: tests that mostly wait leave processor time for it.
+# Runs make targets in order, then lists the skipped tests, the failures, and the result, duration and processor time of each target.
+# A target with a plus runs in the background, and its output is shown last. All output is also kept in target/test-logs.
 # A failed target does not stop the others, except `setup-system` and `prepare`, which all of them need.
 # If LABKEEPER_SKIPS_ALLOWED is set, a skipped test whose line does not match that regular expression is a failure.
 # Usage: scripts/steps.sh TARGET... +TARGET TARGET...
 set -uo pipefail
 
-declare -a rows background
-failed=0
-stop=
-began=$SECONDS
-work=$(mktemp -d)
-trap 'for target in "${background[@]}"; do kill "$(<"$work/$target.pid")" 2>/dev/null; done; rm -rf "$work"' EXIT
+logs=$PWD/target/test-logs
+rm -rf "$logs"
+mkdir -p "$logs"
+export LABKEEPER_SKIPS=$logs/skips.log
+declare -A background=()
+make_options=()
+# Each background target has its own process group, so that an interruption ends all of its processes.
+trap 'for group in "${background[@]}"; do kill -- "-$group" 2>/dev/null; done' EXIT
 
-# Collects the name, the seed and the start of the error of each failed test, from cargo, pytest and Playwright. It leaves out the nodes'
-# logs and the backtraces, so that the reasons fit on the last screen of the output.
-collect_failures() { # TARGET
-    awk -v target="$1" '
-        /^---- .* stdout ----$/ { lines_left = 0; printf "%s: %s\n", target, $2; next }
-        /^LABKEEPER_SEED=/ { print; next }
-        /^Error: |^thread .* panicked at |^  [0-9]+\) \[|^FAILED / { lines_left = 7 }
-        /^[Ss]tack backtrace:$|^failures:$|^test / { lines_left = 0 }
-        lines_left > 0 && NF && !/^\{"timestamp"/ { lines_left--; print substr($0, 1, 900) }' "$work/$1.log" >>"$work/failures"
+run() { # TARGET
+    local TIMEFORMAT='%0R %0U %0S'
+    { time make --no-print-directory "${make_options[@]}" "$1" 2>&1; } 2>"$logs/$1.time" && touch "$logs/$1.ok"
 }
 
-record_result() { # TARGET STATUS SECONDS
-    if [ "$2" -eq 0 ]; then
-        rows+=("$(printf '  %-12s ok      %5d s' "$1" "$3")")
-    else
-        rows+=("$(printf '  %-12s FAILED  %5d s   repeat it: make %s' "$1" "$3" "$1")")
-        failed=$((failed + 1))
-        collect_failures "$1"
-        case $1 in setup-system | prepare) stop=yes ;; esac
-    fi
+# Prints the name, the seed and the start of the error of each failed test, from nextest, pytest and Playwright. It leaves out the nodes'
+# logs and the backtraces, so that the reasons fit on the last screen of the output.
+print_failures() { # TARGET
+    awk '
+        /^ *(FAIL|TIMEOUT|SIG[A-Z]+) \[|^ *LABKEEPER_SEED=|^==> .* FAILED / { lines_left = 0; print; next }
+        /^ *Error: |^ *thread .* panicked at |^ +[0-9]+\) \[|^(FAILED|ERROR) / { lines_left = 7 }
+        /^ *[Ss]tack backtrace:$|^ *failures:$|^ *test / { lines_left = 0 }
+        lines_left > 0 && NF && !/^ *\{"timestamp"/ { lines_left--; print substr($0, 1, 900) }' "$logs/$1.log"
 }
 
 for target in "$@"; do
-    step_began=$SECONDS
     name=${target#+}
-    if [ -n "$stop" ]; then
-        rows+=("$(printf '  %-12s skipped' "$name")")
-    elif [ "$target" != "$name" ]; then
-        (
-            make --no-print-directory "$name" >"$work/$name.log" 2>&1
-            status=$?
-            echo $((SECONDS - step_began)) >"$work/$name.took"
-            exit "$status"
-        ) &
-        echo $! >"$work/$name.pid"
-        background+=("$name")
-    else
-        printf '\n######## make %s\n' "$name"
-        make --no-print-directory "$name" | tee "$work/$name.log"
-        record_result "$name" "${PIPESTATUS[0]}" $((SECONDS - step_began))
+    if [ "$target" != "$name" ]; then
+        printf '\n######## make %s starts in the background; follow it in target/test-logs/%s.log\n' "$name" "$name"
+        set -m
+        run "$name" </dev/null >"$logs/$name.log" &
+        set +m
+        background[$name]=$!
+        continue
     fi
+    printf '\n######## make %s\n' "$name"
+    run "$name" | tee "$logs/$name.log"
+    case $name in setup-system | prepare) [ -e "$logs/$name.ok" ] || break ;; esac
+    # Targets that overlap must not reinstall the files that the others use.
+    [ "$name" != prepare ] || make_options=(--assume-old=build --assume-old=python-package)
 done
-for target in "${background[@]}"; do
-    printf '\n######## make %s, in the background\n' "$target"
-    wait "$(<"$work/$target.pid")"
-    status=$?
-    cat "$work/$target.log"
-    record_result "$target" "$status" "$(<"$work/$target.took")"
+for name in "${!background[@]}"; do
+    printf '\n######## make %s, in the background\n' "$name"
+    tail --lines=+1 --follow --pid="${background[$name]}" "$logs/$name.log"
 done
 background=()
 
-# Skipped tests as tests/src/skip.rs, pytest and the browser tests report them, and the ignored tests, which have their own targets.
-skipped=$(grep -hE '^ *SKIPPED |^test .* \.\.\. ignored, ' "$work"/*.log | sed 's/^ *//' | sort -u)
-if [ -n "$skipped" ]; then
-    printf '\n######## skipped tests\n%s\n' "$skipped"
-    if [ -n "${LABKEEPER_SKIPS_ALLOWED:-}" ] && grep '^SKIPPED ' <<<"$skipped" | grep -qvE "$LABKEEPER_SKIPS_ALLOWED"; then
-        rows+=("  skips        FAILED  a test was skipped although this machine could run it")
-        failed=$((failed + 1))
+rows=()
+failed=0
+processor_total=0
+for name in "${@#+}"; do
+    if [ ! -e "$logs/$name.time" ]; then
+        rows+=("$(printf '  %-14s not run' "$name")")
+        continue
     fi
+    read -r wall user system < <(tail -n 1 "$logs/$name.time")
+    processor_total=$((processor_total + user + system))
+    result=ok
+    if [ ! -e "$logs/$name.ok" ]; then
+        result="FAILED; repeat it: make $name"
+        failed=$((failed + 1))
+        printf '\n######## failures of make %s\n' "$name"
+        print_failures "$name"
+    fi
+    rows+=("$(printf '  %-14s %5d s %8d s   %s' "$name" "$wall" $((user + system)) "$result")")
+done
+
+# Skipped tests as tests/src/skip.rs, pytest and the browser tests report them.
+skipped=$(grep -hE '^ *SKIPPED ' "$logs"/*.log | sed 's/^ *//' | sort -u)
+printf '\n######## skipped tests\n%s\n' "${skipped:-none}"
+if [ -n "$skipped" ] && [ -n "${LABKEEPER_SKIPS_ALLOWED:-}" ] && grep -qvE "$LABKEEPER_SKIPS_ALLOWED" <<<"$skipped"; then
+    rows+=("  skips          FAILED; a test was skipped although this machine could run it")
+    failed=$((failed + 1))
 fi
-if [ -s "$work/failures" ]; then
-    printf '\n######## failures\n'
-    cat "$work/failures"
+if [ -e "$logs/prepare.ok" ]; then
+    printf '\n######## ignored tests, which have their own targets\n'
+    cargo nextest list --workspace --cargo-quiet --run-ignored only
 fi
-printf '\n######## summary\n'
+
+printf '\n######## summary\n  %-14s %7s %10s\n' stage wall processor
 printf '%s\n' "${rows[@]}"
 if [ "$failed" -eq 0 ]; then
-    printf 'All %d steps passed in %d s.\n' $# $((SECONDS - began))
+    printf 'All %d steps passed in %d s, with %d s of processor time.\n' $# "$SECONDS" "$processor_total"
 else
-    printf '%d of %d steps FAILED after %d s.\n' "$failed" $# $((SECONDS - began))
+    printf '%d of %d steps FAILED after %d s.\n' "$failed" $# "$SECONDS"
     exit 1
 fi

@@ -1,4 +1,4 @@
-# The jobs run only make targets, so a failure can be reproduced on a developer's machine.
+# The jobs run only make targets and .ci/run, so a failure can be reproduced on a developer's machine.
 name: ci
 on:
   push:
@@ -10,17 +10,26 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    # Twice the time of a cold run on a slow host, plus the builds of nextest and of the released versions.
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
+        with:
+          # `make released` needs the commits of the releases.
+          fetch-depth: 0
       - uses: dtolnay/rust-toolchain@1.95.0
         with:
           components: rustfmt, clippy
       - uses: actions/setup-node@v4
         with:
           node-version: 20
+      - uses: actions/cache@v4
+        with:
+          path: target/released
+          key: released-${{ hashFiles('scripts/build-released.sh') }}
+      - run: make released
       # Runs as root, because the power-cut test mounts its own disk.
-      - run: sudo --preserve-env=HOME,PATH make test
+      - run: sudo env "HOME=$HOME" "PATH=$PATH" .ci/run
 
   deny:
     runs-on: ubuntu-24.04

@@ -82,7 +82,7 @@ async fn measure_labkeeper(dir: &Path, duration: Duration, report: &mut String) 
     }
     let lab = Lab::empty().segment("hall", "lab-a").device("hall", "rack", "bank", &tags)?;
     let device = *lab.devices().first().context("a device")?;
-    let mut cluster = Setup::new(1, lab).in_dir(dir.to_path_buf()).start().await?;
+    let mut cluster = Setup::new(1, lab).with_default_lease().in_dir(dir.to_path_buf()).start().await?;
     let _writer = AbortOnDropHandle::new(tokio::spawn(keep_changing_register(device)));
     let server = cluster.nodes[0].process()?.id();
     let ownership = cluster.owner_and_epoch("hall").await?;

@@ -50,7 +50,8 @@ pub(crate) async fn run(arguments: &GrowthArgs) -> anyhow::Result<()> {
     print!("{report}");
     let sizes = arguments.devices.iter().map(|devices| (*devices, 3)).chain(arguments.nodes.iter().map(|nodes| (1_000, *nodes)));
     for (devices, nodes) in sizes {
-        let mut cluster = Setup::new(nodes, lab(devices, nodes)?).in_dir(arguments.disk.canonicalize()?).uninitialised().await?;
+        let mut cluster =
+            Setup::new(nodes, lab(devices, nodes)?).with_default_lease().in_dir(arguments.disk.canonicalize()?).uninitialised().await?;
         cluster.initialize().await?;
         let apply = ["site", "apply", &cluster.site_file().display().to_string(), "--yes", "--timeout", "18s"];
         cli::run(&cluster.endpoints(), &apply).await?.with_code(0)?;

@@ -119,7 +119,7 @@ async fn measure_startup(dir: &Path, last_day: i64) -> anyhow::Result<Duration> 
     let started = Instant::now();
     let running = RunningRecorder::start(year)?;
     let span = (last_day * DAY_MS, (last_day + 1) * DAY_MS);
-    wait::until("a response to a query about the last day", Duration::from_secs(60), || async {
+    wait::precisely_until("a response to a query about the last day", Duration::from_secs(60), || async {
         time_labkeeper_query(&running.recorder, 1, span, 1_000)
     })
     .await?;

@@ -34,7 +34,12 @@ pub(crate) async fn start(dir: &Path, nodes: usize, auth: bool) -> anyhow::Resul
     let lab = Lab::empty().segment("bench", "lab-a").segment("driven", "lab-a");
     let lab = lab.text(&bank("bench", "bank", &ports[0])).text(&bank("driven", "bank-driven", &ports[1]));
     let [a, b] = ports;
-    let mut cluster = Setup::new(nodes, lab.port(a).port(b)).reaching_only("driven").in_dir(dir.to_path_buf()).uninitialised().await?;
+    let mut cluster = Setup::new(nodes, lab.port(a).port(b))
+        .reaching_only("driven")
+        .with_default_lease()
+        .in_dir(dir.to_path_buf())
+        .uninitialised()
+        .await?;
     if auth { cluster.initialize_with_auth().await } else { cluster.initialize().await }?;
     cluster.apply().await?;
     let client = cluster.nodes[cluster.leader().await?].client.clone();

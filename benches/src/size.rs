@@ -9,7 +9,7 @@ use std::process::Command;
 const INTRO: &str = "\
 ## Size of the program
 
-Both files are measured after `strip`. Labkeeper's is the release build, which contains the node, the command line and the web UI. etcd's
+Both files are measured after `strip`. Labkeeper's is the `dist` build, which contains the node, the command line and the web UI. etcd's
 contains only the server. Run with `labkeeper-bench size`.
 ";
 

@@ -15,10 +15,12 @@
 pub mod chaos;
 pub mod distribution;
 pub mod doc_section;
+pub mod effort;
 pub mod harness;
 pub mod repo;
 pub mod services;
 pub mod skip;
+pub mod timing;
 
 pub use chaos::evidence::Evidence;
 pub use chaos::nemesis::{Nemesis, Step, Victim};

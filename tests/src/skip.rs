@@ -24,8 +24,14 @@ pub fn has_program(name: &str) -> bool {
     is_installed
 }
 
+/// nextest hides the output of a test that passes, so `make test` names a file in `LABKEEPER_SKIPS`.
 fn report(kind: &str, reason: &dyn Display) {
-    let line = format!("\nSKIPPED ({kind}) {}: {reason}\n", std::thread::current().name().unwrap_or_default());
-    // Unlike `println!`, this bypasses the test runner's capture. A closed stdout is no reason to fail the test.
+    let test = std::env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| std::thread::current().name().unwrap_or_default().to_owned());
+    let line = format!("\nSKIPPED ({kind}) {test}: {reason}\n");
+    // Unlike `println!`, this bypasses the capture of `cargo test`. A closed stdout is no reason to fail the test.
     let _ = std::io::stdout().write_all(line.as_bytes());
+    if let Some(path) = std::env::var_os("LABKEEPER_SKIPS") {
+        let file = std::fs::File::options().create(true).append(true).open(path);
+        file.and_then(|mut file| file.write_all(line.as_bytes())).expect("LABKEEPER_SKIPS names a writable file");
+    }
 }

@@ -10,7 +10,6 @@ fn build(target: &Path, features: &str) -> io::Result<(bool, String)> {
         .args(["build", "--offline", "--package", "labkeeper-ui", "--features", features, "--target-dir"])
         .arg(target)
         .env("LABKEEPER_UI_DIST", target.join("no-page"))
-        .env_remove("RUSTC_WORKSPACE_WRAPPER")
         .output()?;
     Ok((built.status.success(), String::from_utf8_lossy(&built.stderr).into_owned()))
 }

@@ -34,7 +34,7 @@ impl Labkeeper {
             let _ = writeln!(tags, "{} = {{ register = \"input:{}\", type = \"f64\", unit = \"degC\" }}", tag_name(tag), 4 * tag);
         }
         let lab = Lab::empty().segment("cryo", "lab-a").device("cryo", "logger", "bank", &tags)?;
-        let cluster = Setup::new(1, lab).in_dir(dir.to_path_buf()).start().await?;
+        let cluster = Setup::new(1, lab).with_default_lease().in_dir(dir.to_path_buf()).start().await?;
         let channel = cluster.nodes[0].client.channel();
         Ok(Self { cluster, history: HistoryServiceClient::new(channel), until_ms: 0 })
     }

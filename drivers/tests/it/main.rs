@@ -2,27 +2,7 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "test helpers assert by panicking and print their seeds")]
 
-mod broker;
-mod commands;
-mod every_driver;
-mod faults;
-mod fencing;
-mod fuzz;
-mod isolation;
-mod lines;
-mod mqtt;
-mod poll_interval;
-mod quirks;
-mod restart;
-mod rig;
-mod rtu;
-mod scripted;
-mod shared;
-mod support;
-mod takeover;
-mod values;
-mod write_guard;
-mod writes;
+automod::dir!("tests/it");
 
 #[path = "../../../tests/src/skip.rs"]
 #[expect(dead_code, unreachable_pub, reason = "the file is shared with other crates")]

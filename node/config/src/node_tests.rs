@@ -203,7 +203,7 @@ fn optional_listen_keys_are_parsed_and_validated() {
 
 #[test]
 fn documented_fast_preset_is_valid_and_reassigns_within_a_second() {
-    let page = include_str!("../../../docs/concepts/failover.md");
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/concepts/failover.md")).expect("the page");
     let (_, section) = page.split_once("## Fast timing preset").expect("the page has the section");
     let (_, block) = section.split_once("```toml\n").expect("the section has a TOML block");
     let (preset, _) = block.split_once("```").expect("the block ends");

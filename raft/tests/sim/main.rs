@@ -5,23 +5,16 @@
 
 #![expect(clippy::panic, clippy::print_stdout, reason = "tests state their expectations by panicking, and say which seed failed")]
 
-mod disk;
-mod elections;
-mod faults;
-mod network;
-mod oracle;
-mod sessions;
-mod site;
-mod tokens;
-mod world;
+#[path = "../../../tests/src/effort.rs"]
+#[expect(unreachable_pub, reason = "the file is shared with other crates")]
+mod effort;
+
+automod::dir!("tests/sim");
 
 use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use world::{Outcome, PlantedBugs, run_seed};
-
-/// The seeds that `make test` runs.
-const SEEDS: Range<u64> = 0..20;
 
 /// Returns the seeds given by `LABKEEPER_SIM_SEEDS=FROM..TO`.
 fn seeds_from_env() -> Option<Range<u64>> {
@@ -44,7 +37,7 @@ fn planted_bugs_from_env() -> PlantedBugs {
 
 fn failure_report(seed: u64, outcome: &Outcome) -> String {
     format!(
-        "seed {seed}: {}\nto reproduce: LABKEEPER_SIM_SEEDS={seed}..{} cargo test -p labkeeper-raft --test sim -- --nocapture\n",
+        "seed {seed}: {}\nto reproduce: LABKEEPER_SIM_SEEDS={seed}..{} cargo test --test sim -- --nocapture\n",
         outcome.violations.join("; "),
         seed + 1
     )
@@ -79,7 +72,7 @@ fn run_seeds(seeds: &[u64]) -> Vec<String> {
 
 #[test]
 fn guarantees_hold_under_random_faults() {
-    let seeds: Vec<u64> = seeds_from_env().unwrap_or(SEEDS).collect();
+    let seeds: Vec<u64> = seeds_from_env().unwrap_or(0..effort::quick_or_full(6, 20)).collect();
     let failed = run_seeds(&seeds);
     assert!(failed.is_empty(), "{} of {} seeds failed:\n{}", failed.len(), seeds.len(), failed.concat());
 }

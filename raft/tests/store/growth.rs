@@ -37,13 +37,13 @@ fn size(dir: &Path) -> u64 {
 
 #[tokio::test]
 async fn sled_disk_usage_is_bounded_by_retained_entries() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir_in(crate::REAL_DISK).expect("a directory");
     check_disk_usage(dir.path(), Arc::new(sled(dir.path())), SLED_BYTES_MAX).await;
 }
 
 #[tokio::test]
 async fn journal_disk_usage_is_bounded_by_retained_entries() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir_in(crate::REAL_DISK).expect("a directory");
     let journaled = JournaledDisk::open(sled(dir.path()), &dir.path().join("entries")).expect("a new journal");
     check_disk_usage(dir.path(), Arc::new(journaled), JOURNAL_BYTES_MAX).await;
 }

@@ -15,7 +15,7 @@ fn nothing_acknowledged_is_missing_from_the_journal_after_kill_9() {
 }
 
 fn kill_repeatedly(backend: Backend) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir_in(crate::REAL_DISK).expect("a directory");
     let path = dir.path().join("log");
     let mut before = None;
     for round in 0..ROUNDS {

@@ -11,14 +11,11 @@
     reason = "tests state their expectations by panicking, and print their results and failed cleanups"
 )]
 
-mod child;
-mod growth;
-mod kill;
-mod migration;
-mod power_cut;
-mod reopened;
-mod suite;
+automod::dir!("tests/store");
 
 #[path = "../../../tests/src/skip.rs"]
 #[expect(unreachable_pub, reason = "the file is shared with other crates")]
 mod skip;
+
+/// A directory on a real disk. The temporary directory may be in memory.
+const REAL_DISK: &str = env!("CARGO_TARGET_TMPDIR");

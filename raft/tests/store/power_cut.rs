@@ -57,7 +57,7 @@ fn create_image(dir: &TempDir) -> Result<PathBuf, String> {
 
 /// Writes about `entries` entries and cuts the power. Returns the acknowledgements, and a description of any data loss.
 fn write_and_cut_power(entries: u64, backend: Backend) -> Result<(Acknowledgements, Option<String>), String> {
-    let dir = tempfile::tempdir().map_err(|e| e.to_string())?;
+    let dir = tempfile::tempdir_in(crate::REAL_DISK).map_err(|e| e.to_string())?;
     let image = create_image(&dir)?;
     let after = dir.path().join("after.img");
     let acks = {
@@ -78,7 +78,7 @@ fn skip_reason() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("it needs root".to_owned());
     }
-    let dir = tempfile::tempdir().ok()?;
+    let dir = tempfile::tempdir_in(crate::REAL_DISK).ok()?;
     let image = match create_image(&dir) {
         Ok(image) => image,
         Err(error) => return Some(error),

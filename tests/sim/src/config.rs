@@ -74,7 +74,7 @@ impl SimConfig {
             stall: Duration::from_millis(if is_fast { 50 } else { 200 }),
             clocks: (0..nodes).map(|_| clock(drift_ppm, rng)).collect(),
             failback: rng.ms(3_000, 15_000),
-            level: if rng.permille(200) { FeatureLevel::One } else { FeatureLevel::Three },
+            level: if rng.permille(200) { FeatureLevel::One } else { FeatureLevel::NEWEST },
             has_exclusive_segment: rng.permille(250),
             random_faults_from: or_scenario_end(RANDOM_FAULTS_FROM),
             random_faults_until: or_scenario_end(RANDOM_FAULTS_UNTIL),

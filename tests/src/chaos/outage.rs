@@ -70,7 +70,7 @@ pub async fn until_controlled_with_retries(clients: &[Client], tag: &str, value:
 async fn outcome(clients: &[Client], tag: &str, value: u64) -> anyhow::Result<CommandState> {
     let id = commit(clients, tag, value).await?.id;
     let attempt = std::cell::Cell::new(0);
-    wait::until(&format!("a setpoint of {tag} to finish"), CONTROL_TIMEOUT, || {
+    wait::precisely_until(&format!("a setpoint of {tag} to finish"), CONTROL_TIMEOUT, || {
         let client = &clients[attempt.get() % clients.len()];
         attempt.set(attempt.get() + 1);
         async {

@@ -45,6 +45,14 @@ impl Cluster {
         Self::with_lab(count, Lab::for_nodes(count)?).await
     }
 
+    /// Like [`Cluster::start`], with the [long lease](Setup::with_long_lease).
+    ///
+    /// # Errors
+    /// Fails if a process exits or the cluster does not settle.
+    pub async fn without_faults(count: usize) -> anyhow::Result<Self> {
+        Setup::new(count, Lab::for_nodes(count)?).with_long_lease().start().await
+    }
+
     /// Starts a cluster of `count` nodes with a custom lab.
     ///
     /// # Errors

@@ -9,6 +9,11 @@ use crate::harness::plant::Plant;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
+/// A lease that outlasts the stalls of a busy host. It also leaves seconds for a disk sync, where the default leaves 40 ms.
+const LONG_LEASE: &str = "\n[timing]\nlease = \"10s\"\n";
+/// Goes with the long lease in a cluster. A busy host then causes no election, and idle nodes send a third of the heartbeats.
+const SLOW_ELECTIONS: &str = "heartbeat = \"200ms\"\nelection_timeout = [\"1s\", \"2s\"]\nrenew = \"500ms\"\n";
+
 /// A builder for a [`Cluster`].
 #[derive(Debug)]
 pub struct Setup {
@@ -19,6 +24,7 @@ pub struct Setup {
     partial_faults: bool,
     clocks: bool,
     auth: bool,
+    long_lease: bool,
     listen: String,
     reach: String,
     node_key: String,
@@ -28,7 +34,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Configures `nodes` nodes for `lab`, on loopback.
+    /// Configures `nodes` nodes for `lab`, on loopback. A single node cannot fail over, so it gets the [long lease](Self::with_long_lease).
     #[must_use]
     pub fn new(nodes: usize, lab: Lab) -> Self {
         let parent = std::env::temp_dir();
@@ -48,6 +54,7 @@ impl Setup {
             partial_faults: false,
             clocks,
             auth,
+            long_lease: nodes == 1,
             listen,
             reach,
             node_key,
@@ -61,6 +68,20 @@ impl Setup {
     #[must_use]
     pub fn in_dir(mut self, parent: PathBuf) -> Self {
         self.parent = parent;
+        self
+    }
+
+    /// Gives the nodes a lease that a busy host does not end, for tests that wait for no lease to expire.
+    #[must_use]
+    pub fn with_long_lease(mut self) -> Self {
+        self.long_lease = true;
+        self
+    }
+
+    /// Gives the nodes the product's default lease.
+    #[must_use]
+    pub fn with_default_lease(mut self) -> Self {
+        self.long_lease = false;
         self
     }
 
@@ -147,6 +168,7 @@ impl Setup {
             partial_faults,
             clocks,
             auth: _,
+            long_lease,
             listen,
             reach,
             node_key,
@@ -154,6 +176,11 @@ impl Setup {
             environment,
             program,
         } = self;
+        let node_toml = match (long_lease, count) {
+            (false, _) => node_toml,
+            (true, 1) => node_toml + LONG_LEASE,
+            (true, _) => node_toml + LONG_LEASE + SLOW_ELECTIONS,
+        };
         let dir = TempDir::with_prefix_in("labkeeper-test-", parent)?;
         let (site, plant_site) = (dir.path().join("site.toml"), dir.path().join("plant.toml"));
         let (network, plant_location, locations) = if network {

@@ -4,9 +4,10 @@ use anyhow::bail;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The polling interval. A cluster changes state within hundreds of milliseconds. 20 ms adds little to that, and costs 50 small requests
-/// per second.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The shortest polling interval. A cluster changes state within hundreds of milliseconds, and 20 ms adds little to that.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// The longest polling interval. Some checks start a process, which would keep a core busy during a long wait.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// The default deadline. It is ten times the slowest step of a healthy cluster, because the host's two cores may be running five other
 /// processes. That step is an election after a crash (at most 1.2 s by default) plus reconnecting.
@@ -16,7 +17,25 @@ pub const SOON: Duration = Duration::from_secs(15);
 ///
 /// # Errors
 /// Fails if `deadline` passes first. The error contains `condition` and the last error of `check`.
-pub async fn until<T, F>(condition: &str, deadline: Duration, mut check: impl FnMut() -> F) -> anyhow::Result<T>
+pub fn until<T, F>(condition: &str, deadline: Duration, check: impl FnMut() -> F) -> impl Future<Output = anyhow::Result<T>>
+where
+    F: Future<Output = anyhow::Result<T>>,
+{
+    poll(condition, deadline, POLL_INTERVAL_MAX, check)
+}
+
+/// Like [`until`], but always polls at the shortest interval. Use it to measure the wait.
+///
+/// # Errors
+/// Same as [`until`].
+pub fn precisely_until<T, F>(condition: &str, deadline: Duration, check: impl FnMut() -> F) -> impl Future<Output = anyhow::Result<T>>
+where
+    F: Future<Output = anyhow::Result<T>>,
+{
+    poll(condition, deadline, POLL_INTERVAL_MIN, check)
+}
+
+async fn poll<T, F>(condition: &str, deadline: Duration, interval_max: Duration, mut check: impl FnMut() -> F) -> anyhow::Result<T>
 where
     F: Future<Output = anyhow::Result<T>>,
 {
@@ -33,7 +52,8 @@ where
         if started.elapsed() >= deadline {
             bail!("waited {deadline:?} for {condition}; last error: {last_error}");
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        // Polling lengthens a wait by at most a tenth.
+        tokio::time::sleep((started.elapsed() / 10).clamp(POLL_INTERVAL_MIN, interval_max)).await;
     }
 }
 

@@ -10,8 +10,10 @@ use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::released;
 use labkeeper_tests::repo::root;
 use labkeeper_tests::{Cluster, Lab, Setup, doc_section};
+use libtest_mimic::{Arguments, Trial};
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::ExitCode;
 use std::time::SystemTime;
 use tokio::task::JoinSet;
 
@@ -19,35 +21,49 @@ use tokio::task::JoinSet;
 const MEMBERS_SPEC: &str = "members";
 const AUTH_SPEC: &str = "closed";
 const BUDGETS_SPEC: &str = "budgets";
+/// Spec files that neither kill nor freeze a node, and so get the long lease.
+const SPECS_WITHOUT_NODE_FAULTS: [&str; 10] = ["alarms", "colours", "flood", "live", "look", "page", "past", "setpoint", "tags", "trends"];
 
-/// Each spec file gets a fresh lab. Alarms count their activations for minutes, so earlier specs would trigger chatter and flood detection.
-/// `LABKEEPER_SPECS=alarms,flood` selects spec files.
-#[tokio::test]
-async fn operator_workflows_pass_in_the_browser() -> anyhow::Result<()> {
-    let specs =
-        std::env::var("LABKEEPER_SPECS").map_or_else(|_| default_specs(), |chosen| Ok(chosen.split(',').map(str::to_owned).collect()))?;
-    let mut failed = vec![];
-    for spec in specs {
-        failed.extend(run_spec_in_new_lab(&spec).await.err().map(|error| format!("{spec}: {error:#}")));
-    }
-    ensure!(failed.is_empty(), "{}", failed.join("\n"));
-    Ok(())
+/// Makes each spec file one test, so that the runner can time, select and overlap them.
+fn main() -> anyhow::Result<ExitCode> {
+    let tests = specs()?.into_iter().map(|spec| {
+        // The budgets are a benchmark that takes minutes: `make budgets`.
+        let is_ignored = spec == BUDGETS_SPEC;
+        Trial::test(spec.clone(), move || run(&spec).map_err(|error| format!("{error:#}").into())).with_ignored_flag(is_ignored)
+    });
+    Ok(libtest_mimic::run(&Arguments::from_args(), tests.collect()).exit_code())
 }
 
-fn default_specs() -> anyhow::Result<BTreeSet<String>> {
+/// Returns the names of all spec files, or those that `LABKEEPER_SPECS=alarms,flood` selects.
+fn specs() -> anyhow::Result<BTreeSet<String>> {
+    if let Ok(chosen) = std::env::var("LABKEEPER_SPECS") {
+        return Ok(chosen.split(',').map(str::to_owned).collect());
+    }
     let mut specs = BTreeSet::new();
     for entry in std::fs::read_dir(root().join("tests/browser"))? {
         specs.extend(entry?.file_name().to_string_lossy().strip_suffix(".spec.ts").map(str::to_owned));
     }
-    ensure!(
-        [MEMBERS_SPEC, AUTH_SPEC, BUDGETS_SPEC].iter().all(|other| specs.remove(*other)),
-        "an expected spec file is missing: {specs:?}"
-    );
+    ensure!([MEMBERS_SPEC, AUTH_SPEC, BUDGETS_SPEC].iter().all(|spec| specs.contains(*spec)), "a spec file is missing: {specs:?}");
     Ok(specs)
 }
 
+#[tokio::main(flavor = "current_thread")]
+async fn run(spec: &str) -> anyhow::Result<()> {
+    match spec {
+        AUTH_SPEC => login_and_read_only_view_work_with_authentication().await,
+        MEMBERS_SPEC => web_ui_follows_node_upgrades_additions_and_removals().await,
+        BUDGETS_SPEC => web_ui_stays_within_its_performance_budgets().await,
+        _ => run_spec_in_new_lab(spec).await,
+    }
+}
+
+/// Each spec file gets a fresh lab. Alarms count their activations for minutes, so earlier specs would trigger chatter and flood detection.
 async fn run_spec_in_new_lab(spec: &str) -> anyhow::Result<()> {
-    let mut cluster = Setup::new(3, lab::site()?).uninitialised().await?;
+    let mut setup = Setup::new(3, lab::site()?);
+    if SPECS_WITHOUT_NODE_FAULTS.contains(&spec) {
+        setup = setup.with_long_lease();
+    }
+    let mut cluster = setup.uninitialised().await?;
     // Set normal values before the first poll, so that the test starts without alarms.
     lab::reset_inputs(&cluster).await?;
     cluster.initialize().await?;
@@ -61,7 +77,6 @@ async fn run_spec_in_new_lab(spec: &str) -> anyhow::Result<()> {
     cluster.finish()
 }
 
-#[tokio::test]
 async fn login_and_read_only_view_work_with_authentication() -> anyhow::Result<()> {
     let mut cluster = Setup::new(3, lab::site_with_two_person_tag()?).with_clocks().uninitialised().await?;
     let view = Port::reserve()?;
@@ -82,7 +97,6 @@ async fn login_and_read_only_view_work_with_authentication() -> anyhow::Result<(
 }
 
 /// Starts with the released binary if one is available.
-#[tokio::test]
 async fn web_ui_follows_node_upgrades_additions_and_removals() -> anyhow::Result<()> {
     let mut setup = Setup::new(3, Lab::standard()?).with_clocks();
     if let Some(released) = released::program() {
@@ -94,8 +108,7 @@ async fn web_ui_follows_node_upgrades_additions_and_removals() -> anyhow::Result
 }
 
 /// `LABKEEPER_WRITE=docs/reference/benchmarks.md` writes the results to that file.
-#[tokio::test]
-#[ignore = "a benchmark that takes minutes: `make budgets`"]
+#[expect(clippy::print_stdout, reason = "a benchmark prints its report")]
 async fn web_ui_stays_within_its_performance_budgets() -> anyhow::Result<()> {
     let mut cluster = Setup::new(3, lab::site_with_10k_tags()?).start().await?;
     let mut counters = JoinSet::new();

@@ -21,7 +21,7 @@ const PHASE_MS: std::ops::Range<u64> = 100..1_500;
 #[tokio::test]
 async fn acknowledged_setpoints_survive_random_kills() -> anyhow::Result<()> {
     let (seed, rng) = seed::from_environment();
-    let total = 1_000 * u64::from(seed::rounds(1));
+    let total = 1_000 * u64::from(seed::rounds(1, 1));
     let mut cluster = Cluster::start(3).await?;
     let clients = cluster.clients();
     let (done, is_done) = watch::channel(false);

@@ -61,7 +61,7 @@ struct Outages {
 #[tokio::test]
 async fn random_faults_cause_no_dual_control_and_no_lost_writes() -> anyhow::Result<()> {
     let (seed, mut rng) = seed::from_environment();
-    let rounds = seed::rounds(8);
+    let rounds = seed::rounds(3, 8);
     let lab = liveness::add_devices(clock_devices::add_devices(runner::add_devices(Lab::for_chaos()?)?, clock_devices::rate(), "")?)?;
     let mut cluster = Setup::new(3, lab).with_partial_faults().start().await?;
     let mut chaos = ChaosRun::start(&cluster).await?;
@@ -102,14 +102,13 @@ async fn random_faults_cause_no_dual_control_and_no_lost_writes() -> anyhow::Res
 
 #[tokio::test]
 async fn under_long_faults_failover_works_and_no_outage_is_silent() -> anyhow::Result<()> {
-    // The default scenarios are fixed, so that CI gives the same verdict on the same commit. `make chaos-liveness` draws a random seed.
-    let (seed, mut rng) = seed::from_environment_or(11);
+    let (seed, mut rng) = seed::from_environment();
     let mut cluster = Setup::new(3, liveness::add_devices(Lab::for_chaos()?)?).with_partial_faults().start().await?;
     let mut nemesis = Nemesis::with_disk_copies();
     let mut evidence = Evidence::default();
     let mut oracle = Oracle::default();
     let clients = cluster.clients();
-    for round in 0..seed::rounds(3) {
+    for round in 0..seed::rounds(2, 3) {
         let steps = scenario::long_faults(&mut rng);
         let name = format!("scenario {round}, LABKEEPER_SEED={seed}, {:?}", &steps[..steps.len() - scenario::repair().len()]);
         if let Err(error) = steps.iter().try_for_each(Step::allowed) {

@@ -9,7 +9,7 @@ use labkeeper_tests::harness::wait::until;
 use std::path::PathBuf;
 use std::time::Duration;
 
-const TUTORIAL: &str = include_str!("../../../docs/start/first-device.md");
+const TUTORIAL: &str = "docs/start/first-device.md";
 /// The addresses in the tutorial: the simulator, the node's gRPC port and its HTTP port.
 const ADDRESSES: [&str; 3] = ["127.0.0.1:5020", "127.0.0.1:7600", "127.0.0.1:7680"];
 /// Long enough for a start and a first reading on a host that runs other tests.
@@ -30,7 +30,9 @@ impl TutorialSession {
         let page = ADDRESSES
             .iter()
             .zip(&session.ports)
-            .fold(TUTORIAL.to_owned(), |page, (address, port)| page.replace(address, &port.address().to_string()));
+            .fold(std::fs::read_to_string(labkeeper_tests::repo::root().join(TUTORIAL))?, |page, (address, port)| {
+                page.replace(address, &port.address().to_string())
+            });
         let page = page.replace("\"data\"", &format!("'{}'", session.path("data").display()));
         let mut printed = String::new();
         for [before, block] in page.split("```").collect::<Vec<_>>().as_chunks().0 {

@@ -29,7 +29,7 @@ async fn frozen_owner_writes_nothing_stale_after_resuming() -> anyhow::Result<()
     let (seed, mut rng) = seed::from_environment();
     let mut cluster = start().await?;
     let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
-    for round in 0..seed::rounds(3) {
+    for round in 0..seed::rounds(2, 3) {
         let (segment, fault) =
             [("cryo", "slow:40"), ("vacuum", "slow:0"), ("vacuum", "slow:40"), ("furnace", "slow:0")][round as usize % 4];
         let (owner, epoch) = cluster.owner_and_epoch(segment).await?;

@@ -118,7 +118,7 @@ async fn responses_are_linearizable_under_kills_and_partitions() -> anyhow::Resu
     let mut nemesis = Nemesis::with_disk_copies();
     // One history spans all scenarios, because each scenario depends on the state that the previous one left.
     let histories = Histories::default();
-    for round in 0..seed::rounds(4) {
+    for round in 0..seed::rounds(3, 4) {
         let mut steps = vec![
             // Rolls back the disk of a node that was killed in an earlier scenario.
             Step::OldDisk,

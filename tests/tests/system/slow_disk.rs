@@ -9,10 +9,12 @@ use anyhow::Context as _;
 use labkeeper_tests::chaos::load::{self, Load};
 use labkeeper_tests::chaos::outage::until_committed;
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Cluster, Evidence, Lab, Nemesis, Oracle, Setup, Step, Victim};
+use labkeeper_tests::{Evidence, Lab, Nemesis, Oracle, Setup, Step, Victim};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
+/// The temporary directory may be in memory, where the kernel cannot throttle writes.
+const REAL_DISK: &str = "/var/tmp";
 /// One write takes 200 ms. The three nodes together renew their sessions ten times a second, which is more than such a disk can handle.
 const WRITES_PER_S: u32 = 5;
 const WRITE_LATENCY: Duration = Duration::from_millis(200);
@@ -22,7 +24,7 @@ const LOAD: Load = Load { clients: 2, pause: Duration::from_millis(100), tags: 8
 
 #[tokio::test]
 async fn slow_disks_on_a_majority_do_not_break_safety() -> anyhow::Result<()> {
-    let mut cluster = Setup::new(3, Lab::for_chaos()?).with_network().start().await?;
+    let mut cluster = Setup::new(3, Lab::for_chaos()?).in_dir(REAL_DISK.into()).with_network().start().await?;
     let (mut nemesis, mut evidence, mut oracle) = (Nemesis::default(), Evidence::default(), Oracle::default());
     let slow = [0, 1].map(|node| Step::SlowDisk(Victim::Node(node), WRITES_PER_S));
     if let Err(error) = nemesis.run(&mut cluster, &slow).await {
@@ -56,7 +58,7 @@ async fn slow_disks_on_a_majority_do_not_break_safety() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn leader_with_a_slow_disk_raises_an_alarm_and_steps_down() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    let mut cluster = Setup::new(3, Lab::for_nodes(3)?).in_dir(REAL_DISK.into()).start().await?;
     let mut nemesis = Nemesis::default();
     let leader = cluster.leader().await?;
     if let Err(error) = nemesis.step(&mut cluster, &Step::SlowDisk(Victim::Node(leader), 3 * WRITES_PER_S)).await {

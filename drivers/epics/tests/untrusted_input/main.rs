@@ -1,6 +1,6 @@
 //! Seeded property tests of the decoders, with well-formed conversations and with mutations of them.
 
-mod exercise;
+automod::dir!("tests/untrusted_input");
 
 use exercise::{AnyName, exercise, serve};
 use labkeeper_epics::ca::dbr::{Dbr, Form, Native, Received};

@@ -2,13 +2,4 @@
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests assert by panicking, and these children panic on purpose")]
 
-mod children;
-mod hang;
-mod history;
-mod limits;
-mod order;
-mod panics;
-mod strategies;
-mod stuck;
-mod support;
-mod tree;
+automod::dir!("tests/it");

@@ -12,7 +12,7 @@
 //!
 //! Nothing here waits for a consumer (A8). Each subscription keeps only the latest entry per tag, and counts the samples that it skipped.
 //! Telemetry never goes through consensus. It must not depend on the `lease`, `segment` or `execute` modules, which
-//! `tests/tests/architecture.rs` enforces.
+//! `tests/tests/rules/architecture.rs` enforces.
 
 pub mod alarm_feed;
 pub mod arrays;

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 pub struct Build {
     /// The Labkeeper version.
     pub version: &'static str,
-    /// The source commit. Set only for an optimised build from a git checkout.
+    /// The source commit. Set only for packages that are built from a git checkout.
     pub commit: Option<&'static str>,
     /// The target platform.
     pub target: &'static str,

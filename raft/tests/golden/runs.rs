@@ -1,8 +1,6 @@
 //! Golden-file tests for the run journals of programs: the command that appends to a journal, and the journals in a snapshot.
 
-#[path = "golden/file.rs"]
-mod file;
-
+use crate::file;
 use labkeeper_machine::runs::{Run, RunAppend, RunEnd, RunStep};
 use labkeeper_machine::{Dump, FeatureLevel, Operation, RequestOrigin};
 use labkeeper_model::{Name, Timestamp};

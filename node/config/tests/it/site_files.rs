@@ -1,7 +1,7 @@
 //! Golden tests for the messages about site files. Each error must be reported with its line, key and remedy.
 //!
 //! `site_files/NAME.toml` is the input, and `site_files/NAME.txt` is the expected output. To add a case, write the input, run `UPDATE=1
-//! cargo test -p labkeeper-config --test site_files`, and review the generated output.
+//! cargo test --test it site_files::`, and review the generated output.
 
 use labkeeper_config::SiteFile;
 use std::fmt::Write as _;

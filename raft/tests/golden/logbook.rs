@@ -1,8 +1,6 @@
 //! Golden-file tests for the logbook: the commands that change it, and its notes in a snapshot.
 
-#[path = "golden/file.rs"]
-mod file;
-
+use crate::file;
 use labkeeper_machine::logbook::{Logbook, LogbookOp, Note, NoteContent, NoteVersion};
 use labkeeper_machine::{Dump, FeatureLevel, Operation, RequestOrigin};
 use labkeeper_model::CommandId;

@@ -1,9 +1,6 @@
 //! Golden-file tests (see `golden.rs`) for a site with authentication: a batch of all access commands, and the state that results from it.
 
-#[path = "golden/file.rs"]
-mod file;
-
-use file::{check, golden};
+use crate::file::{check, golden};
 use labkeeper_machine::access::{AccessCommand, AccessOp, AuthenticatedCaller, Authentication, RefusedRequest, TOKEN_LIFETIME_DEFAULT};
 use labkeeper_machine::cluster::keys::KeyCommand;
 use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin, SelectionRequest};

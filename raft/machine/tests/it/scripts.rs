@@ -1,12 +1,10 @@
 //! Runs scenario scripts that an operator can read. Each script has commands for the state machine and their expected output.
 //!
 //! A script (`tests/scripts/*.txt`) is a list of blocks. A block has commands, a line `----`, and the expected output up to an empty line.
-//! `UPDATE=1 cargo test -p labkeeper-machine --test scripts` writes the actual output into the files. Review the diff afterwards.
+//! `UPDATE=1 cargo test --test it scripts::` writes the actual output into the files. Review the diff afterwards.
 
-mod script;
-
+use crate::script::{arguments, interpreter::Interpreter};
 use labkeeper_model::{CommandState, ErrorCode};
-use script::{arguments, interpreter::Interpreter};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -50,7 +48,7 @@ const REJECTIONS: [(&str, ErrorCode); 7] = [
 
 #[test]
 fn terminal_states_script_reaches_every_command_state() {
-    let script = include_str!("scripts/terminal_states.txt");
+    let script = include_str!("../scripts/terminal_states.txt");
     let row = |name: &str| {
         let mut blocks = script.split("\n\n");
         let is_row_title = |line: &str| line.strip_prefix("# Row ").is_some_and(|row| row == name || row.starts_with(&format!("{name}:")));

@@ -2,9 +2,6 @@
 //!
 //! `UPDATE=1` rewrites the generated pages in `docs/reference`, and adds new texts to the list of stored texts.
 
-#[path = "tidy/reference.rs"]
-mod reference;
-
 use anyhow::Context as _;
 use labkeeper_model::ErrorCode;
 use labkeeper_tests::repo::{self, File, manifest, text};
@@ -13,7 +10,7 @@ use std::collections::BTreeSet;
 const TEXT_FILE_SUFFIXES: [&str; 13] =
     [".rs", ".proto", ".ts", ".mjs", ".svelte", ".css", ".html", ".py", ".sh", ".toml", ".yml", ".md", "Makefile"];
 
-fn assert_no_violations(rule: &str, violations: &[String]) {
+pub(crate) fn assert_no_violations(rule: &str, violations: &[String]) {
     assert!(violations.is_empty(), "{rule}\n  {}", violations.join("\n  "));
 }
 

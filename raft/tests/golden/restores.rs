@@ -1,8 +1,6 @@
 //! Golden-file tests for restores of presets: the commands that start and cancel one, and the restores in a snapshot.
 
-#[path = "golden/file.rs"]
-mod file;
-
+use crate::file;
 use labkeeper_machine::access::{AuthenticatedCaller, Authentication};
 use labkeeper_machine::restores::{Restore, RestoreRequest, RestoreRow, RestoreState, RowResult};
 use labkeeper_machine::{Dump, FeatureLevel, Operation, RequestOrigin};

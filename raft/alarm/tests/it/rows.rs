@@ -1,9 +1,6 @@
 //! Tests the transition table row by row. Each row has a test with its name, and a script in `rows.txt` that an operator can read.
 
-#![expect(clippy::panic, clippy::disallowed_methods, reason = "an unreadable script fails its test; only the test reads files")]
-
-mod script;
-
+use crate::script;
 use labkeeper_alarm::{Alarm, Rules};
 use labkeeper_model::site::Priority;
 use std::collections::BTreeMap;

@@ -1,8 +1,6 @@
 //! Golden-file tests for a site's keys: the key commands, the replicated key state, and the fields of a node's keyring.
 
-#[path = "golden/file.rs"]
-mod file;
-
+use crate::file;
 use labkeeper_machine::cluster::keys::{INVITE_LIFETIME_MAX, Invite, JoinTicket, KeyCommand, KeyStage, KeyState};
 use labkeeper_machine::{Dump, FeatureLevel, LogCommand, NodeInfo};
 use labkeeper_model::{Name, NodeId, Timestamp};

@@ -2,13 +2,11 @@
 //!
 //! A failing case prints the shrunk history and a seed that reproduces it. Set `PROPTEST_CASES=10000` to run more cases.
 
-mod generate;
-mod steps;
-
-use generate::{
-    StampedCommand, alarm_history, control_history, corruption, dedup_history, history, hostile_history, operate_history,
+use crate::generate::{
+    self, StampedCommand, alarm_history, control_history, corruption, dedup_history, history, hostile_history, operate_history,
     ownership_history, restore_history, run_history,
 };
+use crate::steps;
 use labkeeper_alarm::Transition;
 use labkeeper_machine::commands::control_lock::LockLossCause;
 use labkeeper_machine::interlocks::InterlockStatus;

@@ -1,12 +1,6 @@
-//! Golden-file tests of the stored formats. A file in `golden/` is never changed. It must still decode to the same value, and this version
-//! must encode that value to the same bytes.
-//!
-//! A new kind of record gets a new file: `UPDATE=1 cargo test -p labkeeper-raft --test golden` writes the missing files, and only those.
+//! Golden files of log entries, commands, replies and snapshots.
 
-#[path = "golden/file.rs"]
-mod file;
-
-use file::{check, golden};
+use crate::file::{check, golden};
 use labkeeper_machine::{
     AuditEntry, CommandReport, Cooldown, Drift, Dump, EntryStamp, FeatureLevel, Hold, HoldReason, LogCommand, Machine, NodeInfo,
     NotificationCommand, Operation, Ownership, Quarantine, ReachReport, ReconcileOutcome, Rejection, Reply, RequestOrigin, Session,

@@ -9,7 +9,7 @@ use labkeeper_model::site::{AlarmKind, Fencing, FencingLevel, NoValueCodes, Site
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-const EVERY_DRIVER: &str = include_str!("site_files/good-of-every-driver.toml");
+const EVERY_DRIVER: &str = include_str!("../site_files/good-of-every-driver.toml");
 const SITE_PREAMBLE: &str = "[site]\nname = 'Lab'\n[segments.hall]\n";
 const FURNACES: &str = r#"
 [profiles.furnace]

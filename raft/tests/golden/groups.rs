@@ -1,10 +1,7 @@
 //! Golden-file tests (see `golden.rs`) for user operations and owner reports about alarms, control, interlocks and actions. Also tests a
 //! snapshot that contains all of these, as nodes of this version store it.
 
-#[path = "golden/file.rs"]
-mod file;
-
-use file::{check, golden};
+use crate::file::{check, golden};
 use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{

@@ -3,17 +3,18 @@
 //!
 //! Set `LABKEEPER_SEEDS=0..100000` to choose other seeds.
 
+use crate::effort::quick_or_full;
 use labkeeper_sim::RunOptions;
 use labkeeper_sim::runner::{self, Summary};
 use std::ops::Range;
 
-/// The seeds that `make test` runs. Each takes about ten milliseconds.
-const SEEDS: Range<u64> = 0..10_000;
+/// The fewest seeds for which the counts of rare events mean something.
+const COVERAGE_SEEDS_MIN: u64 = 1_000;
 /// The test stops after this many failures.
 const FAILURES_MAX: usize = 3;
 
 fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("LABKEEPER_SEEDS") else { return SEEDS };
+    let Ok(text) = std::env::var("LABKEEPER_SEEDS") else { return 0..quick_or_full(COVERAGE_SEEDS_MIN, 10_000) };
     let (from, to) = text.split_once("..").expect("LABKEEPER_SEEDS=FROM..TO");
     from.parse().expect("a seed")..to.parse().expect("a seed")
 }
@@ -26,7 +27,7 @@ fn no_seed_breaks_an_invariant() {
     let explained: Vec<String> =
         summary.failed.iter().map(|(seed, violation)| runner::explain(*seed, RunOptions::default(), violation)).collect();
     assert!(explained.is_empty(), "{}", explained.join("\n"));
-    if summary.runs >= 1_000 {
+    if summary.runs >= COVERAGE_SEEDS_MIN {
         assert_eq!(undercovered_events(&summary), [""; 0]);
     }
 }

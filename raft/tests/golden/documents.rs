@@ -1,8 +1,6 @@
 //! Golden-file tests for screens and presets: the command that changes one, and the store in a snapshot.
 
-#[path = "golden/file.rs"]
-mod file;
-
+use crate::file;
 use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, DocumentRevision, Documents, Images};
 use labkeeper_machine::{Dump, FeatureLevel, Operation, RequestOrigin};
 use labkeeper_model::Timestamp;

@@ -1,0 +1,3 @@
+//! Tests the readers and writers of configuration files.
+
+automod::dir!("tests/it");

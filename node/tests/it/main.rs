@@ -1,0 +1,3 @@
+//! Tests the binary as a single process.
+
+automod::dir!("tests/it");

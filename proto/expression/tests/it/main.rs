@@ -1,0 +1,3 @@
+//! Tests the expression language through its public interface.
+
+automod::dir!("tests/it");

@@ -1,0 +1,7 @@
+//! Tests the alarm lifecycle through its public interface.
+
+#![expect(clippy::panic, clippy::disallowed_methods, reason = "an unreadable script fails its test; only the test reads files")]
+
+mod script;
+
+automod::dir!("tests/it");

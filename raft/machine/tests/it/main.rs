@@ -1,0 +1,7 @@
+//! Tests the state machine through its public interface.
+
+mod generate;
+mod script;
+mod steps;
+
+automod::dir!("tests/it");

@@ -1,0 +1,7 @@
+//! Runs the ownership simulation with many seeds, scenarios and mutations.
+
+#[path = "../../../src/effort.rs"]
+#[expect(unreachable_pub, reason = "the file is shared with other crates")]
+mod effort;
+
+automod::dir!("tests/it");

@@ -1,0 +1,3 @@
+//! The repository's rules. Each failure message explains its rule.
+
+automod::dir!("tests/rules");
