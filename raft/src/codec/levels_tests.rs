@@ -89,6 +89,15 @@ fn level_2_file_is_frozen() {
 }
 
 #[test]
+fn level_3_file_is_frozen() {
+    assert_eq!(
+        crc32fast::hash(LEVEL_ADDITIONS[2].1.as_bytes()),
+        0x5de6_9663,
+        "levels/3.txt is released; give a new field the newest level"
+    );
+}
+
+#[test]
 fn command_requires_the_level_of_its_newest_field() {
     for command in every_command() {
         let newer = matches!(command.operation(), Some(Operation::RaiseFeatureLevel { .. }));

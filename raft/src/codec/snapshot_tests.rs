@@ -53,7 +53,7 @@ fn state_round_trips() {
 /// any other site.
 #[test]
 fn each_feature_level_has_its_own_format() {
-    for (level, format) in [(FeatureLevel::One, 4), (FeatureLevel::Two, 5), (FeatureLevel::Three, 6)] {
+    for (level, format) in [(FeatureLevel::One, 4), (FeatureLevel::Two, 5), (FeatureLevel::Three, 6), (FeatureLevel::Four, 7)] {
         let bytes = encode(&Dump { feature_level: level, ..populated_machine().dump() });
         assert_eq!(v1::Snapshot::decode(bytes.clone()).map(|snapshot| snapshot.format), Ok(format));
         assert_eq!(decode(&bytes).map(|dump| dump.feature_level), Ok(level));

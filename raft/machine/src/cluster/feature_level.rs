@@ -2,8 +2,9 @@
 //!
 //! ```text
 //!   initialized by 0.1 ──► level 1 ──┐
-//!   initialized by 0.2 ──► level 2 ──┴── RaiseFeatureLevel, once every node supports level 3 ──► level 3
-//!   initialized by this version ───────────────────────────────────────────────────────────────► level 3
+//!   initialized by 0.2 ──► level 2 ──┤
+//!   initialized by 0.3 ──► level 3 ──┴── RaiseFeatureLevel, once every node supports level 4 ──► level 4
+//!   initialized by this version ───────────────────────────────────────────────────────────────► level 4
 //! ```
 //!
 //! Every version that supports a feature level can run a site at that level. So anything that an earlier version could not decode, or would
@@ -30,13 +31,15 @@ pub enum FeatureLevel {
     Two = 2,
     /// The additions of version 0.3.
     Three = 3,
+    /// The additions of version 0.4.
+    Four = 4,
 }
 
 impl FeatureLevel {
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self::Three;
+    pub const NEWEST: Self = Self::Four;
     /// Every level that this version supports.
-    pub const ALL: [Self; 3] = [Self::One, Self::Two, Self::Three];
+    pub const ALL: [Self; 4] = [Self::One, Self::Two, Self::Three, Self::Four];
 
     #[must_use]
     pub const fn number(self) -> u32 {
