@@ -364,20 +364,14 @@ mod tests {
         (take_batch(&mut taken, &mut receivers).len(), waited)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn renewals_wait_for_each_other_but_delay_no_other_command() {
         let (commands, waited) = batch_size_and_wait(proposal(true), [proposal(true), proposal(true)]).await;
         assert_eq!(commands, 3);
         assert!(waited >= LeaseTerms::RENEWAL_WAIT, "{waited:?}: another node's renewal may be in transit");
         for (first, second) in [(false, true), (true, false)] {
-            let mut waited = LeaseTerms::TIME_MAX;
-            // Take the shortest of several runs, because the host may be busy.
-            for _ in 0..20 {
-                let (commands, elapsed) = batch_size_and_wait(proposal(first), [proposal(second), proposal(true)]).await;
-                assert_eq!(commands, 3);
-                waited = waited.min(elapsed);
-            }
-            assert!(waited < LeaseTerms::RENEWAL_WAIT, "a setpoint waited for {waited:?}");
+            let batch = batch_size_and_wait(proposal(first), [proposal(second), proposal(true)]).await;
+            assert_eq!(batch, (3, Duration::ZERO), "a setpoint must not wait");
         }
     }
 }

@@ -9,8 +9,9 @@ use labkeeper_model::time::max_transfer_time;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// Maximum total size of the unsplit messages that await a response. This size holds 300 commands, and takes 50 ms on a 10 Mbit/s link.
 /// Without this limit, catching up a node that has missed a million small entries would saturate the link just as one large entry would.
@@ -60,13 +61,13 @@ impl FlowControl {
     }
 
     pub(crate) fn on_part_sent(&self, bytes: usize) {
-        self.0.state.lock().window.on_sent(bytes, Instant::now());
+        self.0.state.lock().window.on_sent(bytes, Instant::now().into_std());
     }
 
     pub(crate) fn on_parts_acked(&self, parts: u32) {
         let mut state = self.0.state.lock();
         let now = Instant::now();
-        state.window.on_acked(parts, now);
+        state.window.on_acked(parts, now.into_std());
         state.last_progress = Some(now);
         drop(state);
         self.0.progress.notify_one();
@@ -126,26 +127,26 @@ mod tests {
 
     const BASE_TIMEOUT: Duration = Duration::from_millis(200);
 
-    #[test]
-    fn stall_timer_runs_only_while_a_response_is_outstanding() {
+    #[tokio::test(start_paused = true)]
+    async fn stall_timer_runs_only_while_a_response_is_outstanding() {
         let flow = FlowControl::default();
         flow.set_supports_parts(true);
-        std::thread::sleep(BASE_TIMEOUT);
+        tokio::time::advance(BASE_TIMEOUT).await;
         assert_eq!(flow.remaining_timeout(BASE_TIMEOUT), Some(BASE_TIMEOUT), "no request is outstanding");
         flow.on_request_sent(0);
         assert!(flow.remaining_timeout(BASE_TIMEOUT).is_some(), "the request was just sent");
-        std::thread::sleep(BASE_TIMEOUT);
+        tokio::time::advance(BASE_TIMEOUT).await;
         assert_eq!(flow.remaining_timeout(BASE_TIMEOUT), None);
         flow.on_parts_acked(1);
         assert!(flow.remaining_timeout(BASE_TIMEOUT).is_some(), "an acknowledged part counts as progress");
     }
 
-    #[test]
-    fn timeout_grows_with_message_size_for_peers_without_acks() {
+    #[tokio::test(start_paused = true)]
+    async fn timeout_grows_with_message_size_for_peers_without_acks() {
         let flow = FlowControl::default();
         flow.set_supports_parts(false);
         flow.on_request_sent(1_000_000);
-        std::thread::sleep(BASE_TIMEOUT);
+        tokio::time::advance(BASE_TIMEOUT).await;
         assert!(flow.remaining_timeout(BASE_TIMEOUT).is_some_and(|left| left > Duration::from_secs(7)));
         flow.on_response();
         assert_eq!(flow.remaining_timeout(BASE_TIMEOUT), Some(BASE_TIMEOUT));

@@ -174,7 +174,7 @@ pub(crate) fn apply_site_command(site: SiteSpec) -> LogCommand {
 }
 
 /// Returns the configuration of [`site`] with 1,400 more devices. Each has a tag with a long description.
-pub(crate) fn large_site(description: impl Fn() -> String) -> SiteSpec {
+pub(crate) fn large_site(mut description: impl FnMut() -> String) -> SiteSpec {
     let mut site = site();
     let (_, device) = site.devices.pop_first().expect("a device");
     let tag = device.tags.values().next().cloned().expect("a tag");

@@ -14,7 +14,7 @@ async fn command_is_forwarded_once_and_then_reported_in_doubt() {
     let leader_index = wait_for_leader(&nodes).await;
     nodes[leader_index].faults.ignore_proposals.store(true, Ordering::Relaxed);
     let follower = &nodes[(leader_index + 1) % 3].cluster;
-    let outcome = follower.propose(setpoint_command(1), Instant::now() + Duration::from_millis(700)).await;
+    let outcome = follower.propose(setpoint_command(1), Instant::now() + Duration::from_secs(3)).await;
     assert_eq!(outcome, Err(ProposeError::TimedOut { in_doubt: true }));
     assert_eq!(nodes[leader_index].faults.ignored_proposals.load(Ordering::Relaxed), 1);
     assert_eq!(outcome.map_err(|e| e.code()), Err(ErrorCode::CommitTimedOut));

@@ -4,9 +4,12 @@ use crate::harness::{
     Node, TEST_TIMEOUT, apply_site_command, large_site, propose, state_bytes, test_deadline, wait_for_leader, wait_for_snapshots,
     wait_until_applied,
 };
+use crate::timing;
 use labkeeper_machine::Reply;
 use labkeeper_raft::{Options, Timing};
+use rand::SeedableRng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
+use rand::rngs::StdRng;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -75,12 +78,10 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, throttle: Arc<
     let _ = tokio::join!(sending, reading);
 }
 
-/// Returns a random description, so that the two megabytes of descriptions do not compress well.
-fn random_description() -> String {
-    Alphanumeric.sample_string(&mut rand::rng(), 1_800)
-}
-
 async fn apply_large_site(node: &Node) -> u64 {
+    // Random text keeps the two megabytes of descriptions from compressing well.
+    let mut rng = StdRng::seed_from_u64(1);
+    let random_description = || Alphanumeric.sample_string(&mut rng, 1_800);
     let applied = node.cluster.propose(apply_site_command(large_site(random_description)), test_deadline()).await.expect("an outcome");
     assert_eq!(applied.reply.map_err(|rejection| rejection.message), Ok(Reply::SiteVersion(1)));
     applied.log_index
@@ -124,6 +125,7 @@ async fn node_behind_a_slow_link_catches_up_while_commits_continue() {
     let second = behind_slow_link("b", frequent_snapshots).await;
     let mut number = 600;
     let mut longest = Duration::ZERO;
+    let mut commits_before_snapshot = 0;
     {
         let mut joining = std::pin::pin!(tokio::time::timeout(TEST_TIMEOUT, second.join(&first)));
         // A client keeps writing during the join. A snapshot takes eight seconds to cross the link. In that time the client must write
@@ -137,10 +139,12 @@ async fn node_behind_a_slow_link_catches_up_while_commits_continue() {
             let started_at = Instant::now();
             propose(&first.cluster, number).await;
             longest = longest.max(started_at.elapsed());
+            commits_before_snapshot += u32::from(second.cluster.status().snapshot == 0);
         }
     }
     assert!(second.cluster.status().snapshot > 0, "the node must catch up by snapshot, not by log: {:?}", second.cluster.status());
-    assert!(longest < Duration::from_secs(4), "a command took {longest:?} during the join");
+    assert!(commits_before_snapshot >= 5, "only {commits_before_snapshot} commands overtook the snapshot");
+    timing::assert_below(longest, Duration::from_secs(4), "a command during the join");
     let last = propose(&second.cluster, number + 1).await;
     let nodes = [first, second];
     wait_until_applied(&nodes, last.log_index).await;

@@ -71,6 +71,13 @@ impl Lab {
         self
     }
 
+    /// Replaces the response timeout of 300 ms in the devices that were added so far.
+    #[must_use]
+    pub fn with_device_timeout(mut self, timeout: &str) -> Self {
+        self.text = self.text.replace("timeout = \"300ms\"", &format!("timeout = \"{timeout}\""));
+        self
+    }
+
     /// Adds a line to the table of a device.
     #[must_use]
     pub fn device_key(mut self, device: &str, line: &str) -> Self {

@@ -8,7 +8,7 @@ use labkeeper_tests::harness::plant::Plant;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::site_config::{reconfigure, tag};
 use labkeeper_tests::harness::{cli, wait};
-use labkeeper_tests::{Client, Cluster, Lab};
+use labkeeper_tests::{Client, Cluster, Lab, Setup};
 use serde_json::json;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const STEP: &str = "cryo/plc-1/step";
 /// The address of the PLC's step counter.
 const STEP_COUNTER_REGISTER: u16 = 0;
 
-async fn start_cluster() -> anyhow::Result<Cluster> {
+async fn start_cluster(with_lease: fn(Setup) -> Setup) -> anyhow::Result<Cluster> {
     let port = Port::reserve()?;
     let plc = format!(
         r#"
@@ -34,7 +34,7 @@ step = {{ register = "coil:0", type = "bool", access = "rw" }}
 "#,
         port.address()
     );
-    let cluster = Cluster::with_lab(3, Lab::standard()?.with_failback("1s").text(&plc).port(port)).await?;
+    let cluster = with_lease(Setup::new(3, Lab::standard()?.with_failback("1s").text(&plc).port(port))).start().await?;
     configure_action(&cluster, "steps").await?;
     Ok(cluster)
 }
@@ -52,7 +52,7 @@ async fn configure_action(cluster: &Cluster, probe: &str) -> anyhow::Result<()> 
 
 #[tokio::test]
 async fn action_is_idempotent_across_retries_and_nodes() -> anyhow::Result<()> {
-    let cluster = start_cluster().await?;
+    let cluster = start_cluster(Setup::with_long_lease).await?;
     let request = action_request(v1::WaitLevel::Written);
     for client in cluster.clients().iter().cycle().take(6) {
         let command = run(client, request.clone()).await?;
@@ -78,7 +78,7 @@ async fn action_is_idempotent_across_retries_and_nodes() -> anyhow::Result<()> {
 /// knows the outcome.
 #[tokio::test]
 async fn owner_crash_during_action_is_resolved_by_the_device_counter() -> anyhow::Result<()> {
-    let mut cluster = start_cluster().await?;
+    let mut cluster = start_cluster(Setup::with_default_lease).await?;
     for (n, (probe, expected)) in [("steps", CommandState::Written), ("", CommandState::Unknown)].into_iter().enumerate() {
         configure_action(&cluster, probe).await?;
         let owner = cluster.owner("cryo").await?;
@@ -148,7 +148,7 @@ step = {{ register = "coil:0", type = "bool", access = "rw", action = {{ probe =
 /// Owners are killed and restarted at different points in a series of actions. Every reported outcome must match the device's counter.
 #[tokio::test]
 async fn action_outcomes_match_the_device_counter_across_kills() -> anyhow::Result<()> {
-    let mut cluster = start_cluster().await?;
+    let mut cluster = start_cluster(Setup::with_default_lease).await?;
     let (mut executed, mut not_executed) = (0, 0);
     for round in 0..3_u64 {
         let owner = cluster.owner("cryo").await?;
@@ -179,7 +179,7 @@ async fn action_outcomes_match_the_device_counter_across_kills() -> anyhow::Resu
 /// A slow device keeps later actions queued, so that they can be cancelled before they start.
 #[tokio::test]
 async fn actions_can_be_run_and_cancelled_by_cli_and_http() -> anyhow::Result<()> {
-    let cluster = start_cluster().await?;
+    let cluster = start_cluster(Setup::with_long_lease).await?;
     let endpoints = cluster.endpoints();
     let first = cli::run(&endpoints, &["run", STEP, "--reason", "test", "--as", "ann", "--json"]).await?.with_code(0)?.json()?;
     assert_eq!((&first["tag"], &first["state"], &first["error"]), (&json!(STEP), &json!("written"), &serde_json::Value::Null));

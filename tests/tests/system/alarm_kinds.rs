@@ -6,7 +6,7 @@ use labkeeper_tests::chaos::outage::until_controlled;
 use labkeeper_tests::harness::alarms::{alarm, journal};
 use labkeeper_tests::harness::site_config::{reconfigure, tag};
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Client, Cluster, Lab};
+use labkeeper_tests::{Client, Cluster, Lab, Setup};
 use std::time::Instant;
 
 /// A writable tag on the same register as `judged`, the tag that has the alarms.
@@ -57,7 +57,7 @@ async fn transitions(client: &Client, name: &str) -> anyhow::Result<Vec<String>>
 
 #[tokio::test]
 async fn expression_alarm_can_use_tags_of_any_node() -> anyhow::Result<()> {
-    let cluster = Cluster::with_lab(3, lab()?).await?;
+    let cluster = Setup::new(3, lab()?).with_long_lease().start().await?;
     let client = &cluster.nodes[2].client;
     set_tag(&cluster, REMOTE_INPUT, 5).await?;
     set_tag(&cluster, ALARM_INPUT, 20).await?;
@@ -83,7 +83,7 @@ async fn expression_alarm_can_use_tags_of_any_node() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn suppressed_alarm_is_announced_when_suppression_ends() -> anyhow::Result<()> {
-    let cluster = Cluster::with_lab(3, lab()?).await?;
+    let cluster = Setup::new(3, lab()?).with_long_lease().start().await?;
     let client = &cluster.nodes[1].client;
     set_tag(&cluster, ALARM_INPUT, 120).await?;
     wait_for_state(client, "high", "unacknowledged").await?;
@@ -109,7 +109,7 @@ async fn suppressed_alarm_is_announced_when_suppression_ends() -> anyhow::Result
 
 #[tokio::test]
 async fn changed_alarm_is_reevaluated_and_removed_alarm_ends() -> anyhow::Result<()> {
-    let cluster = Cluster::with_lab(3, lab()?).await?;
+    let cluster = Setup::new(3, lab()?).with_long_lease().start().await?;
     let client = &cluster.nodes[0].client;
     set_tag(&cluster, ALARM_INPUT, 200).await?;
     wait_for_state(client, "high", "unacknowledged").await?;

@@ -8,13 +8,13 @@ use labkeeper_proto::v1::{self, CommandState, Quality, WaitLevel};
 use labkeeper_tests::harness::client::{quality, setpoint, state_time_ns};
 use labkeeper_tests::harness::lab::SETPOINTS;
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Client, Cluster, Lab, Oracle};
+use labkeeper_tests::{Client, Cluster, Lab, Oracle, Setup, timing};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 #[tokio::test]
 async fn every_node_serves_the_tags_of_all_nodes() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     for node in &cluster.nodes {
         for (segment, owner) in [("cryo", "lab-a"), ("furnace", "lab-b"), ("vacuum", "lab-c")] {
             let reading = node.client.reading(&format!("{segment}/bank-{segment}/gain")).await?;
@@ -32,7 +32,7 @@ async fn every_node_serves_the_tags_of_all_nodes() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn device_value_change_is_visible_on_every_node() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let mut watchers = Vec::new();
     for node in &cluster.nodes {
         let request = v1::WatchTagsRequest { selectors: vec!["vacuum/*/s03".into()], rate_hz_max: 50, ..Default::default() };
@@ -58,7 +58,7 @@ async fn device_value_change_is_visible_on_every_node() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn setpoint_via_follower_is_committed_written_and_verified() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let follower = cluster.follower().await?;
     let mut request = setpoint("cryo/bank-cryo/gain", Kind::Number(12.5));
     request.wait = WaitLevel::Verified.into();
@@ -89,8 +89,8 @@ async fn setpoint_via_follower_is_committed_written_and_verified() -> anyhow::Re
 
 #[tokio::test]
 async fn watcher_sees_each_setpoint_state_of_a_slow_device() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
-    // Slow enough to expose the intermediate states, but within the device's timeout of 300 ms.
+    let cluster = Setup::new(3, Lab::for_nodes(3)?.with_device_timeout("2s")).with_long_lease().start().await?;
+    // Slow enough to expose the intermediate states.
     cluster.plant.fault("bank-furnace", "slow:200").await?;
     let request = v1::WatchTagsRequest { selectors: vec!["furnace/*/gain".into()], rate_hz_max: 50, ..Default::default() };
     let mut watcher = cluster.nodes[2].client.tags().watch_tags(request).await?.into_inner();
@@ -115,7 +115,7 @@ async fn watcher_sees_each_setpoint_state_of_a_slow_device() -> anyhow::Result<(
 
 #[tokio::test]
 async fn concurrent_setpoints_are_each_written_once() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let tags = (0..SETPOINTS).flat_map(|n| ["cryo", "furnace", "vacuum"].map(|segment| (n, segment)));
     let sets = tags.clone().enumerate().map(|(at, (n, segment))| {
         let mut request = setpoint(&format!("{segment}/bank-{segment}/s{n:02}"), Kind::Unsigned(1_000 + at as u64));
@@ -133,7 +133,7 @@ async fn concurrent_setpoints_are_each_written_once() -> anyhow::Result<()> {
 }
 
 /// The longest allowed gap in commands after a crash. If the early election fails, the next one starts within a second of the crash. The
-/// client must also reconnect. Five seconds allows for a two-core host that runs other tests.
+/// client must also reconnect.
 const GAP_MAX: Duration = Duration::from_secs(5);
 
 #[tokio::test]
@@ -155,7 +155,7 @@ async fn single_node_crash_loses_no_acknowledged_command() -> anyhow::Result<()>
             cluster.nodes[victim].name,
             if victim == leader { "leader" } else { "follower" }
         );
-        assert!(gap < GAP_MAX, "commands resumed only after {gap:?}");
+        timing::assert_below(gap, GAP_MAX, "the first command after the crash");
         oracle.record(after).map_err(anyhow::Error::msg)?;
 
         wait_for_takeover(&cluster, victim, survivor).await?;

@@ -41,7 +41,7 @@ async fn value_that_is_invalid_for_the_tag_is_rejected() -> anyhow::Result<()> {
         (S00, Kind::Unsigned(1 << 32), "LAB3006", "4294967295"),
         (S00, Kind::Integer(-1), "LAB3006", "0 to"),
     ];
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let follower = &cluster.nodes[cluster.follower().await?].client;
     for (tag, value, code, expected_text) in cases {
         let (actual_code, message, remedy) = refusal(follower, setpoint(tag, value.clone())).await?;
@@ -74,7 +74,7 @@ async fn invalid_request_fields_are_rejected_with_a_remedy() -> anyhow::Result<(
         (SetSetpointRequest { actor: "x".repeat(100_000), ..valid_request() }, "LAB5001"),
         (SetSetpointRequest { reason: "x".repeat(100_000), ..valid_request() }, "LAB5001"),
     ];
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     for (node, (request, code)) in (0..3).cycle().zip(cases) {
         let (actual_code, message, remedy) = refusal(&cluster.nodes[node].client, request).await?;
         assert_eq!(actual_code, code, "{message}");
@@ -86,7 +86,7 @@ async fn invalid_request_fields_are_rejected_with_a_remedy() -> anyhow::Result<(
 
 #[tokio::test]
 async fn command_id_cannot_be_reused_for_another_command() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let first = setpoint(GAIN, Kind::Number(1.0));
     let accepted = cluster.set(0, first.clone()).await?;
     let other_value = SetSetpointRequest { value: setpoint(GAIN, Kind::Number(2.0)).value, ..first.clone() };

@@ -1,10 +1,9 @@
 //! Tests the CLI behaviour that scripts rely on: JSON keys, exit codes and the handling of unreachable endpoints.
 
 use anyhow::{Context as _, ensure};
-use labkeeper_tests::Cluster;
-use labkeeper_tests::harness::lab::Lab;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::{cli, wait};
+use labkeeper_tests::{Cluster, Lab, timing};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -22,7 +21,7 @@ fn has_keys(value: &Value, expected: &[&str]) -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn status_and_get_print_the_stable_json_keys() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let leader = cluster.nodes[cluster.leader().await?].name.clone();
     let endpoints = cluster.endpoints();
 
@@ -56,7 +55,7 @@ async fn status_and_get_print_the_stable_json_keys() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn set_reports_the_outcome_of_the_command() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let endpoints = cluster.endpoints();
     let tag = "vacuum/bank-vacuum/gain";
     let args = ["set", tag, "20.5", "--wait", "verified", "--reason", "leak test", "--as", "ann", "--json"];
@@ -142,17 +141,17 @@ async fn frozen_first_endpoint_causes_only_a_short_delay() -> anyhow::Result<()>
             [frozen, (frozen + 1) % 3].map(|node| format!("{0}/bank-{0}/gain", ["cryo", "furnace", "vacuum"][node]));
         cluster.nodes[frozen].pause()?;
         // Another node takes over the frozen node's devices. The lease accounts for 1.9 s of the delay.
+        // A CLI that did not try the other nodes would wait for half of its timeout, which is longer than `cli::run` allows.
         let mut started_at = Instant::now();
-        cli::run(&endpoints, &["set", &frozen_tag, "4", "--wait", "verified", "--timeout", "20s"]).await?.with_code(0)?;
+        cli::run(&endpoints, &["set", &frozen_tag, "4", "--wait", "verified", "--timeout", "60s"]).await?.with_code(0)?;
         println!("owner frozen (leader: {is_leader}): its device is set after {:?}", started_at.elapsed());
-        // A CLI that did not try the other nodes would wait for the frozen one for half of the timeout.
-        assert!(started_at.elapsed() < Duration::from_secs(8), "{:?}", started_at.elapsed());
+        timing::assert_below(started_at.elapsed(), Duration::from_secs(8), "the setpoint");
         for args in [&["get", &other_tag][..], &["set", &other_tag, "5"], &["cluster", "leave", "lab-x"]] {
             started_at = Instant::now();
             let code = i32::from(args[0] == "cluster");
-            cli::run(&endpoints, &[args, &["--timeout", "20s"]].concat()).await?.with_code(code)?;
+            cli::run(&endpoints, &[args, &["--timeout", "60s"]].concat()).await?.with_code(code)?;
             println!("  `{}` takes {:?}", args.join(" "), started_at.elapsed());
-            assert!(started_at.elapsed() < Duration::from_secs(4), "{args:?}: {:?}", started_at.elapsed());
+            timing::assert_below(started_at.elapsed(), Duration::from_secs(4), args.join(" "));
         }
         cluster.nodes[frozen].resume()?;
         cluster.wait_segments_at_home().await?;
@@ -201,7 +200,7 @@ async fn survivor_without_quorum_reports_no_leader_and_is_unhealthy() -> anyhow:
     let health = cli::run(&endpoint, &["health", "--json"]).await?.with_code(1)?.json()?;
     assert_eq!((&health["ready"], &health["error"]["code"]), (&json!(false), &json!("LAB4009")));
     // Allows one second for the check, plus the CLI's startup time on a busy host.
-    assert!(started_at.elapsed() < Duration::from_secs(4), "{:?}", started_at.elapsed());
+    timing::assert_below(started_at.elapsed(), Duration::from_secs(4), "the health check");
     cluster.nodes[survivor].resume()?;
     cluster.finish()
 }

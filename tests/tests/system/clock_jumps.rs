@@ -14,7 +14,7 @@ const JUMP_ALARM: &str = "system/clock-jump/site";
 const TAG: &str = "cryo/bank-cryo/s01";
 
 async fn start(nodes: usize) -> anyhow::Result<Cluster> {
-    let mut cluster = Setup::new(nodes, Lab::for_nodes(1)?).with_clocks().with_auth().start().await?;
+    let mut cluster = Setup::new(nodes, Lab::for_nodes(1)?).with_clocks().with_auth().with_long_lease().start().await?;
     cluster.nodes.iter_mut().try_for_each(|node| node.clock()?.skew_entry_timestamps())?;
     Ok(cluster)
 }

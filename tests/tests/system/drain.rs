@@ -14,7 +14,7 @@ const LOAD: Load = Load { clients: 4, pause: Duration::from_millis(40), tags: 8,
 
 #[tokio::test]
 async fn drain_moves_segments_at_once_and_undrain_returns_them() -> anyhow::Result<()> {
-    let cluster = Setup::new(3, Lab::for_chaos()?).with_network().start().await?;
+    let cluster = Setup::new(3, Lab::for_chaos()?).with_network().with_long_lease().start().await?;
     let mut evidence = Evidence::default();
     let drained = cluster.owner("furnace").await?;
     let name = cluster.nodes[drained].name.clone();
@@ -63,7 +63,7 @@ async fn drain(client: &Client, node: &str) -> anyhow::Result<Vec<v1::TakeoverSt
 
 #[tokio::test]
 async fn restarting_a_drained_node_moves_no_segment() -> anyhow::Result<()> {
-    let mut cluster = Setup::new(3, Lab::for_chaos()?).with_network().start().await?;
+    let mut cluster = Setup::new(3, Lab::for_chaos()?).with_network().with_long_lease().start().await?;
     let mut evidence = Evidence::default();
     let drained = cluster.owner("vacuum").await?;
     let name = cluster.nodes[drained].name.clone();

@@ -23,7 +23,7 @@ const DEADLINE_AFTER: Duration = Duration::from_secs(2);
 #[tokio::test]
 async fn command_retried_after_leader_crash_is_executed_once() -> anyhow::Result<()> {
     let (seed, mut rng) = seed::from_environment();
-    let rounds = seed::rounds(6);
+    let rounds = seed::rounds(3, 6);
     let mut cluster = Cluster::with_lab(3, Lab::standard()?.with_failback("1s")).await?;
     for round in 0..rounds {
         let description = format!("round {round} of {rounds}, LABKEEPER_SEED={seed}");
@@ -73,8 +73,8 @@ async fn one_round(cluster: &mut Cluster, round: u32, kill_delay: Duration) -> a
 /// `expired` would be wrong, because it means that the write never started.
 #[tokio::test]
 async fn command_is_not_expired_if_its_owner_died_while_writing() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(3).await?;
-    // The device executes the write at once and responds late, but within the timeout of 300 ms.
+    let mut cluster = Cluster::with_lab(3, Lab::for_nodes(3)?.with_device_timeout("1s")).await?;
+    // The device executes the write at once and responds late, but within its timeout.
     cluster.plant.fault("bank-cryo", "slow:250").await?;
     let deadline = SystemTime::now().duration_since(UNIX_EPOCH)? + DEADLINE_AFTER;
     let mut request = setpoint("cryo/bank-cryo/s07", Kind::Unsigned(4_711));

@@ -5,9 +5,8 @@ use futures::{StreamExt as _, stream};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use labkeeper_tests::harness::client::{lab_code, remedy};
-use labkeeper_tests::harness::lab::Lab;
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Client, Cluster};
+use labkeeper_tests::{Client, Cluster, Lab, timing};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -127,8 +126,7 @@ async fn health_watch_reports_shutdown_and_does_not_delay_it() -> anyhow::Result
     let started_at = Instant::now();
     cluster.nodes[0].stop().await?;
     // The server would wait five seconds for a stream that stays open.
-    let took = started_at.elapsed();
-    assert!(took < Duration::from_secs(4), "{took:?}");
+    timing::assert_below(started_at.elapsed(), Duration::from_secs(4), "the shutdown");
     assert_eq!(watch.next().await.context("no final status")??.status(), ServingStatus::NotServing);
     assert!(watch.next().await.is_none(), "the watch must end cleanly");
     cluster.finish()

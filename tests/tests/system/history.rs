@@ -68,7 +68,7 @@ async fn busy_segment_does_not_starve_history_replication_of_others() -> anyhow:
     let lab = Lab::empty().segment("clocks", "lab-a").segment("racks", "lab-a");
     let lab = lab.device("clocks", "clock", "clock", "time = { register = \"input:0\", type = \"u32\" }\n")?;
     let from = now_ms()?;
-    let mut cluster = Setup::new(3, lab.device("racks", "rack", "bank", &rack_tags)?).start().await?;
+    let mut cluster = Setup::new(3, lab.device("racks", "rack", "bank", &rack_tags)?).with_long_lease().start().await?;
     let tag = format!("racks/rack/{}", name(1));
     wait_for_agreement(&cluster, &tag, from, |history| !history.samples.is_empty()).await?;
     // A lagging node polls once a second, and the clock device has new samples every time.
@@ -172,7 +172,7 @@ async fn parquet_files_outlive_journals_are_readable_and_replicate() -> anyhow::
 
 #[tokio::test]
 async fn imported_history_replicates_and_can_be_corrected_on_any_node() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     set_values(&cluster.clients(), 1..3).await?;
     let endpoints = cluster.endpoints();
     let now = now_ms()?;

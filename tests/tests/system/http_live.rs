@@ -52,7 +52,7 @@ impl LiveSocket {
 
 #[tokio::test]
 async fn leader_sends_snapshot_frames_and_command_updates() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let leader = &cluster.nodes[cluster.leader().await?];
     let mut live = LiveSocket::open(&leader.client).await?;
     let Kind::Welcome(welcome) = live.next().await? else { anyhow::bail!("the first message must be a welcome") };
@@ -133,7 +133,7 @@ fn subscription_with_fast_tag(tag: &str, audit_from: u64) -> v1::LiveSubscribe {
 
 #[tokio::test]
 async fn selected_tags_can_be_updated_faster_than_the_rest() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let mut live = LiveSocket::open(&cluster.nodes[cluster.leader().await?].client).await?;
     live.send_subscription(subscription_with_fast_tag("cryo/bank-cryo/gain", 0)).await?;
     let snapshot = |kind| if let Kind::Snapshot(s) = kind { Some(s) } else { None };
@@ -206,7 +206,7 @@ async fn live_socket_pushes_new_alarms() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn http_api_returns_canonical_json_on_every_node() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     for node in &cluster.nodes {
         let client = &node.client;
         let (status, text) = client.get("/api/v1/tags?selector=cryo/*/gain").await?;
@@ -241,7 +241,7 @@ async fn http_api_returns_canonical_json_on_every_node() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn every_node_serves_the_web_ui_and_rejects_foreign_origins() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let http = reqwest::Client::new();
     for node in &cluster.nodes {
         let (status, page) = node.client.get("/").await?;
@@ -262,7 +262,7 @@ async fn every_node_serves_the_web_ui_and_rejects_foreign_origins() -> anyhow::R
 
 #[tokio::test]
 async fn node_maintenance_works_over_http_on_any_node() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = Cluster::without_faults(3).await?;
     let leader = cluster.leader().await?;
     let (entry_node, other) = (&cluster.nodes[(leader + 1) % 3], &cluster.nodes[(leader + 2) % 3]);
     let parse_ok = |(status, text): (u16, String)| -> anyhow::Result<Value> {

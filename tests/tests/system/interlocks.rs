@@ -8,7 +8,7 @@ use labkeeper_tests::chaos::outage::first_success;
 use labkeeper_tests::harness::client::{setpoint, value};
 use labkeeper_tests::harness::site_config::{reconfigure, tag};
 use labkeeper_tests::harness::{alarms, cli, wait};
-use labkeeper_tests::{Client, Cluster, Lab};
+use labkeeper_tests::{Client, Cluster, Lab, Setup};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,8 +20,8 @@ const PROTECTED_TAG: &str = "cryo/bank-cryo/gain";
 /// The input of the interlock's condition.
 const INPUT: &str = "cryo/bank-cryo/s00";
 
-async fn start_cluster(stage: &str) -> anyhow::Result<Cluster> {
-    let cluster = Cluster::with_lab(3, Lab::standard()?.with_failback("1s")).await?;
+async fn start_cluster(stage: &str, with_lease: fn(Setup) -> Setup) -> anyhow::Result<Cluster> {
+    let cluster = with_lease(Setup::new(3, Lab::standard()?.with_failback("1s"))).start().await?;
     reconfigure(&cluster.nodes[0].client, |site| {
         tag(site, "bank-cryo", "gain")?.safe = Some(v1::Value { kind: Some(Kind::Number(0.0)) });
         let interlock = v1::Interlock {
@@ -42,7 +42,7 @@ async fn start_cluster(stage: &str) -> anyhow::Result<Cluster> {
 
 #[tokio::test]
 async fn tripped_interlock_rejects_commands_forces_safe_value_and_resets() -> anyhow::Result<()> {
-    let cluster = start_cluster("interlock").await?;
+    let cluster = start_cluster("interlock", Setup::with_long_lease).await?;
     let clients = cluster.clients();
     set_guarded(&clients, 50.0).await?;
     set(&clients, INPUT, Kind::Unsigned(500)).await?;
@@ -57,7 +57,7 @@ async fn tripped_interlock_rejects_commands_forces_safe_value_and_resets() -> an
 
 #[tokio::test]
 async fn latch_survives_takeover_and_takeover_does_not_trip() -> anyhow::Result<()> {
-    let mut cluster = start_cluster("protect").await?;
+    let mut cluster = start_cluster("protect", Setup::with_default_lease).await?;
     set_guarded(&cluster.clients(), 50.0).await?;
     let owner = cluster.owner("cryo").await?;
     cluster.nodes[owner].kill9()?;
@@ -122,7 +122,7 @@ tags.level = {{ register = "input:0", type = "u16", deadband = 1000 }}
     let lab = Lab::standard()?.with_failback("1s");
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, format!("{}{text}", lab.site_toml()))?;
-    let cluster = Cluster::with_lab(3, lab).await?;
+    let cluster = Setup::new(3, lab).with_long_lease().start().await?;
     cluster.wait_segments_at_home().await?;
     cli::run(&cluster.endpoints(), &["site", "apply", &file.path().to_string_lossy(), "--yes"]).await?.with_code(0)?;
     let client = &cluster.nodes[0].client;

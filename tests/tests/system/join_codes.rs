@@ -23,7 +23,7 @@ async fn invite(cluster: &Cluster, validity: &str) -> anyhow::Result<String> {
 
 #[tokio::test]
 async fn invalid_used_or_expired_join_code_is_rejected() -> anyhow::Result<()> {
-    let mut cluster = Cluster::uninitialised(3, Lab::for_nodes(3)?).await?;
+    let mut cluster = Setup::new(3, Lab::for_nodes(3)?).with_long_lease().uninitialised().await?;
     let [to, second, uninitialized] = [0, 1, 2].map(|node| cluster.nodes[node].grpc.address().to_string());
     let cli = cluster.cli_for(ADMIN)?;
     cli.run(&to, &["cluster", "init", "--closed"]).await?.with_code(0)?;
@@ -82,7 +82,7 @@ async fn node_can_join_immediately_after_init_with_authentication() -> anyhow::R
 
 #[tokio::test]
 async fn node_configured_as_closed_requires_its_setup_code() -> anyhow::Result<()> {
-    let cluster = Setup::new(2, Lab::for_nodes(2)?).with_node_key("closed = true").uninitialised().await?;
+    let cluster = Setup::new(2, Lab::for_nodes(2)?).with_node_key("closed = true").with_long_lease().uninitialised().await?;
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].grpc.address().to_string());
     let files = [0, 1].map(|node| cluster.nodes[node].data_dir().join("setup-code"));
     let (first_code, second_code) = (std::fs::read_to_string(&files[0])?, std::fs::read_to_string(&files[1])?);

@@ -5,7 +5,7 @@ use labkeeper_proto::v1;
 use labkeeper_tests::chaos::outage::until_controlled;
 use labkeeper_tests::harness::alarms::{alarm, alarms, raised_paths, service};
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Client, Cluster, Lab};
+use labkeeper_tests::{Client, Cluster, Lab, Setup};
 use std::fmt::Write as _;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -131,7 +131,7 @@ async fn takeover_with_200_active_alarms_raises_none_again() -> anyhow::Result<(
 
 #[tokio::test]
 async fn unresponsive_device_raises_only_the_comm_fault_alarm() -> anyhow::Result<()> {
-    let cluster = Cluster::with_lab(3, lab()?).await?;
+    let cluster = Setup::new(3, lab()?).with_long_lease().start().await?;
     let client = &cluster.nodes[0].client;
     set_input(&cluster.clients(), 50).await?;
     cluster.plant.fault("bank-cryo", "no_answer").await?;

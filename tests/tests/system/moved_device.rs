@@ -58,7 +58,7 @@ async fn moved_device_is_never_controlled_by_two_nodes() -> anyhow::Result<()> {
 /// because no session ends.
 #[tokio::test]
 async fn moved_device_is_controlled_again_at_once() -> anyhow::Result<()> {
-    let cluster = Setup::new(3, Lab::standard()?).start().await?;
+    let cluster = Setup::new(3, Lab::standard()?).with_long_lease().start().await?;
     move_device(&cluster, "bank-cryo", "cryo", "furnace", &cluster.endpoints()).await?;
     let gap = until_controlled(&cluster.clients(), "furnace/bank-cryo/s01", 7, Instant::now()).await?;
     println!("moved between two nodes: controlled after {gap:?}");

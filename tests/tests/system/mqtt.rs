@@ -50,8 +50,9 @@ user = "{USER}"
 tags = ["cryo/weather/*", "cryo/bank/s00"]
 "#
         ));
-        let mut cluster =
-            Setup::new(nodes, lab).with_node_key(&format!("mqtt_password_file = {:?}", password.path())).uninitialised().await?;
+        let setup = Setup::new(nodes, lab).with_node_key(&format!("mqtt_password_file = {:?}", password.path()));
+        // Only a site of three nodes can fail over.
+        let mut cluster = if nodes < 3 { setup.with_long_lease() } else { setup }.uninitialised().await?;
         cluster.initialize().await?;
         cluster.apply().await?;
         let site = Self { cluster, broker, _password: password };

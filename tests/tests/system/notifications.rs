@@ -8,7 +8,7 @@ use labkeeper_tests::chaos::outage::until_controlled;
 use labkeeper_tests::harness::alarms::{alarm, journal, service};
 use labkeeper_tests::harness::{cli, wait};
 use labkeeper_tests::services::mock_receivers::ReceiverMode;
-use labkeeper_tests::{Client, Cluster, Lab, MockReceivers};
+use labkeeper_tests::{Client, Cluster, Lab, MockReceivers, Setup};
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -18,10 +18,10 @@ const ALARM: &str = "cryo/bank-cryo/seen/high";
 const LOW_PRIORITY_ALARM: &str = "cryo/bank-cryo/seen/low";
 
 async fn start_cluster(pager: &MockReceivers) -> anyhow::Result<Cluster> {
-    start_cluster_with(pager, "").await
+    setup(pager, "")?.with_long_lease().start().await
 }
 
-async fn start_cluster_with(pager: &MockReceivers, extra_toml: &str) -> anyhow::Result<Cluster> {
+fn setup(pager: &MockReceivers, extra_toml: &str) -> anyhow::Result<Setup> {
     let tag = r#"
 [devices.bank-cryo.tags.seen]
 register = "holding:0"
@@ -32,7 +32,7 @@ alarms = [
 ]
 "#;
     let lab = Lab::standard()?.text(tag).text(&pager.site_toml()).text(extra_toml).with_failback("3s");
-    Cluster::with_lab(3, lab).await
+    Ok(Setup::new(3, lab))
 }
 
 async fn set_input(clients: &[Client], value: u64) -> anyhow::Result<()> {
@@ -111,7 +111,7 @@ async fn each_alarm_occurrence_sends_one_webhook_and_one_mail() -> anyhow::Resul
 #[tokio::test]
 async fn new_leader_sends_the_pending_notifications_of_a_killed_leader() -> anyhow::Result<()> {
     let pager = MockReceivers::start().await?;
-    let mut cluster = start_cluster(&pager).await?;
+    let mut cluster = setup(&pager, "")?.start().await?;
     pager.set_mode(ReceiverMode::Hang);
     set_input(&cluster.clients(), 120).await?;
     wait_for_posts(&pager, 1).await?;
@@ -231,7 +231,7 @@ async fn route_can_use_a_template_and_receive_resolved_notifications() -> anyhow
     let pager = MockReceivers::start().await?;
     let template = r#"{"alarm": "{alarm}", "chat": {"says": "{transition} {text}"}}"#;
     let chat = format!("\n[notify.chat]\nwebhook = \"{}\"\nresolved = true\ntemplate = '{template}'\n", pager.webhook());
-    let cluster = start_cluster_with(&pager, &chat).await?;
+    let cluster = setup(&pager, &chat)?.with_long_lease().start().await?;
     let clients = cluster.clients();
     for (value, expected) in
         [(120, "RAISED cryo/bank-cryo/seen/high: 120: Lower the setpoint."), (50, "CLEARED cryo/bank-cryo/seen/high: 50: over")]

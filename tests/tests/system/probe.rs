@@ -4,7 +4,7 @@ use anyhow::ensure;
 use labkeeper_tests::harness::cli;
 use labkeeper_tests::harness::plant::Plant;
 use labkeeper_tests::services::mosquitto::{Mosquitto, PASSWORD, USER};
-use labkeeper_tests::{Cluster, Lab};
+use labkeeper_tests::{Lab, Setup};
 use std::time::{Duration, Instant};
 
 const TAGS: &str = "setpoint = { register = \"holding:10\", type = \"f32\", access = \"rw\" }\n";
@@ -71,7 +71,7 @@ async fn probe_does_not_mistake_an_idle_disconnect_for_single_connection() -> an
 
 #[tokio::test]
 async fn configured_device_is_probed_through_its_owners_connection() -> anyhow::Result<()> {
-    let cluster = Cluster::with_lab(2, lab(r#""missing:holding:7""#)?).await?;
+    let cluster = Setup::new(2, lab(r#""missing:holding:7""#)?).with_long_lease().start().await?;
     cluster.wait_segments_at_home().await?;
     let (other, port) = (cluster.nodes[1].grpc.address().to_string(), cluster.lab().devices()[0].port());
     let set = async |value| cli::run(&other, &["set", "cryo/oven/setpoint", value, "--wait", "verified"]).await?.with_code(0);

@@ -51,7 +51,7 @@ async fn no_secret_appears_in_a_log_file_or_response() -> anyhow::Result<()> {
     let pager =
         MockReceivers::start_with_security(SmtpSecurity::with_login(Mechanism::Plain, "lab", MAIL_PASSWORD).with_tls(&certificate)).await?;
     let setup = Setup::new(3, Lab::standard()?).with_environment("SSL_CERT_FILE", &trusted.path().to_string_lossy());
-    let mut cluster = setup.with_environment("LABKEEPER_LOG", "info,labkeeper=trace").with_auth().start().await?;
+    let mut cluster = setup.with_environment("LABKEEPER_LOG", "info,labkeeper=trace").with_auth().with_long_lease().start().await?;
     let config =
         pager.site_toml().replace(&format!("{:?}", pager.webhook()), "{ secret = \"pager\" }") + "password = { secret = \"mail\" }\n";
     let missing_secret_result = apply_config(&cluster, &config).await;

@@ -44,7 +44,7 @@ async fn node_network_and_device_faults_leave_no_unexplained_gap() -> anyhow::Re
 
 #[tokio::test]
 async fn frozen_single_node_records_a_no_owner_gap() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(1).await?;
+    let mut cluster = Setup::new(1, Lab::for_nodes(1)?).with_default_lease().start().await?;
     record_every_second(&cluster).await?;
     let from = now_ms()?;
     Nemesis::default()

@@ -28,7 +28,7 @@ async fn error_ms(cluster: &Cluster, node: usize) -> anyhow::Result<i64> {
 
 #[tokio::test]
 async fn leader_with_clock_a_year_ahead_does_not_move_the_site_time() -> anyhow::Result<()> {
-    let mut cluster = Setup::new(3, Lab::for_nodes(3)?).with_clocks().start().await?;
+    let mut cluster = Setup::new(3, Lab::for_nodes(3)?).with_clocks().with_long_lease().start().await?;
     let skewed = cluster.follower().await?;
     let name = cluster.nodes[skewed].name.clone();
     let mut nemesis = Nemesis::default();
@@ -58,7 +58,7 @@ async fn leader_with_clock_a_year_ahead_does_not_move_the_site_time() -> anyhow:
     let request = v1::TransferLeaderRequest { node: cluster.nodes[next].name.clone() };
     cluster.nodes[0].client.cluster().transfer_leader(request).await?;
     cluster.nodes[next].client.set(setpoint("cryo/bank-cryo/s02", Kind::Unsigned(7))).await?;
-    wait::until("the site time to be correct", Duration::from_secs(5), || async {
+    wait::until("the site time to be correct", wait::SOON, || async {
         let error = error_ms(&cluster, next).await?;
         ensure!(error.abs() < TOLERANCE_MS, "{error} ms off");
         Ok(())

@@ -6,7 +6,7 @@ use labkeeper_proto::v1::live_response::Kind;
 use labkeeper_proto::v1::{self, value};
 use labkeeper_tests::harness::client::setpoint;
 use labkeeper_tests::harness::{cli, wait};
-use labkeeper_tests::{Cluster, Lab, Nemesis, Setup, Step, Victim};
+use labkeeper_tests::{Cluster, Lab, Nemesis, Setup, Step, Victim, timing};
 use prost::Message as _;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -21,7 +21,8 @@ const TAGS: usize = 12_000;
 const LINK_BYTES_PER_S: u32 = 125_000;
 /// Slower timing than the default, so that a busy test host causes no election. A stream without progress is aborted after four seconds.
 /// That is a third of the time needed to transfer the uncompressed configuration.
-const TIMING: &str = "\n[timing]\nheartbeat = \"200ms\"\nelection_timeout = [\"1s\", \"2s\"]\nrenew = \"500ms\"\nlease = \"6s\"\n";
+pub(crate) const TIMING: &str =
+    "\n[timing]\nheartbeat = \"200ms\"\nelection_timeout = [\"1s\", \"2s\"]\nrenew = \"500ms\"\nlease = \"6s\"\n";
 /// The bandwidth of the client's link (4 Mbit/s).
 const CLIENT_BYTES_PER_S: u32 = 500_000;
 /// The web UI considers the connection lost after this long without a message.
@@ -85,7 +86,7 @@ async fn live_socket_on_a_slow_link_never_looks_disconnected() -> anyhow::Result
     println!("{tags} tags after {:?}, {silence:?} of silence at most", started_at.elapsed());
     assert!(started_at.elapsed() > SILENCE_MAX * 2, "the link was not slow");
     assert!(parts > 10, "{tags} tags came in {parts} messages");
-    assert!(silence < SILENCE_MAX, "the web UI would treat {silence:?} without a message as a lost connection");
+    timing::assert_below(silence, SILENCE_MAX, "the wait for the next message");
     cluster.finish()
 }
 

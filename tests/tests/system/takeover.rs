@@ -1,6 +1,6 @@
 //! Tests the takeover after an owner dies. Another node polls and controls its devices, and no device is ever controlled by two nodes.
 //!
-//! The tests print the takeover times. Their limits are generous enough for a busy host, so exceeding one indicates a defect.
+//! The tests print the takeover times.
 
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::value::Kind;
@@ -8,7 +8,7 @@ use labkeeper_proto::v1::{GrantCause, Quality};
 use labkeeper_tests::chaos::outage::until_controlled;
 use labkeeper_tests::harness::client::{quality, setpoint, value};
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Client, Cluster, Evidence, Lab, Nemesis, Setup, Step, Victim};
+use labkeeper_tests::{Client, Cluster, Evidence, Lab, Nemesis, Setup, Step, Victim, timing};
 use std::time::{Duration, Instant};
 
 /// With default timing a takeover takes at most about 2.3 s and an election 0.8 s. This is three times their sum, for two busy cores.
@@ -29,7 +29,7 @@ async fn killed_owners_segment_is_taken_over_within_seconds() -> anyhow::Result<
         let tag = format!("{segment}/bank-{segment}/s03");
         let gap = until_controlled(&others, &tag, 100 + n as u64, killed_at).await?;
         println!("owner of {segment} killed{}: controlled again after {gap:?}", if was_leader { " (also the leader)" } else { "" });
-        assert!(gap < TAKEOVER_MAX, "{gap:?}");
+        timing::assert_below(gap, TAKEOVER_MAX, "the takeover");
 
         let (successor, new_epoch) = cluster.owner_and_epoch(segment).await?;
         assert!(successor != owner && new_epoch > epoch, "{segment} went from {owner} in {epoch} to {successor} in {new_epoch}");
@@ -61,7 +61,7 @@ async fn wait_for_good_value(client: &Client, tag: &str, expected: u64) -> anyho
 
 #[tokio::test]
 async fn planned_stop_hands_over_without_waiting_for_the_lease() -> anyhow::Result<()> {
-    let mut cluster = Setup::new(3, Lab::for_chaos()?).with_network().start().await?;
+    let mut cluster = Setup::new(3, Lab::for_chaos()?).with_network().with_long_lease().start().await?;
     let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
     let (owner, epoch) = cluster.owner_and_epoch("furnace").await?;
     nemesis.run(&mut cluster, &[Step::Stop(Victim::Node(owner))]).await?;

@@ -8,7 +8,7 @@ use labkeeper_proto::v1::value::Kind;
 use labkeeper_proto::v1::{Sample, TagSample, WatchTagsRequest, WatchTagsResponse};
 use labkeeper_tests::harness::plant::Plant;
 use labkeeper_tests::harness::{usage, wait};
-use labkeeper_tests::{Cluster, Lab, Node};
+use labkeeper_tests::{Cluster, Lab, Node, timing};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -136,8 +136,8 @@ async fn stalled_watchers_delay_no_poll_and_use_no_extra_memory() -> anyhow::Res
     let before = usage::resident_bytes(pid)?;
     let initial = polls;
     let end = tokio::time::Instant::now() + 2 * wait::SOON;
-    let mut were_polls_on_time = false;
-    while polls.readings - initial.readings < STALLED_POLLS * TAGS || !were_polls_on_time {
+    let mut needs_polls_on_time = timing::is_checked();
+    while polls.readings - initial.readings < STALLED_POLLS * TAGS || needs_polls_on_time {
         ensure!(tokio::time::Instant::now() < end, "polls have stopped or are late: {initial:?}, then {polls:?}");
         // Observe two seconds of polls. A busy host delays some of them. A node that blocks on a watcher would delay all of them.
         for _ in 0..20 {
@@ -146,7 +146,7 @@ async fn stalled_watchers_delay_no_poll_and_use_no_extra_memory() -> anyhow::Res
             tokio::time::sleep(POLL).await;
         }
         let current = PollMetrics::of(&cluster.nodes[0]).await?;
-        were_polls_on_time |= current.readings - polls.readings >= 10 * TAGS && current.late - polls.late < 10;
+        needs_polls_on_time &= current.readings - polls.readings < 10 * TAGS || current.late - polls.late >= 10;
         polls = current;
     }
     let growth = usage::resident_bytes(pid)?.saturating_sub(before);

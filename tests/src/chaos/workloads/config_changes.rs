@@ -4,7 +4,9 @@
 use super::{RequestOutcome, pause_and_continue, unique_marker};
 use crate::Client;
 use labkeeper_proto::v1;
+use rand::SeedableRng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
+use rand::rngs::StdRng;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -63,7 +65,7 @@ pub async fn run(nodes: &[Client], mut done: watch::Receiver<bool>, counter: &mu
 }
 
 fn condition(n: usize) -> (String, v1::Condition) {
-    let description = Alphanumeric.sample_string(&mut rand::rng(), DESCRIPTION_BYTES);
+    let description = Alphanumeric.sample_string(&mut StdRng::seed_from_u64(n as u64), DESCRIPTION_BYTES);
     (format!("{NAME_PREFIX}{n}"), v1::Condition { description, expr: "true".into() })
 }
 

@@ -4,7 +4,7 @@
 use super::*;
 use futures::future::try_join_all;
 use labkeeper_tests::harness::auth::PASSWORD;
-use labkeeper_tests::{Cluster, Setup};
+use labkeeper_tests::{Lab, Setup, timing};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ fn token_in(response: HttpResponse) -> anyhow::Result<String> {
 
 #[tokio::test]
 async fn session_is_valid_on_every_node_and_limited_to_its_user() -> anyhow::Result<()> {
-    let cluster = Cluster::start_with_auth(3).await?;
+    let cluster = Setup::new(3, Lab::for_nodes(3)?).with_auth().with_long_lease().start().await?;
     let nodes = cluster.clients();
     cluster.add_user("bob", &["operator"]).await?;
     let (wrong_password, unknown_user) =
@@ -73,7 +73,9 @@ async fn session_is_valid_on_every_node_and_limited_to_its_user() -> anyhow::Res
 #[tokio::test]
 async fn password_guessing_locks_no_user_out_and_causes_no_election() -> anyhow::Result<()> {
     const GUESSES: usize = 10_000;
-    let cluster = Setup::new(3, Lab::standard()?).with_listen(BEHIND_PROXY).with_auth().start().await?;
+    // With the default timing, a busy host can cause an election by itself.
+    let node_toml = if timing::is_checked() { "" } else { crate::slow_links::TIMING };
+    let cluster = Setup::new(3, Lab::standard()?).with_node_toml(node_toml).with_listen(BEHIND_PROXY).with_auth().start().await?;
     let node = &cluster.nodes[cluster.leader().await?].client;
     expect_ok(post(node, "people/password", json!({ "password": PASSWORD })).await?)?;
     let term = node.status().await?.term;

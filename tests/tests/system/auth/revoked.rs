@@ -5,7 +5,7 @@ use futures::future::{BoxFuture, try_join_all};
 use labkeeper_proto::v1::recovery_service_client::RecoveryServiceClient;
 use labkeeper_proto::v1::tree_service_client::TreeServiceClient;
 use labkeeper_tests::harness::alarms;
-use labkeeper_tests::{Cluster, Setup};
+use labkeeper_tests::{Cluster, Lab, Setup, timing};
 use std::time::{Duration, Instant};
 
 /// The time within which a stream must end after its client loses access. A node checks access five times a second. The rest is margin for
@@ -53,14 +53,15 @@ async fn open_everything(cluster: &Cluster, token: Option<&str>) -> anyhow::Resu
 
 async fn expect_all_to_end(open: Vec<StreamEnd>, expected_code: ErrorCode) -> anyhow::Result<Duration> {
     let started_at = Instant::now();
-    let ends = tokio::time::timeout(ENDS_WITHIN, try_join_all(open)).await.context("a stream did not end")??;
+    let ends = tokio::time::timeout(wait::SOON, try_join_all(open)).await.context("a stream did not end")??;
     ensure!(ends.iter().all(|end| *end == Some(expected_code)), "{ends:?}");
+    timing::assert_below(started_at.elapsed(), ENDS_WITHIN, "ending the streams");
     Ok(started_at.elapsed())
 }
 
 #[tokio::test]
 async fn streams_end_on_token_revocation_and_when_authentication_is_enabled() -> anyhow::Result<()> {
-    let cluster = Cluster::start_with_auth(3).await?;
+    let cluster = Setup::new(3, Lab::for_nodes(3)?).with_auth().with_long_lease().start().await?;
     let (admin, token) = (&cluster.nodes[1].client, cluster.create_token("logger", &["viewer"]).await?);
     let open = open_everything(&cluster, Some(&token.secret)).await?;
     expect_ok(post(admin, "tokens/revoke", json!({ "tokenId": token.id })).await?)?;

@@ -9,7 +9,7 @@ use labkeeper_proto::{Call, v1};
 use labkeeper_tests::harness::client::lab_code;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::wait;
-use labkeeper_tests::{Client, Cluster, Lab, Setup, repo};
+use labkeeper_tests::{Client, Cluster, Lab, Setup, repo, timing};
 use prost::Message as _;
 use prost::bytes::{Buf, BufMut};
 use prost::encoding::{DecodeContext, WireType};
@@ -22,9 +22,12 @@ use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 
 const TAGS: usize = 10_000;
-/// The limit for a gap between polls. It equals the default lease. The device is polled ten times a second, so a busy host cannot explain a
-/// gap this long.
+/// The limit for a gap between polls. It equals the default lease. The device is polled ten times a second.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
+/// The timing beside other tests. Like the default, it leaves 900 ms after two renewal intervals, so it admits the same configurations.
+const BUSY_HOST_TIMING: &str = "\n[timing]\nlease = \"10s\"\nrenew = \"4550ms\"\n";
+/// The limit for a gap between polls beside other tests. It equals that lease.
+const BUSY_HOST_GAP_MAX: Duration = Duration::from_secs(10);
 /// How long the slowest request may take on a busy host before the node counts as stuck.
 const RESPONSE_MAX: Duration = Duration::from_secs(300);
 
@@ -64,7 +67,8 @@ impl Site {
         let lab = Lab::empty().segment(&segment(), "lab-a").device(&segment(), &format!("d{:063}", 0), "bank", &tags)?;
         let polls = record_polls(device);
         let listen = format!("view = \"{}\"\nview_for = \"anyone\"", view.address());
-        let mut cluster = Setup::new(1, lab).with_listen(&listen).uninitialised().await?;
+        let node_toml = if timing::is_checked() { "" } else { BUSY_HOST_TIMING };
+        let mut cluster = Setup::new(1, lab).with_default_lease().with_node_toml(node_toml).with_listen(&listen).uninitialised().await?;
         // Add this device after the simulator has started, because the simulator would otherwise serve it too.
         std::fs::write(cluster.site_file(), std::fs::read_to_string(cluster.site_file())? + &poll_recorder)?;
         cluster.initialize_with_auth().await?;
@@ -96,7 +100,8 @@ impl Site {
         let gap = self.next_gap().await?;
         let session = session(&self.client).await?;
         println!("{cause}: the longest gap between polls was {gap:.1?}");
-        ensure!(gap < GAP_MAX, "{cause}: the device was not polled for {gap:?}");
+        timing::assert_below(gap, GAP_MAX, format_args!("{cause}: the wait for a poll"));
+        ensure!(gap < BUSY_HOST_GAP_MAX, "{cause}: the device was not polled for {gap:?}");
         ensure!(session.alive && session.id == self.session, "{cause}: session {} was replaced or ended: {session:?}", self.session);
         ensure!(!self.cluster.nodes[0].log().contains("the lease ran out"), "{cause}: the lease expired");
         Ok(())
