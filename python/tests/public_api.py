@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 # Each of these modules lists its public names in `__all__`.
-MODULES = ["", ".aio", ".driver", ".driver.bench", ".ophyd", ".program", ".qt"]
+MODULES = ["", ".aio", ".driver", ".driver.bench", ".ophyd", ".program", ".qt", ".recording", ".testing"]
 # The special methods that callers rely on. Python and `dataclasses` generate others, which differ between versions of Python.
 PROTOCOLS = re.compile("__(a?enter|a?exit|a?iter|len|getitem|contains|bool|int|float|call)__")
 

@@ -1,22 +1,29 @@
-"""Compatibility with releases: this package keeps their public API, and the package of 0.2.0 works with this build's nodes."""
+"""Compatibility with releases: this package keeps their public API, and their packages and runs work with this build's nodes."""
 
+import contextlib
 import os
 import subprocess
 import sys
+import time
 import zipfile
 from pathlib import Path
 
 import public_api
 import pytest
 from conftest import LAB, LONG_LEASE, settled
-from harness import ROOT, Site, on_free_ports
+from harness import ROOT, Site, on_free_ports, until
 from rigging import RIG, good, recorder, site_toml, tool
 
 import labkeeper
 
+# The environment variables that override the paths of the released wheels.
+WHEELS = {"0.2.0": "LABKEEPER_RELEASED_0_2_WHEEL", "0.3.0": "LABKEEPER_RELEASED_0_3_WHEEL"}
+# The site time at which the node in run.tar.xz was killed, and the random amount that its run had drawn.
+RUN_KILLED_UNIX_MS, RUN_AMOUNT = 1_798_528_143_100, 298_099
+
 SCRIPT = """
-import asyncio, time, labkeeper, labkeeper.aio
-assert labkeeper.__version__ == "0.2.0"
+import asyncio, sys, time, labkeeper, labkeeper.aio
+assert labkeeper.__version__ == sys.argv[1]
 LEVEL = "furnace/rack/level"
 
 def until(condition):
@@ -39,6 +46,14 @@ assert alarm.acknowledge("seen").acknowledged
 until(lambda: 2 in set(lab.history(LEVEL).to_pandas().value))
 assert lab.export(LEVEL, "-1h", "export")
 
+if labkeeper.__version__ != "0.2.0":
+    assert lab.measure(LEVEL).value == 2
+    assert lab.note("refilled", about="furnace/rack").number in [note.number for note in lab.notes()]
+    lab.save_preset("night", rows={LEVEL: 1})
+    assert lab.restore_preset("night").state == "done" and lab.until(LEVEL, near=1, within=0) == 1
+    lab.save_screen("rack", f'[[cards]]\\ntype = "trend"\\ntraces = [{{ tag = "{LEVEL}" }}]')
+    assert LEVEL in lab.screen("rack").text
+
 async def main():
     async with labkeeper.aio.connect(timeout=60) as lab:
         assert await lab.set(LEVEL, 3, wait="verified") and LEVEL in await anext(lab.watch(LEVEL))
@@ -47,14 +62,14 @@ asyncio.run(main())
 """
 
 
-@pytest.fixture(scope="module")
-def old_package(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """The environment in which Python imports the package of 0.2.0."""
-    wheel = os.environ.get("LABKEEPER_RELEASED_0_2_WHEEL") or pytest.skip("needs the wheel of 0.2.0 in LABKEEPER_RELEASED_0_2_WHEEL")
-    folder = tmp_path_factory.mktemp("released")
-    with zipfile.ZipFile(wheel) as archive:
-        archive.extractall(folder)
-    return {"PYTHONPATH": str(folder)}
+def old_package(version: str, folder: Path) -> dict[str, str]:
+    """Unpacks a released wheel, and returns the environment in which Python imports it."""
+    chosen, built = os.environ.get(WHEELS[version]), ROOT / f"target/released/labkeeper-{version}-py3-none-any.whl"
+    if not chosen and not built.exists():
+        pytest.skip(f"it needs the wheel of version {version}; run `make released`")
+    with zipfile.ZipFile(chosen or built) as archive:
+        archive.extractall(folder / "released")
+    return {"PYTHONPATH": str(folder / "released")}
 
 
 def test_released_api_is_kept_and_gains_no_required_parameter() -> None:
@@ -68,19 +83,22 @@ def test_released_api_is_kept_and_gains_no_required_parameter() -> None:
         assert not required, f"programs written for {record} do not pass these: give them a default"
 
 
-def test_client_of_0_2_0_works_with_authentication(old_package: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("version", WHEELS)
+def test_released_client_works_with_authentication(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    package = old_package(version, tmp_path)
     with Site(tmp_path, on_free_ports(LAB), nodes=1, node_toml=LONG_LEASE, closed=True) as site:
         monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
         settled(site).close()
-        subprocess.run([sys.executable, "-c", SCRIPT], env=site.env | old_package, cwd=tmp_path, check=True, timeout=120)
+        subprocess.run([sys.executable, "-c", SCRIPT, version], env=site.env | package, cwd=tmp_path, check=True, timeout=120)
 
 
-def test_a_driver_that_0_2_0_installed_runs_under_this_build(old_package: dict[str, str], tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", WHEELS)
+def test_a_driver_that_a_release_installed_runs_under_this_build(version: str, tmp_path: Path) -> None:
     """An installed driver has its own copy of the package, which an upgrade of the node does not replace."""
     env = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
-    tool("install", RIG.folder, **env, **old_package)
+    tool("install", RIG.folder, **env, **old_package(version, tmp_path))
     [runtime] = tmp_path.glob("drivers/*/runtime/labkeeper/__init__.py")
-    assert '__version__ = "0.2.0"' in runtime.read_text()
+    assert f'__version__ = "{version}"' in runtime.read_text()
     with recorder() as instrument:
         text = site_toml(valve=("Valve", f"tcp://{instrument.address}"), sums=("Sums", "none"))
         with Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE, env=env) as site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
@@ -90,3 +108,32 @@ def test_a_driver_that_0_2_0_installed_runs_under_this_build(old_package: dict[s
             assert lab.run("hall/valve/do", arguments={"what": "named"}).result is None
             lab.measure("hall/valve/level")
         assert instrument.twin.received == ["OPEN", "LEVEL 42", "named"]
+
+
+@pytest.mark.filterwarnings("ignore::labkeeper.ClockWarning")
+@pytest.mark.parametrize("runtime", ["0.3.0", "current"])
+def test_run_of_0_3_0_resumes_without_repeating_a_write(runtime: str, tmp_path: Path) -> None:
+    """The run's first steps are in a snapshot, and the others in the log. The program is `dosing/dosing.py` in the archive."""
+    package = {} if runtime == "current" else old_package(runtime, tmp_path)
+    subprocess.run(["tar", "-xf", ROOT / "tests/released/0.3.0/run.tar.xz", "-C", tmp_path], check=True)
+    drivers, clock = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}, tmp_path / "clock"
+    tool("install", tmp_path / "dosing", **drivers, **package)
+    # The clock continues from the kill, so the unfinished wait has not timed out.
+    clock.write_text(f"rate = 1.0\nstep_ms = {RUN_KILLED_UNIX_MS - time.time_ns() // 1_000_000}\nstamps = true\n")
+    site = Site(tmp_path, "", nodes=1, node_toml=LONG_LEASE, env=drivers | {"LABKEEPER_CLOCK_FILE": str(clock)})
+    with contextlib.ExitStack() as stack:
+        # Entering the site would initialize a new one.
+        stack.push(site).nodes["lab-a"].start()
+        lab = stack.enter_context(labkeeper.Lab(site.endpoints, timeout=30))
+        good(lab, "hall/dosing/step", lambda step: "hall/dosing/stage" in step)
+        stored = lab.program_run("dosing")
+        assert (stored.id, stored.state) == ("10e148a0-1b10-48b2-8d7a-3b1ff4148506", "running")
+        assert [step.kind for step in stored.steps] == ["once", "step", "once", "sleep", "until", "once", "until", "resume"]
+        assert good(lab, "hall/pump/received") == ""
+
+        lab.set("hall/dosing/stage", 2, wait="verified")
+        until(lambda: lab.program_run("dosing").state != "running", "the run has ended")
+        ended = lab.program_run("dosing")
+        assert (ended.id, ended.state, ended.steps[:6]) == (stored.id, "done", stored.steps[:6])
+        # Both amounts are results of steps that 0.3.0 recorded.
+        assert lab.measure("hall/pump/received").value == f"dose {RUN_AMOUNT}, dose 21, speed 0"

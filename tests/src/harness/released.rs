@@ -1,7 +1,7 @@
 //! Support for tests against released versions. This build must open the data that they stored, and interoperate with their binaries.
 //!
 //! `tests/released/VERSION` holds the data of a version, and [`StoredSite::reopen`] starts this build on it. The binaries are not part of
-//! the repository. An environment variable names each of them. If it is not set, [`Release::program`] reports that the test is skipped.
+//! the repository. `make released` builds them into `target/released`, where [`Release::program`] finds them.
 
 use crate::harness::cli::Program;
 use crate::harness::cluster::Cluster;
@@ -18,6 +18,9 @@ use tempfile::TempDir;
 /// The demo's ports: gRPC and HTTP of the first node, and the plant's control port.
 const PORTS: (u16, u16, u16) = (7600, 7680, 7699);
 
+/// The newest feature level of this build.
+pub const NEWEST_LEVEL: u32 = 4;
+
 /// A released version.
 #[derive(Clone, Copy, Debug)]
 pub struct Release {
@@ -25,7 +28,7 @@ pub struct Release {
     pub version: &'static str,
     /// The newest feature level that it supports.
     pub level: u32,
-    /// The environment variable that names its binary.
+    /// The environment variable that overrides the path of its binary.
     variable: &'static str,
 }
 
@@ -33,6 +36,8 @@ pub struct Release {
 pub const V0_1: Release = Release { version: "0.1.0", level: 1, variable: "LABKEEPER_RELEASED" };
 /// Version 0.2.0.
 pub const V0_2: Release = Release { version: "0.2.0", level: 2, variable: "LABKEEPER_RELEASED_0_2" };
+/// Version 0.3.0.
+pub const V0_3: Release = Release { version: "0.3.0", level: 3, variable: "LABKEEPER_RELEASED_0_3" };
 
 impl Release {
     /// Returns the folder with the release's data and recorded interfaces.
@@ -45,9 +50,10 @@ impl Release {
     #[must_use]
     pub fn program(self) -> Option<PathBuf> {
         let Self { version, variable, .. } = self;
-        let path = std::env::var_os(variable).map(PathBuf::from);
+        let built = root().join(format!("target/released/labkeeper-{version}"));
+        let path = std::env::var_os(variable).map(PathBuf::from).or_else(|| built.exists().then_some(built));
         if path.is_none() {
-            crate::skip::missing(format_args!("it needs the program of version {version} in {variable}"));
+            crate::skip::missing(format_args!("it needs the program of version {version}; run `make released`"));
         }
         path
     }
@@ -87,6 +93,19 @@ pub const SITE_0_2: StoredSite = StoredSite {
 pub const SNAPSHOT_0_2: StoredSite =
     StoredSite { archives: &["site.tar.xz", "snapshot.tar.xz"], ended_unix_ms: 1_798_251_842_400, ..SITE_0_2 };
 
+/// The site of 0.2.0 after its upgrade to 0.3.0 and level 3. It was stopped on 2026-12-29 at 07:00:18.5 UTC. Its log has no snapshot.
+pub const SITE_0_3: StoredSite = StoredSite {
+    release: V0_3,
+    archives: &["site.tar.xz"],
+    ended_unix_ms: 1_798_527_618_500,
+    // Chiller 1's setpoint (12.5) and the furnace's first two setpoints (250 and 40).
+    devices: &[(7700, 10, &[0x4148, 0x0000]), (7702, 0, &[0x0000, 0x437a, 0x0000, 0x4220])],
+};
+
+/// The same site three minutes later, after 0.3.0 wrote a snapshot.
+pub const SNAPSHOT_0_3: StoredSite =
+    StoredSite { archives: &["site.tar.xz", "snapshot.tar.xz"], ended_unix_ms: 1_798_527_804_200, ..SITE_0_3 };
+
 impl StoredSite {
     /// Unpacks the site and starts its devices in their last state. Does not start the nodes.
     ///
@@ -113,6 +132,8 @@ impl StoredSite {
                 &node_name(n),
                 dir.path(),
             )?;
+            // A lease that runs out on a busy host would add alarms and takeovers to the stored state.
+            std::fs::write(node.config(), std::fs::read_to_string(node.config())? + "\n[timing]\nlease = \"10s\"\n")?;
             node.enable_clock_skew()?;
             node.clock()?.step(self.ended_unix_ms - now)?;
             node.clock()?.skew_entry_timestamps()?;

@@ -3,7 +3,7 @@
 
 use anyhow::ensure;
 use labkeeper_tests::harness::auth::ADMIN;
-use labkeeper_tests::harness::released::{Release, V0_1, V0_2};
+use labkeeper_tests::harness::released::{NEWEST_LEVEL, Release, V0_1, V0_2, V0_3};
 use labkeeper_tests::harness::wait;
 use labkeeper_tests::{Cluster, Lab, Setup};
 use serde_json::json;
@@ -20,6 +20,11 @@ async fn level_raise_waits_for_0_1_0_nodes_and_locks_that_version_out() -> anyho
 #[tokio::test]
 async fn level_raise_waits_for_0_2_0_nodes_and_locks_that_version_out() -> anyhow::Result<()> {
     upgrade_and_raise(V0_2, Setup::new(3, Lab::standard()?).with_auth()).await
+}
+
+#[tokio::test]
+async fn level_raise_waits_for_0_3_0_nodes_and_locks_that_version_out() -> anyhow::Result<()> {
+    upgrade_and_raise(V0_3, Setup::new(3, Lab::standard()?).with_auth()).await
 }
 
 async fn upgrade(cluster: &mut Cluster, at: usize) -> anyhow::Result<()> {
@@ -55,6 +60,11 @@ async fn upgrade_and_raise(release: Release, setup: Setup) -> anyhow::Result<()>
         run(&["cluster", "transfer", &cluster.nodes[leader].name]).await?.with_code(0)?;
         cluster.wait_settled().await?;
         run(&["set", TAG, value, "--wait", "verified"]).await?.with_code(0)?;
+        if release.level >= 3 {
+            run(&["note", value]).await?.with_code(0)?;
+            run(&["preset", "save", "mixed", TAG]).await?.with_code(0)?;
+            run(&["preset", "restore", "mixed", "--all", "--yes"]).await?.with_code(0)?;
+        }
         run(&["cluster", "level", "raise"]).await?.with_code(1)?.expect_error("LAB4016")?.expect_error(cause)?;
     }
     let shown = run(&["cluster", "level", "--json"]).await?.with_code(0)?.json()?;
@@ -62,7 +72,7 @@ async fn upgrade_and_raise(release: Release, setup: Setup) -> anyhow::Result<()>
 
     upgrade(&mut cluster, 2).await?;
     let raised = run(&["cluster", "level", "raise", "--json"]).await?.with_code(0)?.json()?;
-    ensure!(raised["level"] == json!(3), "{raised}");
+    ensure!(raised["level"] == json!(NEWEST_LEVEL), "{raised}");
     run(&["set", TAG, "12.5", "--wait", "verified"]).await?.with_code(0)?;
 
     // An administrator reinstalls the old binary.

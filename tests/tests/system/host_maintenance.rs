@@ -179,6 +179,11 @@ async fn upgrade_from_0_2_0_under_load_can_be_rolled_back_from_backup() -> anyho
     upgrade_and_restore(released::V0_2).await
 }
 
+#[tokio::test]
+async fn upgrade_from_0_3_0_under_load_can_be_rolled_back_from_backup() -> anyhow::Result<()> {
+    upgrade_and_restore(released::V0_3).await
+}
+
 async fn upgrade_and_restore(release: released::Release) -> anyhow::Result<()> {
     let Some(released) = release.program() else { return Ok(()) };
     let mut cluster = Setup::new(3, Lab::standard()?).with_program(&released).start().await?;
@@ -186,9 +191,10 @@ async fn upgrade_and_restore(release: released::Release) -> anyhow::Result<()> {
     set_and_verify_each(&cluster.clients(), CRYO, 1..2).await?;
     run_script(&mut cluster, "raise-level").await?;
     cluster.nodes.iter_mut().try_for_each(Node::kill9)?;
-    let index = cluster.nodes.iter().position(|node| node.data_dir().join("backup/before-level-3.lkb").exists()).context("a backup")?;
-    let rollback = "labkeeper restore /var/lib/labkeeper/backup/before-level-3.lkb --keep-level --set-aside --yes";
-    run_line(&mut cluster, index, rollback).await?.with_code(0)?;
+    let backup = format!("backup/before-level-{}.lkb", released::NEWEST_LEVEL);
+    let index = cluster.nodes.iter().position(|node| node.data_dir().join(&backup).exists()).context("a backup")?;
+    let rollback = format!("labkeeper restore /var/lib/labkeeper/{backup} --keep-level --set-aside --yes");
+    run_line(&mut cluster, index, &rollback).await?.with_code(0)?;
     let other = (index + 1) % 3;
     std::fs::remove_dir_all(cluster.nodes[other].data_dir())?;
     for index in [index, other] {

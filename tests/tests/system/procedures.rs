@@ -8,19 +8,18 @@ use labkeeper_tests::harness::auth::PASSWORD;
 use labkeeper_tests::harness::cli::{CliOutput, Program};
 use labkeeper_tests::harness::{released, wait};
 use labkeeper_tests::{Client, Cluster, Lab, Oracle, Setup};
-use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::watch;
 
-const SECURITY_GUIDE: &str = include_str!("../../../docs/guides/secure.md");
+const SECURITY_GUIDE: &str = "docs/guides/secure.md";
 const TAG: &str = "cryo/bank-cryo/s15";
 
 /// Returns the commands of the first code block under a heading.
-fn commands_under(heading: &str) -> anyhow::Result<Vec<&'static str>> {
-    let (_, section) = SECURITY_GUIDE
-        .split_once(&format!("# {heading}\n"))
-        .with_context(|| format!("docs/guides/secure.md has no heading {heading:?}"))?;
-    Ok(section.split("```").nth(1).context("a block")?.lines().skip(1).collect())
+fn commands_under(heading: &str) -> anyhow::Result<Vec<String>> {
+    let guide = std::fs::read_to_string(labkeeper_tests::repo::root().join(SECURITY_GUIDE))?;
+    let (_, section) =
+        guide.split_once(&format!("# {heading}\n")).with_context(|| format!("docs/guides/secure.md has no heading {heading:?}"))?;
+    Ok(section.split("```").nth(1).context("a block")?.lines().skip(1).map(str::to_owned).collect())
 }
 
 /// Simulates a user who runs the guide's commands, and collects their output.
@@ -37,7 +36,7 @@ impl GuideSession {
 
     async fn run_section(&mut self, cluster: &Cluster, heading: &str) -> anyhow::Result<()> {
         for line in commands_under(heading)? {
-            self.run_line(cluster, line).await?;
+            self.run_line(cluster, &line).await?;
         }
         Ok(())
     }
@@ -140,7 +139,7 @@ async fn run_under_load(cluster: &Cluster, clients: &[Client], oracle: &mut Orac
 /// Returns a site without authentication and a CLI without a token. If the released binary is available, it is that CLI, and the site is
 /// created with it and then upgraded.
 async fn start_legacy_site() -> anyhow::Result<(Cluster, Program)> {
-    let Some(path) = std::env::var_os("LABKEEPER_RELEASED").map(PathBuf::from) else {
+    let Some(path) = released::program() else {
         return Ok((Cluster::start(3).await?, Program::under_test()?));
     };
     let mut cluster = Setup::new(3, Lab::standard()?).with_program(&path).start().await?;
@@ -164,7 +163,7 @@ async fn enabling_and_disabling_authentication_loses_no_command() -> anyhow::Res
             let token = std::fs::read_to_string(cluster.dir().join("scan.token"))?;
             clients = clients.iter().map(|client| client.with_token(token.trim()).with_ca(&cluster.ca()?)).collect::<Result<_, _>>()?;
         }
-        let output = run_under_load(&cluster, &clients, &mut oracle, line).await?;
+        let output = run_under_load(&cluster, &clients, &mut oracle, &line).await?;
         ensure!(
             !line.contains("access status") || output.out.contains("SetSetpoint"),
             "access status must list the load's unauthenticated calls: {}",

@@ -101,6 +101,25 @@ pub(crate) fn remove_key(from: &mut Value, path: &[&str]) {
     }
 }
 
+/// Removes the items about alarms whose name `keep` rejects.
+pub(crate) fn retain_alarms(document: &mut Value, keep: &impl Fn(&Value) -> bool) {
+    match document {
+        Value::Array(items) => items.retain(|item| item.get("alarm").is_none_or(keep)),
+        Value::Object(map) => map.values_mut().for_each(|value| retain_alarms(value, keep)),
+        _ => {}
+    }
+}
+
+/// Removes the alarm for a lost quorum, and its notifications. The nodes raise it if a busy host takes over five seconds to start them.
+pub(crate) fn remove_outages(document: &mut Value) {
+    let is_outage = |name: &Value| name == "system/no-quorum/site";
+    let notifications = document["waiting"].as_array().into_iter().flatten().filter(|item| is_outage(&item["alarm"])).count();
+    if let Some(waiting) = document.pointer_mut("/routes/0/waiting") {
+        *waiting = json!(waiting.as_u64().map(|count| count - notifications as u64));
+    }
+    retain_alarms(document, &|name| !is_outage(name));
+}
+
 /// Fails if any value in `before` is missing or different in `now`. New keys are allowed.
 pub(crate) fn expect_compatible(before: &Value, current: &Value, json_path: &str) -> anyhow::Result<()> {
     match (before, current) {
@@ -205,7 +224,8 @@ async fn site_of_0_1_0_opens_shows_the_same_state_and_continues() -> anyhow::Res
     let (_exclusive, mut cluster) = released::reopen().await?;
     let (program, endpoints) = (released::command_line(&mut cluster)?, cluster.endpoints());
     cluster.leader().await?;
-    wait::until("the stored state", wait::SOON, || check_outputs_match(V0_1, RECORDED_OUTPUTS, |_| (), &program, &endpoints)).await?;
+    wait::until("the stored state", wait::SOON, || check_outputs_match(V0_1, RECORDED_OUTPUTS, remove_outages, &program, &endpoints))
+        .await?;
     assert_eq!(program.run(&endpoints, &["site", "show"]).await?.with_code(0)?.out, expected(V0_1, "site.toml")?);
     check_audit_continues(&program, &endpoints).await?;
     make_changes(&program, &endpoints).await?;

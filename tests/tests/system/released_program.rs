@@ -5,7 +5,7 @@ use anyhow::ensure;
 use labkeeper_tests::harness::auth::{ADMIN, PASSWORD};
 use labkeeper_tests::harness::cli::Program;
 use labkeeper_tests::harness::compatibility::{self, InterfaceLines};
-use labkeeper_tests::harness::released::{Release, V0_1, V0_2};
+use labkeeper_tests::harness::released::{Release, V0_1, V0_2, V0_3};
 use labkeeper_tests::harness::{cli, released, wait};
 use labkeeper_tests::{Cluster, Lab, Setup};
 use serde_json::{Value, json};
@@ -54,6 +54,24 @@ const COMMANDS_SINCE_0_2: &[&str] = &[
     "history verify",
 ];
 
+/// The commands that version 0.3.0 added.
+const COMMANDS_SINCE_0_3: &[&str] = &[
+    "get cryo/bank-cryo/gain --fresh",
+    "cluster time",
+    "note refilled --about cryo/bank-cryo",
+    "logbook ls",
+    "logbook show 1",
+    "preset save night cryo/bank-cryo/gain",
+    "preset list",
+    "preset diff night --all",
+    "preset restore night --all --yes",
+    "screen list",
+];
+
+fn commands_of(release: Release) -> Vec<&'static str> {
+    [COMMON_COMMANDS, COMMANDS_SINCE_0_2, COMMANDS_SINCE_0_3][..release.level as usize].concat()
+}
+
 /// Runs a command and returns its exit status and JSON keys.
 async fn status_and_keys(program: &Program, endpoints: &str, line: &str) -> anyhow::Result<(i32, InterfaceLines)> {
     let args: Vec<&str> = line.split(' ').chain(["--json"]).collect();
@@ -86,24 +104,33 @@ async fn check_clis_agree(cluster: &Cluster, released: &Path, lines: &[&str]) ->
 #[tokio::test]
 async fn released_cli_works_with_current_nodes() -> anyhow::Result<()> {
     let Some(released) = released::program() else { return Ok(()) };
-    let cluster = Cluster::start(3).await?;
-    check_clis_agree(&cluster, &released, COMMON_COMMANDS).await?;
+    let cluster = Cluster::without_faults(3).await?;
+    check_clis_agree(&cluster, &released, &commands_of(V0_1)).await?;
     cluster.finish()
 }
 
 #[tokio::test]
 async fn current_cli_works_with_released_nodes() -> anyhow::Result<()> {
     let Some(released) = released::program() else { return Ok(()) };
-    let cluster = Setup::new(3, Lab::standard()?).with_program(&released).start().await?;
-    check_clis_agree(&cluster, &released, COMMON_COMMANDS).await?;
+    let cluster = Setup::new(3, Lab::standard()?).with_program(&released).with_long_lease().start().await?;
+    check_clis_agree(&cluster, &released, &commands_of(V0_1)).await?;
     cluster.finish()
 }
 
 #[tokio::test]
 async fn cli_of_0_2_0_works_with_a_current_authenticated_site() -> anyhow::Result<()> {
-    let Some(released) = V0_2.program() else { return Ok(()) };
-    let cluster = Cluster::start_with_auth(3).await?;
-    check_clis_agree(&cluster, &released, &[COMMON_COMMANDS, COMMANDS_SINCE_0_2].concat()).await?;
+    check_released_cli(V0_2).await
+}
+
+#[tokio::test]
+async fn cli_of_0_3_0_works_with_a_current_authenticated_site() -> anyhow::Result<()> {
+    check_released_cli(V0_3).await
+}
+
+async fn check_released_cli(release: Release) -> anyhow::Result<()> {
+    let Some(released) = release.program() else { return Ok(()) };
+    let cluster = Setup::new(3, Lab::standard()?).with_auth().with_long_lease().start().await?;
+    check_clis_agree(&cluster, &released, &commands_of(release)).await?;
     cluster.add_user("bob", &["operator"]).await?;
     let (bob, endpoints) = (Program { path: released, ..cluster.cli_for("bob")? }, cluster.endpoints());
     bob.run_with_input(&endpoints, &["login", "bob", "--fingerprint", &cluster.fingerprint()?], PASSWORD).await?.with_code(0)?;
@@ -113,9 +140,18 @@ async fn cli_of_0_2_0_works_with_a_current_authenticated_site() -> anyhow::Resul
 
 #[tokio::test]
 async fn current_cli_works_with_an_authenticated_site_of_0_2_0() -> anyhow::Result<()> {
-    let Some(released) = V0_2.program() else { return Ok(()) };
-    let cluster = Setup::new(3, Lab::standard()?).with_program(&released).with_auth().start().await?;
-    check_clis_agree(&cluster, &released, &[COMMON_COMMANDS, COMMANDS_SINCE_0_2].concat()).await?;
+    check_released_site(V0_2).await
+}
+
+#[tokio::test]
+async fn current_cli_works_with_an_authenticated_site_of_0_3_0() -> anyhow::Result<()> {
+    check_released_site(V0_3).await
+}
+
+async fn check_released_site(release: Release) -> anyhow::Result<()> {
+    let Some(released) = release.program() else { return Ok(()) };
+    let cluster = Setup::new(3, Lab::standard()?).with_program(&released).with_auth().with_long_lease().start().await?;
+    check_clis_agree(&cluster, &released, &commands_of(release)).await?;
     cluster.finish()
 }
 
@@ -163,6 +199,11 @@ async fn nodes_of_0_1_0_can_be_upgraded_and_downgraded_one_by_one() -> anyhow::R
 #[tokio::test]
 async fn nodes_of_0_2_0_can_be_upgraded_and_downgraded_one_by_one() -> anyhow::Result<()> {
     upgrade_and_downgrade(V0_2).await
+}
+
+#[tokio::test]
+async fn nodes_of_0_3_0_can_be_upgraded_and_downgraded_one_by_one() -> anyhow::Result<()> {
+    upgrade_and_downgrade(V0_3).await
 }
 
 async fn upgrade_and_downgrade(release: Release) -> anyhow::Result<()> {

@@ -11,7 +11,7 @@ use labkeeper_tests::harness::auth::PASSWORD;
 use labkeeper_tests::harness::cli::Program;
 use labkeeper_tests::harness::client::quality;
 use labkeeper_tests::harness::compatibility::{self, InterfaceLines};
-use labkeeper_tests::harness::released::{SITE_0_2, V0_2};
+use labkeeper_tests::harness::released::{SITE_0_2, SITE_0_3, V0_2, V0_3};
 use labkeeper_tests::harness::{cli, released, wait};
 use serde_json::Value;
 use std::path::Path;
@@ -131,6 +131,52 @@ const AUTH_COMMANDS: &[&str] = &[
     "access close --reason test",
 ];
 
+/// The same for the site of 0.3.0, which stays at feature level 3.
+const LEVEL_3_COMMANDS: &[&str] = &[
+    "status",
+    "cluster time",
+    "cluster time correct --yes",
+    "get cryo/calc/rise",
+    "get cryo/chiller-1/outlet_temperature --fresh",
+    "note refilled --about cryo/chiller-1 --pin",
+    "logbook edit 3 emptied",
+    "logbook unpin 3",
+    "logbook pin 3",
+    "logbook show 3",
+    "logbook show 99",
+    "logbook ls",
+    "logbook search leak",
+    "logbook export --format jsonl",
+    "logbook prune --before 2026-12-29T07:00Z --out DIR/pruned.csv --yes",
+    "screen list",
+    "screen history stand",
+    "screen pull DIR/screens",
+    "screen check DIR/screens",
+    "screen revert stand 1",
+    "screen diff DIR/screens",
+    "screen rm stand",
+    "screen rm nothing",
+    "screen push DIR/screens --force",
+    "preset list",
+    "preset show night",
+    "preset show nothing",
+    "preset pull DIR/presets",
+    "preset check DIR/presets",
+    "set furnace/furnace-1/zone2_setpoint 45 --wait verified",
+    "preset save day furnace/furnace-1/zone2_setpoint",
+    "preset diff night",
+    "preset diff night day",
+    "preset restore night --dry-run",
+    "preset restore night --yes",
+    "preset undo --yes",
+    "preset list --restores",
+    "preset cancel",
+    "preset rm night",
+    "preset history night",
+    "preset revert night 1",
+    "preset push DIR/presets --force",
+];
+
 /// Returns the exit status of each command and the keys that it prints. A command that prompts for a password or a secret gets one.
 async fn cli_interface(program: &Program, endpoints: &str, dir: &Path, commands: &[&str]) -> anyhow::Result<InterfaceLines> {
     let mut lines = InterfaceLines::new();
@@ -227,6 +273,30 @@ const ROUTES: &[&str] = &[
     "/api/v1/cluster/transfer-leader",
     "/api/v1/holds/confirm",
     "/api/v1/commands/countersign",
+    "/api/v1/array",
+    "/api/v1/documents",
+    "/api/v1/documents/get",
+    "/api/v1/documents/save",
+    "/api/v1/documents/delete",
+    "/api/v1/logbook",
+    "/api/v1/logbook/add",
+    "/api/v1/logbook/edit",
+    "/api/v1/logbook/prune",
+    "/api/v1/presets",
+    "/api/v1/presets/get",
+    "/api/v1/presets/capture",
+    "/api/v1/presets/save",
+    "/api/v1/presets/compare",
+    "/api/v1/restores/start",
+    "/api/v1/restores",
+    "/api/v1/restores/cancel",
+    "/api/v1/runs",
+    "/api/v1/runs/append",
+    "/api/v1/screens",
+    "/api/v1/screens/get",
+    "/api/v1/screens/save",
+    "/api/v1/images",
+    "/api/v1/tags/measure",
     "/ca.crt",
     "/lite",
     "/lite.css",
@@ -266,6 +336,22 @@ const AUTH_GET_PATHS: &[&str] = &[
     "/api/v1/history?selector=cryo/chiller-1/outlet_temperature&from=1798070400000&to=1798156800000&points=10",
 ];
 
+/// The same for the site of 0.3.0.
+const LEVEL_3_GET_PATHS: &[&str] = &[
+    "/api/v1/documents?kind=screen",
+    "/api/v1/documents/get?kind=screen&name=stand",
+    "/api/v1/screens",
+    "/api/v1/screens/get?name=stand",
+    "/api/v1/screens/get?name=nothing",
+    "/api/v1/presets",
+    "/api/v1/presets/get?name=night",
+    "/api/v1/presets/compare?name=night",
+    "/api/v1/restores",
+    "/api/v1/logbook",
+    "/api/v1/runs?device=chiller-1",
+    "/api/v1/array?tag=cryo/calc/rise",
+];
+
 async fn response_interface(client: &Client, paths: &[&str]) -> anyhow::Result<InterfaceLines> {
     let mut lines = InterfaceLines::new();
     for path in paths {
@@ -288,7 +374,7 @@ async fn metric_interface(client: &Client, path: &str) -> anyhow::Result<Interfa
     Ok(text.lines().filter(|line| !line.starts_with('#')).filter_map(metric).collect())
 }
 
-async fn wait_for_devices_online(client: &Client) -> anyhow::Result<()> {
+async fn wait_for_devices_online(client: &Client, count: u32) -> anyhow::Result<()> {
     wait::until("control of the devices", wait::SOON, || async {
         let (owned, online) = client
             .status()
@@ -296,7 +382,7 @@ async fn wait_for_devices_online(client: &Client) -> anyhow::Result<()> {
             .segments
             .iter()
             .fold((0, 0), |(owned, online), segment| (owned + u32::from(!segment.owner.is_empty()), online + segment.devices_online));
-        ensure!((owned, online) == (3, 8), "{owned} segments are owned, {online} devices are online");
+        ensure!((owned, online) == (3, count), "{owned} segments are owned, {online} devices are online");
         Ok(())
     })
     .await
@@ -317,7 +403,7 @@ fn check_all<const N: usize>(lists: [(&str, InterfaceLines); N]) -> anyhow::Resu
 async fn no_released_route_key_exit_code_or_metric_is_removed() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = released::reopen().await?;
     let (program, endpoints, client) = (released::command_line(&mut cluster)?, cluster.endpoints(), cluster.nodes[0].client.clone());
-    wait_for_devices_online(&client).await?;
+    wait_for_devices_online(&client, 8).await?;
     check_all([
         ("figures.txt", metric_interface(&client, "/metrics").await?),
         ("routes.txt", route_interface(&client).await?),
@@ -331,7 +417,7 @@ async fn no_released_route_key_exit_code_or_metric_is_removed() -> anyhow::Resul
 async fn no_released_interface_of_an_authenticated_site_is_removed() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = SITE_0_2.reopen().await?;
     let (program, socket) = (released::command_line(&mut cluster)?, cluster.nodes[0].admin_sock().display().to_string());
-    wait_for_devices_online(&cluster.nodes[0].client).await?;
+    wait_for_devices_online(&cluster.nodes[0].client, 8).await?;
     wait::until("the first measurement of each metric", wait::SOON, || async {
         let mut unread = cluster.nodes[0].client.readings("**").await?;
         unread.retain(|reading| quality(reading) != Quality::Good && reading.tag != "furnace/psu-1/pulse");
@@ -354,14 +440,36 @@ async fn no_released_interface_of_an_authenticated_site_is_removed() -> anyhow::
     cluster.finish()
 }
 
+#[tokio::test]
+async fn no_released_interface_of_a_site_at_level_3_is_removed() -> anyhow::Result<()> {
+    let (_exclusive, mut cluster) = SITE_0_3.reopen().await?;
+    let (program, socket) = (released::command_line(&mut cluster)?, cluster.nodes[0].admin_sock().display().to_string());
+    let client = cluster.nodes[0].client.without_tls();
+    wait_for_devices_online(&client, 9).await?;
+    for tag in ["cryo/calc/rise", "furnace/furnace-1/zone2_setpoint"] {
+        wait::until("a good reading", wait::SOON, || async {
+            ensure!(client.readings(tag).await?.iter().any(|reading| quality(reading) == Quality::Good), "{tag} has none");
+            Ok(())
+        })
+        .await?;
+    }
+    check_all([
+        ("level-3-answers.txt", response_interface(&client, LEVEL_3_GET_PATHS).await?),
+        ("level-3-command-line.txt", cli_interface(&program, &socket, cluster.dir(), LEVEL_3_COMMANDS).await?),
+    ])?;
+    cluster.finish()
+}
+
 /// The two files use every key of the release, and the release accepts them.
 #[tokio::test]
 async fn no_released_key_of_site_toml_or_node_toml_is_removed() -> anyhow::Result<()> {
-    let (release_dir, dir) = (V0_2.folder().join("promises"), tempfile::tempdir()?);
-    cli::run("", &["site", "check", &release_dir.join("site.toml").display().to_string()]).await?.with_code(0)?;
-    // `restore` reads node.toml first, and then fails on the missing backup. It opens no port.
-    let (config, backup) = (dir.path().join("node.toml"), dir.path().join("missing.lkb").display().to_string());
-    std::fs::copy(release_dir.join("node.toml"), &config)?;
-    cli::run("", &["restore", &backup, "--config", &config.display().to_string()]).await?.expect_error("missing.lkb")?;
+    for release in [V0_2, V0_3] {
+        let (release_dir, dir) = (release.folder().join("promises"), tempfile::tempdir()?);
+        cli::run("", &["site", "check", &release_dir.join("site.toml").display().to_string()]).await?.with_code(0)?;
+        // `restore` reads node.toml first, and then fails on the missing backup. It opens no port.
+        let (config, backup) = (dir.path().join("node.toml"), dir.path().join("missing.lkb").display().to_string());
+        std::fs::copy(release_dir.join("node.toml"), &config)?;
+        cli::run("", &["restore", &backup, "--config", &config.display().to_string()]).await?.expect_error("missing.lkb")?;
+    }
     Ok(())
 }
