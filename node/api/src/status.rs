@@ -75,7 +75,7 @@ impl StatusSource {
         let is_leading = match self.peers.state(leader) {
             _ if raft.node_id == Some(leader) => self.cluster.is_leader(),
             Some(state) => state.role != Role::Candidate.as_str(),
-            None => self.peers.is_reachable(leader),
+            None => self.peers.is_reachable(leader, raft.node_id),
         };
         is_leading.then_some(leader)
     }

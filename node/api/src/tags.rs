@@ -121,7 +121,7 @@ impl Tags {
     /// Runs `body` with the replicated state and a view of the latest samples that derives their quality from that state.
     pub fn with_readings<T>(&self, body: impl FnOnce(&Machine, &Readings<'_>) -> T) -> T {
         let own_id = self.cluster.identity().map(|identity| identity.node_id);
-        let is_reachable = |id: NodeId| Some(id) == own_id || self.peers.is_reachable(id);
+        let is_reachable = |id: NodeId| self.peers.is_reachable(id, own_id);
         self.cluster
             .read(|machine| body(machine, &Readings { machine, latest: &self.latest, is_reachable: &is_reachable, now: clock::now() }))
     }

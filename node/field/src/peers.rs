@@ -95,10 +95,11 @@ impl Peers {
         self.last_relay_message.lock().insert(id, Instant::now());
     }
 
-    /// Returns whether samples or keepalives have recently arrived from a node.
+    /// Returns whether samples or keepalives have recently arrived from a node. This node, `own_id`, has no relay stream to itself and
+    /// is always reachable.
     #[must_use]
-    pub fn is_reachable(&self, id: NodeId) -> bool {
-        self.last_relay_message.lock().get(&id).is_some_and(|at| at.elapsed() < LIVENESS_TIMEOUT)
+    pub fn is_reachable(&self, id: NodeId, own_id: Option<NodeId>) -> bool {
+        Some(id) == own_id || self.last_relay_message.lock().get(&id).is_some_and(|at| at.elapsed() < LIVENESS_TIMEOUT)
     }
 
     /// Polls the status of all other nodes forever. While no leader responds, it also queries the seeds to discover the other nodes.

@@ -66,7 +66,13 @@ impl SegmentCalculator {
         Self {
             cluster: context.cluster.clone(),
             recorder: Arc::clone(&context.recorder),
-            inputs: TagInputs::new(context.cluster.clone(), context.latest.clone(), context.peers.clone(), Arc::clone(raw_readings)),
+            inputs: TagInputs::new(
+                context.me,
+                context.cluster.clone(),
+                context.latest.clone(),
+                context.peers.clone(),
+                Arc::clone(raw_readings),
+            ),
             first_tags,
             raw_readings: own_readings,
             state: Mutex::new((evaluator, Arc::clone(site))),

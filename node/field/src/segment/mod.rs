@@ -143,7 +143,8 @@ impl Segment {
         let listeners = Listeners { raw_readings: &raw_readings, alarm_feed: &alarm_feed, recording: &recording };
         let calculator = SegmentCalculator::new(&context, &site, &name, &raw_readings);
         let buses = open_buses(&context, (epoch, session), devices, listeners, &kept_connections, calculator, lease_check);
-        let inputs = TagInputs::new(context.cluster.clone(), context.latest.clone(), context.peers.clone(), raw_readings.clone());
+        let inputs =
+            TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), raw_readings.clone());
         let interlocks = InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs);
         Arc::new(Self {
             interlocks,
@@ -199,8 +200,8 @@ impl Segment {
     /// Returns the inputs on which this segment's conditions are evaluated.
     #[must_use]
     pub fn inputs(&self) -> TagInputs {
-        let OwnerContext { cluster, latest, peers, .. } = &self.context;
-        TagInputs::new(cluster.clone(), latest.clone(), peers.clone(), self.raw_readings.clone())
+        let OwnerContext { me, cluster, latest, peers, .. } = &self.context;
+        TagInputs::new(*me, cluster.clone(), latest.clone(), peers.clone(), self.raw_readings.clone())
     }
 
     /// Returns the latest samples of a device's tags, if this node measured them.

@@ -1,7 +1,7 @@
 //! The inputs of conditions: the value, unit, quality and age of any tag in the site.
 //!
-//! Tags of the owner's own segment come directly from its buses. Other tags come from their owners through the relay, after their
-//! deadbands, so an unchanged value may be a second old.
+//! Tags of the owner's own segment come directly from its buses. Other tags come from the table of latest samples, whether this
+//! node or another one owns them. They have passed their deadbands, so an unchanged value may be a second old.
 //!
 //! This module does not depend on what the conditions are used for.
 
@@ -12,7 +12,7 @@ use super::readings::{Readings, stale_after};
 use crate::peers::Peers;
 use labkeeper_expression::{Input, Inputs};
 use labkeeper_host::clock;
-use labkeeper_model::{BadReason, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use labkeeper_model::{BadReason, NodeId, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
 use labkeeper_raft::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ use std::time::Duration;
 /// The inputs for conditions, as seen by the owner of one segment. Cheap to clone.
 #[derive(Clone)]
 pub struct TagInputs {
+    me: NodeId,
     cluster: Cluster,
     latest: Arc<LatestSamples>,
     peers: Arc<Peers>,
@@ -27,10 +28,10 @@ pub struct TagInputs {
 }
 
 impl TagInputs {
-    /// Creates the inputs for the owner whose buses store their readings in `raw_readings`.
+    /// Creates the inputs for the owner `me`, whose buses store their readings in `raw_readings`.
     #[must_use]
-    pub const fn new(cluster: Cluster, latest: Arc<LatestSamples>, peers: Arc<Peers>, raw_readings: Arc<RawReadings>) -> Self {
-        Self { cluster, latest, peers, raw_readings }
+    pub const fn new(me: NodeId, cluster: Cluster, latest: Arc<LatestSamples>, peers: Arc<Peers>, raw_readings: Arc<RawReadings>) -> Self {
+        Self { me, cluster, latest, peers, raw_readings }
     }
 
     /// Connects a monitor to the readings of its tags. Call it before the segment's buses start.
@@ -72,7 +73,7 @@ impl TagInputs {
                 (mark_if_stale(reading.map(|reading| reading.sample), since_arrival, device.poll_interval(spec)), age)
             } else {
                 let now = clock::now();
-                let is_reachable = |node| self.peers.is_reachable(node);
+                let is_reachable = |node| self.peers.is_reachable(node, Some(self.me));
                 let sample = Readings { machine, latest: &self.latest, is_reachable: &is_reachable, now }.sample(tag, device);
                 let age = if sample.value.is_some() { now.saturating_since(sample.time) } else { Duration::MAX };
                 (sample, age)
