@@ -21,9 +21,8 @@
 //! expressions or devices.
 
 use crate::Moment;
-use crate::job::WRITES_MAX;
 use labkeeper_model::site::{InterlockSpec, InterlockStage, SiteSpec};
-use labkeeper_model::{Name, Sample, TagPath, Value};
+use labkeeper_model::{Name, TagPath, Value};
 use std::time::Duration;
 
 /// How long a requirement must hold again before the interlock counts as healthy. It equals two default poll intervals.
@@ -31,13 +30,6 @@ pub const RECOVERY_DELAY: Duration = Duration::from_secs(1);
 /// The shortest grace period, in which a new owner must read the requirement's inputs before the interlock trips. It equals the time that a
 /// takeover waits for unresponsive devices ([`crate::takeover::REPORT_AFTER`]). The interlock's `max_age` is used instead if it is longer.
 const GRACE_MIN: Duration = crate::takeover::REPORT_AFTER;
-/// The delay between two attempts to write a tag's safe value. It allows for two of a bus's initial connection attempts, and for a reading
-/// in between.
-pub const FORCE_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// After [`crate::job::WRITES_MAX`] attempts that left a device at the same wrong value, the delay doubles up to this limit. A device that
-/// does not accept its safe value then gets 144 writes a day. Device memory that endures 100,000 writes then survives a trip that lasts two
-/// years.
-const FORCE_RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 
 /// The result of evaluating an interlock's requirement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,57 +145,6 @@ pub fn block_reason(verdict: &Verdict, requirement: &Requirement, record: Record
         (Requirement::Holds, Verdict::Unknown) => Some("its state has been unknown since the segment was taken over".into()),
         (Requirement::Holds, Verdict::Healthy) if record.is_latched => Some("it has tripped and was not reset".into()),
         (Requirement::Holds, Verdict::Healthy) => None,
-    }
-}
-
-/// The outcome of an attempt to write a tag's safe value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SafeWriteOutcome {
-    /// The device acknowledged the write.
-    Written,
-    /// The write was sent, and the device refused it or did not respond.
-    Unconfirmed,
-    /// Nothing was sent.
-    NotSent,
-}
-
-/// Schedules the writes of one tag's safe value for as long as an interlock forces the tag.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct SafeWriteSchedule {
-    last_attempt: Option<Moment>,
-    was_acknowledged: bool,
-    /// The value at which the device stayed despite the attempts, and the number of those attempts.
-    left_at: Option<Value>,
-    failed_attempts: u32,
-}
-
-impl SafeWriteSchedule {
-    /// Returns whether to write the safe value now. It is written until a reading shows it, or, without a reading, until the device has
-    /// acknowledged it. It is written again if the value changes. If the device keeps the same wrong value, the attempts back off.
-    #[must_use]
-    pub fn is_due(&mut self, safe: &Value, tolerance: f64, reading: Option<&Sample>, now: Moment) -> bool {
-        let value = reading.and_then(|sample| sample.value.as_ref());
-        let is_safe = value.map_or(self.was_acknowledged, |value| value.within(safe, tolerance));
-        let has_moved = value.is_some_and(|value| self.left_at.as_ref().is_none_or(|left_at| !value.within(left_at, tolerance)));
-        if is_safe || has_moved {
-            (self.left_at, self.failed_attempts) = (value.cloned(), 0);
-        }
-        if is_safe || self.last_attempt.is_some_and(|last| now.saturating_since(last) < self.retry_delay()) {
-            return false;
-        }
-        self.last_attempt = Some(now);
-        true
-    }
-
-    /// Records the outcome of an attempt.
-    pub fn handle_outcome(&mut self, outcome: SafeWriteOutcome) {
-        self.was_acknowledged |= outcome == SafeWriteOutcome::Written;
-        self.failed_attempts = self.failed_attempts.saturating_add(u32::from(outcome != SafeWriteOutcome::NotSent));
-    }
-
-    fn retry_delay(&self) -> Duration {
-        let doublings = self.failed_attempts.saturating_sub(WRITES_MAX - 1).min(10);
-        (FORCE_RETRY_DELAY * (1 << doublings)).min(FORCE_RETRY_DELAY_MAX)
     }
 }
 

@@ -1,6 +1,5 @@
 use super::*;
 use labkeeper_model::site::{ActionSpec, DeviceSpec, TagSpec};
-use labkeeper_model::{Quality, Timestamp};
 use std::collections::BTreeMap;
 
 const HEALTHY: RecordedInterlock = RecordedInterlock { tripped: Some(false), is_latched: false, is_defeated: false };
@@ -119,46 +118,6 @@ fn write_check_uses_the_current_evaluation() {
     for (verdict, requirement, record, may_write) in cases {
         assert_eq!(block_reason(&verdict, &requirement, record).is_none(), may_write, "{verdict:?} {requirement:?} {record:?}");
     }
-}
-
-#[test]
-fn safe_value_is_written_until_reached_and_again_after_a_change() {
-    let reads = |value: f64| Sample { time: Timestamp(0), value: Some(Value::F64(value)), quality: Quality::Good };
-    let safe = Value::F64(0.0);
-    let mut schedule = SafeWriteSchedule::default();
-    assert!(schedule.is_due(&safe, 0.1, Some(&reads(50.0)), ms(0)));
-    assert!(!schedule.is_due(&safe, 0.1, Some(&reads(50.0)), ms(999)), "one attempt a second");
-    assert!(schedule.is_due(&safe, 0.1, Some(&reads(50.0)), ms(1_000)));
-    schedule.handle_outcome(SafeWriteOutcome::Written);
-    assert!(!schedule.is_due(&safe, 0.1, Some(&reads(0.05)), ms(5_000)));
-    assert!(schedule.is_due(&safe, 0.1, Some(&reads(50.0)), ms(6_000)), "the value was changed at the device's panel");
-
-    let mut unreadable = SafeWriteSchedule::default();
-    assert!(unreadable.is_due(&safe, 0.0, None, ms(0)));
-    unreadable.handle_outcome(SafeWriteOutcome::NotSent);
-    assert!(unreadable.is_due(&safe, 0.0, None, ms(1_000)));
-    unreadable.handle_outcome(SafeWriteOutcome::Written);
-    assert!(!unreadable.is_due(&safe, 0.0, None, ms(9_000)), "a tag that cannot be read is written once");
-}
-
-#[test]
-fn writes_back_off_if_the_device_rejects_the_safe_value() {
-    let safe = Value::F64(0.0);
-    let reads = |value| Sample { time: Timestamp(0), value: Some(Value::F64(value)), quality: Quality::Good };
-    let mut schedule = SafeWriteSchedule::default();
-    let mut writes = vec![];
-    let mut device = 50.0;
-    for second in 0..86_400_u64 {
-        if schedule.is_due(&safe, 0.1, Some(&reads(device)), ms(second * 1_000)) {
-            writes.push(second);
-            // The device clamps the value to its own lower limit.
-            device = 5.0;
-            schedule.handle_outcome(SafeWriteOutcome::Written);
-        }
-    }
-    assert_eq!(writes[..3], [0, 1, 2], "three attempts at once");
-    assert!(writes.len() < 170, "{} writes in a day", writes.len());
-    assert!(schedule.is_due(&safe, 0.1, Some(&reads(50.0)), ms(86_400_000)), "a changed value must be rewritten at once");
 }
 
 #[test]

@@ -16,6 +16,7 @@
 //!   ramp_job   one setpoint, in steps (ramp) <----+---------- read, write ---> |
 //!   action     one action, at most once <---------+---------- intent, write -> |
 //!   interlock  may its tags be written? <---------+---------- inputs <-------- |
+//!   safe_write is a forced output safe? <---------+---------- read, write ---> |
 //! ```
 //!
 //! All state machines with timers have the same methods. `handle_*(.., now)` processes an event. `poll_timeout` returns the next deadline
@@ -36,6 +37,7 @@ pub mod ramp_job;
 pub mod reach;
 pub mod read_only;
 pub mod reconcile;
+pub mod safe_write;
 pub mod takeover;
 
 pub use labkeeper_model::Moment;

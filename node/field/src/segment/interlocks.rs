@@ -9,15 +9,16 @@
 
 use super::Segment;
 use labkeeper_drivers::driver::WriteError;
+use labkeeper_drivers::health::HealthState;
 use labkeeper_host::clock;
 use labkeeper_machine::{InterlockCommand, LogCommand};
-use labkeeper_model::{Name, Quality, TagPath, Value};
-use labkeeper_ownership::interlock::{SafeWriteOutcome, SafeWriteSchedule};
+use labkeeper_model::{Name, Sample, TagPath, Value};
+use labkeeper_ownership::safe_write::{OutputState, SafeWriteOutcome, SafeWriteSchedule};
 use labkeeper_supervision::{ChildError, Context};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::JoinSet;
+use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 
 /// How often interlocks are evaluated. That is five times per default poll interval. Evaluating 100 interlocks with ten inputs each takes 1
@@ -46,7 +47,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
-            Some(written) = task.writes.join_next() => task.handle_write_result(written.ok()),
+            Some(ended) = task.writes.join_next_with_id() => task.handle_write_result(ended),
             Some(_) = task.reports.join_next() => {}
             () = sleep(EVALUATE_INTERVAL) => {}
         }
@@ -54,15 +55,42 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
 }
 
 /// The result of writing a safe value: the interlock, the tag and the outcome.
-type SafeWriteResult = (Name, TagPath, SafeWriteOutcome);
+type SafeWriteResult = (Name, TagPath, Result<(), WriteError>);
+
+/// A tag that an interlock currently forces.
+#[derive(Default)]
+struct ForcedTag {
+    schedule: SafeWriteSchedule,
+    /// The write in flight.
+    write: Option<Id>,
+    /// Whether the last attempt failed. Only the first of consecutive failures is logged, because there can be one each second.
+    is_failing: bool,
+}
+
+impl ForcedTag {
+    fn handle_result(&mut self, tag: &TagPath, result: &Result<(), WriteError>) {
+        match (result, self.is_failing) {
+            (Err(error), false) => tracing::warn!(%tag, %error, "failed to write the safe value"),
+            (Ok(()), true) => tracing::info!(%tag, "the safe value was written after earlier failures"),
+            _ => {}
+        }
+        self.write = None;
+        self.is_failing = result.is_err();
+        self.schedule.handle_outcome(match result {
+            Ok(()) => SafeWriteOutcome::Written,
+            Err(WriteError::NotSent(_)) => SafeWriteOutcome::NotSent,
+            Err(_) => SafeWriteOutcome::Unconfirmed,
+        });
+    }
+}
 
 struct InterlockTask {
     segment: Arc<Segment>,
     /// At most one report is in flight.
     reports: JoinSet<()>,
-    /// The safe-value writes in flight. There is at most one per tag, because a write takes less time than the delay between two attempts.
+    /// The safe-value writes in flight. There is at most one per tag and trip, so that a slow write cannot fill its device's queue.
     writes: JoinSet<SafeWriteResult>,
-    forced: BTreeMap<TagPath, SafeWriteSchedule>,
+    forced: BTreeMap<TagPath, ForcedTag>,
     /// The tags whose safe values were written but not reported yet. Each pair of interlock and tag appears at most once.
     unreported_writes: Vec<(Name, TagPath)>,
 }
@@ -71,7 +99,10 @@ impl InterlockTask {
     fn evaluate(&mut self) {
         let evaluation = self.segment.interlocks.evaluate_all();
         self.forced.retain(|tag, _| evaluation.forced.contains_key(tag));
-        for (tag, (value, interlock)) in evaluation.forced {
+        // A device's queue is bounded, so repeated writes come after first ones.
+        let mut outputs: Vec<_> = evaluation.forced.into_iter().collect();
+        outputs.sort_by_key(|(tag, _)| self.forced.get(tag).map_or(0, |forced| forced.schedule.attempts()));
+        for (tag, (value, interlock)) in outputs {
             self.force_safe_value(tag, value, interlock);
         }
         if self.reports.is_empty() && !(evaluation.changes.is_empty() && self.unreported_writes.is_empty()) {
@@ -94,45 +125,60 @@ impl InterlockTask {
             return;
         }
         let (Ok(device), Ok(name)) = (Name::new(tag.device()), Name::new(tag.tag())) else { return };
-        let Some(handle) = self.segment.bus_of(&device).cloned() else { return };
-        let spec = self.segment.site.tag(&tag).map(|(_, spec)| spec.clone());
-        let Some(spec) = spec else { return };
-        let is_readable = spec.access.is_readable();
-        let reading = self.segment.readings(&device).remove(&name).filter(|sample| is_readable && sample.quality == Quality::Good);
-        let tolerance = spec.verification(&name, &safe).map_or(0.0, |verify| verify.tolerance);
-        if is_readable && reading.is_none() {
-            // Do not write a readable tag without a good reading: its device is not responding or has not been read yet.
-            return;
-        }
+        let (Some(handle), Some((device_spec, spec))) = (self.segment.bus_of(&device), self.segment.site.tag(&tag)) else { return };
+        // The bus refuses a write before the first reading (A12), and a refused attempt would delay the next one.
+        let is_read = handle.watch_milestones().borrow().get(&device).is_some_and(|reached| reached.first_reading_at.is_some());
         let forced = self.forced.entry(tag.clone()).or_default();
-        if !forced.is_due(&safe, tolerance, reading.as_ref(), clock::boot()) {
+        if !is_read || forced.write.is_some() {
             return;
         }
-        tracing::warn!(%tag, value = %safe, %interlock, "an interlock has tripped: writing the safe value");
-        let guard = self.segment.write_guard(tag.clone(), safe.clone());
-        self.writes.spawn(async move {
-            let outcome = match handle.write(&device, &name, safe, guard).await {
-                Ok(_) => SafeWriteOutcome::Written,
-                Err(error) => {
-                    tracing::warn!(%tag, %error, "failed to write the safe value");
-                    if matches!(error, WriteError::NotSent(_)) { SafeWriteOutcome::NotSent } else { SafeWriteOutcome::Unconfirmed }
+        let output = spec.access.is_readable().then(|| name.clone());
+        let (readback, tolerance) = spec.verification(&name, &safe).map_or((None, 0.0), |verify| (Some(verify.readback), verify.tolerance));
+        // These readings were taken since the segment was opened, and no deadband hides a change in them.
+        let inputs = self.segment.inputs();
+        let sample = |name: &Name| {
+            let (input, time) = inputs.timed_input(&TagPath::new(&device_spec.segment, &device, name))?;
+            Some(Sample { time, value: input.value, quality: input.quality })
+        };
+        let is_offline = handle.stats().devices.get(&device).is_some_and(|stats| stats.health == HealthState::Offline);
+        let state = OutputState { output: output.as_ref().and_then(sample), readback: readback.as_ref().and_then(sample), is_offline };
+        if !forced.schedule.is_due(&safe, tolerance, &state, clock::boot()) {
+            return;
+        }
+        if !forced.is_failing {
+            tracing::warn!(%tag, value = %safe, %interlock, "an interlock has tripped: writing the safe value");
+        }
+        let (handle, guard) = (handle.clone(), self.segment.write_guard(tag.clone(), safe.clone()));
+        let tags_to_read: BTreeSet<Name> = output.into_iter().chain(readback).collect();
+        let write = self.writes.spawn(async move {
+            let result = handle.write(&device, &name, safe, guard).await.map(drop);
+            if !matches!(result, Err(WriteError::NotSent(_))) {
+                for name in &tags_to_read {
+                    // The result can be ignored, because the next evaluation sees the reading.
+                    let _ = handle.read(&device, name).await;
                 }
-            };
-            if is_readable {
-                // The result can be ignored, because the next evaluation sees the reading.
-                let _ = handle.read(&device, &name).await;
             }
-            (interlock, tag, outcome)
+            (interlock, tag, result)
         });
+        forced.write = Some(write.id());
     }
 
-    fn handle_write_result(&mut self, result: Option<SafeWriteResult>) {
-        let Some((interlock, tag, outcome)) = result else { return };
-        if let Some(forced) = self.forced.get_mut(&tag) {
-            forced.handle_outcome(outcome);
+    fn handle_write_result(&mut self, ended: Result<(Id, SafeWriteResult), JoinError>) {
+        let (id, (interlock, tag, result)) = match ended {
+            Ok(ended) => ended,
+            Err(panic) => {
+                if let Some(forced) = self.forced.values_mut().find(|forced| forced.write == Some(panic.id())) {
+                    forced.write = None;
+                }
+                return;
+            }
+        };
+        // A write from an earlier trip says nothing about the current one.
+        if let Some(forced) = self.forced.get_mut(&tag).filter(|forced| forced.write == Some(id)) {
+            forced.handle_result(&tag, &result);
         }
         let entry = (interlock, tag);
-        if outcome == SafeWriteOutcome::Written && !self.unreported_writes.contains(&entry) {
+        if result.is_ok() && !self.unreported_writes.contains(&entry) {
             self.unreported_writes.push(entry);
         }
     }

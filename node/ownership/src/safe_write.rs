@@ -1,0 +1,133 @@
+//! Decides when to write the safe value of an output that an interlock forces. The module does no I/O, and the caller supplies the time.
+//!
+//! | the output and its readback | the safe value is written |
+//! |---|---|
+//! | both are good and safe | no |
+//! | either shows another value | repeatedly |
+//! | the readback is bad | repeatedly |
+//! | otherwise, as with a write-only output | until the device has acknowledged it |
+//!
+//! A reading can only make a write unnecessary, and never forbids one. The bus decides whether the device can be reached.
+
+use crate::Moment;
+use crate::job::WRITES_MAX;
+use labkeeper_model::{Quality, Sample, Value};
+use std::time::Duration;
+
+/// The delay between two attempts to write a tag's safe value. It allows for two of a bus's initial connection attempts, and for a reading
+/// in between.
+const FORCE_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// After [`WRITES_MAX`] attempts that did not make an output safe, the delay doubles up to this limit. A device that
+/// does not accept its safe value then gets 144 writes a day. Device memory that endures 100,000 writes then survives a trip that lasts two
+/// years.
+const FORCE_RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
+/// The number of attempts that still count once an output is safe or its device is offline. It limits the next delay to 64 s. With no
+/// attempts kept, a readback with noise at the edge of its tolerance, or a device that each write takes offline, would never back off.
+const ATTEMPTS_KEPT_MAX: u32 = WRITES_MAX + 5;
+
+/// The outcome of an attempt to write a tag's safe value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SafeWriteOutcome {
+    /// The device acknowledged the write.
+    Written,
+    /// The write was sent, and the device refused it or did not respond.
+    Unconfirmed,
+    /// Nothing was sent.
+    NotSent,
+}
+
+/// The owner's current knowledge of a forced output.
+#[derive(Clone, Debug, Default)]
+pub struct OutputState {
+    /// The reading of the output itself. `None` if it is write-only.
+    pub output: Option<Sample>,
+    /// The reading that verifies writes, which by default is the output's own. `None` if writes cannot be verified.
+    pub readback: Option<Sample>,
+    /// Whether the device has stopped responding.
+    pub is_offline: bool,
+}
+
+/// Schedules the writes of one tag's safe value for as long as an interlock forces the tag.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SafeWriteSchedule {
+    last_attempt: Option<Moment>,
+    /// Whether the device was offline at the start of the last attempt.
+    was_offline: bool,
+    /// Whether the last attempt reached the device. Only such attempts back off, so that a device is written as soon as it returns.
+    was_reached: bool,
+    was_acknowledged: bool,
+    /// The output's own value after its last change by more than the tolerance.
+    left_at: Option<Value>,
+    attempts: u32,
+}
+
+impl SafeWriteSchedule {
+    /// Returns whether to write the safe value now. If so, pass the result to [`Self::handle_outcome`].
+    #[must_use]
+    pub fn is_due(&mut self, safe: &Value, tolerance: f64, state: &OutputState, now: Moment) -> bool {
+        // An offline device may be restarting, and then forgets the write.
+        self.was_acknowledged &= !state.is_offline;
+        if let Some(value) = state.output.as_ref().and_then(shown_value) {
+            self.handle_output(value, safe, tolerance);
+        }
+        let is_safe = self.is_safe(safe, tolerance, state);
+        if is_safe || state.is_offline {
+            self.attempts = self.attempts.min(ATTEMPTS_KEPT_MAX);
+        }
+        if is_safe || self.last_attempt.is_some_and(|last| now.saturating_since(last) < self.retry_delay()) {
+            return false;
+        }
+        self.last_attempt = Some(now);
+        self.was_offline = state.is_offline;
+        true
+    }
+
+    /// Records the outcome of an attempt.
+    pub fn handle_outcome(&mut self, outcome: SafeWriteOutcome) {
+        self.was_acknowledged = outcome == SafeWriteOutcome::Written;
+        self.was_reached = self.was_acknowledged || (outcome == SafeWriteOutcome::Unconfirmed && !self.was_offline);
+        self.attempts = self.attempts.saturating_add(u32::from(self.was_reached));
+    }
+
+    /// Returns the number of attempts that count towards the backoff.
+    #[must_use]
+    pub const fn attempts(&self) -> u32 {
+        self.attempts
+    }
+
+    fn is_safe(&self, safe: &Value, tolerance: f64, state: &OutputState) -> bool {
+        let shows_safe = |sample: &Sample| shown_value(sample).map(|value| value.within(safe, tolerance));
+        let is_good = |sample: &Sample| sample.quality == Quality::Good;
+        let (output, readback) = (state.output.as_ref(), state.readback.as_ref());
+        output.and_then(shows_safe) != Some(false)
+            && readback.is_none_or(|sample| shows_safe(sample) == Some(true))
+            && (self.was_acknowledged || (output.is_some_and(is_good) && readback.is_some_and(is_good)))
+    }
+
+    /// Restarts the backoff if the output was set to another value. An output that approaches its safe value keeps backing off.
+    fn handle_output(&mut self, value: &Value, safe: &Value, tolerance: f64) {
+        if self.left_at.as_ref().is_some_and(|left_at| value.within(left_at, tolerance)) {
+            return;
+        }
+        let distance = |value: &Value| Some((value.as_f64()? - safe.as_f64()?).abs());
+        let is_closer = distance(value).zip(self.left_at.as_ref().and_then(distance)).is_some_and(|(new, old)| new < old);
+        if !is_closer {
+            self.attempts = 0;
+        }
+        self.left_at = Some(value.clone());
+    }
+
+    fn retry_delay(&self) -> Duration {
+        let doublings = if self.was_reached { self.attempts.saturating_sub(WRITES_MAX - 1).min(10) } else { 0 };
+        (FORCE_RETRY_DELAY * (1 << doublings)).min(FORCE_RETRY_DELAY_MAX)
+    }
+}
+
+/// Returns the value of a good or uncertain sample. A bad sample only repeats an earlier value.
+fn shown_value(sample: &Sample) -> Option<&Value> {
+    sample.value.as_ref().filter(|_| !matches!(sample.quality, Quality::Bad(_)))
+}
+
+#[cfg(test)]
+#[path = "safe_write_tests.rs"]
+mod tests;
