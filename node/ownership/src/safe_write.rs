@@ -24,6 +24,8 @@ const FORCE_RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 /// The number of attempts that still count once an output is safe or its device is offline. It limits the next delay to 64 s. With no
 /// attempts kept, a readback with noise at the edge of its tolerance, or a device that each write takes offline, would never back off.
 const ATTEMPTS_KEPT_MAX: u32 = WRITES_MAX + 5;
+/// An output that kept its value for this long is not ramping, so its next change is a new setting. It equals ten default poll intervals.
+const SETTLED_AFTER: Duration = Duration::from_secs(5);
 
 /// The outcome of an attempt to write a tag's safe value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +60,10 @@ pub struct SafeWriteSchedule {
     was_acknowledged: bool,
     /// The output's own value after its last change by more than the tolerance.
     left_at: Option<Value>,
+    changed_at: Option<Moment>,
     attempts: u32,
+    /// The number of attempts when the output's own reading stopped being good. `None` while it is good.
+    attempts_before_fault: Option<u32>,
 }
 
 impl SafeWriteSchedule {
@@ -68,9 +73,15 @@ impl SafeWriteSchedule {
         // An offline device may be restarting, and then forgets the write.
         self.was_acknowledged &= !state.is_offline;
         if let Some(value) = state.output.as_ref().and_then(shown_value) {
-            self.handle_output(value, safe, tolerance);
+            self.handle_output(value, safe, tolerance, now);
         }
         let is_safe = self.is_safe(safe, tolerance, state);
+        if state.output.as_ref().is_some_and(|sample| sample.quality != Quality::Good) {
+            self.attempts_before_fault.get_or_insert(self.attempts);
+        } else if let Some(before) = self.attempts_before_fault.take().filter(|_| !is_safe) {
+            // Attempts during a fault must not delay the write to a device that has recovered.
+            self.attempts = self.attempts.min(before);
+        }
         if is_safe || state.is_offline {
             self.attempts = self.attempts.min(ATTEMPTS_KEPT_MAX);
         }
@@ -105,13 +116,14 @@ impl SafeWriteSchedule {
     }
 
     /// Restarts the backoff if the output was set to another value. An output that approaches its safe value keeps backing off.
-    fn handle_output(&mut self, value: &Value, safe: &Value, tolerance: f64) {
+    fn handle_output(&mut self, value: &Value, safe: &Value, tolerance: f64, now: Moment) {
         if self.left_at.as_ref().is_some_and(|left_at| value.within(left_at, tolerance)) {
             return;
         }
         let distance = |value: &Value| Some((value.as_f64()? - safe.as_f64()?).abs());
         let is_closer = distance(value).zip(self.left_at.as_ref().and_then(distance)).is_some_and(|(new, old)| new < old);
-        if !is_closer {
+        let was_settled = self.changed_at.replace(now).is_some_and(|at| now.saturating_since(at) >= SETTLED_AFTER);
+        if !is_closer || was_settled {
             self.attempts = 0;
         }
         self.left_at = Some(value.clone());

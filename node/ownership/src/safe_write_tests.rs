@@ -130,3 +130,18 @@ fn device_is_written_as_soon_as_it_returns() {
         }
     }
 }
+
+#[test]
+fn steady_output_that_is_set_to_a_lower_value_is_written_at_once() {
+    let seconds = attempts(|second| (reads(if second < 1_030 { 50.0 } else { 30.0 }), Unconfirmed));
+    assert!(seconds.contains(&1_030), "{seconds:?}");
+}
+
+#[test]
+fn attempts_during_a_fault_do_not_delay_the_write_after_it() {
+    for (start, quality) in [(1, BAD), (0, STALE)] {
+        let faulty = state((50.0, quality), (50.0, quality));
+        let seconds = attempts(|second| (if (start..1_030).contains(&second) { faulty.clone() } else { reads(50.0) }, Unconfirmed));
+        assert!(seconds.contains(&1_030), "{seconds:?}");
+    }
+}
