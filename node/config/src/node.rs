@@ -81,9 +81,15 @@ impl NodeConfig {
     /// # Errors
     /// Returns `config_unreadable` if the file cannot be read, or `config_invalid` with all errors if it is invalid.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let file = path.display().to_string();
-        let text = read_text(path, ErrorCode::ConfigUnreadable)?;
-        let mut config = Self::parse(&text, &file)?;
+        Self::parse_at(&read_text(path, ErrorCode::ConfigUnreadable)?, path)
+    }
+
+    /// Parses and validates the text of the file at `path`, and resolves relative paths from that file's folder.
+    ///
+    /// # Errors
+    /// Returns `config_invalid` with all errors if the text is invalid.
+    pub fn parse_at(text: &str, path: &Path) -> Result<Self, ConfigError> {
+        let mut config = Self::parse(text, &path.display().to_string())?;
         if let Some(folder) = path.parent() {
             config.data_dir = folder.join(&config.data_dir);
             config.backup.dir = folder.join(&config.backup.dir);

@@ -152,7 +152,7 @@ fn configure(args: &SetupArgs) -> Result<(), CliError> {
         flag_or_prompt(args.reach.as_ref(), "--reach", "Segments whose devices this node can reach (names, * or none)?", Some("*".into()))?;
     let (path, text) = (&args.config, args.settings(&name, &address, &reach).to_toml());
     OUTPUT.line(format!("# {}\n{text}", path.display()))?;
-    doctor::print_findings(OUTPUT, &doctor::before_setup(&NodeConfig::parse(&text, &path.display().to_string())?))?;
+    doctor::print_findings(OUTPUT, &doctor::before_setup(&NodeConfig::parse_at(&text, path)?))?;
     let write = || {
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         let mut file = std::fs::File::create_new(path)?;
