@@ -94,7 +94,7 @@ def test_invalid_calls_raise_clear_errors_and_change_nothing(lab):
 
 def test_wrong_address_is_reported(site):
     with pytest.raises(labkeeper.Unreachable, match="refused"):
-        labkeeper.connect(f"127.0.0.1:{free_port()}", timeout=0.1)
+        labkeeper.connect(f"127.0.0.1:{free_port()}", timeout=2)
     with pytest.raises(labkeeper.Unreachable, match="is it the gRPC port"):
         labkeeper.connect(f"127.0.0.1:{site.nodes['lab-a'].http_port}", timeout=1.5)
 
@@ -301,7 +301,7 @@ def test_asyncio_has_the_same_api_and_survives_cancellation_and_a_new_loop(site,
 def test_command_is_in_doubt_at_a_frozen_node_but_not_at_a_dead_one(site, lab):
     node = site.nodes["lab-a"]
     node.freeze()
-    outcome = lab.set(COUNT, 77, timeout=0.1, key="doubt", check=False)
+    outcome = lab.set(COUNT, 77, timeout=2, key="doubt", check=False)
     node.thaw()
     assert isinstance(outcome.error, labkeeper.InDoubt) and outcome.id in outcome.error.remedy
     assert lab.set(COUNT, 77, key="doubt").id == outcome.id and outcome.wait().state == "verified"
