@@ -12,7 +12,7 @@ const DISABLED_FEATURES = [
 ];
 
 export const launchOptions = {
-  executablePath: process.env['LABKEEPER_CHROMIUM'] ?? '/usr/bin/chromium',
+  executablePath: fileURLToPath(new URL('chromium.sh', import.meta.url)),
   // No test may depend on the host's fonts, locale or time zone.
   env: {
     ...process.env,
