@@ -45,7 +45,7 @@ test('commands that are confirmed together form one group', async ({ lab }) => {
   // Set each tag to its current value, so that the lab does not change.
   for (const tag of [WRITABLE_TAG, 'laser/laser-1/power']) {
     await lab.filter(tag);
-    await lab.row(tag).dblclick();
+    await lab.doubleClickRow(tag);
     await lab.panel.getByLabel('New value').fill(await lab.cell(tag, 'value').innerText());
     await lab.panel.getByRole('button', { name: 'Review' }).click();
   }

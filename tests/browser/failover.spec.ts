@@ -71,7 +71,7 @@ test('a setpoint in flight when the leader dies is written at most once, and its
   const target = await setpointAt(0.7);
   await lab.open(follower);
   await lab.filter(WRITABLE_TAG);
-  await lab.row(WRITABLE_TAG).dblclick();
+  await lab.doubleClickRow(WRITABLE_TAG);
   await lab.panel.getByLabel('New value').fill(String(target));
   await lab.panel.getByRole('button', { name: 'Review' }).click();
   const device = WRITABLE_TAG.split('/')[1]!;
@@ -94,7 +94,7 @@ test('a setpoint sent to a frozen leader is executed by the next one, and a noti
   const { leader } = await cluster();
   await lab.open((await leaderAndFollower()).follower);
   await lab.filter(WRITABLE_TAG);
-  await lab.row(WRITABLE_TAG).dblclick();
+  await lab.doubleClickRow(WRITABLE_TAG);
   await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.45)));
   await lab.panel.getByRole('button', { name: 'Review' }).click();
   await lab.page.route('**/api/v1/commands', (route) => inject('freeze', leader).then(() => route.continue()), { times: 1 });

@@ -88,6 +88,11 @@ export class LabPage {
     return this.page.locator(`[data-row="${tag}"]`);
   }
 
+  /** Double-clicks a tag's name. The first click opens the panel, which can remove other columns during the second click. */
+  async doubleClickRow(tag: string): Promise<void> {
+    await this.row(tag).dblclick({ position: { x: 60, y: 10 } });
+  }
+
   cell(tag: string, column: 'value' | 'unit' | 'quality' | 'age' | 'setpoint' | 'owner'): Locator {
     return this.row(tag).locator(`.${column}`).first();
   }

@@ -27,7 +27,7 @@ for (const colorScheme of ['light', 'dark'] as const) {
     await lab.page.keyboard.press('Escape');
     await lab.page.getByRole('button', { name: 'Columns' }).click();
     await lab.filter(WRITABLE_TAG);
-    await lab.row(WRITABLE_TAG).dblclick();
+    await lab.doubleClickRow(WRITABLE_TAG);
     await lab.panel.getByLabel('New value').fill('-99999');
     expect(await violations(lab)).toEqual([]);
     await lab.panel.getByRole('button', { name: 'Review' }).click();

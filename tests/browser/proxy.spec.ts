@@ -75,7 +75,7 @@ test.describe('a page that reaches only one follower', () => {
     await lab.open(await startProxy(follower));
     await expect(lab.link).toContainText(`${leader} leads, term ${term}, via ${nodes.find(({ http }) => http === follower)?.name}`);
     await lab.filter(WRITABLE_TAG);
-    await lab.row(WRITABLE_TAG).dblclick();
+    await lab.doubleClickRow(WRITABLE_TAG);
     await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.35)));
     await lab.panel.getByRole('button', { name: 'Review' }).click();
     await lab.panel.getByRole('button', { name: /^Confirm/ }).click();

@@ -55,7 +55,7 @@ test('a value outside the limits is refused with a code and a remedy, and nothin
   await lab.open(nodeUrls()[0] as string);
   await lab.filter(WRITABLE_TAG);
   const before = await lab.cell(WRITABLE_TAG, 'setpoint').textContent();
-  await lab.row(WRITABLE_TAG).dblclick();
+  await lab.doubleClickRow(WRITABLE_TAG);
   await lab.panel.getByLabel('New value').fill(String(await setpointAt(2)));
   await expect(lab.panel).toContainText('the site will refuse it');
   await lab.panel.getByRole('button', { name: 'Review' }).click();
@@ -70,7 +70,7 @@ test('the review shows every digit that was typed', async ({ lab }) => {
   const typed = `${Math.round(await setpointAt(0.5))}.0115`;
   await lab.open(nodeUrls()[0] as string);
   await lab.filter(WRITABLE_TAG);
-  await lab.row(WRITABLE_TAG).dblclick();
+  await lab.doubleClickRow(WRITABLE_TAG);
   await lab.panel.getByLabel('New value').fill(typed);
   await lab.panel.getByRole('button', { name: 'Review' }).click();
   await expect(lab.panel.getByTestId('review')).toContainText(`→ ${typed} `);
@@ -79,7 +79,7 @@ test('the review shows every digit that was typed', async ({ lab }) => {
 test('input that is not a number does not reach the review', async ({ lab }) => {
   await lab.open(nodeUrls()[0] as string);
   await lab.filter(WRITABLE_TAG);
-  await lab.row(WRITABLE_TAG).dblclick();
+  await lab.doubleClickRow(WRITABLE_TAG);
   await lab.panel.getByLabel('New value').fill('warm');
   await lab.panel.getByRole('button', { name: 'Review' }).click();
   await expect(lab.panel).toContainText('This is not a number.');
@@ -91,7 +91,7 @@ test('the second of two operators is notified of the conflict', async ({ lab, co
   await lab.open(nodeUrls()[0] as string);
   const draft = async (page: LabPage, value: number) => {
     await page.filter(WRITABLE_TAG);
-    await page.row(WRITABLE_TAG).dblclick();
+    await page.doubleClickRow(WRITABLE_TAG);
     await page.panel.getByLabel('New value').fill(String(value));
     await page.panel.getByRole('button', { name: 'Review' }).click();
   };
