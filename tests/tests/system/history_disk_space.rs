@@ -93,19 +93,22 @@ async fn node_with_short_retention_forwards_queries_for_old_samples() -> anyhow:
     std::fs::write(&config, std::fs::read_to_string(&config)? + "\n[history]\nkeep = \"1d\"\n")?;
     cluster.nodes[1].start().await?;
     cluster.wait_settled().await?;
-    let begin = (now_ms()? / DAY_MS - 5) * DAY_MS;
+    let begin = (now_ms()? / DAY_MS - 10) * DAY_MS;
     let mut service = HistoryServiceClient::new(cluster.nodes[0].client.channel());
-    let mut acks = service.ingest_history(futures::stream::iter([random_samples(TAG, begin, 0)])).await?.into_inner();
+    // A node keeps its latest four million samples in memory, whatever their age. Five million on later days displace the first day.
+    let later_days = (0..40).map(move |n| random_samples(TAG, begin + 2 * DAY_MS, n));
+    let batches = std::iter::once(random_samples(TAG, begin, 0)).chain(later_days);
+    let mut acks = service.ingest_history(futures::stream::iter(batches)).await?.into_inner();
     while acks.message().await?.is_some() {}
     let complete = query_tags(&cluster.nodes[0].client, TAG, begin..begin + DAY_MS).await?;
     ensure!(complete[TAG].samples.len() == 131_072, "{}", complete[TAG].samples.len());
-    wait::until("the node with short retention to have only part of the samples", 2 * wait::SOON, || async {
+    wait::until("the node with short retention to have only hourly rollups", 8 * wait::SOON, || async {
         let selectors = vec![TAG.to_owned()];
         let from_unix_ms = begin;
         let to_unix_ms = begin + DAY_MS;
         let request = v1::QueryHistoryRequest { selectors, from_unix_ms, to_unix_ms, passed_on: true, ..Default::default() };
         let count = query(&cluster.nodes[1].client, request).await?[TAG].samples.len();
-        ensure!((1..131_072).contains(&count), "{count} rows");
+        ensure!((1..=24).contains(&count), "{count} rows");
         Ok(())
     })
     .await?;
