@@ -129,6 +129,10 @@ impl LoopDisk {
         &self.mount_point
     }
 
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.is_frozen
+    }
+
     /// Freezes or thaws the file system. While it is frozen, every write blocks.
     ///
     /// # Errors

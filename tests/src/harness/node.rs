@@ -306,12 +306,16 @@ impl Node {
         Ok(())
     }
 
-    /// Suspends the node with SIGSTOP. It keeps its memory, its sockets and its view of the cluster.
+    /// Suspends the node with SIGSTOP and waits until it has stopped. It keeps its memory, its sockets and its view of the cluster.
     ///
     /// # Errors
     /// Fails if the node is not running.
     pub fn pause(&mut self) -> anyhow::Result<()> {
-        self.process()?.signal(Signal::STOP)
+        // A thread that is blocked on a frozen file system cannot stop until that is thawed.
+        if self.disk.as_ref().is_some_and(LoopDisk::is_frozen) {
+            return self.process()?.signal(Signal::STOP);
+        }
+        self.process()?.freeze()
     }
 
     /// Resumes a suspended node.

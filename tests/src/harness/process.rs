@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A running or exited process whose output goes to a file.
 #[derive(Debug)]
@@ -93,6 +93,28 @@ impl Process {
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("the process id is not positive")?;
         kill_process(pid, signal).with_context(|| format!("sending {signal:?} to {}", self.name))
+    }
+
+    /// Suspends the process with SIGSTOP, and waits until all its threads have stopped. They can still run after the signal is sent.
+    ///
+    /// # Errors
+    /// Fails if the process has exited or does not stop in time.
+    pub fn freeze(&self) -> anyhow::Result<()> {
+        self.signal(Signal::STOP)?;
+        let started = Instant::now();
+        while let Some(stat) = self.active_thread()? {
+            ensure!(started.elapsed() < wait::SOON, "a thread of {} did not stop: {stat}", self.name);
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    }
+
+    /// Returns the `stat` line of a thread that has neither stopped nor exited, if there is one.
+    fn active_thread(&self) -> anyhow::Result<Option<String>> {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.id()))?;
+        let mut stats = threads.flatten().filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+        // The state follows the thread's name, which is in parentheses.
+        Ok(stats.find(|stat| stat.rsplit_once(") ").is_some_and(|(_, fields)| !fields.starts_with(['T', 't', 'Z', 'X']))))
     }
 
     /// Returns the exit status if the process has exited.
@@ -213,7 +235,7 @@ mod tests {
         });
         let pid = pid.join().unwrap();
         let state = || std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        let started = std::time::Instant::now();
+        let started = Instant::now();
         while !state().contains(") Z ") && started.elapsed() < Duration::from_secs(5) {
             std::thread::yield_now();
         }
