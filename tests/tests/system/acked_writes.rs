@@ -1,5 +1,5 @@
 //! Tests that acknowledged writes are durable. Eight clients send 1,000 setpoints while nodes are killed at random, one or two at a time.
-//! Afterwards all nodes must agree on every setpoint.
+//! They send more if there were too few kills by then. Afterwards all nodes must agree on every setpoint.
 //!
 //! `LABKEEPER_ROUNDS` sets the number of setpoints, in thousands. `LABKEEPER_SEED` reproduces the faults.
 
@@ -17,6 +17,8 @@ use tokio::sync::watch;
 const CLIENTS: u64 = 8;
 /// How long a node stays down or up. It ranges from less than one election to more than two.
 const PHASE_MS: std::ops::Range<u64> = 100..1_500;
+/// The load continues until there have been this many kills.
+const KILLS_MIN: u32 = 3;
 
 #[tokio::test]
 async fn acknowledged_setpoints_survive_random_kills() -> anyhow::Result<()> {
@@ -26,19 +28,26 @@ async fn acknowledged_setpoints_survive_random_kills() -> anyhow::Result<()> {
     let clients = cluster.clients();
     let (done, is_done) = watch::channel(false);
     // Without a pause, eight clients would finish within a second, which is too short for the faults.
-    let load = Load { clients: CLIENTS, pause: Duration::from_millis(60), tags: SETPOINTS as u64, first: 0, commands_max: total };
-    // The load has no stop signal. It runs to completion and then stops the nemesis.
-    let load = load::run_then_stop(done, load.run(&clients, watch::channel(false).1));
-    let (acknowledged, kills) = tokio::join!(load, nemesis(&mut cluster, rng, is_done));
-    let acknowledged = acknowledged.with_context(|| format!("LABKEEPER_SEED={seed}"))?;
+    let load = Load { clients: CLIENTS, pause: Duration::from_millis(20), tags: SETPOINTS as u64, first: 0, commands_max: total };
+    let extra_load = Load { first: total, commands_max: u64::MAX, ..load };
+    let (enough_kills, has_enough_kills) = watch::channel(false);
+    let loads = load::run_then_stop(done, async {
+        let planned = load.run(&clients, is_done.clone()).await?;
+        let extra = extra_load.run(&clients, has_enough_kills).await?;
+        anyhow::Ok((planned, extra))
+    });
+    let faults = load::run_then_stop(enough_kills.clone(), nemesis(&mut cluster, rng, enough_kills, is_done.clone()));
+    let (acknowledged, kills) = tokio::join!(loads, faults);
+    let (planned, extra) = acknowledged.with_context(|| format!("LABKEEPER_SEED={seed}"))?;
     let kills = kills?;
+    let expected = total + extra.len() as u64;
     let mut oracle = Oracle::default();
-    for command in acknowledged {
+    for command in planned.into_iter().chain(extra) {
         oracle.record(command).map_err(anyhow::Error::msg)?;
     }
     println!("{} setpoints acknowledged across {kills} kills", oracle.len());
-    assert_eq!(oracle.len() as u64, total);
-    assert!(kills >= 3, "only {kills} kills: the load finished too early for a meaningful test");
+    assert_eq!(oracle.len() as u64, expected);
+    assert!(kills >= KILLS_MIN, "only {kills} kills: the load finished too early for a meaningful test");
 
     cluster.wait_settled().await?;
     cluster.wait_applied(oracle.commands().map(|c| c.log_index).max().unwrap_or(0)).await?;
@@ -48,7 +57,12 @@ async fn acknowledged_setpoints_survive_random_kills() -> anyhow::Result<()> {
 }
 
 /// Repeatedly kills one or two nodes, waits, and restarts them, until the load is done. Returns the number of kills.
-async fn nemesis(cluster: &mut Cluster, mut rng: StdRng, mut is_done: watch::Receiver<bool>) -> anyhow::Result<u32> {
+async fn nemesis(
+    cluster: &mut Cluster,
+    mut rng: StdRng,
+    enough_kills: watch::Sender<bool>,
+    mut is_done: watch::Receiver<bool>,
+) -> anyhow::Result<u32> {
     let mut kills = 0;
     while !*is_done.borrow_and_update() {
         let first: usize = rng.random_range(0..3);
@@ -58,6 +72,7 @@ async fn nemesis(cluster: &mut Cluster, mut rng: StdRng, mut is_done: watch::Rec
             cluster.nodes[*victim].kill9()?;
             kills += 1;
         }
+        enough_kills.send_replace(kills >= KILLS_MIN);
         tokio::time::sleep(Duration::from_millis(rng.random_range(PHASE_MS))).await;
         for victim in victims {
             cluster.nodes[victim].launch()?;
