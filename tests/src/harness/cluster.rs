@@ -114,6 +114,19 @@ impl Cluster {
         Ok(())
     }
 
+    /// Waits until all nodes have the same site configuration. A node without one has no segments or tags, and so appears settled.
+    pub(crate) async fn wait_for_same_site_version(&self) -> anyhow::Result<()> {
+        wait::until("every node to have the site configuration", wait::SOON, || async {
+            let mut versions = Vec::new();
+            for node in &self.nodes {
+                versions.push(node.client.status().await?.site_version);
+            }
+            ensure!(versions.iter().min() == versions.iter().max(), "the versions are {versions:?}");
+            Ok(())
+        })
+        .await
+    }
+
     /// Waits until all running nodes agree on the leader, every segment has an owner, and every readable tag has good quality on every
     /// running node.
     ///

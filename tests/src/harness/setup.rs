@@ -232,6 +232,7 @@ impl Setup {
         let mut cluster = self.uninitialised().await?;
         if auth { cluster.initialize_with_auth().await } else { cluster.initialize().await }?;
         cluster.apply().await?;
+        cluster.wait_for_same_site_version().await?;
         cluster.wait_settled().await?;
         cluster.wait_for_peer_contact().await?;
         Ok(cluster)

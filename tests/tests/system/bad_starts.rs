@@ -158,7 +158,8 @@ async fn failed_join_reports_the_cause() -> anyhow::Result<()> {
         Ok(lab_code(error.downcast_ref::<tonic::Status>().context("a status")?))
     };
     let (a, b) = (&cluster.nodes[0], &cluster.nodes[1]);
-    let unused_address = Port::reserve()?.address().to_string();
+    let unused_port = Port::reserve()?;
+    let unused_address = unused_port.address().to_string();
     assert_eq!(code(&b.client, &unused_address).await?, "LAB4009", "nothing listens at the address");
     assert_eq!(code(&b.client, &a.grpc.address().to_string()).await?, "LAB4002", "the target is not initialized");
     assert_eq!(code(&b.client, "no address").await?, "LAB4009", "the address is invalid");
@@ -173,7 +174,8 @@ async fn failed_join_reports_the_cause() -> anyhow::Result<()> {
 async fn unreachable_seeds_are_logged_and_the_node_keeps_waiting() -> anyhow::Result<()> {
     let cluster = Cluster::uninitialised(1, Lab::empty()).await?;
     let mut node = Node::prepare("lab-x", cluster.dir())?;
-    let unused_address = Port::reserve()?.address();
+    let unused_port = Port::reserve()?;
+    let unused_address = unused_port.address();
     let config = node.config_text(&node.data_dir(), &format!("\n[cluster]\nseeds = [\"{unused_address}\"]\n"));
     std::fs::write(node.config(), config)?;
     node.start().await?;

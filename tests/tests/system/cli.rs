@@ -90,7 +90,8 @@ async fn errors_are_one_line_with_code_and_remedy() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let endpoints = cluster.endpoints();
     let gain = "cryo/bank-cryo/gain";
-    let unused_address = Port::reserve()?.address().to_string();
+    let unused_port = Port::reserve()?;
+    let unused_address = unused_port.address().to_string();
     let cases: [(&str, &[&str], i32, &str); 9] = [
         (&endpoints, &["set", gain, "101"], 1, "LAB3005"),
         (&endpoints, &["set", gain, "nan"], 1, "LAB3004"),
@@ -116,7 +117,8 @@ async fn errors_are_one_line_with_code_and_remedy() -> anyhow::Result<()> {
 #[tokio::test]
 async fn command_succeeds_despite_dead_first_endpoint_and_dead_leader() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
-    let dead = Port::reserve()?.address();
+    let unused_port = Port::reserve()?;
+    let dead = unused_port.address();
     let endpoints = format!("{dead},{}", cluster.endpoints());
     cli::run(&endpoints, &["get", "cryo/bank-cryo/gain"]).await?.with_code(0)?;
 
@@ -305,9 +307,13 @@ async fn cli_initializes_grows_and_shrinks_a_cluster() -> anyhow::Result<()> {
     let removed = cluster.nodes[2].name.clone();
     cli::run(&cluster.endpoints(), &["cluster", "leave", &removed]).await?.with_code(0)?;
     cluster.nodes[2].kill9()?;
-    let after = cluster.nodes[0].client.status().await?;
+    let after = wait::until("the first node to learn of the removal", wait::SOON, || async {
+        let after = cluster.nodes[0].client.status().await?;
+        ensure!(after.nodes.iter().all(|node| node.name != removed), "{:?}", after.nodes);
+        Ok(after)
+    })
+    .await?;
     assert_eq!((status.nodes.len(), after.nodes.len()), (3, 2));
-    assert!(after.nodes.iter().all(|node| node.name != removed));
     cluster
         .set(0, labkeeper_tests::harness::client::setpoint("cryo/bank-cryo/gain", labkeeper_proto::v1::value::Kind::Number(1.0)))
         .await?;

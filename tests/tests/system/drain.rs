@@ -31,6 +31,10 @@ async fn drain_moves_segments_at_once_and_undrain_returns_them() -> anyhow::Resu
         assert_eq!(grant.cause(), GrantCause::Drained);
         assert_ne!(grant.to, name);
     }
+    // The drained node may lag behind the node that reported the handovers.
+    let reporter = other_node.status().await?;
+    let own_status = reporter.nodes.iter().find(|node| node.name == reporter.answered_by).context("the node itself")?;
+    cluster.wait_applied(own_status.applied_index).await?;
     let segments = cluster.nodes[drained].client.status().await?.segments;
     assert!(segments.iter().all(|segment| segment.owner != name), "{segments:?}");
 
