@@ -175,14 +175,16 @@ def test_trend_shows_history_and_live_values_with_a_break_while_offline(site, la
     for value in (61, 62):
         lab.set(LEVEL, value)
         until(lambda value=value: value in set(lab.history(LEVEL).to_pandas().value), "it is recorded")
-    trend, label, field = shown(Trend(feed, LEVEL, "1h")), shown(ValueLabel(feed, LEVEL)), shown(SetpointField(feed, LEVEL))
+    label, field = shown(ValueLabel(feed, LEVEL)), shown(SetpointField(feed, LEVEL))
+    # The feed must connect first. Otherwise the trend may reload its history at the end of the freeze, which replaces the live samples.
+    wait_for_text(label, "62 V")
+    trend = shown(Trend(feed, LEVEL, "1h"))
 
     def drawn():
         values = trend.curves[LEVEL].yData
         return [] if values is None else list(values)
 
     until(lambda: 61 in drawn() and trend.shades, "the history is drawn, with the gap before the site began")
-    wait_for_text(label, "62 V")
     lamp, alarms, lock = shown(Lamp(feed, LEVEL)), shown(AlarmList(feed)), shown(ControlButton(feed, "furnace/rack"))
     controls = [shown(Switch(feed, OUTPUT)), shown(Choice(feed, MODE)), shown(ActionButton(feed, "vacuum/wheel-1/step"))]
     until(lambda: lamp.state and alarms.table.isEnabled(), "the other widgets are live")
