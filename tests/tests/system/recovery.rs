@@ -63,9 +63,17 @@ async fn gate_rejects_lost_nodes_until_the_recovered_site_stops_them() -> anyhow
     let mut cluster = Cluster::with_lab(3, lab.device_key("bank-cryo", &format!("fence = {{ gate = \"{listen}\" }}"))).await?;
     cluster.nodes[0].kill9()?;
     // Advance the epochs of the nodes that will be lost beyond what the survivor knows.
-    for _ in 0..2 {
-        run_line(&mut cluster, 1, "labkeeper cluster drain lab-b && labkeeper cluster undrain lab-b").await?.with_code(0)?;
-        run_line(&mut cluster, 2, "labkeeper cluster drain lab-c && labkeeper cluster undrain lab-c").await?.with_code(0)?;
+    for index in [1, 2, 1, 2] {
+        let node = &cluster.nodes[index];
+        // The node checks in its own replica that the other node can take the segment.
+        wait::until("the previous drain to end", wait::SOON, || async {
+            let nodes = node.client.status().await?.nodes;
+            ensure!(nodes.iter().all(|other| !other.draining), "{nodes:?}");
+            Ok(())
+        })
+        .await?;
+        let line = format!("labkeeper cluster drain {0} && labkeeper cluster undrain {0}", node.name);
+        run_line(&mut cluster, index, &line).await?.with_code(0)?;
     }
     cluster.nodes[1].kill9()?;
     cluster.nodes[2].kill9()?;

@@ -201,7 +201,7 @@ async fn check_changes_are_kept(program: &Program, endpoints: &str) -> anyhow::R
     let alarm = program.run(endpoints, &["alarms", "show", ALARM, "--json"]).await?.with_code(0)?.out;
     ensure!(alarm.contains(r#""acknowledged""#), "{alarm}");
     let reading = program.run(endpoints, &["get", TAG, "--json"]).await?.with_code(0)?.json()?;
-    assert_eq!((&reading["setpoint"]["value"], &reading["setpoint"]["revision"]), (&json!(18.5), &json!(2)));
+    ensure!(reading["setpoint"]["value"] == json!(18.5) && reading["setpoint"]["revision"] == json!(2), "{reading}");
     check_audit_continues(program, endpoints).await
 }
 

@@ -183,10 +183,10 @@ async fn replace_binaries(cluster: &mut Cluster, release: Release, program: Opti
         cluster.nodes[n].stop().await?;
         cluster.nodes[n].set_program(program);
         cluster.nodes[n].start().await?;
+        check_cluster_works(cluster, value + n as f64).await?;
         let (name, status) = (&cluster.nodes[n].name, cluster.nodes[n].client.status().await?);
         let running_version = status.nodes.iter().find(|node| node.name == *name).map(|node| node.version.as_str());
         assert_eq!(running_version == Some(release.version), program.is_some(), "{name} runs {running_version:?}");
-        check_cluster_works(cluster, value + n as f64).await?;
     }
     Ok(())
 }

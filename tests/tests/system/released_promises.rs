@@ -6,13 +6,13 @@
 use anyhow::{Context as _, ensure};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1::Quality;
-use labkeeper_tests::Client;
 use labkeeper_tests::harness::auth::PASSWORD;
 use labkeeper_tests::harness::cli::Program;
 use labkeeper_tests::harness::client::quality;
 use labkeeper_tests::harness::compatibility::{self, InterfaceLines};
 use labkeeper_tests::harness::released::{SITE_0_2, SITE_0_3, V0_2, V0_3};
 use labkeeper_tests::harness::{cli, released, wait};
+use labkeeper_tests::{Client, Cluster};
 use serde_json::Value;
 use std::path::Path;
 
@@ -125,11 +125,11 @@ const AUTH_COMMANDS: &[&str] = &[
     "audit ls --limit 1000",
     "cluster level raise",
     "access open --reason test",
-    // These two call every node, and `admin.sock` authenticates a client only to its own node.
-    "history status",
-    "history verify",
-    "access close --reason test",
 ];
+
+/// The commands that follow once authentication is off. The first two call every node, and `admin.sock` authenticates a client only to its
+/// own node.
+const COMMANDS_WITH_AUTH_OFF: &[&str] = &["history status", "history verify", "access close --reason test"];
 
 /// The same for the site of 0.3.0, which stays at feature level 3.
 const LEVEL_3_COMMANDS: &[&str] = &[
@@ -388,6 +388,29 @@ async fn wait_for_devices_online(client: &Client, count: u32) -> anyhow::Result<
     .await
 }
 
+/// Waits until the node has a good reading of every readable tag, and shows the hold that the restart puts on the magnet's current.
+async fn wait_for_readings_and_hold(client: &Client) -> anyhow::Result<()> {
+    wait::until("all readings and a hold", wait::SOON, || async {
+        let mut readings = client.readings("**").await?;
+        ensure!(readings.iter().any(|reading| reading.hold.is_some()), "no tag is on hold");
+        readings.retain(|reading| quality(reading) != Quality::Good && reading.tag != "furnace/psu-1/pulse");
+        ensure!(readings.is_empty(), "{readings:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Runs [`AUTH_COMMANDS`] and [`COMMANDS_WITH_AUTH_OFF`], and returns their exit statuses and keys.
+async fn auth_cli_interface(program: &Program, socket: &str, cluster: &Cluster) -> anyhow::Result<InterfaceLines> {
+    let mut lines = cli_interface(program, socket, cluster.dir(), AUTH_COMMANDS).await?;
+    for node in &cluster.nodes {
+        let anonymous = node.client.without_token();
+        wait::until("authentication to be off on every node", wait::SOON, || anonymous.readings("cryo/**")).await?;
+    }
+    lines.extend(cli_interface(program, socket, cluster.dir(), COMMANDS_WITH_AUTH_OFF).await?);
+    Ok(lines)
+}
+
 /// Fails with the missing lines of all lists.
 fn check_all<const N: usize>(lists: [(&str, InterfaceLines); N]) -> anyhow::Result<()> {
     let missing: Vec<String> = lists
@@ -404,6 +427,7 @@ async fn no_released_route_key_exit_code_or_metric_is_removed() -> anyhow::Resul
     let (_exclusive, mut cluster) = released::reopen().await?;
     let (program, endpoints, client) = (released::command_line(&mut cluster)?, cluster.endpoints(), cluster.nodes[0].client.clone());
     wait_for_devices_online(&client, 8).await?;
+    wait_for_readings_and_hold(&client).await?;
     check_all([
         ("figures.txt", metric_interface(&client, "/metrics").await?),
         ("routes.txt", route_interface(&client).await?),
@@ -418,10 +442,8 @@ async fn no_released_interface_of_an_authenticated_site_is_removed() -> anyhow::
     let (_exclusive, mut cluster) = SITE_0_2.reopen().await?;
     let (program, socket) = (released::command_line(&mut cluster)?, cluster.nodes[0].admin_sock().display().to_string());
     wait_for_devices_online(&cluster.nodes[0].client, 8).await?;
+    wait_for_readings_and_hold(&cluster.nodes[0].client).await?;
     wait::until("the first measurement of each metric", wait::SOON, || async {
-        let mut unread = cluster.nodes[0].client.readings("**").await?;
-        unread.retain(|reading| quality(reading) != Quality::Good && reading.tag != "furnace/psu-1/pulse");
-        ensure!(unread.is_empty(), "{unread:?}");
         let node = cluster.nodes[0].client.status().await?.nodes.into_iter().next().context("a node")?;
         ensure!(node.disk.is_some() && node.clock_ahead_ms.is_some(), "{node:?}");
         Ok(())
@@ -435,7 +457,7 @@ async fn no_released_interface_of_an_authenticated_site_is_removed() -> anyhow::
         ("closed-figures.txt", metric_interface(&client, "/metrics").await?),
         ("tag-figures.txt", metric_interface(&client, "/metrics/tags").await?),
         ("closed-answers.txt", response_interface(&client, AUTH_GET_PATHS).await?),
-        ("closed-command-line.txt", cli_interface(&program, &socket, cluster.dir(), AUTH_COMMANDS).await?),
+        ("closed-command-line.txt", auth_cli_interface(&program, &socket, &cluster).await?),
     ])?;
     cluster.finish()
 }

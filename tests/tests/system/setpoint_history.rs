@@ -7,6 +7,7 @@ use labkeeper_tests::Cluster;
 use labkeeper_tests::harness::client::setpoint;
 use labkeeper_tests::harness::history::{SampleHistory, now_ms, wait_for_agreement};
 use labkeeper_tests::harness::{cli, wait};
+use std::time::Duration;
 
 const TAG: &str = "cryo/bank-cryo/s01";
 const SETPOINT: &str = "cryo/bank-cryo/s01@setpoint";
@@ -19,6 +20,8 @@ async fn commit_setpoints(cluster: &Cluster, first: usize, values: std::ops::Ran
         let step = command.steps.first().context("a command without a step")?;
         #[expect(clippy::cast_precision_loss, reason = "the values are small integers")]
         committed.push((step.time_unix_ns / 1_000_000, Some(value as f64)));
+        // The history cannot give two setpoints of a tag the same millisecond.
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
     Ok(committed)
 }

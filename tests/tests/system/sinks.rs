@@ -42,8 +42,6 @@ async fn database_matches_history_despite_failover_and_database_outage() -> anyh
     let from = now_ms()? - 60_000;
     set_and_verify_each(&cluster.clients(), TAG, 1..4).await?;
     wait_for_database_to_match(&database, &cluster, from, 3.0).await?;
-    let status = cli::run(&cluster.endpoints(), &["history", "status"]).await?.with_code(0)?.out;
-    ensure!(status.contains("sink archive: exported up to 20"), "{status}");
     wait::until("the leader to report the sink's progress as a metric", wait::SOON, || async {
         let leader = cluster.leader().await?;
         let (_, metrics) = cluster.nodes[leader].client.get("/metrics").await?;
@@ -53,6 +51,8 @@ async fn database_matches_history_despite_failover_and_database_outage() -> anyh
         Ok(())
     })
     .await?;
+    let status = cli::run(&cluster.endpoints(), &["history", "status"]).await?.with_code(0)?.out;
+    ensure!(status.contains("sink archive: exported up to 20"), "{status}");
 
     let leader = cluster.leader().await?;
     cluster.nodes[leader].kill9()?;
