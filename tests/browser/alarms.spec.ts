@@ -77,6 +77,7 @@ test('only the displayed occurrence is acknowledged', async ({ lab }) => {
   await expect(row(lab, TOO_COLD)).toContainText('normal since');
   await inject('raise', TOO_COLD);
   await expect(row(lab, TOO_COLD)).toContainText('below 3.8');
+  await expect.poll(() => stateOf(TOO_COLD)).toBe('unacknowledged');
   await lab.page.keyboard.press('a');
   await expect(lab.page.locator('main').getByRole('alert')).toContainText(
     `Changed since you looked: now occurrence ${occurrence + 1}, below 3.8`,
@@ -104,6 +105,9 @@ test('shelving expires, and an alarm that is still active needs acknowledgement'
   await button(lab.page, /^Active/).click();
   await button(row(lab, SHIELD), 'Acknowledge').click();
   await expect.poll(() => stateOf(SHIELD)).toBe('acknowledged');
+  // The next test needs a new occurrence, so a poll must see the normal value first.
+  await inject('clear', SHIELD);
+  await expect.poll(() => stateOf(SHIELD)).toBe('normal');
 });
 
 test('alarms sound after the first user interaction, and m silences them for a minute', async ({ lab }) => {
@@ -150,6 +154,8 @@ test('Acknowledge asks for the comment that an alarm’s class needs', async ({ 
     async () => {
       await lab.open(NODE, 'devices?of=vacuum/stand-1');
       await inject('raise', GAUGE);
+      // The description shows that the configuration, which has the class, has loaded.
+      await expect(lab.page.locator('main')).toContainText('Pump stand of the chamber');
       await button(lab.page.locator('main'), 'Acknowledge').click();
       const dialog = lab.page.getByRole('dialog');
       await expect(dialog).toContainText('Close the gate valve');

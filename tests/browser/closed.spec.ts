@@ -109,14 +109,19 @@ test('only the login is shown at first; a session survives reloads, reaches new 
   await button(page, 'Log out').click();
   await expect(page.getByRole('main')).toHaveCount(0);
   await expect(loginDialog(second)).toBeVisible();
-  expect((await send(token, 'access/renew', {})).status).toBe(401);
+  // The tabs lock before the logout is sent.
+  await expect.poll(async () => (await send(token, 'access/renew', {})).status).toBe(401);
 });
 
 test('wrong passwords are rate-limited, but do not lock the account', async ({ lab }) => {
   await addUser('carl', 'viewer');
   await lab.page.goto(NODE);
-  const attempt = async (Password: string) =>
-    (await Promise.all([lab.page.waitForResponse('**/access/login'), fill(loginDialog(lab), { Name: 'carl', Password })]))[0].status();
+  const attempt = async (Password: string) => {
+    // The form ignores Enter until it has handled the previous response.
+    await expect(button(loginDialog(lab), 'Log in')).toBeEnabled();
+    const [response] = await Promise.all([lab.page.waitForResponse('**/access/login'), fill(loginDialog(lab), { Name: 'carl', Password })]);
+    return response.status();
+  };
   await expect.poll(() => attempt('not his password'), { intervals: [0] }).toBe(429);
   await expect(loginDialog(lab).getByRole('alert')).toContainText('LAB8006');
   await expect.poll(() => attempt(PASSWORD)).toBe(200);
@@ -178,8 +183,11 @@ test('a two-person tag is written after another user has countersigned', async (
   await expect(lab.panel.getByTestId('second')).toHaveText(/first has selected 120.0 V\.\s+second has countersigned/);
   await button(lab.panel, /^Confirm/).click();
   await lab.isVerified();
-  const { tokens } = await getJson<{ tokens: { person: string }[] }>('/api/v1/tokens');
-  expect(tokens.map(({ person }) => person).filter((person) => ['first', 'second'].includes(person))).toEqual(['first']);
+  const loggedIn = async () => {
+    const { tokens } = await getJson<{ tokens: { person: string }[] }>('/api/v1/tokens');
+    return tokens.map(({ person }) => person).filter((person) => ['first', 'second'].includes(person));
+  };
+  await expect.poll(loggedIn).toEqual(['first']);
 });
 
 test('an admin manages users and tokens, revokes a token in use, and finds it all authenticated in the audit log', async ({

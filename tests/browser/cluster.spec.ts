@@ -30,7 +30,10 @@ test.describe('a node that dies', () => {
       const times = steps.slice(2, 6).map((step) => Number(/^([\d\s]+) ms$/.exec(step)?.[1]?.replace(/\s/g, '')));
       expect(times[0], `${name}: ${steps.join()}`).toBeGreaterThan(0);
       expect([...times].sort((a, b) => a - b)).toEqual(times);
-      const takeover = (await cluster()).takeovers.find(({ segment, from }) => segment === name && from === lost);
+      // The node that the test asks may be behind the leader.
+      const reported = async () => (await cluster()).takeovers?.find(({ segment, from }) => segment === name && from === lost);
+      await expect.poll(async () => (await reported())?.enabledMs).toBeDefined();
+      const takeover = await reported();
       expect(times, `${name}: the times that the leader reports`).toEqual(
         [takeover?.assignedMs, takeover?.connectedMs, takeover?.readMs, takeover?.enabledMs].map(Number),
       );

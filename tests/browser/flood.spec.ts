@@ -1,7 +1,7 @@
 // An alarm flood. On the mock this runs last, because the UI keeps reporting a flood for ten minutes.
 
 import { expect, test } from './lab-page';
-import { getJson, nodeUrls, inject } from './nodes';
+import { getJson, isMock, nodeUrls, inject } from './nodes';
 import { timeBound } from './timing';
 
 const BOTTLE = 'gas/gas-1/argon_bottle/low';
@@ -18,7 +18,10 @@ test('in a flood of 200, the matrix filters quickly and no hidden alarm is ackno
   await expect(lab.page.getByRole('rowheader', { name: /^\S+ cryo, \d+ alarms, the first: / }).first()).toBeVisible();
   expect(await rows.count()).toBeLessThan(30);
   const cell = lab.page.getByRole('button', { name: /^\d+ high in laser/ });
-  const count = Number.parseInt((await cell.textContent()) ?? '');
+  const shownCount = async () => Number.parseInt((await cell.textContent()) ?? '');
+  // The flood card counts the journal, which can be ahead of the list. The laser has 90 of the alarms.
+  if (!isMock) await expect.poll(shownCount).toBeGreaterThanOrEqual(90);
+  const count = await shownCount();
   // Measure from the click to the paint. Take the best of five, because the machine is shared.
   const delays = await cell.evaluate(async (cell: HTMLElement) => {
     const times: number[] = [];

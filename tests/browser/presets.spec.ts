@@ -51,14 +51,15 @@ test('a preset is saved, compared after a change, restored and undone', async ({
   expect(await violations(lab)).toEqual([]);
   await button(lab, 'Restore 1 row').click();
   await expect(latest(lab)).toContainText('Restore done, 1 of 1 row');
-  expect((await setpointOf(CHILLER))?.value.number).toBe(12.55);
+  await expect.poll(() => setpointOf(CHILLER)).toMatchObject({ value: { number: 12.55 } });
 
   await button(lab, 'Undo this restore …').click();
   await expect(button(lab, 'Undo this restore …')).toBeHidden();
   await button(lab, 'Undo 1 row').click();
   await expect(latest(lab)).toContainText('Undo done');
   await expect(lab.page.getByRole('button', { name: /undo/i })).toHaveText(['Reverse this undo …']);
-  expect([(await setpointOf(CHILLER))?.value.number, await writes(TURBO)]).toEqual([20, turboWrites]);
+  await expect.poll(() => setpointOf(CHILLER)).toMatchObject({ value: { number: 20 } });
+  expect(await writes(TURBO)).toBe(turboWrites);
 });
 
 test.describe('with a refused request', () => {

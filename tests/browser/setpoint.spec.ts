@@ -25,8 +25,9 @@ test('a setpoint is written by mouse, at the leader', async ({ lab }) => {
   await lab.panel.getByRole('button', { name: /^Confirm/ }).click();
   await lab.isVerified();
   await expectSettled(lab, target);
-  // The mock does not record the time.
-  await expect(lab.panel.getByTestId('setpoint')).toContainText(isMock ? 'by operator' : /by operator at \d\d:\d\d:\d\d \S+: browser test/);
+  // The mock does not record the time. The date is shown if midnight has passed since.
+  const origin = isMock ? 'by operator' : /by operator at (\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d \S+: browser test/;
+  await expect(lab.panel.getByTestId('setpoint')).toContainText(origin);
   await expect(lab.page.getByRole('region', { name: 'Recent commands' }).getByRole('listitem').first()).toContainText('verified');
 });
 
