@@ -10,6 +10,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import cache
 from http.client import HTTPConnection, HTTPResponse
 from pathlib import Path
@@ -112,7 +113,16 @@ class Process:
             self.process.wait()
 
     def freeze(self) -> None:
+        """Returns when every thread of the process has stopped. Threads can run for a while after the signal is sent."""
+        # The kernel reports each stop only once, so a second wait would never end.
+        if self.process is None or not self.is_running:
+            return
         self._signal(signal.SIGSTOP)
+        # If the process exits meanwhile, `Popen` may collect its status first.
+        with suppress(ChildProcessError):
+            _, status = os.waitpid(self.process.pid, os.WUNTRACED)
+            if not os.WIFSTOPPED(status):
+                self.process.returncode = os.waitstatus_to_exitcode(status)
 
     def thaw(self) -> None:
         self._signal(signal.SIGCONT)

@@ -101,7 +101,7 @@ class Site(Cluster):
         self._node(node).kill()
 
     def freeze(self, node: Node | str) -> None:
-        """Stops a node with SIGSTOP. Its connections stay open."""
+        """Stops a node with SIGSTOP, and waits until it has stopped. Its connections stay open."""
         self._node(node).freeze()
 
     def thaw(self, node: Node | str) -> None:
