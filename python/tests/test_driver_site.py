@@ -118,7 +118,8 @@ def test_comm_fault_is_raised_despite_restarts_and_pushed_tags(start):
 def test_frozen_owner_is_taken_over_and_its_late_writes_are_fenced(start, tmp_path):
     with recorder() as a, recorder() as b, recorder() as c, hosted(c, tmp_path / "state") as host:
         site, lab = start(site_toml(tcp=over_tcp(a), own=with_own_link(b), host=("Valve", host), gauge=("Gauge", "own")), nodes=3)
-        pids = {name: good(lab, f"hall/{name}/pid") for name in ("tcp", "own", "host")}
+        # The process of `own` is stopped last, because its lease timer kills it about a second later.
+        pids = {name: good(lab, f"hall/{name}/pid") for name in ("tcp", "host", "own")}
         reader, owner = good(lab, "hall/gauge/pid"), site.owner("hall")
         for name in pids:
             lab.run(f"hall/{name}/do", "late", wait="committed")

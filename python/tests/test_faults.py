@@ -15,7 +15,7 @@ def test_reader_with_one_endpoint_switches_away_from_a_partitioned_node(three):
     node = next(node for node in three.nodes.values() if node is not owner)
     reader, watcher = (labkeeper.connect(node.advertised, timeout=60) for _ in range(2))
     updates = watcher.watch(tag, idle=True, must_exist=False)
-    next(updates)
+    until(lambda: tag in next(updates), "the node has the configuration")
     three.network.cut_off = node
     three.lab.set(tag, 7, wait="verified")
     until(lambda: reader.get(tag).value == 7, "get has the new value")

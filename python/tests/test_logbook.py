@@ -101,7 +101,8 @@ def test_scoped_user_reads_every_note_but_writes_and_sees_reasons_only_in_scope(
             return labkeeper.connect(site.endpoints, token=token, ca=site.nodes["lab-a"].data / "keys/ca.crt", timeout=60)
 
         cryo, furnace, viewer = client("c", "operator@segment/cryo"), client("f", "operator@segment/furnace"), client("v", "viewer")
-        note, general = furnace.note("bake-out", LEVEL, pin=True), furnace.note("power cut")
+        # The notes are backdated, because a command is listed before a note of the same millisecond.
+        note, general = furnace.note("bake-out", LEVEL, at="-2min", pin=True), furnace.note("power cut", at="-1min")
         furnace.set(LEVEL, 1, reason="for the bake-out", wait="committed")
         assert [entry.kind for entry in furnace.notes(all=True)] == ["note", "note", "command"]
         assert cryo.notes(all=True) == viewer.notes(all=True) == [note, general]

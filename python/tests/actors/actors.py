@@ -76,6 +76,8 @@ class Stage(Driver):
 
     @action(timeout="300ms")
     def endless(self):
+        # I/O in the first step would have to finish within 300 ms. Each later step has the device's timeout.
+        yield "started"
         yield from self.scan(10**9)
 
 
