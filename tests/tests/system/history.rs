@@ -103,7 +103,8 @@ async fn external_readers_skip_the_files_embedded_in_a_merged_file() -> anyhow::
 
 #[tokio::test]
 async fn parquet_files_outlive_journals_are_readable_and_replicate() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(3).await?;
+    // After a failback, the second owner's samples would be written to files too.
+    let mut cluster = Cluster::with_lab(3, Lab::standard()?.with_failback("1h")).await?;
     let from = now_ms()?;
     set_values(&cluster.clients(), 1..5).await?;
     wait_for_history(&cluster, from, 4.0).await?;

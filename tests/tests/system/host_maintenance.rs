@@ -2,7 +2,7 @@
 
 use crate::backups::{CRYO, LOAD, expect_failure, wait_for_transition, wait_for_value};
 use anyhow::{Context as _, ensure};
-use labkeeper_proto::v1::GrantCause;
+use labkeeper_proto::v1::{GrantCause, NodeRole};
 use labkeeper_tests::chaos::load;
 use labkeeper_tests::chaos::outage::set_and_verify_each;
 use labkeeper_tests::harness::cluster::join;
@@ -133,8 +133,12 @@ async fn authenticated_site_can_move_to_another_network() -> anyhow::Result<()> 
     cluster.wait_settled().await?;
     wait_for_value(&cluster.nodes[2].client, CRYO, 1).await?;
     set_and_verify_each(&cluster.clients(), CRYO, 2..3).await?;
-    let members = cluster.nodes[0].client.status().await?.nodes;
-    assert!(members.iter().all(|node| node.grpc.starts_with("127.0.1.1:")), "{members:#?}");
+    wait::until("the new addresses to be recorded", wait::SOON, || async {
+        let members = cluster.nodes[0].client.status().await?.nodes;
+        ensure!(members.iter().all(|node| node.grpc.starts_with("127.0.1.1:")), "{members:#?}");
+        Ok(())
+    })
+    .await?;
     cluster.finish()
 }
 
@@ -165,6 +169,13 @@ async fn rolling_restart_never_restarts_two_nodes_at_once() -> anyhow::Result<()
     assert!(!cluster.dir().join("both").exists(), "{outputs:#?}");
     expect_failure(&mut cluster, 2, "labkeeper restart --with false", (1, "LAB1021")).await?;
     cluster.nodes[2].stop().await?;
+    wait::until("lab-a to notice that lab-c has stopped", wait::SOON, || async {
+        let node = cluster.nodes[0].client.status().await?.nodes.into_iter().find(|node| node.name == "lab-c").context("lab-c")?;
+        let is_ready = node.role() != NodeRole::Unreachable && node.session.is_some_and(|session| session.alive);
+        ensure!(!is_ready, "{node:?}");
+        Ok(())
+    })
+    .await?;
     expect_failure(&mut cluster, 0, "labkeeper restart", (1, "restart_refused: lab-c is not ready;")).await?;
     cluster.finish()
 }

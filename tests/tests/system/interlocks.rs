@@ -69,6 +69,7 @@ async fn latch_survives_takeover_and_takeover_does_not_trip() -> anyhow::Result<
     let clients = cluster.clients();
     set(&clients, INPUT, Kind::Unsigned(500)).await?;
     wait_for_value(&clients[1], 0.0).await?;
+    wait_for_committed_trip(&clients[1]).await?;
     set(&clients, INPUT, Kind::Unsigned(5)).await?;
     let owner = cluster.owner("cryo").await?;
     cluster.nodes[owner].kill9()?;
@@ -172,16 +173,20 @@ async fn set_guarded(clients: &[Client], expected: f64) -> anyhow::Result<()> {
 /// Checks that the interlock rejects a setpoint. The owner forces the safe value as soon as it detects the trip, but commands are rejected
 /// only after the trip is committed.
 async fn expect_blocked(clients: &[Client], value: f64) -> anyhow::Result<()> {
-    wait::until("the trip to be committed", wait::SOON, || async {
-        let listed = InterlockServiceClient::new(clients[0].channel()).list_interlocks(v1::ListInterlocksRequest::default()).await?;
-        ensure!(listed.get_ref().interlocks.iter().any(|interlock| interlock.blocks), "{listed:?}");
-        Ok(())
-    })
-    .await?;
+    wait_for_committed_trip(&clients[0]).await?;
     let command = set(clients, PROTECTED_TAG, Kind::Number(value)).await?;
     let code = command.error.as_ref().map(|error| error.code.as_str());
     ensure!((command.state(), code) == (CommandState::Rejected, Some("LAB7201")), "{command:?}");
     Ok(())
+}
+
+async fn wait_for_committed_trip(client: &Client) -> anyhow::Result<()> {
+    wait::until("the trip to be committed", wait::SOON, || async {
+        let listed = InterlockServiceClient::new(client.channel()).list_interlocks(v1::ListInterlocksRequest::default()).await?;
+        ensure!(listed.get_ref().interlocks.iter().any(|interlock| interlock.blocks), "{listed:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Waits until a node reports the given value for the guarded tag.

@@ -1,6 +1,7 @@
 //! Tests membership changes. A node with a wrong address is rejected without side effects, and all addresses may change at once. A removed
 //! node reports its removal and can rejoin as a new node.
 
+use crate::host_maintenance::wait_for_voters;
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1;
 use labkeeper_tests::harness::client::setpoint;
@@ -62,9 +63,13 @@ async fn nodes_find_each_other_by_seeds_after_all_addresses_change() -> anyhow::
         node.start().await?;
     }
     cluster.wait_settled().await?;
-    let reported: Vec<String> = cluster.nodes[0].client.status().await?.nodes.into_iter().map(|node| node.grpc).collect();
     let actual: Vec<String> = cluster.nodes.iter().map(|node| node.grpc.address().to_string()).collect();
-    assert_eq!(reported, actual);
+    wait::until("the new addresses to be recorded", wait::SOON, || async {
+        let reported: Vec<String> = cluster.nodes[0].client.status().await?.nodes.into_iter().map(|node| node.grpc).collect();
+        ensure!(reported == actual, "{reported:?}, not {actual:?}");
+        Ok(())
+    })
+    .await?;
     cluster.finish()
 }
 
@@ -103,8 +108,8 @@ async fn removed_node_reports_its_removal_and_rejoins_with_a_new_id() -> anyhow:
     ensure!(old_data.join("identity").exists(), "the old data is not in {}", old_data.display());
     cluster.nodes[2].start().await?;
     cluster.wait_settled().await?;
+    wait_for_voters(&cluster.nodes[0].client, &["lab-a", "lab-b", "lab-c"]).await?;
     let after = cluster.nodes[0].client.status().await?;
-    assert_eq!(after.voters.len(), 3, "{after:?}");
     let node_id = |nodes: &[v1::NodeStatus]| nodes.iter().find(|node| node.name == removed).map(|node| node.id);
     assert_ne!(node_id(&before), node_id(&after.nodes), "a node id was reused");
     cluster.finish()
@@ -166,7 +171,11 @@ async fn node_removal_completes_if_the_leader_dies_during_the_request() -> anyho
     let (leave_result, killed) = tokio::join!(cli::run(&endpoint, &args), kill_leader);
     killed?;
     assert_eq!(leave_result?.with_code(0)?.out, format!("{name} was removed; its node id will never be reused\n"));
-    let nodes = cluster.nodes[entry_node].client.status().await?.nodes;
-    assert!(nodes.iter().all(|node| node.name != name), "{nodes:?}");
+    wait::until("the entry node to apply the removal", wait::SOON, || async {
+        let nodes = cluster.nodes[entry_node].client.status().await?.nodes;
+        ensure!(nodes.iter().all(|node| node.name != name), "{nodes:?}");
+        Ok(())
+    })
+    .await?;
     cluster.finish()
 }

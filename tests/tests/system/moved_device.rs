@@ -33,9 +33,12 @@ async fn moved_device_is_never_controlled_by_two_nodes() -> anyhow::Result<()> {
     let device = format!("bank-{from}");
     let others = cluster.clients_except(former_owner);
     cluster.plant.fault(&device, SLOW_DEVICE_FAULT).await?;
+    let mut log_index = 0;
     for n in 0..SETPOINTS {
-        others[0].set(setpoint(&format!("{from}/{device}/s{n:02}"), Kind::Unsigned(88))).await?;
+        log_index = others[0].set(setpoint(&format!("{from}/{device}/s{n:02}"), Kind::Unsigned(88))).await?.log_index;
     }
+    // The other two nodes can commit the setpoints before the owner has received any.
+    cluster.wait_applied(log_index).await?;
     let mut nemesis = Nemesis::default();
     nemesis.run(&mut cluster, &[Step::Isolate(Victim::Node(former_owner))]).await?;
     let endpoint = cluster.nodes[leader].grpc.address().to_string();

@@ -137,6 +137,7 @@ async fn non_owner_shows_the_error_text_of_the_device() -> anyhow::Result<()> {
     site.broker.retain("weather/status", ERROR_TEXT).await?;
     site.wait_for_alarm("cryo/weather/comm-fault", true).await?;
     wait::until("the device's error text", wait::SOON, || async {
+        ensure!(alarm(client, "cryo/weather/comm-fault").await?.active, "the alarm has not reached this node");
         client.reading(VENT).await?.why.contains(ERROR_TEXT).then_some(()).context("none")
     })
     .await?;

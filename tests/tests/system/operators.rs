@@ -51,9 +51,14 @@ async fn check_remote_tree_control(cluster: &Cluster) -> anyhow::Result<()> {
     wait_for_quality(&endpoint, "good").await?;
 
     cli::run(&endpoint, &["tree", "restart", &target]).await?.with_code(0)?;
-    let tree = cli::run(&endpoint, &["tree", &owner, "--json"]).await?.with_code(0)?.json()?;
-    let child = tree["children"].as_array().into_iter().flatten().find(|child| child["path"] == json!(bus)).context("the bus")?;
-    assert_eq!(child["restarts"], json!(2), "released once, restarted once: {child:#}");
+    // The command returns when the restart has begun.
+    wait::until("the bus to restart", wait::SOON, || async {
+        let tree = cli::run(&endpoint, &["tree", &owner, "--json"]).await?.with_code(0)?.json()?;
+        let child = tree["children"].as_array().into_iter().flatten().find(|child| child["path"] == json!(bus)).context("the bus")?;
+        ensure!(child["restarts"] == json!(2), "released once, restarted once: {child:#}");
+        Ok(())
+    })
+    .await?;
     wait_for_quality(&endpoint, "good").await?;
 
     let unknown_task = format!("{owner}/nothing");
