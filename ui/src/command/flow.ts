@@ -51,7 +51,7 @@ interface Draft {
   type: string;
   labels: Labels;
   kind: Kind;
-  /** Undefined if the configuration was not loaded when the draft began. The site then rejects invalid commands. */
+  /** Undefined until the configuration is loaded. The site then rejects invalid commands. */
   config: TagConfig | undefined;
   text: string;
   reason: string;
@@ -120,6 +120,11 @@ export function begin({ tag, type, labels, setpoint }: TagReading, readback?: Va
   const seen = { value: setpoint?.value ?? readback, revision: setpoint?.revision ?? 0n };
   const text = kind === 'action' ? defaultActionValue(type) : setpoint?.value ? editable(setpoint.value, labels) : '';
   return { stage: 'editing', tag, type, labels, kind, config, text, reason: '', rate: '', rateUnit: 'min', seen, problem: '' };
+}
+
+/** Completes a draft that began before the configuration was loaded. */
+export function configure(flow: Flow, config: TagConfig | undefined): Flow {
+  return flow.stage === 'sent' || flow.config || !config ? flow : { ...flow, config, kind: kindOf(flow.type, config) };
 }
 
 /** Applies the operator's input. During review, only the reason can change. */

@@ -5,6 +5,7 @@ import { submitAndFollow } from '../command/submit';
 import {
   announcement,
   begin,
+  configure,
   confirm,
   DEADLINE_MS,
   type TagConfig,
@@ -59,6 +60,11 @@ export class Commands implements StatePart {
 
   handle({ kind }: LiveResponse): void {
     if (kind.case === 'command') this.onCommand(kind.value);
+  }
+
+  /** Called when the configuration has arrived. An operator can start a draft before that. */
+  onConfigLoaded(): void {
+    this.flows = new Map([...this.flows].map(([tag, flow]) => [tag, configure(flow, this.configOf(tag))]));
   }
 
   /** Starts a draft for the tag, unless it has one or accepts no setpoint. */

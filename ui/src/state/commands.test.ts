@@ -38,6 +38,18 @@ function fakeSite(...responses: (object | undefined)[]) {
 const action = create(TagSchema, { access: Access.READ_WRITE, action: {}, selectMs: 10_000n });
 const reading = create(TagReadingSchema, { tag: TAG, type: 'bool', access: Access.READ_WRITE });
 
+it('completes a draft that began before the configuration was loaded', () => {
+  const { client, timer } = fakeSite({});
+  let isLoaded = false;
+  const configOf = () => (isLoaded ? action : undefined);
+  const commands = new Commands(client, timer, () => true, configOf);
+  commands.propose(reading, undefined, 'on');
+  expect(commands.flows.get(TAG)).toMatchObject({ stage: 'review', kind: 'switch' });
+  isLoaded = true;
+  commands.onConfigLoaded();
+  expect(commands.flows.get(TAG)).toMatchObject({ stage: 'review', kind: 'action', config: { selectMs: 10_000n } });
+});
+
 describe('a double click or a lost response', () => {
   it('causes one write', async () => {
     const written = { command: { id: '', tag: TAG, state: 'COMMAND_STATE_WRITTEN', kind: 'COMMAND_KIND_ACTION' } };

@@ -21,8 +21,8 @@ export class SiteConfig implements StatePart {
   /** Whether all tags have arrived. The configuration takes as long to load as the tags and is less urgent, so it is fetched afterwards. */
   private hasTags = false;
 
-  constructor(client: Client, timer: Timer) {
-    this.query = new Query(() => client.getSite().then(withBoolLabels), timer);
+  constructor(client: Client, timer: Timer, onLoaded: () => void) {
+    this.query = new Query(() => client.getSite().then(withBoolLabels), timer, undefined, onLoaded);
   }
 
   /** Undefined until it is loaded. */

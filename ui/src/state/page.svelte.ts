@@ -83,7 +83,7 @@ export class AppState {
     this.timer = { after: browser.after, siteMs: this.site.live };
     this.alarms = new Alarms(this.client, this.timer, this.site.isLive);
     this.sound = new Sound(browser, this.timer, () => (this.operator.hasSound ? this.alarms.all : []));
-    this.config = new SiteConfig(this.client, this.timer);
+    this.config = new SiteConfig(this.client, this.timer, () => this.commands.onConfigLoaded());
     this.screens = new Screens(this.client.screens, this.timer, browser, () => access.isRemote);
     this.log = new AuditFeed(this.sockets);
     this.holders = new ControlHolders(this.client.operations.listControl, this.timer, this.log);

@@ -34,6 +34,7 @@ export class Query<T> {
     private readonly fetchData: () => Promise<T>,
     private readonly timer: Timer,
     private readonly everyMs?: number,
+    private readonly onResult?: () => void,
   ) {}
 
   /** Fetches at once and ignores responses to earlier requests. Returns a function that stops the query. */
@@ -55,6 +56,7 @@ export class Query<T> {
       const data = await this.fetchData();
       if (generation !== this.generation) return;
       [this.data, this.fetchedMs, this.error] = [data, this.timer.siteMs(), ''];
+      this.onResult?.();
     } catch (error) {
       if (generation !== this.generation) return;
       this.error = describeError(error).message;
