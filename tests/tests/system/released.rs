@@ -199,7 +199,7 @@ async fn make_changes(program: &Program, endpoints: &str) -> anyhow::Result<()> 
 /// Checks that the changes of [`make_changes`] are in the state.
 async fn check_changes_are_kept(program: &Program, endpoints: &str) -> anyhow::Result<()> {
     let alarm = program.run(endpoints, &["alarms", "show", ALARM, "--json"]).await?.with_code(0)?.out;
-    ensure!(alarm.contains(r#""acknowledged""#), "{alarm}");
+    ensure!(alarm.replace(' ', "").contains(r#""acknowledged":true"#), "{alarm}");
     let reading = program.run(endpoints, &["get", TAG, "--json"]).await?.with_code(0)?.json()?;
     ensure!(reading["setpoint"]["value"] == json!(18.5) && reading["setpoint"]["revision"] == json!(2), "{reading}");
     check_audit_continues(program, endpoints).await
