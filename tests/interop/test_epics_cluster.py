@@ -31,6 +31,7 @@ def test_one_node_answers_during_a_handover_and_a_draining_node_disconnects(site
     searcher = threading.Thread(
         target=lambda: answers.extend(iter(lambda: None if is_done.is_set() else answering(pv("level"), wait=0.03), None))
     )
+    searcher.daemon = True
     searcher.start()
     old = site.owner("hall")
     other = next(node for node in site.nodes.values() if node is not old)
