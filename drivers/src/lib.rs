@@ -7,7 +7,7 @@
 //!                                 │           └── health.rs         online, offline, backoff   (pure)
 //!                          driver.rs (trait: values per tag), send_permit.rs (last check before a write)
 //!                                 │
-//!                          modbus/, line/, mqtt/, epics/, opcua/, secop/, python/, computed.rs: one driver each; open.rs selects it
+//!                          modbus/, line/, mqtt/, epics/, opcua/, secop/, python/, computed/: one driver each; descriptor.rs lists them
 //!                                 │
 //!                          link.rs, gate.rs, socket.rs ═══════ a device, or sim/ (the simulated plant)
 //! ```
@@ -23,6 +23,7 @@ mod buffered;
 pub mod bus;
 pub mod clock;
 pub mod computed;
+mod descriptor;
 pub mod driver;
 pub mod epics;
 pub mod gate;
@@ -31,7 +32,7 @@ pub mod line;
 pub mod link;
 pub mod modbus;
 pub mod mqtt;
-#[cfg_attr(not(feature = "opcua"), path = "opcua_missing.rs")]
+#[cfg_attr(not(feature = "opcua"), path = "opcua/missing.rs")]
 mod opcua;
 mod open;
 mod poll_interval;
@@ -51,9 +52,10 @@ pub use bus::{
     WriteReceipt, buses,
 };
 pub use clock::{Clock, SystemClock};
+pub use descriptor::{Capabilities, Descriptor, capabilities, descriptor};
 pub use driver::{Delivery, Driver, DriverError, NotSentReason, TransientCause, WriteError};
 pub use health::HealthState;
 pub use modbus::RawData;
-pub use open::{browse, generate_opcua_certificate};
+pub use open::{BusParts, browse, generate_opcua_certificate};
 pub use protocol_settings::ProtocolSettings;
 pub use send_permit::SendPermit;

@@ -60,7 +60,8 @@ impl BusShared {
     /// Connecting then needs the lease check, like a write, because a process that was frozen notices the closed connection before it
     /// learns that its lease has ended. MQTT is exempt, because a node without a lease uses a separate client id.
     pub(super) fn may_connect(&self) -> Result<(), String> {
-        let evicts_owner = |device: &DeviceSpec| device.fencing == Fencing::SingleConnection && !device.allows_other_connections();
+        let evicts_owner =
+            |device: &DeviceSpec| device.fencing == Fencing::SingleConnection && !crate::capabilities(device).allows_other_connections;
         if self.spec.devices.values().any(evicts_owner) { (self.options.lease_check)() } else { Ok(()) }
     }
 

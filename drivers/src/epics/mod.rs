@@ -9,6 +9,7 @@
 
 mod browse;
 mod circuit;
+pub(crate) mod descriptor;
 mod driver;
 mod locate;
 mod value;

@@ -15,6 +15,7 @@ pub(crate) mod array;
 mod checksum;
 pub(crate) mod command_set;
 mod connection;
+pub(crate) mod descriptor;
 mod driver;
 mod failed_queries;
 pub(crate) mod framing;

@@ -13,6 +13,7 @@
 
 mod client;
 mod codec;
+pub(crate) mod descriptor;
 mod driver;
 mod echo;
 pub mod exception;

@@ -15,6 +15,7 @@
 
 mod access;
 mod command;
+pub(crate) mod descriptor;
 mod driver;
 mod kept;
 mod listen;

@@ -11,6 +11,7 @@
 mod browse;
 mod certificate;
 mod connection;
+pub(crate) mod descriptor;
 mod driver;
 mod node_id;
 mod stream;

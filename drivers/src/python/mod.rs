@@ -10,6 +10,7 @@
 
 mod array;
 mod call;
+pub(crate) mod descriptor;
 mod driver;
 mod port;
 mod process;

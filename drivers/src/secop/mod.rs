@@ -10,6 +10,7 @@
 mod browse;
 mod connection;
 mod datainfo;
+pub(crate) mod descriptor;
 mod driver;
 mod message;
 mod parameters;

@@ -50,8 +50,18 @@ pub fn get(cluster: &Cluster, request: &v1::GetSiteRequest) -> Result<v1::GetSit
     let may_see_secrets = caller().has_permission(Permission::Configure);
     let shown = || if may_see_secrets { site.as_ref().into() } else { (&SiteSpec::clone(&site).redacted()).into() };
     let page = || pagination::paginate_site(shown(), version, request.page_size, &request.page_token);
+    let capabilities = capabilities(&site).filter(|_| request.page_token.is_empty()).collect();
     let (site, next_page_token) = run_blocking(page)?;
-    Ok(v1::GetSiteResponse { site: Some(site), version, next_page_token })
+    Ok(v1::GetSiteResponse { site: Some(site), version, next_page_token, capabilities })
+}
+
+/// Returns the capabilities of the devices that are not ordinary instruments.
+pub(crate) fn capabilities(site: &SiteSpec) -> impl Iterator<Item = (String, v1::DeviceCapabilities)> {
+    site.devices.iter().filter_map(|(name, device)| {
+        let all = labkeeper_field::capabilities(device);
+        let shown = v1::DeviceCapabilities { is_virtual: !all.has_instrument, is_program: all.is_program };
+        (shown != v1::DeviceCapabilities::default()).then(|| (name.to_string(), shown))
+    })
 }
 
 /// Returns the changes that a configuration would make, and warns of the interlocks that it would trip and the documents that it

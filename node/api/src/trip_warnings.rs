@@ -5,7 +5,7 @@
 
 use labkeeper_expression::{Expression, Input, Inputs};
 use labkeeper_field::segment::reconfigure::{has_same_control_config, kept_brokers};
-use labkeeper_model::site::{Problem, Severity, SiteSpec, Source, has_same_reading};
+use labkeeper_model::site::{Problem, Severity, SiteSpec, has_same_reading};
 use labkeeper_model::{Name, Sample, TagPath};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -66,16 +66,14 @@ impl SiteChange<'_> {
     /// Returns whether the tag has no value after the change until its device pushes one.
     fn loses_value(&self, path: &TagPath, reopened: &mut Reopened) -> bool {
         let Some((device, tag)) = self.new.tag(path) else { return false };
-        let is_mqtt = tag.source.mqtt().is_some();
-        let is_pushed = is_mqtt || matches!(tag.source, Source::Method { is_pushed: true });
-        if !is_pushed || device.mqtt.request.is_some() {
+        if !labkeeper_field::descriptor(device).waits_for_push(device, tag) {
             return false;
         }
         let kept = reopened.entry(device.segment.clone()).or_insert_with(|| {
             let segment = device.segment.as_str();
             (!has_same_control_config(self.old, self.new, segment)).then(|| kept_brokers(self.old, self.new, segment))
         });
-        kept.as_ref().is_some_and(|brokers| !(is_mqtt && brokers.contains(&device.address) && self.keeps_reading(path)))
+        kept.as_ref().is_some_and(|brokers| !(brokers.contains(&device.address) && self.keeps_reading(path)))
     }
 }
 

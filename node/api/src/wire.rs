@@ -53,7 +53,7 @@ pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &Device
         poll_ms: u64::try_from(device.poll_interval(tag).as_millis()).unwrap_or(u64::MAX),
         drift: machine.drift(path).map(drift),
         hold: machine.hold(path).map(hold),
-        rung: if device.is_computed() { String::new() } else { device.fencing.level().to_string() },
+        rung: if labkeeper_field::capabilities(device).is_controlled { device.fencing.level().to_string() } else { String::new() },
         ramp: machine.ramp(path).map(|ramp| super::ramp::to_wire(machine, path, ramp)),
     }
 }

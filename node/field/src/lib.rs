@@ -26,3 +26,5 @@ pub mod measure;
 pub mod peers;
 pub mod segment;
 pub mod telemetry;
+
+pub use labkeeper_drivers::{capabilities, descriptor};

@@ -177,7 +177,7 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
     apply(&mut machine, set(1, "cryo/chiller/setpoint"));
     apply(&mut machine, set(2, "cryo/chiller/laser"));
     apply(&mut machine, set(3, "cryo/chiller/laser"));
-    let mut takeover = Takeover::new(machine.site(), "cryo", Timestamp::default(), crate::Moment(0));
+    let mut takeover = Takeover::new(machine.site(), "cryo", |_| true, Timestamp::default(), crate::Moment(0));
     let executable = |machine: &Machine, takeover: &Takeover| -> Vec<u8> {
         commands(machine, "cryo", takeover).into_iter().map(|(record, _)| record.id.0[0]).collect()
     };

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! A node cannot distinguish a lost quorum from its own isolation, so another node may be controlling the same devices. Polling is harmless
-//! if a device tolerates a second connection ([`labkeeper_model::site::DeviceSpec::allows_other_connections`]). A successor also connects
+//! if a device tolerates a second connection (the capability `allows_other_connections`). A successor also connects
 //! before this node does, so a device that accepts only one connection refuses this node and not the successor.
 
 use crate::Moment;

@@ -18,7 +18,7 @@
 use crate::Moment;
 use crate::reconcile::Decision;
 use labkeeper_machine::{ReconcileOutcome, TakeoverReport};
-use labkeeper_model::site::{FencingLevel, SiteSpec};
+use labkeeper_model::site::{DeviceSpec, FencingLevel, SiteSpec};
 use labkeeper_model::{Name, TagPath, Timestamp, Value};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -99,10 +99,10 @@ struct Device {
 }
 
 impl Takeover {
-    /// Starts the takeover of a segment whose grant was applied on this node at `now`.
+    /// Starts the takeover of a segment whose grant was applied on this node at `now`. It covers the devices that are controlled.
     #[must_use]
-    pub fn new(site: &SiteSpec, segment: &str, at: Timestamp, now: Moment) -> Self {
-        let segment_devices = site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment && !device.is_computed());
+    pub fn new(site: &SiteSpec, segment: &str, is_controlled: fn(&DeviceSpec) -> bool, at: Timestamp, now: Moment) -> Self {
+        let segment_devices = site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment && is_controlled(device));
         let new_device = |needs_claim| Device { stage: Stage::Connecting, needs_claim, writing: BTreeMap::new(), settled: vec![] };
         let devices =
             segment_devices.map(|(name, device)| (name.clone(), new_device(device.fencing.level() == FencingLevel::F5))).collect();

@@ -18,7 +18,7 @@ fn site() -> SiteSpec {
 }
 
 fn takeover() -> Takeover {
-    Takeover::new(&site(), "cryo", at(0), Moment(0))
+    Takeover::new(&site(), "cryo", |_| true, at(0), Moment(0))
 }
 
 fn at(ms: i64) -> Timestamp {
@@ -138,7 +138,7 @@ fn stages_are_never_reverted_or_repeated() {
 
 #[test]
 fn a_segment_without_devices_is_taken_over_at_once() {
-    let mut empty = Takeover::new(&site(), "attic", at(7), Moment(0));
+    let mut empty = Takeover::new(&site(), "attic", |_| true, at(7), Moment(0));
     let report = TakeoverReport { connected: at(7), read: at(7), enabled: at(7), devices_reached: 0, devices: 0 };
     assert_eq!(events(&mut empty), [Event::Completed(report)]);
 }

@@ -2,7 +2,7 @@
 
 import type { Client } from '../api/client';
 import { type Scale, scaleOf } from '../data/bands';
-import type { Alarm, GetSiteResponse, Site, Tag } from '../gen/labkeeper/v1/site_pb.js';
+import type { Alarm, DeviceCapabilities, GetSiteResponse, Site, Tag } from '../gen/labkeeper/v1/site_pb.js';
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
 import { Query, type Timer } from './query.svelte';
 import type { StatePart } from './part';
@@ -28,6 +28,11 @@ export class SiteConfig implements StatePart {
   /** Undefined until it is loaded. */
   get site(): Site | undefined {
     return this.query.data?.site;
+  }
+
+  /** Returns undefined for an ordinary instrument. `path` is that of the device or of one of its tags. */
+  capabilitiesOf(path: string): DeviceCapabilities | undefined {
+    return this.query.data?.capabilities[path.split('/')[1] ?? ''];
   }
 
   /** Returns a tag's configuration, or undefined if the tag is unknown or the configuration is not loaded. */

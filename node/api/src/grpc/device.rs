@@ -12,7 +12,7 @@ use crate::error::ApiError;
 use crate::tree;
 use labkeeper_field::segment::bus_registry::BusKey;
 use labkeeper_model::access::{AccessTarget, Permission};
-use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, SiteSpec};
+use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
 use labkeeper_model::{ErrorCode, Name, Scope};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::device_service_client::DeviceServiceClient;
@@ -93,12 +93,7 @@ impl Services {
         sleep(PROBE_INTERVAL).await;
         drop(guard);
         let response = bus.probe(unit, &request.question).await.map_err(|error| ApiError::new(error.code(), format!("{name}: {error}")))?;
-        if !matches!(device.driver, DriverKind::ModbusTcp | DriverKind::ModbusRtu) {
-            return Ok(vec![response]);
-        }
-        let values: Vec<serde_json::Value> =
-            serde_json::from_str(&response).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
-        Ok(values.iter().map(|value| value.as_bool().map_or_else(|| value.to_string(), |bit| u8::from(bit).to_string())).collect())
+        Ok(labkeeper_field::descriptor(device).probe_answers(response))
     }
 }
 

@@ -59,8 +59,9 @@ impl<'a> ResponseJson<'a> {
         let with_tags = site.devices.iter().filter_map(|(name, device)| {
             Some((name.as_str(), DeviceJson { other_fields: devices.get(name.as_str())?.clone(), tags: &device.tags }))
         });
+        let capabilities = crate::site::capabilities(site).collect();
         let site = (version != 0).then(|| SiteJson { other_fields, devices: with_tags.collect() });
-        Self { site, other_fields: v1::GetSiteResponse { version, ..Default::default() } }
+        Self { site, other_fields: v1::GetSiteResponse { version, capabilities, ..Default::default() } }
     }
 }
 

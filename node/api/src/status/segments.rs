@@ -53,7 +53,9 @@ fn segment(machine: &Machine, name: &str, ownership: Ownership) -> v1::SegmentSt
         successor: ownership.successor.map(|id| machine.node_name(id)).unwrap_or_default(),
         since_unix_ms: ownership.since.as_millis(),
         cause: cause(machine, name, ownership).map_or(v1::GrantCause::Unspecified, wire::cause).into(),
-        rungs: count_fencing_levels(devices().map(|(_, device)| device).filter(|device| !device.is_computed())),
+        rungs: count_fencing_levels(
+            devices().map(|(_, device)| device).filter(|device| labkeeper_field::capabilities(device).is_controlled),
+        ),
         held: held.map(|(tag, hold)| v1::HeldTag { tag: tag.to_string(), hold: Some(wire::hold(hold)) }).collect(),
         drifting: drifting
             .map(|(tag, drift)| v1::DriftingTag {

@@ -10,10 +10,10 @@
 
 use super::action_runner::has_committed_intent;
 use super::runner::{Runner, failure_event, may_execute};
+use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{ActionReply, ActionStep, Delivery, NotSentReason, WriteError};
 use labkeeper_host::clock;
 use labkeeper_machine::{CommandReport, FeatureLevel, Machine};
-use labkeeper_model::site::DriverKind;
 use labkeeper_model::{CommandState, Value};
 use labkeeper_ownership::action::{ActionJob, CallEnd, Next};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ const STEP_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Runner {
     pub(super) fn is_python_device(&self) -> bool {
-        self.segment.site.tag(&self.record.tag).is_some_and(|(device, _)| device.driver == DriverKind::Python)
+        self.segment.site.tag(&self.record.tag).is_some_and(|(device, _)| capabilities(device).has_action_steps)
     }
 
     /// Runs the action's method to its end, and returns the job's next step.

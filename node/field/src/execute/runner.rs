@@ -10,12 +10,12 @@
 
 use crate::segment::Segment;
 use labkeeper_drivers::bus::BusHandle;
+use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{Delivery, DriverError, NotSentReason, TransientCause, WriteError};
 use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_model::site::DriverKind;
 use labkeeper_model::{ErrorCode, Name, Timestamp, Value};
 use labkeeper_ownership::job::{Event, Next, SetpointJob, current_value};
 use std::sync::Arc;
@@ -47,9 +47,8 @@ impl Runner {
 
     /// Runs a setpoint's job until it ends, or until this node may not execute the command any more.
     pub async fn run_setpoint(&self, mut job: SetpointJob, readback: Option<Name>) {
-        // A SECoP node confirms a change with the value that it uses. That value is not good for verification until its module is idle.
-        let is_secop = self.segment.site.devices.get(&self.device).is_some_and(|device| device.driver == DriverKind::Secop);
-        if is_secop && readback.as_ref() == Some(&self.tag) {
+        let is_final = self.segment.site.devices.get(&self.device).is_some_and(|device| capabilities(device).confirms_final_value);
+        if is_final && readback.as_ref() == Some(&self.tag) {
             job.expect_final_readback();
         }
         let mut next = job.start(clock::now());

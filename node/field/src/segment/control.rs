@@ -16,9 +16,9 @@ use crate::execute::policy_ramp::PolicyRamp;
 use crate::execute::runner::Runner;
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, SelectAll, unfold};
+use labkeeper_drivers::capabilities;
 use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, TakeoverReport};
-use labkeeper_model::site::DriverKind;
 use labkeeper_model::{CommandId, LogIndex, Name, TagPath, Value};
 use labkeeper_ownership::assignment;
 use labkeeper_ownership::reach::{ReachCount, ReachMonitor};
@@ -112,7 +112,8 @@ struct Control {
 impl Control {
     fn new(segment: Arc<Segment>) -> Self {
         let inherited_until = segment.context.cluster.read(labkeeper_machine::Machine::applied);
-        let takeover = Takeover::new(&segment.site, &segment.name, clock::now(), clock::boot());
+        let takeover =
+            Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
         let (jobs, writes, policy_ramps) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
         Self { segment, inherited_until, takeover, reach: ReachMonitor::new(), jobs, started: BTreeMap::new(), writes, policy_ramps }
     }
@@ -241,11 +242,14 @@ impl Control {
     /// Counts the reachable devices, and reports the count if it stays too low for too long.
     fn update_reach(&mut self) {
         let now = clock::boot();
-        let instruments = self.segment.site.devices.values().filter(|device| !device.is_computed());
+        let instruments = self.segment.site.devices.values().filter(|device| capabilities(device).has_instrument);
         let total = instruments.filter(|device| device.segment.as_str() == self.segment.name).count();
         let (mut reached, mut responding) = (0, 0);
-        for stats in
-            self.segment.buses().filter(|(_, handle)| handle.spec().driver != DriverKind::Computed).map(|(_, handle)| handle.stats())
+        for stats in self
+            .segment
+            .buses()
+            .filter(|(_, handle)| handle.spec().devices.values().any(|device| capabilities(device).has_instrument))
+            .map(|(_, handle)| handle.stats())
         {
             reached += super::bus_registry::reachable_devices(&stats);
             responding += stats.devices.values().filter(|device| !device.is_failing).count() as u64;

@@ -2,6 +2,7 @@
 //! each device and sends nothing. The state machine decides whether a segment moves.
 
 use crate::lease::handle::LeaseHandle;
+use labkeeper_drivers::{capabilities, descriptor};
 use labkeeper_host::clock;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::site::{DeviceSpec, Fencing};
@@ -20,8 +21,6 @@ use tokio::time::{Instant, sleep, timeout};
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of a report. If it is lost, the next probe reports again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The PVs that are searched for to find an IOC. They fit into one datagram, and one existing PV among them is enough.
-const SEARCHED_PVS_MAX: usize = 10;
 
 /// The node's resources that probing needs.
 #[derive(Clone)]
@@ -64,16 +63,17 @@ pub async fn run(context: ProbeContext, ctx: Context) -> Result<(), ChildError> 
 async fn probe(context: ProbeContext, segment: String) {
     let devices = context.cluster.read(|machine| {
         let may_probe = |device: &DeviceSpec| {
-            !device.is_computed() && (device.allows_other_connections() || matches!(device.fencing, Fencing::Gate { .. }))
+            capabilities(device).has_instrument
+                && (capabilities(device).allows_other_connections || matches!(device.fencing, Fencing::Gate { .. }))
         };
         let probed_devices = machine.site().devices.iter().filter(|(_, device)| device.segment.as_str() == segment && may_probe(device));
-        probed_devices.map(|(name, device)| (name.clone(), first_hop(device))).collect::<BTreeMap<Name, FirstHop>>()
+        probed_devices.map(|(name, device)| (name.clone(), device.clone())).collect::<BTreeMap<Name, DeviceSpec>>()
     });
     let mut attempts: JoinSet<(Name, bool)> = JoinSet::new();
     let mut probe = Probe::new(devices.keys().cloned().collect(), clock::boot());
-    for (device, hop) in devices {
+    for (device, spec) in devices {
         let source = context.source;
-        attempts.spawn(async move { (device, can_connect(hop, source).await) });
+        attempts.spawn(async move { (device, can_connect(&spec, source).await) });
     }
     while let Some(Ok((device, reached))) = attempts.join_next().await {
         probe.handle_device(&device, reached);
@@ -84,26 +84,12 @@ async fn probe(context: ProbeContext, segment: String) {
     }
 }
 
-/// The address to connect to, and for an IOC the PVs by which it must be found first.
-type FirstHop = (String, Vec<String>);
-
-/// Returns the gate's address if the device has one, and otherwise the device's.
-fn first_hop(device: &DeviceSpec) -> FirstHop {
-    match &device.fencing {
-        Fencing::Gate { address } => (address.clone(), vec![]),
-        _ => (
-            device.address.clone(),
-            device.tags.values().filter_map(|tag| tag.source.variable()?.pv.clone()).take(SEARCHED_PVS_MAX).collect(),
-        ),
-    }
-}
-
-async fn can_connect((address, pvs): FirstHop, source: Option<IpAddr>) -> bool {
+/// Connects to the device's gate if it has one, and otherwise to the device.
+async fn can_connect(device: &DeviceSpec, source: Option<IpAddr>) -> bool {
     let connect = async {
-        let to = if pvs.is_empty() {
-            lookup_host(address).await.ok()?.next()?
-        } else {
-            labkeeper_drivers::epics::server_address(&address, source, &pvs.iter().map(String::as_str).collect::<Vec<_>>()).await.ok()?
+        let to = match &device.fencing {
+            Fencing::Gate { address } => lookup_host(address).await.ok()?.next()?,
+            _ => descriptor(device).locate(device, source).await?,
         };
         let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.ok()?;
         if let Some(source) = source {

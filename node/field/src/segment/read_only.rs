@@ -11,6 +11,7 @@ use crate::telemetry::alarm_feed::AlarmFeed;
 use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::Listeners;
 use labkeeper_drivers::bus::{BusSpec, LeaseCheck};
+use labkeeper_drivers::capabilities;
 use labkeeper_drivers::mqtt::KeptConnections;
 use labkeeper_history::record::READ_ONLY_CAUSE;
 use labkeeper_model::site::{DeviceSpec, Fencing, LineOptions, SiteSpec};
@@ -55,8 +56,10 @@ impl ReadOnlySegment {
 /// Returns the devices that can be polled while another node owns them, with their claims and locks removed.
 fn pollable_devices(site: &SiteSpec, segment: &str) -> Vec<(Name, DeviceSpec)> {
     let segment_devices = || site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment);
-    let exclusive: BTreeSet<&str> =
-        segment_devices().filter(|(_, device)| !device.allows_other_connections()).map(|(_, device)| device.address.as_str()).collect();
+    let exclusive: BTreeSet<&str> = segment_devices()
+        .filter(|(_, device)| !capabilities(device).allows_other_connections)
+        .map(|(_, device)| device.address.as_str())
+        .collect();
     let without_claims = |device: &DeviceSpec| match device.fencing {
         Fencing::DeviceToken { .. } => DeviceSpec { fencing: Fencing::LeaseOnly, ..device.clone() },
         _ => DeviceSpec { line: LineOptions { lock: None, ..device.line.clone() }, ..device.clone() },

@@ -2,9 +2,10 @@
 //!
 //! A segment is reopened if its control settings change. That resets its connections, except for those to MQTT brokers that can be kept.
 
+use labkeeper_drivers::descriptor;
 use labkeeper_expression::Expression;
 use labkeeper_model::Name;
-use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, InterlockSpec, Priority, SiteSpec, TagDisplay};
+use labkeeper_model::site::{DeviceSpec, Fencing, InterlockSpec, Priority, SiteSpec, TagDisplay};
 use labkeeper_ownership::interlock::of_segment;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,14 +49,15 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
 /// that have not been delivered before another owner writes to that device (A15).
 #[must_use]
 pub fn kept_brokers(old: &SiteSpec, new: &SiteSpec, segment: &str) -> BTreeSet<String> {
-    let is_mqtt_in_segment = |device: &&DeviceSpec| device.driver == DriverKind::Mqtt && device.segment.as_str() == segment;
+    let is_candidate = |device: &&DeviceSpec| descriptor(device).can_keep_connection(device, device) && device.segment.as_str() == segment;
     let mut kept: BTreeMap<&String, &DeviceSpec> =
-        new.devices.values().filter(is_mqtt_in_segment).map(|device| (&device.address, device)).collect();
-    for (name, device) in old.devices.iter().filter(|(_, device)| is_mqtt_in_segment(device)) {
-        let keeps_broker = new.devices.get(name).filter(is_mqtt_in_segment).is_some_and(|next| next.address == device.address);
+        new.devices.values().filter(is_candidate).map(|device| (&device.address, device)).collect();
+    for (name, device) in old.devices.iter().filter(|(_, device)| is_candidate(device)) {
+        let keeps_broker = new.devices.get(name).filter(is_candidate).is_some_and(|next| next.address == device.address);
         let is_writable = device.tags.values().any(|tag| tag.access.is_writable());
-        let has_same_login_and_gate =
-            kept.get(&device.address).is_some_and(|next| next.mqtt.login == device.mqtt.login && gate(next) == gate(device));
+        let has_same_login_and_gate = kept
+            .get(&device.address)
+            .is_some_and(|next| descriptor(device).can_keep_connection(device, next) && gate(next) == gate(device));
         if !has_same_login_and_gate || (is_writable && !keeps_broker) {
             kept.remove(&device.address);
         }
@@ -70,7 +72,7 @@ fn gate(device: &DeviceSpec) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::{Access, TagSpec};
+    use labkeeper_model::site::{Access, DriverKind, TagSpec};
 
     /// Returns whether the segment keeps running, and whether it keeps its broker connection, when one of its two devices is changed.
     fn effect_of(change: fn(&mut DeviceSpec)) -> (bool, bool) {

@@ -8,6 +8,7 @@
 
 use super::inputs::apply_max_age;
 use super::raw_readings::TagReadings;
+use labkeeper_drivers::capabilities;
 use labkeeper_expression::{Expression, Input, Inputs};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{BadReason, Moment, Quality, Sample, TagPath, Timestamp};
@@ -68,7 +69,8 @@ impl Monitor {
     pub fn new(requirement: Expression, max_age: Duration, site: &SiteSpec) -> Arc<Self> {
         let slot = |path: TagPath| {
             let (device, tag) = site.tag(&path)?;
-            let same_poll_window = if tag.source.mqtt().is_some() { SAME_MESSAGE_WINDOW } else { device.poll_interval(tag) / 2 };
+            let same_poll_window =
+                if capabilities(device).has_separate_messages { SAME_MESSAGE_WINDOW } else { device.poll_interval(tag) / 2 };
             Some((path, Slot { readings: TagReadings::default(), unit: tag.unit.clone(), same_poll_window }))
         };
         let inputs = requirement.tags().into_iter().filter_map(slot).collect();

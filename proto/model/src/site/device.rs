@@ -201,21 +201,7 @@ impl DeviceSpec {
     /// The default response timeout. It is ten times the 100 ms that a slow serial gateway typically takes.
     pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
-    /// Returns whether another node can connect without disturbing the owner's connection. An MQTT broker allows this, because each node
-    /// has its own client id. A serial line without a gate does not, because responses do not identify their request. Neither does an
-    /// instrument without a gate, because its connections may share its error queue and its selected unit.
-    #[must_use]
-    pub fn allows_other_connections(&self) -> bool {
-        match self.driver {
-            DriverKind::Mqtt | DriverKind::Computed => true,
-            // A Python class may send anything when it is opened or read.
-            DriverKind::Python => false,
-            DriverKind::ModbusRtu | DriverKind::Scpi | DriverKind::Line => matches!(self.fencing, Fencing::Gate { .. }),
-            DriverKind::ModbusTcp | DriverKind::Epics | DriverKind::OpcUa | DriverKind::Secop => self.fencing.allows_other_connections(),
-        }
-    }
-
-    /// Returns whether the device's tags are computed. Such a device counts neither for reachability nor for a takeover's progress.
+    /// Returns whether the device's tags are computed.
     #[must_use]
     pub fn is_computed(&self) -> bool {
         self.driver == DriverKind::Computed

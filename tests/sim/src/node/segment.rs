@@ -54,7 +54,7 @@ impl Node {
         let wall = self.wall(env);
         let now = self.boot(env);
         let instance = env.next_id();
-        let takeover = Takeover::new(self.replica.site(), &self.plant.segments[segment], wall, now);
+        let takeover = Takeover::new(self.replica.site(), &self.plant.segments[segment], |_| true, wall, now);
         let owned = OwnedSegment {
             epoch,
             instance,

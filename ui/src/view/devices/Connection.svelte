@@ -37,14 +37,14 @@
   );
   const health = $derived(healthOf(tags, quarantine?.reason));
   const notGood = $derived(tags.filter(({ trust }) => trust !== 'good'));
-  /** A computed device has only a placeholder address. */
-  const isComputed = $derived(config?.driver === 'computed');
+  /** A device without an instrument has only a placeholder address. */
+  const isVirtual = $derived(page.config.capabilitiesOf(device)?.isVirtual);
   const [first] = $derived(polled);
 </script>
 
 <Panel
   title="Connection: {health.text.toLowerCase()}"
-  subtitle={[config?.driver, isComputed ? '' : config?.address].filter(Boolean).join(', ')}
+  subtitle={[config?.driver, isVirtual ? '' : config?.address].filter(Boolean).join(', ')}
 >
   <p>
     {#if first}Read every {first.pollMs < 1_000n ? `${first.pollMs} ms` : formatSpan(Number(first.pollMs))}, owned by {first.owner ||

@@ -41,7 +41,7 @@
   );
   const path = $derived(readings[0]?.tag.split('/').slice(0, 2).join('/') ?? device);
   const config = $derived(page.config.site?.devices[name]);
-  const isProgram = $derived(config?.driver === 'python' && ['running', 'progress', 'step'].every((tag) => tag in config.tags));
+  const isProgram = $derived(page.config.capabilitiesOf(path)?.isProgram);
 
   const { subject } = $derived(page.address.route);
   /** The tag whose history is shown: the selected one, else the first with an alarm, with a normal range, or with a numeric value. */

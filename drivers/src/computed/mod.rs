@@ -2,6 +2,8 @@
 //!
 //! This module does not depend on expressions or on the source of their inputs.
 
+pub(crate) mod descriptor;
+
 use crate::bus::BusSpec;
 use crate::driver::{Delivery, Driver, DriverError, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;

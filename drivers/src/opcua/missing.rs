@@ -1,5 +1,7 @@
 //! Stands in for the OPC UA driver in a build without the feature `opcua`. Everything fails with the remedy.
 
+pub(crate) mod descriptor;
+
 use crate::ProtocolSettings;
 use crate::bus::BusSpec;
 use crate::driver::{Delivery, Driver, DriverError, ReadRequest, Reading, WriteError, WriteRequest};

@@ -1,0 +1,111 @@
+//! The boundary between the drivers and the rest of a node. Each driver's folder has one [`Descriptor`], and other crates ask it instead of
+//! testing a device's kind of driver (ADR 0055).
+
+use crate::bus::{BusFactory, BusHandle};
+use crate::driver::DriverError;
+use crate::open::BusParts;
+use crate::variable::{BrowseRequest, Catalog};
+use futures::future::BoxFuture;
+use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, TagSpec};
+use std::net::{IpAddr, SocketAddr};
+
+/// The properties of a configured device that depend on its driver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Capabilities {
+    /// Whether the owner controls the device, instead of only computing its values.
+    /// A takeover waits only for such devices, and only they have a fencing level.
+    pub is_controlled: bool,
+    /// Whether the device stands for an instrument, to which a node can lose its path.
+    pub has_instrument: bool,
+    /// Whether another node can connect without disturbing the owner's connection.
+    pub allows_other_connections: bool,
+    /// Whether an action runs in steps, with arguments, progress and a result.
+    pub has_action_steps: bool,
+    /// Whether the device confirms a write with the value that it uses, so that a tag's own reading will not come closer to the setpoint.
+    pub confirms_final_value: bool,
+    /// Whether each update arrives in a message of its own, instead of being part of a poll.
+    pub has_separate_messages: bool,
+    /// Whether the device is a program that users start and stop.
+    pub is_program: bool,
+}
+
+impl Capabilities {
+    /// Returns the capabilities of a polled instrument that serves each connection separately.
+    pub(crate) const fn of_instrument(device: &DeviceSpec) -> Self {
+        Self {
+            is_controlled: true,
+            has_instrument: true,
+            allows_other_connections: device.fencing.allows_other_connections(),
+            has_action_steps: false,
+            confirms_final_value: false,
+            has_separate_messages: false,
+            is_program: false,
+        }
+    }
+
+    /// Returns the capabilities of an instrument whose connections share one line, error queue or selected unit. Only a gate separates them.
+    pub(crate) const fn of_shared_line(device: &DeviceSpec) -> Self {
+        Self { allows_other_connections: matches!(device.fencing, Fencing::Gate { .. }), ..Self::of_instrument(device) }
+    }
+}
+
+/// Describes one driver. The defaults suit a polled instrument at a TCP address.
+pub trait Descriptor: Sync {
+    /// Creates a bus with this driver.
+    fn open(&self, parts: BusParts) -> (BusHandle, BusFactory);
+
+    fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
+        Capabilities::of_instrument(device)
+    }
+
+    /// Returns whether a new connection has no value for the tag until the device chooses to send one.
+    fn waits_for_push(&self, _device: &DeviceSpec, _tag: &TagSpec) -> bool {
+        false
+    }
+
+    /// Returns whether a bus with the new configuration can continue on the connection that was made for the old one.
+    fn can_keep_connection(&self, _old: &DeviceSpec, _new: &DeviceSpec) -> bool {
+        false
+    }
+
+    /// Finds the address at which the device accepts connections, without connecting. `source` is the local address for a search.
+    fn locate<'a>(&self, device: &'a DeviceSpec, _source: Option<IpAddr>) -> BoxFuture<'a, Option<SocketAddr>> {
+        Box::pin(async { tokio::net::lookup_host(&device.address).await.ok()?.next() })
+    }
+
+    /// Splits the response of [`crate::Driver::probe`] into the answers that a user sees.
+    fn probe_answers(&self, response: String) -> Vec<String> {
+        vec![response]
+    }
+
+    /// Lists the variables of a server for an import, over a connection of its own. It writes nothing.
+    fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+        Box::pin(async { Err(DriverError::permanent(format!("the driver {} cannot list a device's variables", request.driver.as_str()))) })
+    }
+}
+
+/// Returns the descriptor of a driver. This is the only list of all drivers in this crate.
+pub(crate) fn of_kind(kind: DriverKind) -> &'static dyn Descriptor {
+    match kind {
+        DriverKind::ModbusTcp | DriverKind::ModbusRtu => &crate::modbus::descriptor::Modbus,
+        DriverKind::Scpi | DriverKind::Line => &crate::line::descriptor::Line,
+        DriverKind::Mqtt => &crate::mqtt::descriptor::Mqtt,
+        DriverKind::Python => &crate::python::descriptor::Python,
+        DriverKind::Computed => &crate::computed::descriptor::Computed,
+        DriverKind::Epics => &crate::epics::descriptor::Epics,
+        DriverKind::OpcUa => &crate::opcua::descriptor::OpcUa,
+        DriverKind::Secop => &crate::secop::descriptor::Secop,
+    }
+}
+
+/// Returns the descriptor of a device's driver.
+#[must_use]
+pub fn descriptor(device: &DeviceSpec) -> &'static dyn Descriptor {
+    of_kind(device.driver)
+}
+
+/// Returns the capabilities of a device.
+#[must_use]
+pub fn capabilities(device: &DeviceSpec) -> Capabilities {
+    descriptor(device).capabilities(device)
+}

@@ -1,0 +1,25 @@
+//! The descriptor of Modbus TCP and Modbus RTU.
+
+use super::ModbusDriver;
+use crate::bus::{BusFactory, BusHandle};
+use crate::descriptor::{Capabilities, Descriptor};
+use crate::open::BusParts;
+use labkeeper_model::site::{DeviceSpec, DriverKind};
+
+pub(crate) struct Modbus;
+
+impl Descriptor for Modbus {
+    fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
+        parts.open(ModbusDriver::new)
+    }
+
+    fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
+        if device.driver == DriverKind::ModbusRtu { Capabilities::of_shared_line(device) } else { Capabilities::of_instrument(device) }
+    }
+
+    /// Returns one number for each register or bit.
+    fn probe_answers(&self, response: String) -> Vec<String> {
+        let Ok(values) = serde_json::from_str::<Vec<serde_json::Value>>(&response) else { return vec![response] };
+        values.iter().map(|value| value.as_bool().map_or_else(|| value.to_string(), |bit| u8::from(bit).to_string())).collect()
+    }
+}

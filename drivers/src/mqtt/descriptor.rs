@@ -1,0 +1,30 @@
+//! The descriptor of the MQTT driver.
+
+use super::MqttDriver;
+use crate::bus::{BusFactory, BusHandle};
+use crate::descriptor::{Capabilities, Descriptor};
+use crate::open::BusParts;
+use labkeeper_model::site::{DeviceSpec, TagSpec};
+use std::sync::Arc;
+
+pub(crate) struct Mqtt;
+
+impl Descriptor for Mqtt {
+    fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
+        let (options, clock) = (parts.options.clone(), Arc::clone(&parts.clock));
+        parts.open(move |spec, link| MqttDriver::new(spec, link, options.clone(), Arc::clone(&clock)))
+    }
+
+    fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
+        // A node that is not the owner has its own client id.
+        Capabilities { allows_other_connections: true, has_separate_messages: true, ..Capabilities::of_instrument(device) }
+    }
+
+    fn waits_for_push(&self, device: &DeviceSpec, _: &TagSpec) -> bool {
+        device.mqtt.request.is_none()
+    }
+
+    fn can_keep_connection(&self, old: &DeviceSpec, new: &DeviceSpec) -> bool {
+        old.driver == new.driver && old.mqtt.login == new.mqtt.login
+    }
+}

@@ -1,0 +1,34 @@
+//! The descriptor of Python drivers and programs.
+
+use super::PythonDriver;
+use crate::bus::{BusFactory, BusHandle};
+use crate::descriptor::{Capabilities, Descriptor};
+use crate::open::BusParts;
+use labkeeper_model::site::{DeviceSpec, PythonLink, Source, TagSpec};
+
+/// The tags that every subclass of `labkeeper.program.Program` has.
+const PROGRAM_TAGS: [&str; 3] = ["running", "progress", "step"];
+
+pub(crate) struct Python;
+
+impl Descriptor for Python {
+    fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
+        let options = parts.options.clone();
+        parts.open(move |spec, link| PythonDriver::new(spec, link, options.clone()))
+    }
+
+    fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
+        Capabilities {
+            has_instrument: device.python.as_ref().is_some_and(|python| python.link != PythonLink::None),
+            // A class may send anything when it is opened or read.
+            allows_other_connections: false,
+            has_action_steps: true,
+            is_program: PROGRAM_TAGS.iter().all(|tag| device.tags.contains_key(*tag)),
+            ..Capabilities::of_instrument(device)
+        }
+    }
+
+    fn waits_for_push(&self, _: &DeviceSpec, tag: &TagSpec) -> bool {
+        tag.source == Source::Method { is_pushed: true }
+    }
+}

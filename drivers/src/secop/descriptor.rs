@@ -1,0 +1,26 @@
+//! The descriptor of the SECoP driver.
+
+use super::SecopDriver;
+use crate::bus::{BusFactory, BusHandle};
+use crate::descriptor::{Capabilities, Descriptor};
+use crate::driver::DriverError;
+use crate::open::BusParts;
+use crate::variable::{BrowseRequest, Catalog};
+use futures::future::BoxFuture;
+use labkeeper_model::site::DeviceSpec;
+
+pub(crate) struct Secop;
+
+impl Descriptor for Secop {
+    fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
+        parts.open(SecopDriver::new)
+    }
+
+    fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
+        Capabilities { confirms_final_value: true, ..Capabilities::of_instrument(device) }
+    }
+
+    fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+        Box::pin(super::browse(request))
+    }
+}
