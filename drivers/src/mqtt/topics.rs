@@ -273,12 +273,13 @@ impl TagState {
             return None;
         }
         // Without `partial`, a message may omit a value only if `max_age` makes it stale. Otherwise a missing sensor would stay good.
-        let may_omit = device.mqtt.is_partial || (device.max_age.is_some() && received.has_had_value);
+        let max_age = self.spec.max_age.or(device.max_age);
+        let may_omit = device.mqtt.is_partial || (max_age.is_some() && received.has_had_value);
         // In a partial message, `null` in place of the enclosing object means that the value is gone, not that it is unchanged.
         let is_gone = |pointer: &str| device.mqtt.is_partial && message.has_null_parent(pointer);
         let reading = if may_omit && source.json.as_deref().is_some_and(|pointer| message.lacks(pointer) && !is_gone(pointer)) {
             // A partial message shows that the value is unchanged, so its age starts again. A value that is already stale stays stale.
-            let max_age = device.max_age.filter(|_| device.mqtt.is_partial && source.time.is_none())?;
+            let max_age = max_age.filter(|_| device.mqtt.is_partial && source.time.is_none())?;
             match &received.last {
                 Some(Reading::Timestamped(value, at)) if now.saturating_since(*at) <= max_age => Reading::Value(value.clone()),
                 _ => return None,

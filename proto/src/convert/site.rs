@@ -5,11 +5,11 @@
 
 use super::alarm::priority;
 use super::interlock::{group_to_wire, names};
-use super::{ConvertError, fencing, name, unknown_number};
+use super::{ConvertError, fencing, name, unknown_number, value_opt};
 use crate::v1;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    DeviceSpec, DriverKind, Heartbeat, ModbusOptions, MqttOptions, Priority, SegmentSpec, ServerOptions, SinkSpec, SiteSpec, TagSpec,
+    Alive, DeviceSpec, DriverKind, Heartbeat, ModbusOptions, MqttOptions, Priority, SegmentSpec, ServerOptions, SinkSpec, SiteSpec, TagSpec,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -167,6 +167,7 @@ impl From<&DeviceSpec> for v1::Device {
             effect,
             max_age,
             heartbeat,
+            alive,
             modbus,
             line,
             mqtt,
@@ -194,6 +195,11 @@ impl From<&DeviceSpec> for v1::Device {
             heartbeat: heartbeat
                 .as_ref()
                 .map(|Heartbeat { tag, every }| v1::DeviceHeartbeat { tag: tag.to_string(), every_ms: millis(*every) }),
+            alive: alive.as_ref().map(|Alive { tag, equals, changes_within }| v1::DeviceAlive {
+                tag: tag.to_string(),
+                equals: equals.as_ref().map(Into::into),
+                changes_within_ms: changes_within.map(millis),
+            }),
             modbus: (*modbus != ModbusOptions::default()).then(|| modbus.into()),
             line: (*line != driver.line_default()).then(|| line.into()),
             mqtt: (*mqtt != MqttOptions::default()).then(|| mqtt.into()),
@@ -234,6 +240,7 @@ impl TryFrom<v1::Device> for DeviceSpec {
             effect: device.effect_ms.map(Duration::from_millis),
             max_age: device.max_age_ms.map(Duration::from_millis),
             heartbeat: device.heartbeat.as_ref().map(heartbeat).transpose()?,
+            alive: device.alive.map(alive).transpose()?,
             modbus: ModbusOptions::try_from(device.modbus.unwrap_or_default()).map_err(|e| e.within("modbus"))?,
             line: device.line.map_or_else(|| driver.line_default(), Into::into),
             mqtt: device.mqtt.unwrap_or_default().try_into()?,
@@ -242,6 +249,14 @@ impl TryFrom<v1::Device> for DeviceSpec {
             python: device.python.map(TryInto::try_into).transpose()?,
         })
     }
+}
+
+fn alive(wire: v1::DeviceAlive) -> Result<Alive, ConvertError> {
+    Ok(Alive {
+        tag: name("alive.tag", &wire.tag)?,
+        equals: value_opt(wire.equals).map_err(|e| e.within("alive.equals"))?,
+        changes_within: wire.changes_within_ms.map(Duration::from_millis),
+    })
 }
 
 fn heartbeat(wire: &v1::DeviceHeartbeat) -> Result<Heartbeat, ConvertError> {

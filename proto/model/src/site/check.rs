@@ -12,6 +12,7 @@ mod epics;
 mod fencing;
 mod findings;
 mod line;
+mod liveness;
 mod modbus;
 mod mqtt;
 mod notify;

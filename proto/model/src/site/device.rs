@@ -1,7 +1,7 @@
 //! The configuration of one instrument or PLC.
 
 use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions, TagMap, TagSpec};
-use crate::Name;
+use crate::{Name, Value};
 use std::time::Duration;
 
 /// The driver that communicates with a device.
@@ -106,6 +106,17 @@ pub struct Heartbeat {
     pub every: Duration,
 }
 
+/// The tag that shows whether a device's other tags are live measurements. Without a condition, it is a flag that must be true.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Alive {
+    /// A polled or pushed tag of the device.
+    pub tag: Name,
+    /// The value that the tag must have.
+    pub equals: Option<Value>,
+    /// The longest time for which the tag may keep one value.
+    pub changes_within: Option<Duration>,
+}
+
 /// The action that an owner takes on a device when its lease is about to run out and writes are still permitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OnLeaseLoss {
@@ -150,6 +161,7 @@ pub struct DeviceSpec {
     /// The time without a message after which pushed values are stale. `None` means never while the device is connected.
     pub max_age: Option<Duration>,
     pub heartbeat: Option<Heartbeat>,
+    pub alive: Option<Alive>,
     /// Options for Modbus drivers. Must be the default for other drivers.
     pub modbus: ModbusOptions,
     /// Options for line-based drivers. Must be the default for other drivers.
@@ -185,6 +197,7 @@ impl Default for DeviceSpec {
             effect: None,
             max_age: None,
             heartbeat: None,
+            alive: None,
             modbus: ModbusOptions::default(),
             line: LineOptions::default(),
             mqtt: MqttOptions::default(),

@@ -33,7 +33,7 @@ pub use alarm::{AlarmClass, AlarmKind, AlarmSpec, Guidance, Levels, Priority};
 pub use array::{ArraySpec, ElementType};
 pub use check::{ELECTION_DEFAULT, Problem, Severity, TAGS_MAX, UnitSharing, check, check_with};
 pub use codes::{Labels, NoValueCodes};
-pub use device::{DeviceSpec, DriverKind, Heartbeat, OnLeaseLoss};
+pub use device::{Alive, DeviceSpec, DriverKind, Heartbeat, OnLeaseLoss};
 pub use display::TagDisplay;
 pub use epics::{EpicsClient, EpicsPublish, EpicsWrites, Network};
 pub use fencing::{Fencing, FencingLevel};

@@ -71,7 +71,7 @@ pub struct MqttOptions {
 pub fn has_same_reading((old_device, old): (&DeviceSpec, &TagSpec), (new_device, new): (&DeviceSpec, &TagSpec)) -> bool {
     (&old_device.address, old_device.unit_id) == (&new_device.address, new_device.unit_id)
         && (&old_device.mqtt.online, old_device.mqtt.is_partial) == (&new_device.mqtt.online, new_device.mqtt.is_partial)
-        && old_device.max_age.is_some() == new_device.max_age.is_some()
+        && old.max_age.or(old_device.max_age).is_some() == new.max_age.or(new_device.max_age).is_some()
         && (&old.source, old.value_type, &old.labels, &old.invalid) == (&new.source, new.value_type, &new.labels, &new.invalid)
         && (old.scale, old.offset) == (new.scale, new.offset)
 }

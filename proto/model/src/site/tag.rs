@@ -154,6 +154,8 @@ pub struct TagSpec {
     pub poll: Option<Duration>,
     /// Whether the tag is never polled, and is read only when a client measures it.
     pub on_request: bool,
+    /// The age at which a value becomes stale. `None` means the device's `max_age`.
+    pub max_age: Option<Duration>,
     /// Set if the tag is an array. `value_type` is then [`ArraySpec::SUMMARY_TYPE`].
     pub array: Option<ArraySpec>,
     pub labels: Labels,
@@ -190,6 +192,7 @@ impl Default for TagSpec {
             was: vec![],
             poll: None,
             on_request: false,
+            max_age: None,
             array: None,
             labels: Labels::default(),
             display: TagDisplay::default(),

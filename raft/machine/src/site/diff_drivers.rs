@@ -45,6 +45,7 @@ pub(super) fn device(device: &DeviceSpec) -> Vec<Field> {
     let BrokerLogin { user, password, tls } = login;
     let ServerOptions { fingerprint, is_unencrypted, certificate, user: server_user, password: server_password, equipment_id } =
         &device.server;
+    let alive = device.alive.as_ref();
     let python = device.python.as_ref();
     let settings = python.iter().flat_map(|python| &python.settings).map(|(key, given)| format!("{key}={}", value(given)));
     let loose = [loose_transaction.then_some("transaction"), loose_unit.then_some("unit")];
@@ -52,6 +53,9 @@ pub(super) fn device(device: &DeviceSpec) -> Vec<Field> {
         ("effect", or_none(device.effect.map(duration))),
         ("max_age", or_none(device.max_age.map(duration))),
         ("heartbeat", or_none(device.heartbeat.as_ref().map(|beat| format!("{} every {}", beat.tag, duration(beat.every))))),
+        ("alive", or_none(alive.map(|alive| &alive.tag))),
+        ("alive.equals", or_none(alive.and_then(|alive| alive.equals.as_ref()).map(value))),
+        ("alive.changes_within", or_none(alive.and_then(|alive| alive.changes_within).map(duration))),
         ("quirk", list(&device.quirks)),
         ("code", quoted_or_none(python.map(|python| &python.code))),
         ("digest", quoted_or_none(python.map(|python| &python.digest))),
@@ -142,6 +146,7 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
         ("expr", or_none(tag.source.expression().map(quoted))),
         ("pushed", (tag.source == Source::Method { is_pushed: true }).to_string()),
         ("poll", if tag.on_request { false.to_string() } else { or_none(tag.poll.map(duration)) }),
+        ("max_age", or_none(tag.max_age.map(duration))),
         ("labels", list(&tag.labels.0.iter().map(|(code, label)| format!("{code}={}", quoted(label))).collect::<Vec<_>>())),
         ("valid", or_none(tag.valid.map(|valid| format!("{} to {}", valid.min, valid.max)))),
         ("invalid", invalid),

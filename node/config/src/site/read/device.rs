@@ -6,7 +6,7 @@ use crate::source::Table;
 use crate::values::{self, InvalidValue};
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    BrokerLogin, DeviceSpec, DriverKind, EpicsPublish, Fencing, Heartbeat, LineChecksum, LineExchange, LineOptions, ModbusOptions,
+    Alive, BrokerLogin, DeviceSpec, DriverKind, EpicsPublish, Fencing, Heartbeat, LineChecksum, LineExchange, LineOptions, ModbusOptions,
     MqttOnline, MqttOptions, MqttRequest, Priority, PublishSpec, PythonLink, ServerOptions, WriteFunctions,
 };
 use toml::de::DeValue;
@@ -75,6 +75,7 @@ fn common(table: &Table<'_>) -> DeviceSpec {
                 (heartbeat_table.require("tag", "\"life\"", values::name), heartbeat_table.require("every", "\"1s\"", values::duration));
             Some(Heartbeat { tag: tag?, every: every? })
         }),
+        alive: alive(table),
         on_lease_loss: table.get("on_lease_loss", values::keyword(ON_LEASE_LOSS)).unwrap_or_default(),
         exclusive: table.get("exclusive", values::flag).unwrap_or_default(),
         comm_priority: table.get("comm_priority", values::keyword(&Priority::ALL)).unwrap_or_default(),
@@ -82,6 +83,18 @@ fn common(table: &Table<'_>) -> DeviceSpec {
         quirks: table.get("quirk", quirks).unwrap_or_default(),
         ..DeviceSpec::default()
     }
+}
+
+/// Parses `alive = "running"`, or a tag with a condition: `alive = { tag = "cycle", changes_within = "3s" }`.
+fn alive(device: &Table<'_>) -> Option<Alive> {
+    if !device.has_table("alive") {
+        return device.get("alive", values::name).map(|tag| Alive { tag, equals: None, changes_within: None });
+    }
+    device.read_table("alive", |table| {
+        let tag = table.require("tag", "\"cycle\"", values::name);
+        let (equals, changes_within) = (table.get("equals", fence::any_value), table.get("changes_within", values::duration));
+        Some(Alive { tag: tag?, equals, changes_within })
+    })
 }
 
 fn driver(value: &DeValue<'_>) -> Result<DriverKind, InvalidValue> {

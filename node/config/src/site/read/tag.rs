@@ -51,6 +51,7 @@ pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> O
         was: table.get("was", values::list(former_name)).unwrap_or_default(),
         on_request: poll == Some(None),
         poll: poll.flatten(),
+        max_age: table.get("max_age", values::duration),
         array: array.flatten().map(|array| ArraySpec {
             x: table.get("x", values::name),
             block: table.get("block", values::keyword(source::WORD_ORDER)),

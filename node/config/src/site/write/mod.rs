@@ -13,8 +13,8 @@ use humantime::format_duration;
 use labkeeper_model as model;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    ActionSpec, ArraySpec, DeviceSpec, Fencing, FormerName, Heartbeat, Labels, Limits, NoValueCodes, Recording, SegmentSpec, SiteSpec,
-    TagDisplay, TagSpec, Verify,
+    ActionSpec, Alive, ArraySpec, DeviceSpec, Fencing, FormerName, Heartbeat, Labels, Limits, NoValueCodes, Recording, SegmentSpec,
+    SiteSpec, TagDisplay, TagSpec, Verify,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -119,6 +119,7 @@ fn device_table(device: &DeviceSpec) -> Table {
         effect,
         max_age: _,
         heartbeat,
+        alive,
         modbus: _,
         line,
         mqtt: _,
@@ -147,6 +148,9 @@ fn device_table(device: &DeviceSpec) -> Table {
     if let Some(Heartbeat { tag, every }) = heartbeat {
         table["heartbeat"] = value(InlineTable::from_iter([("tag", tag.to_string()), ("every", duration(*every))]));
     }
+    if let Some(alive) = alive {
+        table["alive"] = alive_item(alive);
+    }
     set_keyword(&mut table, "on_lease_loss", *on_lease_loss, ON_LEASE_LOSS);
     if let Some(model) = simulate {
         table["simulate"] = value(model.as_str());
@@ -165,6 +169,13 @@ fn device_table(device: &DeviceSpec) -> Table {
         table["tags"] = Item::Table(tag_tables);
     }
     table
+}
+
+fn alive_item(Alive { tag, equals, changes_within }: &Alive) -> Item {
+    let mut inline = InlineTable::from_iter([("tag", tag.as_str())]);
+    inline.extend(equals.as_ref().map(|equals| ("equals", any_value(equals))));
+    inline.extend(changes_within.map(|within| ("changes_within", duration(within))));
+    if inline.len() == 1 { value(tag.as_str()) } else { value(inline) }
 }
 
 /// Serializes a tag as a table.
@@ -192,6 +203,7 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         was,
         poll,
         on_request,
+        max_age,
         array,
         labels,
         display,
@@ -220,6 +232,7 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
     if *on_request {
         table["poll"] = value(false);
     }
+    set_duration(&mut table, "max_age", *max_age);
     set_display(&mut table, display);
     set_labels_and_validity(&mut table, labels, *valid, invalid);
     if let Some(Limits { min, max }) = *limits {

@@ -10,6 +10,7 @@ pub(super) fn check_device(findings: &mut Findings, name: &Name, device: &Device
         ("fence", device.fencing != Fencing::LeaseOnly),
         ("watchdog", device.watchdog.is_some()),
         ("effect", device.effect.is_some()),
+        ("alive", device.alive.is_some()),
         ("simulate", device.simulate.is_some()),
     ] {
         if is_given {

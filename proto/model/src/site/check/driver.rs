@@ -1,6 +1,6 @@
 //! Validates that a device's configuration matches its driver, and that devices with the same address can share it.
 
-use super::{Findings, INTERVAL_MAX, POLL_MIN, UnitSharing, computed, line, modbus, mqtt, python, variable};
+use super::{Findings, INTERVAL_MAX, POLL_MIN, UnitSharing, computed, line, liveness, modbus, mqtt, python, variable};
 use crate::site::{
     DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions, OnLeaseLoss, SiteSpec, Source, TagSpec, ValueType,
 };
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Maximum `max_age` for a device that only reports changes. It is a week because a door sensor may report nothing over a holiday.
-const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(super) const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Validates the driver-specific settings of one device. Its individual tags are validated separately.
 pub(super) fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name, device: &DeviceSpec) {
@@ -37,6 +37,7 @@ pub(super) fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name
     findings.check_duration(&["max_age"], device.max_age, POLL_MIN..=AGE_MAX);
     findings.check_text_len("quirk", "", &device.quirks.join(" "));
     check_effect(findings, site, device);
+    liveness::check_device(findings, device);
     if let Some(heartbeat) = &device.heartbeat {
         check_heartbeat(findings, site, (name, device), heartbeat);
     }
