@@ -18,6 +18,10 @@ use std::future::{Future, pending};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// How long a bus may take to finish its request and run [`Driver::shut_down`]. It allows the default device timeout for each of the two. A
+/// handover waits this long at most.
+pub const SHUT_DOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The protocol implementation for one connection, created from the configuration of its bus.
 ///
 /// A device is identified by its index among the devices of the bus, sorted by name. A tag is identified by its index among all tags of its
@@ -138,6 +142,15 @@ pub trait Driver: Send {
     /// Takes the description of a fault that needs a restart, if one has occurred. The bus task then ends with that message.
     fn take_fault(&mut self) -> Option<String> {
         None
+    }
+
+    /// Ends the connection in the way that the protocol expects, so that the device frees its resources. The bus calls this between two
+    /// requests at a planned stop, even without a connection, and then drops the driver.
+    ///
+    /// Anything that changes the device must be sent under `permit`. The future is dropped when the lease ends, and at the latest after
+    /// [`SHUT_DOWN_TIMEOUT`].
+    fn shut_down(&mut self, _permit: &Arc<SendPermit>) -> impl Future<Output = ()> + Send {
+        async {}
     }
 
     /// Drops the connection, if there is one, and discards any data that has not reached the device yet.
