@@ -180,6 +180,7 @@ impl PythonDriver {
             endpoint,
             token,
             authority,
+            has_guard: false,
         };
         let wrong_protocol = || {
             DriverError::permanent("the driver's runtime uses an incompatible protocol; reinstall the driver with this version's package")
