@@ -94,7 +94,7 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
                 plan.problems.extend((!machine.site().routes.is_empty()).then(redaction_warning));
             }
             let problems = plan.problems.iter().map(Into::into).collect();
-            v1::PlanSiteResponse { base_version: machine.site_version(), changes: plan.changes, problems }
+            v1::PlanSiteResponse { base_version: machine.site_version(), changes: plan.changes, problems, interruptions: vec![] }
         }))
     })
 }

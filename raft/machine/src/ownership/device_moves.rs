@@ -15,8 +15,8 @@
 //! No clock is involved. The owner repeats its confirmation for as long as the state shows a pending move, so a lost confirmation is sent
 //! again.
 
-use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
+use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{NodeId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,14 @@ impl Machine {
         let unmoved: BTreeSet<(&str, &str)> =
             next.devices.values().map(|device| (device.segment.as_str(), device.address.as_str())).collect();
         let leaving = self.site.devices.values().filter(|device| !unmoved.contains(&(device.segment.as_str(), device.address.as_str())));
+        // A writable device can also leave a gateway or broker at which its segment keeps other devices.
+        let moving = self.site.devices.iter().filter(|(name, device)| {
+            self.feature_level() >= FeatureLevel::Four
+                && next.devices.get(*name).is_some_and(|next| next.segment != device.segment)
+                && device.tags.values().any(|tag| tag.access.is_writable())
+        });
         let controlled: Vec<(String, SessionId)> = leaving
+            .chain(moving.map(|(_, device)| device))
             .map(|device| (device.address.clone(), self.stored_ownership(device.segment.as_str()).session))
             .filter(|(_, session)| *session != SessionId(0))
             .collect();

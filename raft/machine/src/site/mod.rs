@@ -13,7 +13,7 @@ use crate::state::TakeoverCause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, diff};
 use labkeeper_expression::{FunctionSet, check_site_with};
-use labkeeper_model::site::{Problem, Severity, SiteSpec, UnitSharing, ValueType, check_with};
+use labkeeper_model::site::{DeviceSpec, Fencing, Problem, Severity, SiteSpec, UnitSharing, ValueType, check_with};
 use labkeeper_model::{CommandState, ErrorCode, Name, TagPath};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ impl Machine {
         if self.feature_level() >= FeatureLevel::Two {
             changes.iter_mut().for_each(crate::site::diff::redact_secrets);
         }
-        let moved = segment_moves(&self.site, &site);
+        let moved = self.moves_that_raise_epochs(&site);
         // The version saturates after 2^64 changes of the site, which takes half a million years at one per microsecond.
         self.site_version = self.site_version.saturating_add(1);
         self.record_device_moves(&site, self.site_version);
@@ -107,6 +107,18 @@ impl Machine {
         self.cooldowns.retain(|segment, _| site.segments.contains_key(segment.as_str()));
     }
 
+    /// Returns the pairs of segments (from, to) between which `next` moves a device that needs a new epoch. A new epoch interrupts all
+    /// devices of the receiving segment, so from level 4 on only a device or gate that compares epochs gets one.
+    #[must_use]
+    pub fn moves_that_raise_epochs(&self, next: &SiteSpec) -> BTreeSet<(Name, Name)> {
+        let needs_epoch = |device: &DeviceSpec| {
+            self.feature_level() < FeatureLevel::Four || matches!(device.fencing, Fencing::DeviceToken { .. } | Fencing::Gate { .. })
+        };
+        let pairs = next.devices.iter().filter_map(|(name, new)| Some((self.site.devices.get(name)?, new)));
+        let moved = pairs.filter(|(old, new)| old.segment != new.segment && (needs_epoch(old) || needs_epoch(new)));
+        moved.map(|(old, new)| (old.segment.clone(), new.segment.clone())).collect()
+    }
+
     /// Raises the epoch of each segment that receives a moved device. A device that compares epochs has seen those of its previous segment,
     /// so the epochs of its new segment must be higher.
     fn raise_epochs_after_moves(&mut self, moved: &BTreeSet<(Name, Name)>, effects: &mut Vec<Effect>) {
@@ -146,12 +158,6 @@ impl Machine {
         };
         format!("version {}\n{shown}{more}", self.site_version)
     }
-}
-
-/// Returns the pairs of segments (from, to) between which devices move.
-fn segment_moves(old: &SiteSpec, new: &SiteSpec) -> BTreeSet<(Name, Name)> {
-    let segment_pairs = new.devices.iter().filter_map(|(name, device)| Some((&old.devices.get(name)?.segment, &device.segment)));
-    segment_pairs.filter(|(from, to)| from != to).map(|(from, to)| (from.clone(), to.clone())).collect()
 }
 
 fn check_site(site: &SiteSpec, level: FeatureLevel) -> Result<(), Rejection> {

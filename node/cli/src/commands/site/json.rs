@@ -87,11 +87,28 @@ pub(crate) struct PlanJson {
     base_version: u64,
     changes: Vec<String>,
     problems: Vec<ProblemJson>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    interruptions: Vec<InterruptionJson>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct InterruptionJson {
+    device: String,
+    description: String,
+}
+
+fn interruptions(interruptions: Vec<v1::Interruption>) -> Vec<InterruptionJson> {
+    interruptions.into_iter().map(|v1::Interruption { device, description }| InterruptionJson { device, description }).collect()
 }
 
 impl From<v1::PlanSiteResponse> for PlanJson {
     fn from(plan: v1::PlanSiteResponse) -> Self {
-        Self { base_version: plan.base_version, changes: plan.changes, problems: problems(plan.problems) }
+        Self {
+            base_version: plan.base_version,
+            changes: plan.changes,
+            problems: problems(plan.problems),
+            interruptions: interruptions(plan.interruptions),
+        }
     }
 }
 
@@ -102,6 +119,8 @@ pub(crate) struct ApplyJson {
     log_index: u64,
     changes: Vec<String>,
     problems: Vec<ProblemJson>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    interruptions: Vec<InterruptionJson>,
     error: Option<ErrorJson>,
 }
 
@@ -114,6 +133,7 @@ impl ApplyJson {
             log_index: response.log_index,
             changes: plan.changes,
             problems: problems(response.problems),
+            interruptions: interruptions(plan.interruptions),
             error: response.error.map(Into::into),
         }
     }
@@ -165,7 +185,7 @@ mod tests {
 
     #[test]
     fn plan_apply_and_show_json_keys_are_stable() {
-        let plan = v1::PlanSiteResponse { base_version: 3, changes: vec!["+ devices.a".into()], problems: vec![] };
+        let plan = v1::PlanSiteResponse { base_version: 3, changes: vec!["+ devices.a".into()], problems: vec![], interruptions: vec![] };
         assert_eq!(text(&PlanJson::from(plan.clone())), r#"{"base_version":3,"changes":["+ devices.a"],"problems":[]}"#);
         let response = v1::ApplySiteResponse { version: 4, log_index: 9, ..v1::ApplySiteResponse::default() };
         assert_eq!(

@@ -229,6 +229,9 @@ fn print_plan(output: Output, plan: &v1::PlanSiteResponse) -> Result<(), CliErro
         0 => output.line("this would apply an empty site configuration"),
         count => {
             plan.changes.iter().try_for_each(|change| output.line(change))?;
+            for v1::Interruption { device, description } in &plan.interruptions {
+                output.line(format!("interrupts {device}: {description}"))?;
+            }
             output.line(format!("{} to version {}", value::count(count, "change"), plan.base_version))
         }
     }
