@@ -32,6 +32,9 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 const IDLE_CHECK_AFTER: Duration = Duration::from_secs(1);
 /// After a failed attempt that took time t, no retry starts for 3t. Retries therefore use at most a quarter of the time.
 const RETRY_PAUSE_FACTOR: u32 = 3;
+/// The shortest pause between two priority jobs for offline devices. A refused connection fails at once, and would otherwise be attempted
+/// for every waiting job.
+const PRIORITY_PAUSE_MIN: Duration = Duration::from_millis(250);
 
 /// The next action of a bus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,6 +124,8 @@ pub(crate) struct Scheduler {
     link_health: Health,
     /// No failing device is retried before this time, unless all devices are failing.
     retry_not_before: Instant,
+    /// No priority job for an offline device starts before this time.
+    priority_not_before: Instant,
 }
 
 impl Scheduler {
@@ -144,6 +149,7 @@ impl Scheduler {
             link,
             link_health: Health::default(),
             retry_not_before: now,
+            priority_not_before: now,
         }
     }
 
@@ -202,6 +208,19 @@ impl Scheduler {
             LinkState::Up { .. } => None,
         };
         link_retry.max(device_retry).filter(|at| *at > now)
+    }
+
+    /// Returns when a priority job for the device may start. It ignores the backoff, and waits only after a failed priority job.
+    pub(crate) fn priority_ready_at(&self, device: usize, now: Instant) -> Instant {
+        if self.devices[device].health.state() == HealthState::Offline { self.priority_not_before } else { now }
+    }
+
+    /// Records the end of a priority job. Those of a dead device must leave most of the bus's time to the devices that respond.
+    pub(crate) fn record_priority_attempt(&mut self, device: usize, started: Instant, ended: Instant) {
+        if self.is_failing(device) {
+            let factor = if self.is_throttled(device) { RETRY_PAUSE_FACTOR } else { 0 };
+            self.priority_not_before = ended + (ended.saturating_duration_since(started) * factor).max(PRIORITY_PAUSE_MIN);
+        }
     }
 
     /// Starts the next request of a group. For the first request of a poll, returns the poll's tick and whether it is late.

@@ -31,7 +31,7 @@ impl<D: Driver> BusLoop<D> {
         }
         let outcome = match ready {
             Err(reason) => Err(WriteError::NotSent(reason)),
-            Ok(()) => self.send(&request, tag, &permit).await,
+            Ok(()) => self.send(&request, tag, &permit, request.step.is_some()).await,
         };
         // Ignore the error: the caller may have given up while the frame was in flight.
         let _ = reply.send(outcome);
@@ -58,7 +58,7 @@ impl<D: Driver> BusLoop<D> {
             && self.prepare_write(device).await.is_ok()
         {
             let (request, permit) = (self.shared.write_request(device, tag, value), self.shared.lease_only_permit());
-            if self.send(&request, name, &permit).await.is_ok() {
+            if self.send(&request, name, &permit, false).await.is_ok() {
                 self.heartbeats[index].last = Some(request.value);
             }
         }
@@ -73,13 +73,28 @@ impl<D: Driver> BusLoop<D> {
         Ok(self.prepare(device).await?)
     }
 
-    /// Sends one write and records it in the write trace.
-    async fn send(&mut self, request: &WriteRequest, tag: Name, permit: &Arc<SendPermit>) -> Result<WriteReceipt, WriteError> {
+    /// Sends one write and records it in the write trace. An interruption by a priority write ends this run of the bus, because the
+    /// driver is still busy.
+    pub(super) async fn send(
+        &mut self,
+        request: &WriteRequest,
+        tag: Name,
+        permit: &Arc<SendPermit>,
+        is_interruptible: bool,
+    ) -> Result<WriteReceipt, WriteError> {
         let started = self.line_free_at();
         let device = request.device;
         let pending = self.begin_write_trace(device, Some(tag), permit);
         self.count_request(device);
-        let outcome = cross_check(self.driver.write(request, permit).await, permit);
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.driver.write(request, permit) => cross_check(outcome, permit),
+            () = self.shared.priority.write_overdue(), if is_interruptible => {
+                let reason = "the driver was restarted, because an action blocked a safe value or a stop";
+                self.interruption = Some(reason.to_owned());
+                Err(WriteError::MayHaveReached(DriverError::unreachable(reason)))
+            }
+        };
         pending.end(WriteStatus::of(&outcome), self.shared.clock.boot_ns());
         if matches!(outcome, Ok(_) | Err(WriteError::MayHaveReached(_))) {
             self.shared.last_values.lock().record_write(device, request.tag, &request.value);
@@ -203,7 +218,7 @@ impl<D: Driver> BusLoop<D> {
         let _ = job.reply.send(outcome);
     }
 
-    async fn read_tag(&mut self, device: usize, tag: usize) -> Result<Sample, DriverError> {
+    pub(super) async fn read_tag(&mut self, device: usize, tag: usize) -> Result<Sample, DriverError> {
         let started = self.line_free_at();
         if let Some(request) = self.driver.plan(device, &[tag]).pop() {
             let (response, time) = self.read_confirmed(device, &request).await;

@@ -23,8 +23,16 @@ use tokio_util::sync::CancellationToken;
 
 /// An idle bus reports progress at least this often.
 pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+/// The pause after a driver has failed in a run without polls. Starting a Python driver takes up to a second of processor time.
+const PRIORITY_RUN_PAUSE: Duration = Duration::from_secs(2);
 
-type RunFn = dyn Fn(Arc<BusShared>, Option<f64>, u64, ProgressCallback) -> BoxFuture<'static, Option<String>> + Send + Sync;
+/// The work of one run of a bus.
+enum RunKind {
+    Full { generation: u64, progress: ProgressCallback },
+    PriorityOnly { step_max: Duration },
+}
+
+type RunFn = dyn Fn(Arc<BusShared>, Option<f64>, RunKind) -> BoxFuture<'static, Option<String>> + Send + Sync;
 
 /// Creates the tasks of one bus. Cheap to clone.
 #[derive(Clone)]
@@ -61,9 +69,13 @@ impl BusFactory {
         let first = driver(&shared.spec);
         let extra_timeout = first.extra_timeout();
         let first = parking_lot::Mutex::new(Some(first));
-        let run = move |shared: Arc<BusShared>, phase, generation, progress| -> BoxFuture<'static, Option<String>> {
+        let run = move |shared: Arc<BusShared>, phase, kind| -> BoxFuture<'static, Option<String>> {
             let driver = first.lock().take().unwrap_or_else(|| driver(&shared.spec));
-            Box::pin(BusLoop::new(driver, shared, phase).run(generation, progress))
+            let bus = BusLoop::new(driver, shared, phase);
+            match kind {
+                RunKind::Full { generation, progress } => Box::pin(bus.run(generation, progress)),
+                RunKind::PriorityOnly { step_max } => Box::pin(bus.run_priority_jobs(step_max)),
+            }
         };
         Self { shared, run: Arc::new(run), extra_timeout, phase: None }
     }
@@ -82,7 +94,26 @@ impl BusFactory {
     pub fn task(&self, progress: ProgressCallback) -> BusTask {
         let generation = self.shared.queues.open();
         let _open = OpenQueues { shared: Arc::clone(&self.shared), generation };
-        BusTask { future: (self.run)(Arc::clone(&self.shared), self.phase, generation, progress), _open }
+        BusTask { future: (self.run)(Arc::clone(&self.shared), self.phase, RunKind::Full { generation, progress }), _open }
+    }
+
+    /// Returns a run that serves only the priority lane, if a job waits there while the bus is restarting or quarantined. The run has a new
+    /// driver and polls nothing, so a poll that crashes the driver cannot prevent a safe value. It ends by itself.
+    #[must_use]
+    pub fn priority_run(&self) -> Option<BoxFuture<'static, ()>> {
+        if !self.shared.priority.has_job() || self.shared.queues.is_open() {
+            return None;
+        }
+        let lock = Arc::clone(&self.shared.priority.run_lock).try_lock_owned().ok()?;
+        let factory = self.clone();
+        Some(Box::pin(async move {
+            let kind = RunKind::PriorityOnly { step_max: factory.longest_step() };
+            if let Some(fault) = (factory.run)(Arc::clone(&factory.shared), None, kind).await {
+                tracing::debug!(address = factory.shared.spec.address, fault, "a driver failed during a priority job");
+                tokio::time::sleep(PRIORITY_RUN_PAUSE).await;
+            }
+            drop(lock);
+        }))
     }
 
     /// Returns the longest time between two progress reports of a healthy bus. In the worst case, a command finds the connection down,

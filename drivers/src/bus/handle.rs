@@ -8,6 +8,7 @@ use super::last_values::{LastValues, ValueStatus};
 use super::measure::{MeasureJob, Measured};
 use super::milestones::{MilestoneTracker, Milestones};
 use super::options::BusOptions;
+use super::priority::{PriorityJob, PriorityLane};
 use super::queues::{CommandQueues, EnqueueError, ProbeJob, QUEUE_LEN, ReadJob, WriteJob, WriteReceipt};
 use super::stats::{BusStats, DeviceStats, QueueStats};
 use super::write_trace::{WriteEntry, WriteTrace};
@@ -23,9 +24,16 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+
+/// How long a priority job waits at a bus that nothing serves. The owner starts a run for it within a tenth of a second, unless the bus was
+/// stopped permanently.
+const UNSERVED_MAX: Duration = Duration::from_secs(3);
+
+type WriteResponse = oneshot::Receiver<Result<WriteReceipt, WriteError>>;
 
 /// The state that the handles and the task of a bus share. It outlives the task.
 pub(super) struct BusShared {
@@ -33,6 +41,7 @@ pub(super) struct BusShared {
     pub(super) options: BusOptions,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) queues: CommandQueues,
+    pub(super) priority: PriorityLane,
     pub(super) last_values: Mutex<LastValues>,
     pub(super) stats: Mutex<BusStats>,
     pub(super) milestones: MilestoneTracker,
@@ -87,6 +96,17 @@ pub struct BusHandle {
 /// Abandons a write when its caller stops waiting, so that the write is not sent.
 struct AbandonOnDrop(Arc<SendPermit>);
 
+impl AbandonOnDrop {
+    /// Returns the error of a write whose bus has stopped.
+    fn stopped_error(&self) -> WriteError {
+        if self.0.was_sent() {
+            WriteError::MayHaveReached(DriverError::unreachable("the bus was stopped before the device responded"))
+        } else {
+            WriteError::NotSent(NotSentReason::Stopped)
+        }
+    }
+}
+
 impl Drop for AbandonOnDrop {
     fn drop(&mut self) {
         self.0.abandon();
@@ -107,6 +127,7 @@ impl BusHandle {
         let devices = spec.devices.iter().map(|(name, device)| (name.clone(), stats(device.poll))).collect();
         let shared = Arc::new(BusShared {
             queues: CommandQueues::new(spec.devices.len()),
+            priority: PriorityLane::default(),
             last_values: Mutex::new(LastValues::new(&spec, sink, Arc::clone(&clock))),
             stats: Mutex::new(BusStats { devices, ..BusStats::default() }),
             milestones: MilestoneTracker::new(spec.devices.keys().cloned()),
@@ -168,14 +189,7 @@ impl BusHandle {
         step: Option<ActionStep>,
         guard: impl Fn() -> Result<(), String> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
-        let not_sent = |error: DriverError| WriteError::NotSent(NotSentReason::Driver(error));
-        let (device_index, tag_index, spec) = self.find_tag(device, tag).map_err(not_sent)?;
-        let value = spec.accept(&value).map_err(|invalid| not_sent(DriverError::permanent(format!("{device}/{tag}: {invalid}"))))?;
-        let (reply, response) = oneshot::channel();
-        let permit = self.shared.send_permit(Box::new(guard));
-        let abandon_on_drop = AbandonOnDrop(Arc::clone(&permit));
-        let request = WriteRequest { step, ..self.shared.write_request(device_index, tag_index, value) };
-        let job = WriteJob { request, tag: tag.clone(), permit, reply };
+        let (job, response, abandon_on_drop) = self.write_job(device, tag, value, step, Box::new(guard))?;
         match self.shared.queues.push_write(job) {
             Err(EnqueueError::Full) => {
                 self.update_queue_stats(device, |queues| queues.writes_refused += 1);
@@ -184,13 +198,66 @@ impl BusHandle {
             Err(EnqueueError::Closed) => return Err(WriteError::NotSent(NotSentReason::Stopped)),
             Ok(()) => {}
         }
-        response.await.unwrap_or_else(|_| {
-            if abandon_on_drop.0.was_sent() {
-                Err(WriteError::MayHaveReached(DriverError::unreachable("the bus was stopped before the device responded")))
-            } else {
-                Err(WriteError::NotSent(NotSentReason::Stopped))
+        response.await.unwrap_or_else(|_| Err(abandon_on_drop.stopped_error()))
+    }
+
+    /// Like [`Self::write_step`], but in the priority lane, which is for safe values and stops. The write overtakes all commands and polls,
+    /// ignores the device's backoff, and needs no first reading. The lane has no limit, so keep at most one write for each tag in flight.
+    ///
+    /// # Errors
+    /// Returns a [`WriteError`], which states whether the write may have taken effect.
+    pub async fn write_priority(
+        &self,
+        device: &Name,
+        tag: &Name,
+        value: Value,
+        step: Option<ActionStep>,
+        guard: impl Fn() -> Result<(), String> + Send + 'static,
+    ) -> Result<WriteReceipt, WriteError> {
+        let (job, response, abandon_on_drop) = self.write_job(device, tag, value, step, Box::new(guard))?;
+        self.run_priority_job(PriorityJob::Write(job), response).await.unwrap_or_else(|| Err(abandon_on_drop.stopped_error()))
+    }
+
+    /// Like [`Self::read`], but in the priority lane.
+    ///
+    /// # Errors
+    /// Returns a [`DriverError`]. If a request was sent, the sink has already received the failure.
+    pub async fn read_priority(&self, device: &Name, tag: &Name) -> Result<Sample, DriverError> {
+        let found = self.find_readable(device.as_str(), tag.as_str());
+        let (device, tag) = found.ok_or_else(|| DriverError::permanent(format!("{device} has no readable tag {tag}")))?;
+        let (reply, response) = oneshot::channel();
+        self.run_priority_job(PriorityJob::Read(ReadJob { device, tag, reply }), response).await.unwrap_or_else(|| Err(stopped_error()))
+    }
+
+    /// Returns `None` if the run that took the job has ended, or if nothing serves the lane.
+    async fn run_priority_job<T>(&self, job: PriorityJob, mut response: oneshot::Receiver<T>) -> Option<T> {
+        self.shared.priority.push(job);
+        loop {
+            match tokio::time::timeout(UNSERVED_MAX, &mut response).await {
+                Ok(response) => return response.ok(),
+                Err(_) if !self.shared.queues.is_open() && self.shared.priority.run_lock.try_lock().is_ok() => return None,
+                Err(_) => {}
             }
-        })
+        }
+    }
+
+    fn write_job(
+        &self,
+        device: &Name,
+        tag: &Name,
+        value: Value,
+        step: Option<ActionStep>,
+        guard: WriteGuard,
+    ) -> Result<(WriteJob, WriteResponse, AbandonOnDrop), WriteError> {
+        let not_sent = |error: DriverError| WriteError::NotSent(NotSentReason::Driver(error));
+        let (device_index, tag_index, spec) = self.find_tag(device, tag).map_err(not_sent)?;
+        let value = spec.accept(&value).map_err(|invalid| not_sent(DriverError::permanent(format!("{device}/{tag}: {invalid}"))))?;
+        let (reply, response) = oneshot::channel();
+        let permit = self.shared.send_permit(guard);
+        let abandon_on_drop = AbandonOnDrop(Arc::clone(&permit));
+        let request = WriteRequest { step, ..self.shared.write_request(device_index, tag_index, value) };
+        let job = WriteJob { request, tag: tag.clone(), permit, reply };
+        Ok((job, response, abandon_on_drop))
     }
 
     /// Reads one tag, with priority over polls. The sample is also passed to the sink. Its quality is bad if the device's response contains

@@ -11,14 +11,14 @@
 //!
 //! Commands have priority over polls, and can run between two requests of one poll. Devices are served round-robin. For each device, writes
 //! go before single reads. After a burst of commands, one poll request runs, so that a flood of commands cannot starve polling.
-//! Reads that clients request have the lowest priority; see `measure.rs`.
+//! Reads that clients request have the lowest priority; see `measure.rs`. Safe values and stops have the highest; see `priority.rs`.
 //!
 //! If the task panics or hangs, its supervisor starts a new one. The handles stay valid.
 //!
 //! The bus does not depend on any protocol. It exchanges values per tag with its driver.
 //!
 //! It does not depend on leases or setpoints either. The owner supplies a lease check, and each write has a guard. Both are called
-//! immediately before the frame is sent. A device is never written to before it has been read once.
+//! immediately before the frame is sent. Only a priority write is sent before the device has been read once.
 
 mod commands;
 mod confirmation;
@@ -31,6 +31,7 @@ mod milestones;
 mod options;
 mod poll_group;
 mod polls;
+mod priority;
 mod queues;
 mod stats;
 mod task;

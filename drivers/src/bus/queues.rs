@@ -184,6 +184,11 @@ impl CommandQueues {
         taken
     }
 
+    /// Returns whether a task serves the queues, or is about to.
+    pub(super) fn is_open(&self) -> bool {
+        self.inner.lock().open
+    }
+
     /// Returns whether this is the generation of the newest task.
     pub(super) fn is_newest(&self, generation: u64) -> bool {
         self.inner.lock().generation == generation

@@ -52,7 +52,10 @@ pub(super) struct BusLoop<D: Driver> {
     pub(super) measurement: Option<Measurement<D::Query>>,
     pub(super) scheduler: Scheduler,
     pub(super) shared: Arc<BusShared>,
+    /// The reason why a request was interrupted. It ends the run like a fault of the driver.
+    pub(super) interruption: Option<String>,
     is_fast: bool,
+    priority_jobs_in_a_row: u32,
     commands_in_a_row: u32,
     /// Whether a measurement has used the bus since the last poll request.
     has_measured: bool,
@@ -96,7 +99,9 @@ impl<D: Driver> BusLoop<D> {
             measurement: None,
             scheduler,
             shared,
+            interruption: None,
             is_fast,
+            priority_jobs_in_a_row: 0,
             commands_in_a_row: 0,
             has_measured: false,
         }
@@ -106,6 +111,7 @@ impl<D: Driver> BusLoop<D> {
     /// at any point to stop the bus.
     pub(super) async fn run(mut self, generation: u64, progress: ProgressCallback) -> Option<String> {
         let timer = Timer::new(self.is_fast);
+        drop(self.shared.priority.run_lock.lock().await);
         while self.shared.queues.is_newest(generation) {
             for heartbeat in 0..self.heartbeats.len() {
                 if self.heartbeats[heartbeat].due <= now() {
@@ -115,17 +121,26 @@ impl<D: Driver> BusLoop<D> {
                     self.send_heartbeat(heartbeat).await;
                 }
             }
-            self.serve_event().await;
+            if !self.shared.priority.has_job() {
+                self.serve_event().await;
+            }
             progress();
             let at = now();
             let action = self.scheduler.next(at);
             let takes_commands = matches!(action, BusAction::Wait { .. }) || self.commands_in_a_row < COMMANDS_IN_A_ROW_MAX;
+            let takes_priority_jobs = takes_commands || self.priority_jobs_in_a_row < COMMANDS_IN_A_ROW_MAX;
             let may_measure = matches!(action, BusAction::Wait { .. }) || !self.has_measured;
             let is_measuring = self.measurement.is_some();
             let due = self.due(action, at);
             let awaits_pushes = D::RECEIVES_PUSHES && self.driver.is_connected();
             tokio::select! {
                 biased;
+                () = self.shared.priority.ready(&self.scheduler), if takes_priority_jobs => {
+                    if self.shared.queues.is_newest(generation) && self.serve_priority_job().await {
+                        self.priority_jobs_in_a_row = self.priority_jobs_in_a_row.saturating_add(1);
+                        self.commands_in_a_row = self.commands_in_a_row.saturating_add(1);
+                    }
+                }
                 job = self.shared.queues.take(generation), if takes_commands => match job {
                     Some(job) => self.serve(job).await,
                     None => break,
@@ -140,7 +155,7 @@ impl<D: Driver> BusLoop<D> {
             }
             // Pushed updates and polls without requests never wait, so yield explicitly to avoid blocking the thread.
             tokio::task::consume_budget().await;
-            if let Some(fault) = self.driver.take_fault() {
+            if let Some(fault) = self.interruption.take().or_else(|| self.driver.take_fault()) {
                 let mut faults = self.shared.faults.lock();
                 *faults = if self.devices.iter().all(|device| device.has_polled_all_tags) { 0 } else { faults.saturating_add(1) };
                 return Some(fault);
@@ -168,6 +183,7 @@ impl<D: Driver> BusLoop<D> {
 
     async fn perform(&mut self, action: BusAction) {
         self.commands_in_a_row = 0;
+        self.priority_jobs_in_a_row = 0;
         self.has_measured = false;
         match action {
             BusAction::Wait { .. } => {}
@@ -187,6 +203,7 @@ impl<D: Driver> BusLoop<D> {
         for _ in 0..requests {
             let action @ BusAction::Read { .. } = self.scheduler.next(at) else { break };
             self.perform(action).await;
+            while self.serve_priority_job().await {}
         }
     }
 

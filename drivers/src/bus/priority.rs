@@ -1,0 +1,145 @@
+//! The priority lane of a bus, for safe values and stops.
+//!
+//! | | ordinary command | priority job |
+//! |---|---|---|
+//! | the queue is full | refused | never: a caller has at most one job for each tag |
+//! | the device or the connection is in backoff | refused | attempted |
+//! | the device has not been read | refused | attempted |
+//! | a step of an action blocks the bus | waits | a write interrupts the step |
+//! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
+//!
+//! The lease check, the handshake, the claim and the write's guard apply to both.
+
+use super::queues::{ReadJob, WriteJob};
+use super::task::BusLoop;
+use super::timer::now;
+use crate::driver::{Driver, WriteError};
+use crate::scheduler::Scheduler;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout, timeout_at};
+
+/// How long a step of an action may delay a priority write. It is twice the default device timeout, so only a step that waits for a slow
+/// process is interrupted.
+const INTERRUPT_AFTER: Duration = Duration::from_secs(2);
+/// How long a run without polls waits for another job. It covers the readback and the first repetition of a safe value.
+const LINGER: Duration = Duration::from_millis(1_500);
+
+/// A job in the priority lane.
+pub(super) enum PriorityJob {
+    Write(WriteJob),
+    Read(ReadJob),
+}
+
+impl PriorityJob {
+    const fn device(&self) -> usize {
+        match self {
+            Self::Write(job) => job.request.device,
+            Self::Read(job) => job.device,
+        }
+    }
+
+    fn is_awaited(&self) -> bool {
+        match self {
+            Self::Write(job) => !job.reply.is_closed(),
+            Self::Read(job) => !job.reply.is_closed(),
+        }
+    }
+}
+
+/// The waiting priority jobs, oldest first. They outlive the bus task.
+#[derive(Default)]
+pub(super) struct PriorityLane {
+    jobs: Mutex<VecDeque<PriorityJob>>,
+    added: Notify,
+    /// Held by a run without polls, so that the next bus task does not open a second connection.
+    pub(super) run_lock: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl PriorityLane {
+    pub(super) fn push(&self, job: PriorityJob) {
+        let mut jobs = self.jobs.lock();
+        jobs.retain(PriorityJob::is_awaited);
+        jobs.push_back(job);
+        drop(jobs);
+        self.added.notify_waiters();
+    }
+
+    pub(super) fn has_job(&self) -> bool {
+        self.jobs.lock().iter().any(PriorityJob::is_awaited)
+    }
+
+    /// Takes the oldest job that may start. Devices that respond go first.
+    pub(super) fn take(&self, scheduler: &Scheduler) -> Option<PriorityJob> {
+        let mut jobs = self.jobs.lock();
+        jobs.retain(PriorityJob::is_awaited);
+        let at = now();
+        let ready = jobs.iter().enumerate().filter(|(_, job)| scheduler.priority_ready_at(job.device(), at) <= at);
+        let (index, _) = ready.min_by_key(|(_, job)| scheduler.is_failing(job.device()))?;
+        jobs.remove(index)
+    }
+
+    /// Waits until a job may start.
+    pub(super) async fn ready(&self, scheduler: &Scheduler) {
+        loop {
+            let added = self.added.notified();
+            let ready_at: Option<Instant> = self.jobs.lock().iter().map(|job| scheduler.priority_ready_at(job.device(), now())).min();
+            match ready_at {
+                Some(at) if at <= now() => return,
+                Some(at) => drop(timeout_at(at.into(), added).await),
+                None => added.await,
+            }
+        }
+    }
+
+    /// Waits until a write has waited for so long that a running step of an action must be interrupted.
+    pub(super) async fn write_overdue(&self) {
+        let has_write = || self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)) && job.is_awaited());
+        loop {
+            let added = self.added.notified();
+            if has_write() {
+                sleep(INTERRUPT_AFTER).await;
+                if has_write() {
+                    return;
+                }
+            }
+            added.await;
+        }
+    }
+}
+
+impl<D: Driver> BusLoop<D> {
+    /// Serves one priority job. Returns `false` if none may start.
+    pub(super) async fn serve_priority_job(&mut self) -> bool {
+        let Some(job) = self.shared.priority.take(&self.scheduler) else { return false };
+        // A failure has already been reported for the device.
+        drop(self.confirm_held().await);
+        let (device, started) = (job.device(), now());
+        let ready = self.prepare(device).await;
+        // The caller may have stopped waiting, so the replies may fail.
+        match (job, ready) {
+            (PriorityJob::Write(job), Ok(())) => drop(job.reply.send(self.send(&job.request, job.tag, &job.permit, false).await)),
+            (PriorityJob::Write(job), Err(error)) => drop(job.reply.send(Err(WriteError::NotSent(error.into())))),
+            (PriorityJob::Read(job), Ok(())) => drop(job.reply.send(self.read_tag(device, job.tag).await)),
+            (PriorityJob::Read(job), Err(error)) => drop(job.reply.send(Err(error))),
+        }
+        self.scheduler.record_priority_attempt(device, started, now());
+        true
+    }
+
+    /// Serves only priority jobs, until there are no more or the bus has a task again. Returns the driver's fault, if one ended the run.
+    pub(super) async fn run_priority_jobs(mut self, step_max: Duration) -> Option<String> {
+        while !self.shared.queues.is_open() && timeout(LINGER, self.shared.priority.ready(&self.scheduler)).await.is_ok() {
+            if timeout(step_max, self.serve_priority_job()).await.is_err() {
+                return Some("the driver hung".to_owned());
+            }
+            if let Some(fault) = self.driver.take_fault() {
+                return Some(fault);
+            }
+        }
+        None
+    }
+}
