@@ -118,10 +118,10 @@ pub async fn apply(cluster: &Proposals, request: v1::ApplySiteRequest) -> Result
             std::hint::black_box(machine.plan_site(&site));
             check_cost(owner_lease_terms(machine), replication + thread_cpu_time().saturating_sub(started))
         })?;
-        let failover = cluster.read(|machine| machine.failover_warnings(&site));
+        let of_nodes = cluster.read(|machine| [machine.failover_warnings(&site), machine.timing_warnings(&site)].concat());
         let (old, documents) = cluster.read(|machine| (machine.site().clone(), machine.documents().clone()));
         let broken = crate::documents::broken_by(&documents, &old, &site);
-        let warnings = labkeeper_model::site::check(&site).iter().chain(&failover).chain(&broken).map(Into::into).collect();
+        let warnings = labkeeper_model::site::check(&site).iter().chain(&of_nodes).chain(&broken).map(Into::into).collect();
         Ok::<_, ApiError>((site, warnings))
     })?;
     let command = Operation::ApplySite { site, expected_version: request.expected_version }

@@ -79,6 +79,7 @@ pub use ownership::device_moves::DeviceMoves;
 pub use ownership::failover::NoFailover;
 pub use ownership::placement::{Candidate, Placement, PlacementReason};
 pub use ownership::takeover::TAKEOVERS_MAX;
+pub use ownership::timing::write_timing_problem;
 pub use reply::{ApplyResult, Effect, Rejection, Reply};
 pub use request::{ClientRequest, Operation, RequestOrigin};
 pub use site::SitePlan;

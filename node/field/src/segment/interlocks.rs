@@ -11,7 +11,7 @@ use super::Segment;
 use labkeeper_drivers::driver::WriteError;
 use labkeeper_drivers::health::HealthState;
 use labkeeper_host::clock;
-use labkeeper_machine::{InterlockCommand, LogCommand};
+use labkeeper_machine::{AlarmCommand, InterlockCommand, LogCommand};
 use labkeeper_model::{Name, Sample, TagPath, Value};
 use labkeeper_ownership::safe_write::{OutputState, SafeWriteOutcome, SafeWriteSchedule};
 use labkeeper_supervision::{ChildError, Context};
@@ -35,8 +35,14 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> {
-    let mut task =
-        InterlockTask { segment, reports: JoinSet::new(), writes: JoinSet::new(), forced: BTreeMap::new(), unreported_writes: vec![] };
+    let mut task = InterlockTask {
+        segment,
+        reports: JoinSet::new(),
+        alarm_reports: JoinSet::new(),
+        writes: JoinSet::new(),
+        forced: BTreeMap::new(),
+        unreported_writes: vec![],
+    };
     ctx.ready();
     loop {
         ctx.progress();
@@ -44,11 +50,13 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             return Ok(());
         }
         task.evaluate();
+        task.report_owner_alarms();
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
             Some(ended) = task.writes.join_next_with_id() => task.handle_write_result(ended),
             Some(_) = task.reports.join_next() => {}
+            Some(_) = task.alarm_reports.join_next() => {}
             () = sleep(EVALUATE_INTERVAL) => {}
         }
     }
@@ -88,6 +96,8 @@ struct InterlockTask {
     segment: Arc<Segment>,
     /// At most one report is in flight.
     reports: JoinSet<()>,
+    /// At most one report of the owner's alarms is in flight.
+    alarm_reports: JoinSet<()>,
     /// The safe-value writes in flight. There is at most one per tag and trip, so that a slow write cannot fill its device's queue.
     writes: JoinSet<SafeWriteResult>,
     forced: BTreeMap<TagPath, ForcedTag>,
@@ -117,6 +127,26 @@ impl InterlockTask {
                 }
             });
         }
+    }
+
+    fn report_owner_alarms(&mut self) {
+        if !self.alarm_reports.is_empty() {
+            return;
+        }
+        let segment = &self.segment;
+        let reports = segment.context.cluster.read(|machine| segment.owner_alarms.changes(machine, &segment.name, clock::boot()));
+        if reports.is_empty() {
+            return;
+        }
+        let report = AlarmCommand::ReportOwner { node: segment.context.me, segment: segment.name.clone(), epoch: segment.epoch, reports };
+        let cluster = segment.context.cluster.clone();
+        self.alarm_reports.spawn(async move {
+            if let Err(error) = cluster.propose(LogCommand::Alarm(report), Instant::now() + REPORT_TIMEOUT).await {
+                tracing::debug!(%error, "an alarm report failed and will be retried");
+            }
+            // This node's replica may not have applied the report yet.
+            sleep(EVALUATE_INTERVAL).await;
+        });
     }
 
     fn force_safe_value(&mut self, tag: TagPath, safe: Value, interlock: Name) {

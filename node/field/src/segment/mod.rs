@@ -13,6 +13,7 @@ pub mod interlock_evaluator;
 pub mod interlocks;
 pub mod manager;
 pub mod node_clock;
+pub mod owner_alarms;
 pub mod probes;
 pub mod quarantine;
 pub mod read_only;
@@ -64,6 +65,8 @@ pub struct Segment {
     pub alarm_feed: AlarmFeed,
     /// Decides whether an interlock blocks a write.
     pub interlocks: InterlockEvaluator,
+    /// The system alarms about the segment's devices.
+    pub owner_alarms: Arc<owner_alarms::OwnerAlarms>,
     /// Records the readings in the history.
     pub recording: Recording,
     raw_readings: Arc<RawReadings>,
@@ -148,6 +151,7 @@ impl Segment {
         let interlocks = InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs);
         Arc::new(Self {
             interlocks,
+            owner_alarms: Arc::default(),
             recording,
             context,
             name,

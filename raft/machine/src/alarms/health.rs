@@ -68,7 +68,16 @@ impl Machine {
             SINK => self.site.sinks.contains_key(subject),
             _ => self.has_segment(subject),
         };
-        self.set_internal_alarm(id, active && exists, system::priority(id), &text, effects);
+        self.set_system_alarm(id, active && exists, text, effects);
+        if kind == NODE_STALLED {
+            self.review_placement(effects);
+        }
+    }
+
+    /// Raises or clears a system alarm. If it is already active, only its text is updated.
+    pub(super) fn set_system_alarm(&mut self, id: &AlarmId, active: bool, text: String, effects: &mut Vec<Effect>) {
+        let text = truncate(text, MESSAGE_LEN_MAX);
+        self.set_internal_alarm(id, active, system::priority(id), &text, effects);
         if self.active_text(id).is_some_and(|known| known != text)
             && let Some(mut alarm) = self.alarms.remove(id)
         {
@@ -76,12 +85,9 @@ impl Machine {
             self.alarms.insert(id.clone(), alarm);
             effects.push(Effect::AlarmChanged { alarm: id.clone() });
         }
-        if kind == NODE_STALLED {
-            self.review_placement(effects);
-        }
     }
 
-    fn active_text(&self, id: &AlarmId) -> Option<&str> {
+    pub(super) fn active_text(&self, id: &AlarmId) -> Option<&str> {
         self.alarms.get(id).filter(|alarm| alarm.reported().active.is_some()).map(|alarm| alarm.text.as_str())
     }
 }

@@ -18,7 +18,9 @@
 mod flood;
 mod health;
 mod journal;
+mod lease_loss;
 mod operation;
+mod owner;
 mod quorum_loss;
 mod report;
 mod rules;
@@ -30,6 +32,7 @@ pub use flood::{FLOODS_MAX, Flood, FloodArea, Floods};
 pub use health::{NODE_STALLED, NOT_CONTROLLED};
 pub use journal::{JOURNAL_MAX, JournalEntry};
 pub use operation::AlarmOp;
+pub use owner::{OWNER_REPORTS_MAX, OwnerAlarm};
 pub use quorum_loss::COMMIT_GAP_MAX;
 pub use report::{CONDITION_REPORTS_MAX, ConditionReport, TAKEOVER_GRACE};
 pub use rules::ConfiguredAlarm;
@@ -42,7 +45,7 @@ use crate::notifications::Notification;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
-use labkeeper_model::{AlarmId, Epoch, Name, NodeId, SessionId};
+use labkeeper_model::{AlarmId, Epoch, Name, NodeId, SessionId, TagPath, Timestamp};
 use std::sync::Arc;
 
 /// The alarm reports that nodes send.
@@ -65,6 +68,25 @@ pub enum AlarmCommand {
         /// For each alarm: its id, whether it is active, and its text.
         reports: Vec<(AlarmId, bool, String)>,
     },
+    /// An owner reports the [`OwnerAlarm`]s of its segment. From feature level 4 on.
+    ReportOwner {
+        node: NodeId,
+        segment: String,
+        /// The epoch under which the node owns the segment.
+        epoch: Epoch,
+        /// For each alarm: its id, whether it is active, and its text.
+        reports: Vec<(AlarmId, bool, String)>,
+    },
+    /// A node reports that it wrote safe values because its lease was about to end. From feature level 4 on.
+    ReportLeaseLoss {
+        node: NodeId,
+        /// When the writes started, by the node's clock.
+        at: Timestamp,
+        /// The tags whose writes were acknowledged.
+        written: Vec<TagPath>,
+        /// The tags whose writes were not acknowledged.
+        unconfirmed: Vec<TagPath>,
+    },
 }
 
 impl Machine {
@@ -80,6 +102,12 @@ impl Machine {
         match command {
             AlarmCommand::Report { node, segment, epoch, reports } => self.report_conditions(node, &segment, epoch, reports, effects),
             AlarmCommand::ReportSystem { node, session, reports } => self.report_system(node, session, reports, effects),
+            AlarmCommand::ReportOwner { node, segment, epoch, reports } => {
+                self.report_owner_alarms(node, &segment, epoch, reports, effects)
+            }
+            AlarmCommand::ReportLeaseLoss { node, at, written, unconfirmed } => {
+                self.report_lease_loss(node, at, &written, &unconfirmed, effects)
+            }
         }
     }
 

@@ -21,8 +21,11 @@
 //! | `system/certificate/NODE` | the node reports that its `http_cert` expires soon; from feature level 3 on |
 //!
 //! The alarms about interlocks, notifications, access, ramps, restores and the logbook are raised by their own modules.
+//! So are those that a segment's owner reports (`owner` and `lease_loss`).
 
 use super::health::{NODE_STALLED, NOT_CONTROLLED};
+use super::lease_loss::LEASE_LOSS;
+use super::owner::OwnerAlarm;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, check_len, truncate};
 use crate::{FeatureLevel, Machine, NoFailover};
@@ -77,14 +80,14 @@ pub(super) fn parts(id: &AlarmId) -> Option<(&str, &str)> {
 pub(super) fn priority(id: &AlarmId) -> Priority {
     match kind(id) {
         NODE_LOST | NO_OWNER | NO_QUORUM | STATES_DIFFER | NOT_RECORDED | "disk" => Priority::High,
-        NODE_STALLED | NOT_CONTROLLED | OTHER_SITE | CLOCK_JUMP => Priority::High,
-        _ => Priority::Medium,
+        NODE_STALLED | NOT_CONTROLLED | OTHER_SITE | CLOCK_JUMP | LEASE_LOSS => Priority::High,
+        other => OwnerAlarm::from_kind(other).map_or(Priority::Medium, OwnerAlarm::priority),
     }
 }
 
 pub(super) fn rules(id: &AlarmId, priority: Priority) -> Rules {
     let on_delay = if matches!(kind(id), NO_OWNER | NO_FAILOVER) { NO_OWNER_DELAY } else { Duration::ZERO };
-    Rules { on_delay, clears_on_ack: matches!(kind(id), OUTCOME_UNKNOWN | RESTORE_FAILED), ..Rules::plain(priority) }
+    Rules { on_delay, clears_on_ack: matches!(kind(id), OUTCOME_UNKNOWN | RESTORE_FAILED | LEASE_LOSS), ..Rules::plain(priority) }
 }
 
 pub(super) fn id(kind: &str, subject: &str) -> Option<AlarmId> {
@@ -165,6 +168,7 @@ impl Machine {
             effects.iter().filter_map(|effect| if let Effect::CommandChanged { id } = effect { Some(*id) } else { None }).collect();
         if site_changed {
             self.apply_config_to_alarms(effects);
+            self.clear_orphaned_owner_alarms(effects);
         }
         if nodes_changed {
             self.clear_orphaned_alarms("system/node-lost/", effects);

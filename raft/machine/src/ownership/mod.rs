@@ -31,6 +31,7 @@ pub(crate) mod reconcile;
 pub(crate) mod session;
 pub(crate) mod sessionless;
 pub(crate) mod takeover;
+pub(crate) mod timing;
 
 use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};

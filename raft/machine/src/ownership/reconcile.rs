@@ -41,6 +41,7 @@ impl Machine {
         }
         self.audit_reconciled(segment, &accepted);
         for (tag, outcome) in accepted {
+            self.detect_lease_loss(&tag, &outcome, epoch, effects);
             self.store_outcome(tag, outcome, epoch, effects);
         }
         Ok(Reply::Reported { refused })

@@ -35,7 +35,7 @@ impl Machine {
     /// Returns what applying a configuration would do. Changes nothing.
     #[must_use]
     pub fn plan_site(&self, site: &SiteSpec) -> SitePlan {
-        let problems = [find_problems(site, self.feature_level()), self.failover_warnings(site)].concat();
+        let problems = [find_problems(site, self.feature_level()), self.failover_warnings(site), self.timing_warnings(site)].concat();
         SitePlan { changes: diff(&self.site, site), problems }
     }
 

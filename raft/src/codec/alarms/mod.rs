@@ -8,7 +8,7 @@ use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::alarms::{AlarmCommand, ConditionReport};
 use labkeeper_machine::{AlarmOp, LogCommand, Operation, RequestOrigin};
 use labkeeper_model::{AlarmId, Epoch, NodeId, SessionId, Timestamp};
-use labkeeper_proto::convert::{ConvertError, required, value_opt};
+use labkeeper_proto::convert::{ConvertError, required, tag_path, value_opt};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::alarm_command_record::Kind;
 use labkeeper_proto::v1::condition_word_record::Word as Wire;
@@ -22,15 +22,30 @@ pub(super) fn command_to_wire(command: &AlarmCommand) -> v1::AlarmCommandRecord 
             words: reports.iter().map(condition_report_to_wire).collect(),
         }),
         AlarmCommand::ReportSystem { node, session, reports } => {
-            let report = |(alarm, active, text): &(AlarmId, bool, String)| v1::SystemWord {
-                alarm: alarm.to_string(),
-                active: *active,
-                text: text.clone(),
-            };
-            Kind::ReportSystem(v1::ReportSystem { node_id: node.0, session_id: session.0, words: reports.iter().map(report).collect() })
+            Kind::ReportSystem(v1::ReportSystem { node_id: node.0, session_id: session.0, words: system_reports_to_wire(reports) })
         }
+        AlarmCommand::ReportOwner { node, segment, epoch, reports } => Kind::ReportOwner(v1::ReportOwnerAlarms {
+            node_id: node.0,
+            segment: segment.clone(),
+            epoch: epoch.0,
+            reports: system_reports_to_wire(reports),
+        }),
+        AlarmCommand::ReportLeaseLoss { node, at, written, unconfirmed } => Kind::ReportLeaseLoss(v1::ReportLeaseLoss {
+            node_id: node.0,
+            at_unix_ns: at.0,
+            written: written.iter().map(ToString::to_string).collect(),
+            unconfirmed: unconfirmed.iter().map(ToString::to_string).collect(),
+        }),
     };
     v1::AlarmCommandRecord { kind: Some(kind) }
+}
+
+fn system_reports_to_wire(reports: &[(AlarmId, bool, String)]) -> Vec<v1::SystemWord> {
+    reports.iter().map(|(alarm, active, text)| v1::SystemWord { alarm: alarm.to_string(), active: *active, text: text.clone() }).collect()
+}
+
+fn system_reports_from_wire(field: &str, reports: Vec<v1::SystemWord>) -> Result<Vec<(AlarmId, bool, String)>, ConvertError> {
+    reports.into_iter().map(|report| Ok((alarm_id(field, &report.alarm)?, report.active, report.text))).collect()
 }
 
 pub(super) fn op_to_wire(alarm: String, op: AlarmOp, actor: String, reason: String) -> v1::AlarmCommandRecord {
@@ -59,10 +74,21 @@ pub(super) fn command_from_wire(record: v1::AlarmCommandRecord) -> Result<LogCom
             reports: report.words.into_iter().map(condition_report_from_wire).collect::<Result<_, _>>()?,
         }),
         Kind::ReportSystem(report) => {
-            let entry = |entry: v1::SystemWord| Ok((alarm_id("report_system.words.alarm", &entry.alarm)?, entry.active, entry.text));
-            let reports = report.words.into_iter().map(entry).collect::<Result<_, ConvertError>>()?;
+            let reports = system_reports_from_wire("report_system.words.alarm", report.words)?;
             LogCommand::Alarm(AlarmCommand::ReportSystem { node: NodeId(report.node_id), session: SessionId(report.session_id), reports })
         }
+        Kind::ReportOwner(report) => LogCommand::Alarm(AlarmCommand::ReportOwner {
+            node: NodeId(report.node_id),
+            segment: report.segment,
+            epoch: Epoch(report.epoch),
+            reports: system_reports_from_wire("report_owner.reports.alarm", report.reports)?,
+        }),
+        Kind::ReportLeaseLoss(report) => LogCommand::Alarm(AlarmCommand::ReportLeaseLoss {
+            node: NodeId(report.node_id),
+            at: Timestamp(report.at_unix_ns),
+            written: report.written.iter().map(|tag| tag_path("report_lease_loss.written", tag)).collect::<Result<_, _>>()?,
+            unconfirmed: report.unconfirmed.iter().map(|tag| tag_path("report_lease_loss.unconfirmed", tag)).collect::<Result<_, _>>()?,
+        }),
         Kind::Acknowledge(v1::AcknowledgeAlarm { alarm, occurrence, actor, comment }) => {
             Operation::Alarm(alarm_id("acknowledge.alarm", &alarm)?, AlarmOp::Acknowledge { occurrence })
                 .into_command(RequestOrigin::new(actor, comment))

@@ -113,6 +113,10 @@ pub(crate) fn resolve(command: &mut AlarmCommand, machine: &Machine, now: Timest
         AlarmCommand::ReportSystem { node, session, .. } if *session == SessionId(CURRENT) => {
             *session = machine.session(*node).map_or(SessionId(0), |session| session.id);
         }
-        AlarmCommand::ReportSystem { .. } => {}
+        AlarmCommand::ReportOwner { node, segment, epoch, .. } if *epoch == Epoch(CURRENT) => {
+            let ownership = machine.ownership(segment);
+            (*node, *epoch) = (ownership.owner.unwrap_or(*node), ownership.epoch);
+        }
+        AlarmCommand::ReportSystem { .. } | AlarmCommand::ReportOwner { .. } | AlarmCommand::ReportLeaseLoss { .. } => {}
     }
 }

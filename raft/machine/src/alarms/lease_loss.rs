@@ -1,0 +1,73 @@
+//! Records the safe values that a node wrote because of `on_lease_loss = "safe"`, from feature level 4 on.
+//!
+//! The node can report them only after it reaches the leader again. It may own nothing by then, so the report has no epoch. If the node
+//! never returns, its successor's first readings raise the alarm. The alarm stays active until it is acknowledged.
+
+use super::system;
+use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::reply::{Effect, Rejection, Reply};
+use crate::state::{ReconcileOutcome, TakeoverCause};
+use crate::text::{MESSAGE_LEN_MAX, time_of_day, truncate};
+use crate::{FeatureLevel, Machine};
+use labkeeper_model::site::OnLeaseLoss;
+use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, TagPath, Timestamp};
+use std::collections::BTreeSet;
+
+/// The kind of `system/lease-loss/DEVICE`.
+pub(super) const LEASE_LOSS: &str = "lease-loss";
+
+impl Machine {
+    pub(super) fn report_lease_loss(
+        &mut self,
+        node: NodeId,
+        at: Timestamp,
+        written: &[TagPath],
+        unconfirmed: &[TagPath],
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        if self.feature_level < FeatureLevel::Four {
+            return Err(Rejection::new(ErrorCode::LevelNeeded, "reporting a lease loss needs feature level 4"));
+        }
+        let configured = written.iter().chain(unconfirmed).filter(|tag| self.site.tag(tag).is_some());
+        let devices: BTreeSet<(&str, &str)> = configured.map(|tag| (tag.segment(), tag.device())).collect();
+        for (segment, device) in devices {
+            let mut text = format!("{} could not renew its lease in time at {}", self.owner_name(Some(node)), time_of_day(at));
+            for (outcome, tags) in [("safe value not confirmed", unconfirmed), ("safe value written", written)] {
+                let names: Vec<&str> = tags.iter().filter(|tag| tag.device() == device).map(TagPath::tag).collect();
+                if !names.is_empty() {
+                    text.push_str(&format!("; {outcome}: {}", names.join(", ")));
+                }
+            }
+            let alarm_text = truncate(text.clone(), MESSAGE_LEN_MAX);
+            // The same text means that the report was retried.
+            let Some(id) = system::id(LEASE_LOSS, device).filter(|id| self.active_text(id) != Some(alarm_text.as_str())) else { continue };
+            let target = format!("{segment}/{device}");
+            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "lease-loss", target: &target, detail: text, reason: "" });
+            self.set_system_alarm(&id, true, alarm_text, effects);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Raises the alarm if the successor of a lost owner finds a tag at its safe value instead of its setpoint. Call it before the outcome is
+    /// stored.
+    pub(crate) fn detect_lease_loss(&mut self, tag: &TagPath, outcome: &ReconcileOutcome, epoch: Epoch, effects: &mut Vec<Effect>) {
+        if self.feature_level < FeatureLevel::Four || self.has_fallen_to_safe_value(tag, outcome) != Some(true) {
+            return;
+        }
+        let takeover = self.takeovers.iter().rev().find(|takeover| takeover.segment == tag.segment() && takeover.epoch == epoch);
+        if takeover.is_some_and(|takeover| matches!(takeover.cause, TakeoverCause::SessionExpired | TakeoverCause::Restarted))
+            && let Some(id) = system::id(LEASE_LOSS, tag.device())
+        {
+            let text = format!("{tag} was found at its safe value after the previous owner had lost its lease");
+            self.set_internal_alarm(&id, true, system::priority(&id), &text, effects);
+        }
+    }
+
+    fn has_fallen_to_safe_value(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> Option<bool> {
+        let (_, spec) = self.site.tag(tag).filter(|(device, _)| device.on_lease_loss == OnLeaseLoss::Safe)?;
+        let safe = spec.safe.as_ref()?;
+        let tolerance = spec.verification(&Name::new(tag.tag()).ok()?, safe)?.tolerance;
+        let was_safe = self.drifts.contains_key(tag) || self.setpoints.get(tag)?.value.within(safe, tolerance);
+        Some(!was_safe && outcome.actual()?.within(safe, tolerance))
+    }
+}
