@@ -23,6 +23,8 @@ pub struct Capabilities {
     pub has_action_steps: bool,
     /// Whether the device confirms a write with the value that it uses, so that a tag's own reading will not come closer to the setpoint.
     pub confirms_final_value: bool,
+    /// Whether a written tag usually shows the setpoint at once, while the hardware behind it is still moving.
+    pub echoes_setpoints: bool,
     /// Whether each update arrives in a message of its own, instead of being part of a poll.
     pub has_separate_messages: bool,
     /// Whether the device is a program that users start and stop.
@@ -38,6 +40,7 @@ impl Capabilities {
             allows_other_connections: device.fencing.allows_other_connections(),
             has_action_steps: false,
             confirms_final_value: false,
+            echoes_setpoints: false,
             has_separate_messages: false,
             is_program: false,
         }

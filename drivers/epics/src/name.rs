@@ -10,7 +10,7 @@ pub enum Role {
     Setpoint,
     /// `:RESULT`: the outcome of the last command, as text.
     Result,
-    /// `:STOP`: stops a ramp or a long action.
+    /// `:STOP`: stops a move, a ramp or a long action.
     Stop,
 }
 

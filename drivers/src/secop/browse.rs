@@ -126,7 +126,12 @@ impl Accessible<'_> {
             // The node may round the value, and reports the one that it uses.
             let tolerance = info.0["absolute_resolution"].as_f64().or(info.step()).unwrap_or_default();
             let timeout = if is_driven { DRIVE_TIMEOUT } else { TagSpec::VERIFY_TIMEOUT_DEFAULT };
-            tag.verify = Name::new(&format!("{}_{}", self.module, self.name)).ok().map(|readback| Verify { readback, tolerance, timeout });
+            tag.verify = Name::new(&format!("{}_{}", self.module, self.name)).ok().map(|readback| Verify {
+                readback,
+                tolerance,
+                relative: 0.0,
+                timeout,
+            });
         }
         Some(tag)
     }

@@ -95,7 +95,7 @@ async fn pushed_value_is_good_until_it_is_too_old_or_its_device_is_offline() {
 
 #[tokio::test(start_paused = true)]
 async fn measurement_of_a_pushed_tag_is_stale_between_a_write_and_the_next_push() {
-    let verify = Some(Verify { readback: name("b"), tolerance: 0.0, timeout: Duration::from_secs(1) });
+    let verify = Some(Verify { readback: name("b"), tolerance: 0.0, relative: 0.0, timeout: Duration::from_secs(1) });
     let mut device = meter();
     device.tags.insert(name("a"), TagSpec { source: MqttSource::default().into(), verify, ..tag("holding:0", ValueType::U16) });
     device.tags.insert(name("b"), tag("input:0", ValueType::U16));

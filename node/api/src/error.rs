@@ -84,6 +84,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::TooManyActions
         | E::NotCancellable
         | E::NoRamp
+        | E::NotStopped
         | E::NoteConflict
         | E::LogbookFull
         | E::RestoreRunning

@@ -46,6 +46,7 @@ mod setpoint_origin;
 pub mod site;
 mod site_time;
 pub mod status;
+pub mod stop;
 pub mod tags;
 mod timeouts;
 pub mod tree;

@@ -6,7 +6,9 @@ use super::commit::{Proposals, commit_and_wait, with_request_id};
 use super::{request, wire};
 use crate::auth::caller;
 use crate::error::ApiError;
-use labkeeper_machine::{Machine, Operation, RampState, RequestOrigin, Selection, SelectionRequest};
+use crate::services::Services;
+use crate::stop::{self, Stop};
+use labkeeper_machine::{Machine, Operation, RampOp, RampState, RequestOrigin, Selection, SelectionRequest};
 use labkeeper_model::{ErrorCode, TagPath};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
@@ -14,17 +16,25 @@ use labkeeper_raft::codec::steer_from_wire;
 use tokio::time::timeout_at;
 
 /// Pauses, resumes or stops a ramp. A stop waits until the owner reports the value at which the ramp stopped. Returns the command that
-/// started the ramp.
+/// started the ramp. The stop of a ramp also runs the tag's stop action. A halt is a [`Stop`], and needs no ramp.
 ///
 /// # Errors
 /// Fails if the tag is not ramping, a caller who may not set the tag resumes the ramp, or no quorum commits the change in time.
-pub async fn steer(cluster: &Proposals, request: v1::SteerRampRequest) -> Result<v1::Command, ApiError> {
+pub async fn steer(services: &Services, request: v1::SteerRampRequest) -> Result<v1::SteerRampResponse, ApiError> {
+    let cluster = &services.cluster;
     let tag = request::tag(&request.tag)?;
     let until = request::wait_until(request.wait_ms_max)?;
     let op = steer_from_wire(request.how()).ok_or_else(|| ApiError::new(ErrorCode::BadRequest, "how: hold, resume or stop is missing"))?;
-    let (actor, reason) = (request.actor, request.reason);
+    if op == RampOp::Halt {
+        return Stop::commit(services, request).await?.confirm(until).await;
+    }
+    let (actor, reason) = (request.actor.clone(), request.reason.clone());
     let steer = Operation::Ramp { tag: tag.clone(), op }.into_command(RequestOrigin::new(actor, reason));
     commit_and_wait(cluster, with_request_id(&request.id, steer)?).await?;
+    let mut unconfirmed = String::new();
+    if op == RampOp::Stop && cluster.read(|machine| stop::action_of(machine, &tag).is_some()) {
+        unconfirmed = Stop::commit(services, request).await?.confirm(until).await?.unconfirmed;
+    }
     let is_stopping = || cluster.read(|machine| machine.ramp(&tag).is_some_and(|ramp| ramp.state == RampState::Stopping));
     let mut applied = cluster.applied();
     while is_stopping() {
@@ -33,7 +43,11 @@ pub async fn steer(cluster: &Proposals, request: v1::SteerRampRequest) -> Result
         }
     }
     let superseded = || ApiError::new(ErrorCode::NoRamp, format!("{tag}: another command has replaced the ramp"));
-    cluster.read(|machine| ramp_command(machine, &tag)).ok_or_else(superseded)
+    let mut command = cluster.read(|machine| ramp_command(machine, &tag)).ok_or_else(superseded)?;
+    if let Some(ramp) = command.ramp.as_mut().filter(|_| !unconfirmed.is_empty()) {
+        ramp.set_state(v1::RampState::Stopping);
+    }
+    Ok(v1::SteerRampResponse { command: Some(command), unconfirmed })
 }
 
 fn ramp_command(machine: &Machine, tag: &TagPath) -> Option<v1::Command> {

@@ -59,7 +59,7 @@ impl Fixture {
 
     fn taking_over(spec: AlarmSpec, recorded: RecordedCondition) -> Self {
         let name = |text: &str| Name::new(text).expect("a name");
-        let verify = Verify { readback: name("actual"), tolerance: 0.1, timeout: Duration::from_secs(1) };
+        let verify = Verify { readback: name("actual"), tolerance: 0.1, relative: 0.0, timeout: Duration::from_secs(1) };
         let device = DeviceSpec {
             segment: name("cryo"),
             tags: [(name("temperature"), TagSpec { verify: Some(verify), ..TagSpec::default() }), (name("pump"), TagSpec::default())]

@@ -37,7 +37,7 @@ fn settings_with_probe() -> ActionSettings {
 
 fn settings_with_verification() -> ActionSettings {
     let readback = Name::new("running").expect("a name");
-    let verification = Some(Verify { readback, tolerance: 0.0, timeout: Duration::from_secs(2) });
+    let verification = Some(Verify { readback, tolerance: 0.0, relative: 0.0, timeout: Duration::from_secs(2) });
     ActionSettings { verification, ..ActionSettings::default() }
 }
 

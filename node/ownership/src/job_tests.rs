@@ -31,7 +31,7 @@ fn record(state: CommandState) -> TagCommand {
 }
 
 fn verify() -> Option<Verify> {
-    Some(Verify { readback: Name::new("setpoint").expect("a name"), tolerance: 0.1, timeout: Duration::from_secs(2) })
+    Some(Verify { readback: Name::new("setpoint").expect("a name"), tolerance: 0.1, relative: 0.0, timeout: Duration::from_secs(2) })
 }
 
 fn job(state: CommandState, verification: Option<Verify>, is_inherited: bool) -> SetpointJob {

@@ -5,7 +5,7 @@ use super::{ConvertError, driver, name, unknown_number, value_opt};
 use crate::{map_enum, v1};
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmSpec, ArraySpec, ElementType, FormerName, Labels, Limits, NoValueCodes, Recording, TagDisplay, TagSpec,
+    Access, ActionSpec, AlarmSpec, ArraySpec, Done, ElementType, FormerName, Labels, Limits, NoValueCodes, Recording, TagDisplay, TagSpec,
     Takeover, Verify, WordOrder,
 };
 use std::time::Duration;
@@ -23,6 +23,8 @@ impl From<&TagSpec> for v1::Tag {
             deadband,
             limits,
             verify,
+            stop,
+            done,
             takeover,
             safe,
             dangerous,
@@ -52,6 +54,10 @@ impl From<&TagSpec> for v1::Tag {
             deadband: *deadband,
             limits: limits.map(Into::into),
             verify: verify.as_ref().map(Into::into),
+            stop: text_or_empty(stop.as_ref()),
+            done: done
+                .as_ref()
+                .map(|Done { tag, equals }| v1::TagDone { tag: tag.to_string(), equals: equals.iter().map(Into::into).collect() }),
             takeover: v1::Takeover::from(*takeover).into(),
             safe: safe.as_ref().map(Into::into),
             dangerous: *dangerous,
@@ -100,6 +106,8 @@ impl TryFrom<v1::Tag> for TagSpec {
             deadband: tag.deadband,
             limits: tag.limits.map(Into::into),
             verify: tag.verify.map(|v| Verify::try_from(v).map_err(|e| e.within("verify"))).transpose()?,
+            stop: name_opt("stop", &tag.stop)?,
+            done: tag.done.map(done_from_wire).transpose().map_err(|e| e.within("done"))?,
             takeover: v1::Takeover::try_from(tag.takeover).map_err(|_| unknown_number("takeover", tag.takeover))?.into(),
             safe: value_opt(tag.safe).map_err(|e| e.within("safe"))?,
             dangerous: tag.dangerous,
@@ -227,10 +235,14 @@ impl From<v1::Limits> for Limits {
     }
 }
 
+fn done_from_wire(done: v1::TagDone) -> Result<Done, ConvertError> {
+    Ok(Done { tag: name("tag", &done.tag)?, equals: done.equals.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()? })
+}
+
 impl From<&Verify> for v1::Verify {
     fn from(verify: &Verify) -> Self {
-        let Verify { readback, tolerance, timeout } = verify;
-        Self { readback: readback.to_string(), tolerance: *tolerance, timeout_ms: millis(*timeout) }
+        let Verify { readback, tolerance, relative, timeout } = verify;
+        Self { readback: readback.to_string(), tolerance: *tolerance, relative: *relative, timeout_ms: millis(*timeout) }
     }
 }
 
@@ -238,6 +250,6 @@ impl TryFrom<v1::Verify> for Verify {
     type Error = ConvertError;
     fn try_from(verify: v1::Verify) -> Result<Self, ConvertError> {
         let readback = name("readback", &verify.readback)?;
-        Ok(Self { readback, tolerance: verify.tolerance, timeout: Duration::from_millis(verify.timeout_ms) })
+        Ok(Self { readback, tolerance: verify.tolerance, relative: verify.relative, timeout: Duration::from_millis(verify.timeout_ms) })
     }
 }

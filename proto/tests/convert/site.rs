@@ -28,7 +28,7 @@ fn tag(register: &str, value_type: &str) -> TagSpec {
         offset: -40.0,
         deadband: 0.05,
         limits: Some(Limits { min: 5.0, max: 40.0 }),
-        verify: Some(Verify { readback: name_of("outlet"), tolerance: 0.2, timeout: Duration::from_secs(30) }),
+        verify: Some(Verify { readback: name_of("outlet"), tolerance: 0.2, relative: 0.0, timeout: Duration::from_secs(30) }),
         takeover: Takeover::Reassert,
         safe: None,
         dangerous: false,

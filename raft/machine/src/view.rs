@@ -213,6 +213,11 @@ impl Machine {
         self.commands.outstanding(segment)
     }
 
+    /// Like [`Self::outstanding`], for the commands with this log index or a later one.
+    pub fn outstanding_from<'a>(&'a self, segment: &str, from: LogIndex) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
+        self.commands.outstanding_from(segment, from)
+    }
+
     /// Returns when [`crate::LogCommand::ExpireCommands`] is due: the earliest deadline of a command in an unowned segment. Visits the
     /// `committed` commands in the order of their deadlines. There is at most one setpoint command for each tag, and a bounded number of
     /// actions for each device.

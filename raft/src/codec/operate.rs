@@ -91,6 +91,7 @@ map_enum! {
         Pause => Hold,
         Resume => Resume,
         Stop => Stop,
+        Halt => Halt,
     }
     Unspecified => None
 }

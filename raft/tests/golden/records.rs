@@ -68,7 +68,7 @@ fn site() -> SiteSpec {
         offset: -40.0,
         deadband: 0.05,
         limits: Some(Limits { min: 5.0, max: 40.0 }),
-        verify: Some(Verify { readback: name("setpoint"), tolerance: 0.2, timeout: Duration::from_secs(30) }),
+        verify: Some(Verify { readback: name("setpoint"), tolerance: 0.2, relative: 0.0, timeout: Duration::from_secs(30) }),
         takeover: Takeover::Reassert,
         safe: None,
         dangerous: false,

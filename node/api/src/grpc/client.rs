@@ -61,8 +61,7 @@ impl CommandService for Services {
     }
 
     async fn steer_ramp(&self, request: Request<v1::SteerRampRequest>) -> Result<Response<v1::SteerRampResponse>, Status> {
-        let command = operate::steer(&self.cluster, request.into_inner()).await?;
-        Ok(Response::new(v1::SteerRampResponse { command: Some(command) }))
+        Ok(Response::new(operate::steer(self, request.into_inner()).await?))
     }
 
     async fn select_tag(&self, request: Request<v1::SelectTagRequest>) -> Result<Response<v1::SelectTagResponse>, Status> {

@@ -27,7 +27,7 @@ async fn cancel(State(state): State<HttpState>, body: Body) -> JsonResult<v1::Ca
 }
 
 async fn steer(State(state): State<HttpState>, body: Body) -> JsonResult<v1::SteerRampResponse> {
-    Ok(Json(v1::SteerRampResponse { command: Some(operate::steer(&state.services.cluster, parse(body)?).await?) }))
+    Ok(Json(operate::steer(&state.services, parse(body)?).await?))
 }
 
 async fn select(State(state): State<HttpState>, body: Body) -> JsonResult<v1::SelectTagResponse> {

@@ -27,7 +27,8 @@ pub(super) const MINUS_SIGNS: [char; 2] = ['-', UNICODE_MINUS];
 pub(super) enum CellType {
     /// Any text.
     Text,
-    /// A name, a path or a keyword. These never start like a formula and have no surrounding spaces.
+    /// A name, a path or a keyword. These never start like a formula and have no surrounding spaces. A name with options is a table
+    /// in TOML syntax.
     Identifier,
     /// A float. For a scale, it may also be the table that names the exponent register.
     Number,
@@ -109,9 +110,9 @@ pub(super) fn decode(kind: CellType, cell: &str, value_type: ValueType, decimals
     }
     match kind {
         CellType::Text => Ok(Some(unescape(cell).into())),
-        CellType::Identifier => Ok(Some(trimmed.into())),
         CellType::Toml => parse_toml(trimmed).map(Some),
-        CellType::Number | CellType::Action if trimmed.starts_with('{') => parse_toml(trimmed).map(Some),
+        CellType::Identifier | CellType::Number | CellType::Action if trimmed.starts_with('{') => parse_toml(trimmed).map(Some),
+        CellType::Identifier => Ok(Some(trimmed.into())),
         CellType::Number => number(trimmed, decimals).map(|number| Some(number.into())),
         CellType::Seconds if trimmed.eq_ignore_ascii_case("false") => Ok(Some(false.into())),
         CellType::Seconds => parse_seconds(trimmed, decimals).map(|time| Some(duration(time).into())),

@@ -113,6 +113,9 @@ const TAGS: &[Column] = &[
     key("display_min_in_unit", &["display", "min"], Number),
     key("display_max_in_unit", &["display", "max"], Number),
     key("display_log", &["display", "log"], Flag),
+    key("relative_tolerance", &["verify", "relative"], Number),
+    key("stop_action", &["stop"], Identifier),
+    key("done_tag", &["done"], Identifier),
 ];
 
 impl CsvKind {

@@ -30,10 +30,11 @@ pub fn import_variables((text, file): (&str, &str), device: &Name, tags: Vec<(St
             added.extend(known.is_none().then_some((name, tag)));
         }
         for (name, mut tag) in added {
-            if let Some(verify) = &mut tag.verify
-                && let Some(readback) = renamed.get(verify.readback.as_str())
-            {
-                verify.readback = readback.clone();
+            let readback = tag.verify.iter_mut().map(|verify| &mut verify.readback);
+            for other in readback.chain(tag.done.iter_mut().map(|done| &mut done.tag)).chain(&mut tag.stop) {
+                if let Some(name) = renamed.get(other.as_str()) {
+                    other.clone_from(name);
+                }
             }
             document::add_tag(&mut document, &TagPath::new(&spec.segment, device, &name), tag_table(&tag));
         }

@@ -11,10 +11,10 @@ use super::hub::Hub;
 use super::view::{Outcome, describe};
 use labkeeper_api::auth::DelegatedCaller;
 use labkeeper_api::error::ApiError;
-use labkeeper_api::{operate, request};
+use labkeeper_api::request;
+use labkeeper_api::stop::Stop;
 use labkeeper_epics::name::{PvName, Role};
 use labkeeper_epics::{Put, Ticket};
-use labkeeper_machine::Machine;
 use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Quality, Sample, TagPath, Value, WaitLevel};
 use labkeeper_proto::v1;
@@ -23,12 +23,14 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// The most puts that wait in one lane. Only actions and stops accumulate, and no operator clicks that often during one commit.
 const WAITING_MAX: usize = 64;
 /// How long to wait until this node has applied a committed put. A follower is at most one heartbeat behind.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a stop waits for the device to come to rest. It is below the 30 s after which pyepics gives up on a put.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Carries the outcomes of puts to their connection. A connection reads no requests while its output is full, which bounds this queue.
 pub(super) type Completions = mpsc::UnboundedSender<(Ticket, Result<(), String>)>;
@@ -44,6 +46,12 @@ pub(super) struct QueuedPut {
     /// The number of stalls of this process when the put was read.
     pub stalls: u64,
     pub completions: Completions,
+}
+
+/// The result of committing a put.
+enum Committed {
+    Command(Box<v1::Command>),
+    Stop(Box<Stop>),
 }
 
 /// The waiting puts of each tag that has a put being committed.
@@ -82,16 +90,9 @@ async fn run_lane(hub: Arc<Hub>, first: QueuedPut) {
     let (tag, mut next) = (first.name.tag.clone(), Some(first));
     while let Some(put) = next {
         match put.caller.scope(put.commit(&hub)).await {
-            Ok(Some(command)) => drop(tokio::spawn(put.finish(Arc::clone(&hub), command))),
-            Ok(None) => put.complete(Ok(())),
-            Err(error) => {
-                let text = describe("failed", error.code, &error.message);
-                hub.with_table(|table, readings| {
-                    table.record_outcome(&tag, Outcome { log_index: readings.machine.applied(), text: text.clone(), is_failure: true });
-                    table.refresh(&tag, readings);
-                });
-                put.complete(Err(text));
-            }
+            Ok(Committed::Command(command)) => drop(tokio::spawn(put.finish(Arc::clone(&hub), *command))),
+            Ok(Committed::Stop(stop)) => drop(tokio::spawn(put.finish_stop(Arc::clone(&hub), *stop))),
+            Err(error) => put.fail(&hub, &error),
         }
         next = hub.lanes.next(&tag);
     }
@@ -103,8 +104,7 @@ impl QueuedPut {
         let _ = self.completions.send((self.put.ticket, outcome));
     }
 
-    /// Commits the put. Returns its command, or `None` for a stop.
-    async fn commit(&self, hub: &Hub) -> Result<Option<v1::Command>, ApiError> {
+    async fn commit(&self, hub: &Hub) -> Result<Committed, ApiError> {
         if hub.stalls.count() != self.stalls {
             return Err(ApiError::new(ErrorCode::Expired, "the node stood still after it had received the put"));
         }
@@ -117,7 +117,9 @@ impl QueuedPut {
             return Err(ApiError::new(ErrorCode::BadRequest, "this value triggers nothing; put 1"));
         }
         if self.name.role == Role::Stop {
-            return self.stop(hub, is_action).await.map(|()| None);
+            let (tag, actor, reason) = (self.name.tag.to_string(), self.actor.clone(), self.reason.clone());
+            let stop = Stop::commit(&hub.services, v1::SteerRampRequest { tag, actor, reason, ..Default::default() }).await?;
+            return Ok(Committed::Stop(Box::new(stop)));
         }
         let (id, tag, value) = (uuid::Uuid::now_v7().to_string(), self.name.tag.to_string(), Some((&value).into()));
         let (actor, reason, commands) = (self.actor.clone(), self.reason.clone(), &hub.services.commands);
@@ -126,35 +128,26 @@ impl QueuedPut {
         } else {
             commands.set(v1::SetSetpointRequest { id, tag, value, actor, reason, ..Default::default() }).await
         };
-        command.map(Some)
+        Ok(Committed::Command(Box::new(command?)))
     }
 
-    /// Stops the tag's ramp, or cancels its action. It succeeds if nothing is running, because a scan stops all its devices when it ends.
-    async fn stop(&self, hub: &Hub, is_action: bool) -> Result<(), ApiError> {
-        let (services, actor, reason) = (&hub.services, self.actor.clone(), self.reason.clone());
-        if !is_action {
-            let (tag, how) = (self.name.tag.to_string(), v1::RampSteer::Stop.into());
-            let stopped = operate::steer(&services.cluster, v1::SteerRampRequest { tag, how, actor, reason, ..Default::default() }).await;
-            let is_moving = |machine: &Machine| {
-                machine.ramp(&self.name.tag).is_none()
-                    && machine.outstanding(self.name.tag.segment()).any(|command| command.tag == self.name.tag)
-            };
-            return match stopped {
-                Err(error) if error.code != ErrorCode::NoRamp => Err(error),
-                Err(_) if services.cluster.read(is_moving) => {
-                    Err(ApiError::new(ErrorCode::NoRamp, "the device is moving by itself; use its own stop action"))
-                }
-                _ => Ok(()),
-            };
-        }
-        let running = services.cluster.read(|machine| {
-            let running = machine.outstanding(self.name.tag.segment()).filter(|command| command.tag == self.name.tag);
-            running.filter(|command| command.state() < CommandState::Written).map(|command| command.id.to_string()).collect::<Vec<_>>()
+    /// Completes the put with an error, and shows that error in the tag's PVs.
+    fn fail(&self, hub: &Hub, error: &ApiError) {
+        let (tag, text) = (&self.name.tag, describe("failed", error.code, &error.message));
+        hub.with_table(|table, readings| {
+            table.record_outcome(tag, Outcome { log_index: readings.machine.applied(), text: text.clone(), is_failure: true });
+            table.refresh(tag, readings);
         });
-        for id in running {
-            services.commands.cancel(v1::CancelCommandRequest { id, actor: actor.clone(), reason: reason.clone() }).await?;
+        self.complete(Err(text));
+    }
+
+    /// Completes a stop when the device is at rest. It also waits if the client has disconnected, so that `:RESULT` shows a failure.
+    async fn finish_stop(self, hub: Arc<Hub>, stop: Stop) {
+        match stop.confirm(Instant::now() + STOP_TIMEOUT).await {
+            Ok(response) if response.unconfirmed.is_empty() => self.complete(Ok(())),
+            Ok(response) => self.fail(&hub, &ApiError::new(ErrorCode::NotStopped, response.unconfirmed)),
+            Err(error) => self.fail(&hub, &error),
         }
-        Ok(())
     }
 
     /// Waits for as much of the command as the client has asked for, and completes the put once its PVs show the outcome.

@@ -201,6 +201,9 @@ error_codes! {
     SelectionNotTaken = 3031, "selection_not_taken",
         "The tag does not use select-before-operate.",
         "Send the command without a selection.";
+    NotStopped = 3032, "not_stopped",
+        "The device could not be stopped, or has not shown that it is at rest.",
+        "Assume that it is still moving, and stop it at the device. If the tag has no stop action, add the keys `stop` and `done`.";
     WrongUnit = 3039, "wrong_unit",
         "The value's unit does not match the tag's unit.",
         "Convert the value to the unit that the message names.";

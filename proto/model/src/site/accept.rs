@@ -137,22 +137,25 @@ impl TagSpec {
 
     /// Returns how a write to the tag `name` is verified. If nothing is configured, the tag itself is read back. The reading must then
     /// match the setpoint within two seconds, with a tolerance of half the resolution of the tag's registers or digits. Returns `None` if
-    /// the tag is not readable and has no readback tag.
+    /// the tag is not readable and has no readback tag. The returned `tolerance` includes the relative tolerance.
     #[must_use]
     pub fn verification(&self, name: &Name, setpoint: &Value) -> Option<Verify> {
+        let number = setpoint.as_f64().unwrap_or(0.0);
         if self.verify.is_some() || !self.access.is_readable() {
-            return self.verify.clone();
+            return self.verify.clone().map(|verify| Verify { tolerance: verify.tolerance.max(verify.relative * number.abs()), ..verify });
         }
+        // The device stores the value without the offset.
+        let magnitude = number.abs().max((number - self.offset).abs());
         let step = match self.value_type {
-            ValueType::F32 => setpoint.as_f64().unwrap_or(0.0).abs() * f64::from(f32::EPSILON),
-            ValueType::F64 => setpoint.as_f64().unwrap_or(0.0).abs() * f64::EPSILON,
+            ValueType::F32 => magnitude * f64::from(f32::EPSILON),
+            ValueType::F64 => magnitude * f64::EPSILON,
             _ if self.is_unscaled() => 0.0,
             _ => self.scale.abs() / 2.0,
         };
         let line_source = self.source.line().filter(|_| matches!(self.value_type, ValueType::F32 | ValueType::F64));
-        let raw = (setpoint.as_f64().unwrap_or(0.0) - self.offset) / self.scale;
+        let raw = (number - self.offset) / self.scale;
         let tolerance = line_source.map_or(step, |line_source| step + line_source.rounding_error(raw) * self.scale.abs());
-        Some(Verify { readback: name.clone(), tolerance, timeout: Self::VERIFY_TIMEOUT_DEFAULT })
+        Some(Verify { readback: name.clone(), tolerance, relative: 0.0, timeout: Self::default_verify_timeout(self.done.is_some()) })
     }
 
     /// The default time in which the reading must follow a write. It is four times the default poll interval.
@@ -301,6 +304,17 @@ mod tests {
             let spec = TagSpec { source, scale, ..tag(ValueType::F64) };
             assert_eq!(spec.distorted_by_format(&Value::F64(wanted)), sent, "{write} with {wanted}");
         }
+    }
+
+    #[test]
+    fn tolerance_follows_the_setpoint() {
+        let name = Name::new("level").expect("a name");
+        let tolerance = |spec: &TagSpec, setpoint| spec.verification(&name, &Value::F64(setpoint)).expect("readable").tolerance;
+        let verify = Some(Verify { readback: name.clone(), tolerance: 0.5, relative: 0.25, timeout: Duration::from_secs(1) });
+        let spec = TagSpec { verify, ..tag(ValueType::F64) };
+        assert_eq!([0.0, 4.0, -400.0].map(|setpoint| tolerance(&spec, setpoint)), [0.5, 1.0, 100.0]);
+        let celsius = TagSpec { offset: -273.15, ..tag(ValueType::F32) };
+        assert!((f64::from(273.15_f32) - 273.15).abs() <= tolerance(&celsius, 0.0));
     }
 
     #[test]

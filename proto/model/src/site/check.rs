@@ -14,6 +14,7 @@ mod findings;
 mod line;
 mod liveness;
 mod modbus;
+mod motion;
 mod mqtt;
 mod notify;
 mod python;

@@ -86,7 +86,7 @@ fn numbers_are_checked() {
 
 #[test]
 fn verification_needs_a_readable_tag_of_the_device() {
-    let verify = |readback: &str| Some(Verify { readback: name(readback), tolerance: 0.1, timeout: Duration::from_secs(1) });
+    let verify = |readback: &str| Some(Verify { readback: name(readback), tolerance: 0.1, relative: 0.0, timeout: Duration::from_secs(1) });
     let writable = |readback: &str| TagSpec { access: Access::ReadWrite, verify: verify(readback), ..tag("holding:0", "f32") };
     assert_eq!(errors(&site_with(&[("t", writable("t"))])), [""; 0]);
     assert_eq!(errors(&site_with(&[("t", writable("other"))])), ["tags.t.verify.readback"]);

@@ -1,6 +1,6 @@
 //! The configuration of a tag: one readable or writable quantity of a device.
 
-use super::{AlarmSpec, ArraySpec, Labels, NoValueCodes, Register, Source, TagDisplay, ValueType};
+use super::{AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, Source, TagDisplay, ValueType};
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
 
@@ -42,6 +42,8 @@ pub struct Verify {
     pub readback: Name,
     /// The largest absolute difference that counts as equal, in the tag's unit.
     pub tolerance: f64,
+    /// The tolerance as a fraction of the setpoint. The larger of the two tolerances applies.
+    pub relative: f64,
     /// How long the reading may take to follow.
     pub timeout: Duration,
 }
@@ -131,6 +133,10 @@ pub struct TagSpec {
     pub limits: Option<Limits>,
     /// How writes are verified. By default, a readable tag is verified by reading it back.
     pub verify: Option<Verify>,
+    /// The action of the same device that stops a move to this setpoint.
+    pub stop: Option<Name>,
+    /// How the device shows that a move to this setpoint has ended.
+    pub done: Option<Done>,
     pub takeover: Takeover,
     /// The safe value, in the tag's unit. It is used for `takeover = "safe"` and when a device loses its owner.
     pub safe: Option<Value>,
@@ -180,6 +186,8 @@ impl Default for TagSpec {
             deadband: 0.0,
             limits: None,
             verify: None,
+            stop: None,
+            done: None,
             takeover: Takeover::default(),
             safe: None,
             dangerous: false,

@@ -48,12 +48,17 @@ impl Machine {
             Operation::Countersign(request) => operate(&request.tag).and_then(|()| check_recent_login(caller, now)),
             // On a site without authentication, a token must not allow less than an unauthenticated client may do.
             _ if !self.requires_auth() => Ok(()),
-            // In an emergency there is no time to get permissions: `operate` anywhere is enough to set a safe value, or to pause or stop a
-            // ramp.
+            // In an emergency there is no time to get permissions: `operate` anywhere is enough to set a safe value, to pause a ramp,
+            // or to stop a move.
             Operation::Setpoint(request) if self.is_safe_value(&request.tag, &request.value) => {
                 caller.require(Permission::Operate, &AccessTarget::Anywhere)
             }
-            Operation::Ramp { op: RampOp::Pause | RampOp::Stop, .. } => caller.require(Permission::Operate, &AccessTarget::Anywhere),
+            Operation::Ramp { op: RampOp::Pause | RampOp::Stop | RampOp::Halt, .. } => {
+                caller.require(Permission::Operate, &AccessTarget::Anywhere)
+            }
+            Operation::Action(request) if self.accept_as_stop(&request.tag, request.value.as_ref(), &request.arguments).is_some() => {
+                caller.require(Permission::Operate, &AccessTarget::Anywhere)
+            }
             Operation::Setpoint(request) => operate(&request.tag),
             Operation::Action(request) => operate(&request.tag),
             // Screens and presets belong to no area. They write nothing themselves, and their earlier revisions can be brought back.

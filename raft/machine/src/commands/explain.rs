@@ -63,6 +63,9 @@ impl Machine {
         let Some((device, spec)) = self.site.tag(tag) else {
             return vec![Explanation::refuses("tag", ErrorCode::UnknownTag, format!("the site has no tag {tag}"))];
         };
+        if self.accept_as_stop(tag, None, "").is_some() {
+            return self.explain_owner(tag);
+        }
         let mut explanations = Vec::new();
         if !spec.access.is_writable() {
             explanations.push(Explanation::refuses("tag", ErrorCode::ReadOnlyTag, format!("{tag} is read-only")));

@@ -102,7 +102,12 @@ impl CommandTable {
     }
 
     pub(crate) fn outstanding<'a>(&'a self, segment: &str) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
-        self.outstanding.get(segment).into_iter().flatten().filter_map(|(_, id)| self.records.get(id))
+        self.outstanding_from(segment, 0)
+    }
+
+    pub(crate) fn outstanding_from<'a>(&'a self, segment: &str, from: LogIndex) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
+        let keys = self.outstanding.get(segment).map(|set| set.range((from, CommandId([0; 16]))..));
+        keys.into_iter().flatten().filter_map(|(_, id)| self.records.get(id))
     }
 
     pub(crate) fn all_outstanding(&self) -> impl Iterator<Item = &Arc<TagCommand>> {

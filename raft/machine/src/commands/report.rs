@@ -89,7 +89,7 @@ impl Machine {
         }
         let (state, code, circumstance) = if ownership.epoch == Epoch(0) {
             (CommandState::Expired, ErrorCode::Expired, format!("before anybody owned {segment}"))
-        } else if record.kind == CommandKind::Action {
+        } else if record.kind == CommandKind::Action && !self.is_stop(record) {
             // An action is sent only after its owner's `dispatched` report is committed.
             (CommandState::Expired, ErrorCode::Expired, format!("before an owner of {segment} had begun"))
         } else {

@@ -41,6 +41,7 @@ impl Machine {
         for (interlock, tag) in report.forced {
             let guards = |spec: &InterlockSpec| is_in_segment(spec, segment) && spec.stage.forces_safe() && spec.tags.contains(&tag);
             if self.site.interlocks.get(&interlock).is_some_and(guards) {
+                self.record_stopped_tag(&interlock, &tag, effects);
                 self.record_forced_tag(&interlock, &tag, epoch, effects);
             } else {
                 refused = refused.saturating_add(1);
@@ -79,6 +80,21 @@ impl Machine {
             self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "interlock", target: interlock.as_str(), detail, reason: "" });
         }
         self.interlock_changed(interlock, effects);
+    }
+
+    /// Records that an interlock has run a tag's stop action, and cancels the move. A move to the safe value continues.
+    fn record_stopped_tag(&mut self, interlock: &Name, tag: &TagPath, effects: &mut Vec<Effect>) {
+        let Some((_, spec)) = self.site.tag(tag).filter(|(_, spec)| spec.stop.is_some()) else { return };
+        let is_to_safe = self.setpoints.get(tag).is_some_and(|setpoint| spec.is_safe(&setpoint.value));
+        let has_safe = spec.safe.is_some();
+        if !has_safe || (!is_to_safe && self.outstanding_setpoint_command(tag).is_some()) {
+            self.cancel_move(tag, (&format!("interlock {interlock}"), ""), effects);
+        }
+        if !has_safe && self.interlocks.states.get_mut(interlock).is_some_and(|state| state.forced.insert(tag.clone())) {
+            let detail = format!("stopped by {interlock}");
+            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "interlock", target: tag.as_str(), detail, reason: "" });
+            effects.push(Effect::InterlockChanged { interlock: interlock.clone() });
+        }
     }
 
     /// Records that a tag was forced to its safe value. If that differs from the setpoint, it is shown as a drift, as after a takeover.

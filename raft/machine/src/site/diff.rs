@@ -199,6 +199,8 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         deadband,
         limits,
         verify,
+        stop,
+        done,
         takeover,
         safe,
         dangerous,
@@ -219,9 +221,11 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         invalid: _,
     } = tag;
     let limits = limits.map(|limits| format!("{} to {}", limits.min, limits.max));
+    let relative = verify.as_ref().map(|verify| verify.relative).filter(|relative| *relative != 0.0);
+    let done_values = done.iter().flat_map(|done| &done.equals).map(value).collect::<Vec<_>>().join(", ");
     let verify = verify
         .as_ref()
-        .map(|Verify { readback, tolerance, timeout }| format!("{} within {} in {}", readback, tolerance, duration(*timeout)));
+        .map(|Verify { readback, tolerance, relative: _, timeout }| format!("{} within {} in {}", readback, tolerance, duration(*timeout)));
     vec![
         ("description", quoted(description)),
         ("register", or_none(source.register())),
@@ -236,6 +240,10 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         ("deadband", deadband.to_string()),
         ("limits", or_none(limits)),
         ("verify", or_none(verify)),
+        ("verify.relative", or_none(relative)),
+        ("stop", or_none(stop.as_ref())),
+        ("done", or_none(done.as_ref().map(|done| &done.tag))),
+        ("done.equals", or_none((!done_values.is_empty()).then_some(done_values))),
         ("takeover", self::takeover(*takeover).to_owned()),
         ("safe", or_none(safe.as_ref().map(value))),
         ("dangerous", dangerous.to_string()),

@@ -127,7 +127,7 @@ fn diff_covers_all_fields_of_devices_and_tags() {
         ("tags.setpoint.deadband: 0 -> 0.05", |_, t| t.deadband = 0.05),
         ("tags.setpoint.limits: none -> 5 to 40", |_, t| t.limits = Some(Limits { min: 5.0, max: 40.0 })),
         ("tags.setpoint.verify: none -> t within 0.1 in 2s", |_, t| {
-            t.verify = Some(Verify { readback: name("t"), tolerance: 0.1, timeout: Duration::from_secs(2) });
+            t.verify = Some(Verify { readback: name("t"), tolerance: 0.1, relative: 0.0, timeout: Duration::from_secs(2) });
         }),
         ("tags.setpoint.takeover: adopt -> hold", |_, t| t.takeover = Takeover::Hold),
         ("tags.setpoint.safe: none -> 20.5", |_, t| t.safe = Some(Value::F64(20.5))),

@@ -273,7 +273,7 @@ fn written_action_is_outstanding_while_its_tag_has_verify() {
     let mut verified = site();
     let start = verified.devices.get_mut("plc-1").and_then(|plc| plc.tags.get_mut("start")).expect("the tag is configured");
     start.action = None;
-    start.verify = Some(Verify { readback: name("valve"), tolerance: 0.0, timeout: std::time::Duration::from_secs(2) });
+    start.verify = Some(Verify { readback: name("valve"), tolerance: 0.0, relative: 0.0, timeout: std::time::Duration::from_secs(2) });
     lab.open_session();
     lab.run(1, "start").expect("accepted");
     lab.report(1, CommandState::Written, None);

@@ -70,7 +70,7 @@ impl VariableArgs {
         let tags = catalog.variables.into_iter().filter_map(|Variable { name, tag, .. }| match tag.access {
             _ if self.writable => Some((name, tag)),
             Access::Write => None,
-            _ => Some((name, TagSpec { access: Access::Read, limits: None, verify: None, ..tag })),
+            _ => Some((name, TagSpec { access: Access::Read, limits: None, verify: None, stop: None, done: None, ..tag })),
         });
         Ok(Some(import_variables((text, file), name, tags.collect())?))
     }

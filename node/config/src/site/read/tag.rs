@@ -7,7 +7,7 @@ use crate::source::Table;
 use crate::values::{self, InvalidValue};
 use labkeeper_model::Value;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmKind, ArraySpec, DriverKind, FormerName, Labels, Limits, NoValueCodes, Recording, TagSpec, Takeover,
+    Access, ActionSpec, AlarmKind, ArraySpec, Done, DriverKind, FormerName, Labels, Limits, NoValueCodes, Recording, TagSpec, Takeover,
     ValueType, Verify,
 };
 use std::time::Duration;
@@ -38,7 +38,9 @@ pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> O
         offset: table.get("offset", values::number).unwrap_or(0.0),
         deadband: table.get("deadband", values::number).unwrap_or(0.0),
         limits: table.table("limits").and_then(limits),
-        verify: table.table("verify").and_then(verify),
+        verify: table.table("verify").and_then(|keys| verify(keys, table.has("done"))),
+        stop: table.get("stop", values::name),
+        done: done(&table),
         takeover: table.get("takeover", values::keyword(TAKEOVER)).unwrap_or_default(),
         safe: table.get("safe", fence::any_value),
         dangerous: table.get("dangerous", values::flag).unwrap_or_default(),
@@ -137,12 +139,33 @@ fn limits(table: Table<'_>) -> Option<Limits> {
     Some(Limits { min: min?, max: max? })
 }
 
-fn verify(table: Table<'_>) -> Option<Verify> {
+/// Parses `done = "idle"`, or `done = { tag = "state", equals = 0 }`. `equals` may be a list.
+fn done(tag: &Table<'_>) -> Option<Done> {
+    if !tag.has_table("done") {
+        return Some(Done { tag: tag.get("done", values::name)?, equals: vec![] });
+    }
+    let table = tag.table("done")?;
+    let name = table.require("tag", "\"moving\"", values::name);
+    let equals = table.require("equals", "false", one_or_more_values);
+    table.finish();
+    Some(Done { tag: name?, equals: equals? })
+}
+
+fn one_or_more_values(value: &DeValue<'_>) -> Result<Vec<Value>, InvalidValue> {
+    match value.as_array() {
+        None => Ok(vec![fence::any_value(value)?]),
+        Some(list) if list.is_empty() => Err(InvalidValue::new("is empty", "give at least one value")),
+        Some(_) => values::list(fence::any_value)(value),
+    }
+}
+
+fn verify(table: Table<'_>, has_done: bool) -> Option<Verify> {
     let readback = table.require("readback", "\"the tag that shows the effect\"", values::name);
     let tolerance = table.require("tolerance", "0.05", values::number);
-    let timeout = table.get("timeout", values::duration).unwrap_or(TagSpec::VERIFY_TIMEOUT_DEFAULT);
+    let timeout = table.get("timeout", values::duration).unwrap_or(TagSpec::default_verify_timeout(has_done));
+    let relative = table.get("relative", values::number).unwrap_or(0.0);
     table.finish();
-    Some(Verify { readback: readback?, tolerance: tolerance?, timeout })
+    Some(Verify { readback: readback?, tolerance: tolerance?, relative, timeout })
 }
 
 /// Parses `action = true`, or an action with a counter tag: `action = { probe = "starts", within = "5s" }`.

@@ -13,7 +13,7 @@ use humantime::format_duration;
 use labkeeper_model as model;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    ActionSpec, Alive, ArraySpec, DeviceSpec, Fencing, FormerName, Heartbeat, Labels, Limits, NoValueCodes, Recording, SegmentSpec,
+    ActionSpec, Alive, ArraySpec, DeviceSpec, Done, Fencing, FormerName, Heartbeat, Labels, Limits, NoValueCodes, Recording, SegmentSpec,
     SiteSpec, TagDisplay, TagSpec, Verify,
 };
 use std::collections::BTreeMap;
@@ -191,6 +191,8 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         deadband,
         limits,
         verify,
+        stop,
+        done,
         takeover,
         safe,
         dangerous,
@@ -238,13 +240,8 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
     if let Some(Limits { min, max }) = *limits {
         table["limits"] = value(InlineTable::from_iter([("min", min), ("max", max)]));
     }
-    if let Some(Verify { readback, tolerance, timeout }) = verify {
-        let mut inline = InlineTable::new();
-        inline.insert("readback", readback.as_str().into());
-        inline.insert("tolerance", (*tolerance).into());
-        inline.insert("timeout", duration(*timeout).into());
-        table["verify"] = value(inline);
-    }
+    set_verification(&mut table, verify.as_ref(), done.as_ref());
+    set_text(&mut table, "stop", stop.as_ref().map_or("", Name::as_str));
     set_keyword(&mut table, "takeover", *takeover, TAKEOVER);
     if let Some(safe) = safe {
         table["safe"] = Item::Value(any_value(safe));
@@ -270,6 +267,27 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         table["alarms"] = value(alarm::alarms(alarms));
     }
     table
+}
+
+fn set_verification(table: &mut Table, verify: Option<&Verify>, done: Option<&Done>) {
+    if let Some(Verify { readback, tolerance, relative, timeout }) = verify {
+        let mut inline = InlineTable::new();
+        inline.insert("readback", readback.as_str().into());
+        inline.insert("tolerance", (*tolerance).into());
+        if *relative != 0.0 {
+            inline.insert("relative", (*relative).into());
+        }
+        inline.insert("timeout", duration(*timeout).into());
+        table["verify"] = value(inline);
+    }
+    if let Some(Done { tag, equals }) = done {
+        let with = |equals: Value| value(InlineTable::from_iter([("tag", Value::from(tag.as_str())), ("equals", equals)]));
+        table["done"] = match &equals[..] {
+            [] => value(tag.as_str()),
+            [one] => with(any_value(one)),
+            several => with(several.iter().map(any_value).collect::<Array>().into()),
+        };
+    }
 }
 
 fn set_recording(table: &mut Table, record: Option<Recording>) {

@@ -60,7 +60,7 @@ fn check_interlock(findings: &mut Findings, site: &SiteSpec, interlock: &Interlo
             Some((_, tag)) if !tag.access.is_writable() => {
                 findings.error(&["tags"], format!("{path} is never written"), "guard the tags that drive something");
             }
-            Some((_, tag)) if interlock.stage.forces_safe() && tag.safe.is_none() && tag.action.is_none() => {
+            Some((_, tag)) if interlock.stage.forces_safe() && tag.safe.is_none() && tag.action.is_none() && tag.stop.is_none() => {
                 let message = format!("{path} has no safe value to be forced to");
                 findings.error(&["tags"], message, "declare safe = ... for the tag, or use stage = \"permit\"");
             }

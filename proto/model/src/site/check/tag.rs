@@ -2,7 +2,7 @@
 //!
 //! Conflicts between tags are checked with the device.
 
-use super::{Findings, INTERVAL_MAX, POLL_MIN, alarm, array, codes, display, driver, safeguards};
+use super::{Findings, INTERVAL_MAX, POLL_MIN, alarm, array, codes, display, driver, motion, safeguards};
 use crate::site::{DeviceSpec, SiteSpec, TagSpec, Takeover, Verify};
 use crate::{Name, Value};
 use std::collections::BTreeSet;
@@ -24,6 +24,7 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpe
         check_verify(findings, device, tag, verify);
     }
     check_safe(findings, tag);
+    motion::check_tag(findings, device, tag);
     let mut names = BTreeSet::new();
     for (i, spec) in tag.alarms.iter().enumerate() {
         findings.within(&["alarms", &i.to_string()], |f| alarm::check(f, site, device, tag, spec));
@@ -55,6 +56,9 @@ fn check_verify(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, ver
     }
     if !(verify.tolerance.is_finite() && verify.tolerance >= 0.0) {
         findings.error(&["verify", "tolerance"], format!("{} is not a tolerance", verify.tolerance), "give a number that is not negative");
+    }
+    if !(0.0..1.0).contains(&verify.relative) {
+        findings.error(&["verify", "relative"], format!("{} is not a fraction below 1", verify.relative), "write 0.01 for 1 %");
     }
     if verify.timeout.is_zero() || verify.timeout > INTERVAL_MAX {
         findings.error(

@@ -81,6 +81,9 @@ impl Machine {
             Some((_, message)) => message.clone(),
         };
         self.audit_command(&record, None, detail);
+        if record.error.is_none() && self.is_stop(&record) {
+            self.cancel_for_stop(&record, effects);
+        }
         Ok(Reply::Command(record))
     }
 
@@ -101,7 +104,10 @@ impl Machine {
                 return Err(rejected(ErrorCode::BadRequest, format!("{tag} has `select` or `safe`, so it takes no named arguments")));
             }
         }
-        let accepted = self.admit_write((tag, spec), requested, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
+        let stop = self.accept_as_stop(tag, Some(requested), &request.arguments);
+        let is_stop = stop.is_some();
+        let admitted = stop.map_or_else(|| self.admit_write((tag, spec), requested, &origin.actor), Ok);
+        let accepted = admitted.map_err(|(code, message)| rejected(code, message))?;
         self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
         if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
             let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
@@ -112,7 +118,8 @@ impl Machine {
             return Err(CommandRefusal { state: CommandState::Expired, code: ErrorCode::Expired, message });
         }
         let is_device_action = |record: &&Arc<TagCommand>| record.kind == CommandKind::Action && record.tag.device() == tag.device();
-        if self.outstanding(tag.segment()).filter(is_device_action).count() >= ACTIONS_MAX {
+        // Other actions must not crowd out a stop.
+        if self.outstanding(tag.segment()).filter(is_device_action).filter(|record| !is_stop || record.tag == *tag).count() >= ACTIONS_MAX {
             let message = format!("{ACTIONS_MAX} actions of {} are outstanding", tag.device());
             return Err(rejected(ErrorCode::TooManyActions, message));
         }

@@ -35,9 +35,9 @@ impl Machine {
             }
             return self.commands.get(id).map(|record| Reply::Command(std::sync::Arc::clone(record))).ok_or_else(unknown);
         }
-        // An owner may write a setpoint before it reports the write. For an action, it reports before it writes.
+        // An owner may write a setpoint or a stop before it reports the write. For another action, it reports before it writes.
         let was_owned = self.stored_ownership(record.tag.segment()).epoch > Epoch(0);
-        let is_certainly_unsent = record.kind == CommandKind::Action || !was_owned;
+        let is_certainly_unsent = (record.kind == CommandKind::Action && !self.is_stop(&record)) || !was_owned;
         if record.state() != CommandState::Committed || !self.commands.is_outstanding(&record) || !is_certainly_unsent {
             let message = format!("command {id} to {} is {}", record.tag, record.state());
             return Err(Rejection::new(ErrorCode::NotCancellable, message));

@@ -12,6 +12,7 @@ mod action;
 mod cancel;
 mod ramp;
 mod select;
+mod stop;
 
 pub use action::{ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest};
 pub use ramp::{Ramp, RampOp, RampProgress, RampState};

@@ -43,6 +43,8 @@ pub enum RampOp {
     Resume,
     /// Ends the ramp, and makes the current value the setpoint.
     Stop,
+    /// Like `Stop`, but without a ramp it cancels the tag's unwritten commands. It needs feature level 4.
+    Halt,
 }
 
 impl RampOp {
@@ -53,6 +55,7 @@ impl RampOp {
             Self::Pause => "hold",
             Self::Resume => "resume",
             Self::Stop => "stop",
+            Self::Halt => "halt",
         }
     }
 }
@@ -193,6 +196,9 @@ impl Machine {
         actor_and_reason: (&str, &str),
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
+        if op == RampOp::Halt {
+            return self.halt(tag, actor_and_reason, effects);
+        }
         let (actor, reason) = actor_and_reason;
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", reason, REASON_LEN_MAX)?;
@@ -296,7 +302,7 @@ impl Machine {
     /// Ends a ramp at its current value, as if that value had been requested. The setpoint gets the value under a new revision, so that no
     /// later owner continues the ramp. If the value is unknown or is not valid as a setpoint, the setpoint stays in the `cancelled` state,
     /// and is not written either.
-    fn finish_ramp_stop(&mut self, tag: &TagPath, position: Option<Value>, effects: &mut Vec<Effect>) {
+    pub(super) fn finish_ramp_stop(&mut self, tag: &TagPath, position: Option<Value>, effects: &mut Vec<Effect>) {
         let Some(ramp) = self.operate.ramps.get(tag).cloned() else { return };
         let position_text = position
             .as_ref()

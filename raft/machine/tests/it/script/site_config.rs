@@ -86,7 +86,7 @@ fn tag_spec(args: &ScriptArgs, address: u16) -> Result<TagSpec, String> {
     };
     let number = |text: &str| text.parse::<f64>().map_err(|_| format!("{text} is not a number"));
     let limits = args.key("limits").map(|text| text.split_once("..").ok_or("limits are written 5..40")).transpose()?;
-    let verify = |readback: Name| Verify { readback, tolerance: 0.05, timeout: Duration::from_secs(2) };
+    let verify = |readback: Name| Verify { readback, tolerance: 0.05, relative: 0.0, timeout: Duration::from_secs(2) };
     Ok(TagSpec {
         description: String::new(),
         source: Register { table: if value_type == ValueType::Bool { Table::Coil } else { Table::Holding }, address }.into(),

@@ -1,0 +1,232 @@
+//! The stop that all clients use (ADR 0058). It is committed first, and then confirmed with readings from the device.
+//!
+//! | the tag has | the stop is confirmed when |
+//! |---|---|
+//! | `done` | that tag shows rest |
+//! | a stop action, but no `done` | the device has accepted the action, and the readback has stopped changing |
+//! | only a separate readback | the readback has reached the value that the device was given |
+//! | none of these | the last setpoint has succeeded, unless the device only echoes its setpoints |
+
+use crate::commit::{commit_and_wait, with_request_id};
+use crate::error::ApiError;
+use crate::services::Services;
+use crate::{request, wire};
+use labkeeper_field::capabilities;
+use labkeeper_host::clock;
+use labkeeper_machine::{FeatureLevel, Machine, Operation, RampOp, RampState, RequestOrigin};
+use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Quality, Sample, TagPath, UncertainReason, Value};
+use labkeeper_proto::v1;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The pause between two checks. It is below the delay that a user notices, and costs a device at most 20 reads a second.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The time between the two readings that show a readback at rest. It equals the default poll interval.
+const STILL_FOR: Duration = Duration::from_millis(500);
+/// The timeout of one reading. It is twice a device's default timeout, because a poll may be in progress.
+const MEASURE_MS_MAX: u32 = 2_000;
+/// How many commands are searched for the outcome of a stopped action. The search holds the state's lock for about a millisecond.
+const RECENT_MAX: usize = 10_000;
+
+/// The reason why a stop is not confirmed.
+enum Unconfirmed {
+    /// A later check may confirm it.
+    Pending(String),
+    Failed(String),
+}
+use Unconfirmed::{Failed, Pending};
+
+/// A committed stop.
+pub struct Stop {
+    services: Services,
+    site: Arc<SiteSpec>,
+    tag: TagPath,
+    /// The command of the stop action, if the tag has one.
+    action: Option<CommandId>,
+}
+
+/// Returns the action that stops a tag. A stop action stands for itself.
+pub(crate) fn action_of(machine: &Machine, tag: &TagPath) -> Option<TagPath> {
+    let site = machine.site();
+    let action = site.stop_action(tag).or_else(|| (!site.stopped_by(tag).is_empty()).then(|| tag.clone()));
+    action.filter(|_| machine.feature_level() >= FeatureLevel::Four)
+}
+
+impl Stop {
+    /// Commits the stop of a tag. A retry with the same id commits nothing new.
+    ///
+    /// # Errors
+    /// Fails if the tag is unknown or read-only, the caller is not authorized, or no quorum commits the stop in time.
+    pub async fn commit(services: &Services, request: v1::SteerRampRequest) -> Result<Self, ApiError> {
+        let (cluster, tag) = (&services.cluster, request::tag(&request.tag)?);
+        let (site, action) = cluster.read(|machine| (Arc::clone(machine.site()), action_of(machine, &tag)));
+        if site.tag(&tag).is_some_and(|(_, spec)| !spec.access.is_writable()) {
+            return Err(ApiError::new(ErrorCode::ReadOnlyTag, format!("{tag} is read-only; stop the tag that has started the move")));
+        }
+        let stop = Self { services: services.clone(), site, tag, action: None };
+        let v1::SteerRampRequest { id, actor, reason, .. } = request;
+        let Some(action) = action else {
+            stop.cancel_writes(&id, RequestOrigin::new(actor, reason)).await?;
+            return Ok(stop);
+        };
+        let id = if id.is_empty() { uuid::Uuid::now_v7().to_string() } else { id };
+        let run = v1::RunActionRequest { id, tag: action.to_string(), actor, reason, ..Default::default() };
+        let (run, origin) = request::action(run, clock::now())?;
+        let action = Some(run.id);
+        commit_and_wait(cluster, Operation::Action(run).into_command(origin)).await?;
+        Ok(Self { action, ..stop })
+    }
+
+    async fn cancel_writes(&self, id: &str, origin: RequestOrigin) -> Result<(), ApiError> {
+        let cluster = &self.services.cluster;
+        let op = if cluster.read(Machine::feature_level) >= FeatureLevel::Four { RampOp::Halt } else { RampOp::Stop };
+        if op == RampOp::Stop && self.spec(&self.tag).is_ok_and(|(_, spec)| spec.action.is_some()) {
+            for id in self.open_commands() {
+                commit_and_wait(cluster, Operation::Cancel { id }.into_command(origin.clone())).await?;
+            }
+            return Ok(());
+        }
+        let command = with_request_id(id, Operation::Ramp { tag: self.tag.clone(), op }.into_command(origin))?;
+        match commit_and_wait(cluster, command).await {
+            Err(error) if error.code != ErrorCode::NoRamp => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until the device is at rest. If `until` passes first, the response says why the stop is not confirmed.
+    ///
+    /// # Errors
+    /// Fails with [`ErrorCode::NotStopped`] if a longer wait would not help.
+    pub async fn confirm(&self, until: Instant) -> Result<v1::SteerRampResponse, ApiError> {
+        let unconfirmed = loop {
+            let outcome = match &self.action {
+                Some(id) => self.check_stop_action(id).await,
+                None => self.check_without_stop_action().await,
+            };
+            match outcome {
+                Ok(()) => break String::new(),
+                Err(Pending(_)) if Instant::now() < until => sleep(CHECK_INTERVAL).await,
+                Err(Pending(reason)) => break self.describe(&reason),
+                Err(Failed(reason)) => return Err(ApiError::new(ErrorCode::NotStopped, self.describe(&reason))),
+            }
+        };
+        let command = self.services.cluster.read(|machine| Some(wire::command(machine, machine.command(self.action.as_ref()?)?)));
+        Ok(v1::SteerRampResponse { command, unconfirmed })
+    }
+
+    fn describe(&self, reason: &str) -> String {
+        format!("{} may still be moving: {reason}", self.tag)
+    }
+
+    async fn check_stop_action(&self, id: &CommandId) -> Result<(), Unconfirmed> {
+        let record = self.services.cluster.read(|machine| machine.command(id).cloned());
+        let record = record.filter(|record| !matches!(record.state(), CommandState::Committed | CommandState::Dispatched));
+        let record = record.ok_or_else(|| Pending("the device has not accepted the stop yet".into()))?;
+        for tag in if record.tag == self.tag { self.site.stopped_by(&self.tag) } else { vec![self.tag.clone()] } {
+            let has_done = self.spec(&tag)?.1.done.is_some();
+            // `done` also decides about a stop whose response was lost.
+            if let Some((_, error)) = record.error.as_ref().filter(|_| !has_done || record.state() != CommandState::Unknown) {
+                return Err(Failed(format!("{} ended as {}: {error}", record.tag, record.state())));
+            }
+            if has_done { self.check_done(&tag).await } else { self.check_still(&tag).await }?;
+        }
+        Ok(())
+    }
+
+    async fn check_without_stop_action(&self) -> Result<(), Unconfirmed> {
+        if self.spec(&self.tag)?.1.action.is_some() {
+            return self.check_action_has_ended();
+        }
+        let ramp = self.services.cluster.read(|machine| machine.ramp(&self.tag).map(|ramp| (ramp.state, ramp.since)));
+        if matches!(ramp, Some((RampState::Stopping, _))) {
+            return Err(Pending("the owner has not stopped the ramp yet".into()));
+        }
+        let Err(Pending(reason) | Failed(reason)) = self.check_arrived().await else { return Ok(()) };
+        // A readback needs some time to follow the last step of a ramp.
+        let may_follow = ramp.is_some_and(|(_, since)| clock::now().saturating_since(since) < TagSpec::VERIFY_TIMEOUT_DEFAULT);
+        Err(if may_follow { Pending(reason) } else { Failed(format!("the device needs its own stop action, because {reason}")) })
+    }
+
+    fn check_action_has_ended(&self) -> Result<(), Unconfirmed> {
+        if !self.open_commands().is_empty() {
+            return Err(Pending("the action has not ended yet".into()));
+        }
+        let find = |machine: &Machine| {
+            machine.recent_commands().take(RECENT_MAX).find(|record| record.tag == self.tag && record.dispatched_epoch.is_some()).cloned()
+        };
+        let stopped = self.services.cluster.read(find).filter(|record| record.call.stop_requested_by.is_some());
+        let error = stopped.filter(|record| record.state() == CommandState::Unknown).and_then(|record| record.error.clone());
+        error.map_or(Ok(()), |(_, error)| Err(Failed(error)))
+    }
+
+    /// Checks that a device that cannot be stopped has no move left to make.
+    async fn check_arrived(&self) -> Result<(), Unconfirmed> {
+        let (device, spec) = self.spec(&self.tag)?;
+        if !self.open_commands().is_empty() {
+            return Err(Pending("its setpoint is not verified yet".into()));
+        }
+        if spec.done.is_some() {
+            return self.check_done(&self.tag).await;
+        }
+        let setpoint = self.services.cluster.read(|machine| machine.setpoint(&self.tag).map(|set| (set.value.clone(), set.state)));
+        let Some(verify) = spec.verify.as_ref().filter(|verify| verify.readback.as_str() != self.tag.tag()) else {
+            return match setpoint {
+                _ if capabilities(device).echoes_setpoints => Err(Pending("the tag has no readback that shows a move".into())),
+                None | Some((_, CommandState::Verified | CommandState::Written)) => Ok(()),
+                Some((_, state)) => Err(Pending(format!("its last setpoint ended as {state}"))),
+            };
+        };
+        let target = match setpoint {
+            _ if spec.access.is_readable() => self.measure(&self.tag, self.tag.tag()).await?,
+            Some((value, _)) => value,
+            None => return Ok(()),
+        };
+        self.check_readback(&self.tag, &verify.readback, &target, "instead of").await
+    }
+
+    async fn check_done(&self, tag: &TagPath) -> Result<(), Unconfirmed> {
+        let (device, TagSpec { done: Some(done), .. }) = self.spec(tag)? else { return Ok(()) };
+        let value = self.measure(tag, done.tag.as_str()).await?;
+        if done.is_met(device, &value) { Ok(()) } else { Err(Pending(format!("{} is {value}", done.tag))) }
+    }
+
+    async fn check_still(&self, tag: &TagPath) -> Result<(), Unconfirmed> {
+        let (_, spec) = self.spec(tag)?;
+        let own = Name::new(tag.tag()).ok().filter(|_| spec.access.is_readable());
+        let Some(readback) = spec.verify.as_ref().map(|verify| verify.readback.clone()).or(own) else { return Ok(()) };
+        let before = self.measure(tag, readback.as_str()).await?;
+        sleep(STILL_FOR).await;
+        self.check_readback(tag, &readback, &before, "after").await
+    }
+
+    /// Compares a tag's readback with `expected`. `relation` stands between the two values in the message.
+    async fn check_readback(&self, tag: &TagPath, readback: &Name, expected: &Value, relation: &str) -> Result<(), Unconfirmed> {
+        let tolerance = self.spec(tag)?.1.verification(readback, expected).map_or(0.0, |verify| verify.tolerance);
+        let actual = self.measure(tag, readback.as_str()).await?;
+        if actual.within(expected, tolerance) { Ok(()) } else { Err(Pending(format!("{readback} is {actual} {relation} {expected}"))) }
+    }
+
+    /// Has the owner read the tag `name` from the device of `tag`.
+    async fn measure(&self, tag: &TagPath, name: &str) -> Result<Value, Unconfirmed> {
+        let selectors = vec![format!("{}/{}/{name}", tag.segment(), tag.device())];
+        let request = v1::MeasureTagsRequest { selectors, wait_ms_max: MEASURE_MS_MAX };
+        let reading = self.services.tags.measure(&request).await.map_err(|error| Pending(error.message))?.tags.pop();
+        match reading.and_then(|reading| Sample::try_from(reading.sample?).ok()) {
+            Some(Sample { value: Some(value), quality: Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange), .. }) => Ok(value),
+            Some(sample) => Err(Pending(format!("{name} is {}", sample.quality))),
+            None => Err(Pending(format!("{name} cannot be read"))),
+        }
+    }
+
+    fn spec(&self, tag: &TagPath) -> Result<(&DeviceSpec, &TagSpec), Unconfirmed> {
+        self.site.tag(tag).ok_or_else(|| Failed("this node does not have the tag's configuration yet".into()))
+    }
+
+    fn open_commands(&self) -> Vec<CommandId> {
+        self.services.cluster.read(|machine| {
+            machine.outstanding(self.tag.segment()).filter(|record| record.tag == self.tag).map(|record| record.id).collect()
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Setpoints to which a device moves by itself: the action that stops the move, and the tag that shows its end.
+
+use super::{DeviceSpec, SiteSpec, TagSpec, ValueType};
+use crate::{Name, TagPath, Value};
+use std::time::Duration;
+
+/// How a device shows that it is at rest.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Done {
+    /// A polled or pushed tag of the same device.
+    pub tag: Name,
+    /// The values or labels that mean "at rest". If it is empty, these are true and every number but 0.
+    pub equals: Vec<Value>,
+}
+
+impl Done {
+    /// Returns whether this value of the tag means that the device is at rest.
+    #[must_use]
+    pub fn is_met(&self, device: &DeviceSpec, value: &Value) -> bool {
+        if self.equals.is_empty() {
+            return *value == Value::Bool(true) || value.as_f64().is_some_and(|number| number.abs() > 0.0);
+        }
+        let mut wanted = self.equals.iter().filter_map(|wanted| device.tags.get(&self.tag)?.coerce(wanted).ok());
+        wanted.any(|wanted| wanted.within(value, 0.0))
+    }
+}
+
+impl TagSpec {
+    /// The default verify timeout of a tag with `done`. A cryostat or a magnet takes most of an hour for its whole range.
+    pub const MOVE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3_600);
+
+    #[must_use]
+    pub const fn default_verify_timeout(has_done: bool) -> Duration {
+        if has_done { Self::MOVE_TIMEOUT_DEFAULT } else { Self::VERIFY_TIMEOUT_DEFAULT }
+    }
+
+    /// Returns the value that this tag writes as a stop action: true, or 1. Returns `None` if the tag cannot be a stop action.
+    #[must_use]
+    pub fn stop_value(&self) -> Option<Value> {
+        self.action.as_ref().filter(|action| action.timeout.is_none() && self.select.is_none())?;
+        self.accept(&if self.value_type == ValueType::Bool { Value::Bool(true) } else { Value::U64(1) }).ok()
+    }
+
+    /// Returns the SECoP module whose `target` this tag sets, unless the tag names its own stop action.
+    fn driven_module(&self) -> Option<&str> {
+        self.source.variable()?.parameter.as_deref()?.strip_suffix(":target").filter(|_| self.access.is_writable() && self.stop.is_none())
+    }
+
+    /// Returns the SECoP module whose `stop` this tag runs. The standard defines that command, so it needs no key.
+    fn stopped_module(&self) -> Option<&str> {
+        self.source.variable()?.command.as_deref()?.strip_suffix(":stop").filter(|_| self.stop_value().is_some())
+    }
+}
+
+impl SiteSpec {
+    /// Returns the stop action of a setpoint.
+    #[must_use]
+    pub fn stop_action(&self, setpoint: &TagPath) -> Option<TagPath> {
+        let (device, spec) = self.tag(setpoint)?;
+        if let Some(stop) = &spec.stop {
+            return setpoint.sibling(stop);
+        }
+        let module = spec.driven_module()?;
+        self.tags_of_server(device, |tag| tag.stopped_module() == Some(module)).pop()
+    }
+
+    /// Returns the setpoints whose stop action this tag is.
+    #[must_use]
+    pub fn stopped_by(&self, action: &TagPath) -> Vec<TagPath> {
+        let Some((device, spec)) = self.tag(action) else { return vec![] };
+        let named = device.tags.iter().filter(|(_, tag)| tag.stop.as_ref().is_some_and(|stop| stop.as_str() == action.tag()));
+        let implied = spec.stopped_module().map(|module| self.tags_of_server(device, |tag| tag.driven_module() == Some(module)));
+        named.filter_map(|(name, _)| action.sibling(name)).chain(implied.unwrap_or_default()).collect()
+    }
+
+    /// Returns the matching tags of all devices that share this device's connection.
+    fn tags_of_server(&self, device: &DeviceSpec, matches: impl Fn(&TagSpec) -> bool) -> Vec<TagPath> {
+        let devices = self.devices.iter().filter(|(_, other)| other.segment == device.segment && other.address == device.address);
+        let tags = devices.flat_map(|(name, other)| other.tags.iter().map(move |tag| (name, tag)));
+        tags.filter(|(_, (_, spec))| matches(spec)).map(|(name, (tag, _))| TagPath::new(&device.segment, name, tag)).collect()
+    }
+}
+
+impl TagPath {
+    /// Returns the path of another tag of the same device.
+    #[must_use]
+    pub fn sibling(&self, tag: &Name) -> Option<Self> {
+        Some(Self::new(&Name::new(self.segment()).ok()?, &Name::new(self.device()).ok()?, tag))
+    }
+}
