@@ -230,10 +230,10 @@ impl BusHandle {
     }
 
     /// Returns `None` if the run that took the job has ended, or if nothing serves the lane.
-    async fn run_priority_job<T>(&self, job: PriorityJob, mut response: oneshot::Receiver<T>) -> Option<T> {
-        self.shared.priority.push(job);
+    async fn run_priority_job<T>(&self, job: PriorityJob, response: oneshot::Receiver<T>) -> Option<T> {
+        let mut caller = self.shared.priority.push(job, response);
         loop {
-            match tokio::time::timeout(UNSERVED_MAX, &mut response).await {
+            match tokio::time::timeout(UNSERVED_MAX, &mut caller.response).await {
                 Ok(response) => return response.ok(),
                 Err(_) if !self.shared.queues.is_open() && self.shared.priority.run_lock.try_lock().is_ok() => return None,
                 Err(_) => {}
@@ -315,6 +315,12 @@ impl BusHandle {
         let (device, tag) = self.find_readable(device, tag)?;
         let last_values = self.shared.last_values.lock();
         Some((last_values.measured(device, tag), last_values.is_outdated(device, tag)))
+    }
+
+    /// Returns whether the bus polls its devices, which it does not while it is restarting or quarantined.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.shared.queues.is_open()
     }
 
     /// Returns whether the bus was opened without a lease session, which is the case for read-only polling.

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout, timeout_at};
 
 /// How long a step of an action may delay a priority write. It is twice the default device timeout, so only a step that waits for a slow
@@ -59,23 +59,33 @@ pub(super) struct PriorityLane {
     pub(super) run_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
+/// Removes a job from the lane when its caller stops waiting. A job that stayed would keep everything alive that its guard refers to.
+pub(super) struct WaitingCaller<'a, T> {
+    lane: &'a PriorityLane,
+    pub(super) response: oneshot::Receiver<T>,
+}
+
+impl<T> Drop for WaitingCaller<'_, T> {
+    fn drop(&mut self) {
+        self.response.close();
+        self.lane.jobs.lock().retain(PriorityJob::is_awaited);
+    }
+}
+
 impl PriorityLane {
-    pub(super) fn push(&self, job: PriorityJob) {
-        let mut jobs = self.jobs.lock();
-        jobs.retain(PriorityJob::is_awaited);
-        jobs.push_back(job);
-        drop(jobs);
+    pub(super) fn push<T>(&self, job: PriorityJob, response: oneshot::Receiver<T>) -> WaitingCaller<'_, T> {
+        self.jobs.lock().push_back(job);
         self.added.notify_waiters();
+        WaitingCaller { lane: self, response }
     }
 
     pub(super) fn has_job(&self) -> bool {
-        self.jobs.lock().iter().any(PriorityJob::is_awaited)
+        !self.jobs.lock().is_empty()
     }
 
     /// Takes the oldest job that may start. Devices that respond go first.
     pub(super) fn take(&self, scheduler: &Scheduler) -> Option<PriorityJob> {
         let mut jobs = self.jobs.lock();
-        jobs.retain(PriorityJob::is_awaited);
         let at = now();
         let ready = jobs.iter().enumerate().filter(|(_, job)| scheduler.priority_ready_at(job.device(), at) <= at);
         let (index, _) = ready.min_by_key(|(_, job)| scheduler.is_failing(job.device()))?;
@@ -97,7 +107,7 @@ impl PriorityLane {
 
     /// Waits until a write has waited for so long that a running step of an action must be interrupted.
     pub(super) async fn write_overdue(&self) {
-        let has_write = || self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)) && job.is_awaited());
+        let has_write = || self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)));
         loop {
             let added = self.added.notified();
             if has_write() {

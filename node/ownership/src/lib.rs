@@ -37,6 +37,7 @@ pub mod ramp_job;
 pub mod reach;
 pub mod read_only;
 pub mod reconcile;
+pub mod safe_check;
 pub mod safe_write;
 pub mod takeover;
 

@@ -26,6 +26,8 @@ const FORCE_RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 const ATTEMPTS_KEPT_MAX: u32 = WRITES_MAX + 5;
 /// An output that kept its value for this long is not ramping, so its next change is a new setting. It equals ten default poll intervals.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
+/// A noisy readback is rising if its distance from the safe value has grown by this factor since the last attempt.
+const RISE_FACTOR: f64 = 1.25;
 
 /// The outcome of an attempt to write a tag's safe value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +66,17 @@ pub struct SafeWriteSchedule {
     attempts: u32,
     /// The number of attempts when the output's own reading stopped being good. `None` while it is good.
     attempts_before_fault: Option<u32>,
+    /// The number of attempts that skip the backoff, because the device may have been switched on. An acknowledged write ends them.
+    prompt_attempts: u32,
+    /// The readback after its last change by more than the tolerance.
+    readback: Option<Value>,
+    rose_at: Option<Moment>,
+    /// The readback's smallest distance from the safe value since the last attempt.
+    closest: Option<f64>,
+    /// When the device was last offline or had a bad readback.
+    absent_at: Option<Moment>,
+    /// Whether the current outage began after the device had been responding steadily.
+    is_new_outage: bool,
 }
 
 impl SafeWriteSchedule {
@@ -75,6 +88,11 @@ impl SafeWriteSchedule {
         if let Some(value) = state.output.as_ref().and_then(shown_value) {
             self.handle_output(value, safe, tolerance, now);
         }
+        let readback = state.readback.as_ref().map(shown_value);
+        if let Some(value) = readback.flatten() {
+            self.handle_readback(value, safe, tolerance, now);
+        }
+        self.handle_presence(state.is_offline || readback == Some(None), now);
         let is_safe = self.is_safe(safe, tolerance, state);
         if state.output.as_ref().is_some_and(|sample| sample.quality != Quality::Good) {
             self.attempts_before_fault.get_or_insert(self.attempts);
@@ -89,6 +107,7 @@ impl SafeWriteSchedule {
             return false;
         }
         self.last_attempt = Some(now);
+        self.closest = None;
         self.was_offline = state.is_offline;
         true
     }
@@ -98,6 +117,7 @@ impl SafeWriteSchedule {
         self.was_acknowledged = outcome == SafeWriteOutcome::Written;
         self.was_reached = self.was_acknowledged || (outcome == SafeWriteOutcome::Unconfirmed && !self.was_offline);
         self.attempts = self.attempts.saturating_add(u32::from(self.was_reached));
+        self.prompt_attempts = if self.was_acknowledged { 0 } else { self.prompt_attempts.saturating_sub(u32::from(self.was_reached)) };
     }
 
     /// Returns the number of attempts that count towards the backoff.
@@ -120,8 +140,7 @@ impl SafeWriteSchedule {
         if self.left_at.as_ref().is_some_and(|left_at| value.within(left_at, tolerance)) {
             return;
         }
-        let distance = |value: &Value| Some((value.as_f64()? - safe.as_f64()?).abs());
-        let is_closer = distance(value).zip(self.left_at.as_ref().and_then(distance)).is_some_and(|(new, old)| new < old);
+        let is_closer = self.left_at.as_ref().is_some_and(|old| is_closer(value, old, safe));
         let was_settled = self.changed_at.replace(now).is_some_and(|at| now.saturating_since(at) >= SETTLED_AFTER);
         if !is_closer || was_settled {
             self.attempts = 0;
@@ -129,14 +148,55 @@ impl SafeWriteSchedule {
         self.left_at = Some(value.clone());
     }
 
+    /// Skips the backoff if a steady or falling readback moves away from the safe value. A readback that keeps doing so may be noise, and only
+    /// shortens the backoff.
+    fn handle_readback(&mut self, value: &Value, safe: &Value, tolerance: f64, now: Moment) {
+        if let Some(distance) = distance(value, safe) {
+            let closest = self.closest.map_or(distance, |closest| closest.min(distance));
+            self.closest = Some(closest);
+            if distance > closest * RISE_FACTOR + tolerance {
+                self.attempts = self.attempts.min(ATTEMPTS_KEPT_MAX);
+            }
+        }
+        if self.readback.as_ref().is_some_and(|old| value.within(old, tolerance)) {
+            return;
+        }
+        let is_away = self.readback.replace(value.clone()).is_some_and(|old| !is_closer(value, &old, safe));
+        if is_away && !value.within(safe, tolerance) && is_long_ago(self.rose_at.replace(now), now) {
+            self.prompt_attempts = WRITES_MAX;
+        }
+    }
+
+    /// Skips the backoff when a device returns, because it may have restarted. A connection that keeps failing does not.
+    fn handle_presence(&mut self, is_absent: bool, now: Moment) {
+        if is_absent {
+            self.is_new_outage |= is_long_ago(self.absent_at.replace(now), now);
+        } else if std::mem::take(&mut self.is_new_outage) {
+            self.prompt_attempts = WRITES_MAX;
+        }
+    }
+
     fn retry_delay(&self) -> Duration {
-        let doublings = if self.was_reached { self.attempts.saturating_sub(WRITES_MAX - 1).min(10) } else { 0 };
+        let doublings =
+            if self.was_reached && self.prompt_attempts == 0 { self.attempts.saturating_sub(WRITES_MAX - 1).min(10) } else { 0 };
         (FORCE_RETRY_DELAY * (1 << doublings)).min(FORCE_RETRY_DELAY_MAX)
     }
 }
 
+fn distance(value: &Value, safe: &Value) -> Option<f64> {
+    Some((value.as_f64()? - safe.as_f64()?).abs())
+}
+
+fn is_closer(new: &Value, old: &Value, safe: &Value) -> bool {
+    distance(new, safe).zip(distance(old, safe)).is_some_and(|(new, old)| new < old)
+}
+
+fn is_long_ago(event: Option<Moment>, now: Moment) -> bool {
+    event.is_none_or(|at| now.saturating_since(at) >= SETTLED_AFTER)
+}
+
 /// Returns the value of a good or uncertain sample. A bad sample only repeats an earlier value.
-fn shown_value(sample: &Sample) -> Option<&Value> {
+pub(crate) fn shown_value(sample: &Sample) -> Option<&Value> {
     sample.value.as_ref().filter(|_| !matches!(sample.quality, Quality::Bad(_)))
 }
 

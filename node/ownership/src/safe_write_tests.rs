@@ -145,3 +145,23 @@ fn attempts_during_a_fault_do_not_delay_the_write_after_it() {
         assert!(seconds.contains(&1_030), "{seconds:?}");
     }
 }
+
+#[test]
+fn separate_readback_that_rises_without_having_been_safe_is_written_at_once() {
+    let seconds = attempts(|second| (state((0.0, GOOD), (if second < 1_030 { 5.0 } else { 6.0 }, GOOD)), Written));
+    assert_eq!(seconds[11..14], [1_024, 1_030, 1_630]);
+}
+
+#[test]
+fn noisy_readback_that_rises_is_written_within_a_minute() {
+    let power = |second| f64::from(second % 3 + if second < 1_030 { 50 } else { 90 });
+    assert!(attempts(|second| (state((0.0, GOOD), (power(second), GOOD)), Written)).contains(&1_088));
+}
+
+#[test]
+fn device_is_written_at_once_after_a_short_outage() {
+    for absent in [offline(), state((50.0, BAD), (50.0, BAD))] {
+        let seconds = attempts(|second| if (1_030..1_033).contains(&second) { (absent.clone(), NotSent) } else { (reads(50.0), Written) });
+        assert!(seconds.contains(&1_033), "{seconds:?}");
+    }
+}

@@ -7,7 +7,7 @@ use super::runner::sleep_unless_zero;
 use crate::segment::Segment;
 use labkeeper_drivers::bus::BusHandle;
 use labkeeper_host::clock;
-use labkeeper_model::{Name, Revision, TagPath, Value};
+use labkeeper_model::{LogIndex, Name, Revision, TagPath, Value};
 use labkeeper_ownership::ramp::{Ramp, RampProfile, as_value};
 use std::sync::Arc;
 
@@ -22,6 +22,8 @@ pub struct PolicyRamp {
     ramp: Ramp,
     /// The revision of the tag's setpoint when the ramp started.
     revision: Revision,
+    /// The last applied log entry when the ramp started.
+    began: LogIndex,
 }
 
 impl PolicyRamp {
@@ -44,6 +46,7 @@ impl PolicyRamp {
             target: target.clone(),
             ramp,
             revision,
+            began: segment.context.cluster.read(labkeeper_machine::Machine::applied),
         })
     }
 
@@ -72,9 +75,13 @@ impl PolicyRamp {
         let segment_guard = self.segment.write_guard(self.tag.clone(), value.clone());
         let segment = Arc::clone(&self.segment);
         let tag = self.tag.clone();
+        let (value, began) = (value.clone(), self.began);
         let start_revision = self.revision;
         move || {
             segment_guard()?;
+            if let Some((_, reason)) = segment.overrides.refusal(&tag, &value, began) {
+                return Err(reason);
+            }
             if revision(&segment, &tag) == Some(start_revision) { Ok(()) } else { Err("there is a newer setpoint".into()) }
         }
     }

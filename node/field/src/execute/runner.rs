@@ -136,9 +136,12 @@ impl Runner {
         })
     }
 
-    /// Returns the outcome of a write of `value` if an interlock blocks it.
+    /// Returns the outcome of a write of `value` if an interlock blocks it, or if the tag was forced to its safe value after the commit.
     pub(super) fn interlock_event(&self, value: &Value) -> Option<Event> {
-        let blocked = self.segment.interlocks.check_write(&self.record.tag, value)?;
+        let Some(blocked) = self.segment.interlocks.check_write(&self.record.tag, value) else {
+            let (code, reason) = self.segment.overrides.refusal(&self.record.tag, value, self.record.log_index)?;
+            return Some(Event::Refused(code, reason));
+        };
         // Right after a takeover, the interlock's verdict is unknown. The command waits instead of failing.
         Some(if blocked.is_known { Event::Refused(ErrorCode::InterlockTripped, blocked.reason) } else { Event::NotSent(blocked.reason) })
     }
@@ -170,6 +173,10 @@ impl Runner {
             }
             if let Some(blocked) = segment.interlocks.check_write(&record.tag, &value) {
                 return Err(blocked.reason);
+            }
+            segment.overrides.check_write(&record.tag, &value, clock::boot())?;
+            if let Some((_, reason)) = segment.overrides.refusal(&record.tag, &value, record.log_index) {
+                return Err(reason);
             }
             if may_execute(&segment, &record, &precondition) {
                 Ok(())

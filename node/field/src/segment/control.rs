@@ -60,7 +60,12 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             biased;
             () = ctx.cancelled() => return Ok(()),
             () = control.segment.handover.cancelled() => break,
-            Ok(()) = expiry_warnings.changed() => control.write_safe_values(),
+            Ok(()) = expiry_warnings.changed() => super::lease_loss::write_safe_values(&control.segment.current()),
+            Ok(()) = edits.changed() => {
+                control.follow_edit();
+                milestones = milestone_changes(&control.segment);
+                control.update_takeover();
+            }
             // This branch precedes the frequent events, so that they cannot starve it.
             _ = checks.tick() => {
                 control.update_takeover();
@@ -103,7 +108,7 @@ struct Control {
     /// The commands for which a job was started, with the task id while it runs. A finished job's entry is kept until its last report is in
     /// the replicated state. Until then, the command looks as if it had not been executed.
     started: BTreeMap<CommandId, Option<Id>>,
-    /// The writes for takeover policies and safe values: at most one per tag.
+    /// The writes for takeover policies: at most one per tag.
     writes: JoinSet<(Name, TagPath, bool)>,
     /// The ramps for takeover policies: at most one per tag.
     policy_ramps: JoinSet<()>,
@@ -199,7 +204,7 @@ impl Control {
             let Ok(name) = Name::new(tag.tag()) else { return (device, tag, false) };
             let written = handle.write(&device, &name, value, guard).await;
             if let Err(error) = &written {
-                tracing::warn!(%tag, %error, "a takeover or safe-value write failed");
+                tracing::warn!(%tag, %error, "a takeover write failed");
             }
             (device, tag, written.is_ok())
         });
@@ -262,15 +267,6 @@ impl Control {
             let (reached, total) = (reach_count.reached, reach_count.total);
             tracing::warn!(segment = self.segment.name, reached, of = total, "reporting the number of reachable devices");
             self.segment.report(self.segment.reach_report(reach_count));
-        }
-    }
-
-    /// Writes the safe values of devices with `on_lease_loss = "safe"`. Called shortly before the lease expires, while writes are still
-    /// allowed.
-    fn write_safe_values(&mut self) {
-        for (device, tag, value) in self.segment.safe_values() {
-            tracing::warn!(%tag, %value, "the lease is about to expire: writing the safe value");
-            self.write(device, tag, value);
         }
     }
 

@@ -81,6 +81,8 @@ pub struct InterlockEvaluation {
     pub changes: Vec<(Name, ReportedVerdict)>,
     /// The tags that must be forced, each with its safe value and the interlock that requires it.
     pub forced: BTreeMap<TagPath, (Value, Name)>,
+    /// The tags of the interlocks that have no verdict yet.
+    pub undecided: BTreeSet<TagPath>,
 }
 
 impl InterlockEvaluator {
@@ -131,6 +133,9 @@ impl InterlockEvaluator {
                 && let Some(verdict) = to_reported_verdict(state.verdict())
             {
                 evaluation.changes.push((interlock.name.clone(), verdict));
+            }
+            if *state.verdict() == Verdict::Unknown {
+                evaluation.undecided.extend(interlock.tags.iter().cloned());
             }
             if state.forces(record) {
                 let forced = interlock.safe_values.iter().map(|(tag, value)| (tag.clone(), (value.clone(), interlock.name.clone())));

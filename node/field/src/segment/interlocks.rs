@@ -2,23 +2,22 @@
 //!
 //! ```text
 //!   evaluator ──┬──► verdicts that the replicated state lacks ──► one report at a time
-//!               └──► tags to force ──► bus, fenced by the segment's write guard ──► read back
+//!               └──► tags to force ──► safe_outputs.rs ──► the owner's alarms ──► one report at a time
 //! ```
 //!
 //! The interlock state machines make all decisions. The task keeps running while there is no leader.
 
 use super::Segment;
-use labkeeper_drivers::driver::WriteError;
-use labkeeper_drivers::health::HealthState;
+use super::safe_outputs::{SafeOutputs, update_alarms};
 use labkeeper_host::clock;
-use labkeeper_machine::{AlarmCommand, InterlockCommand, LogCommand};
-use labkeeper_model::{Name, Sample, TagPath, Value};
-use labkeeper_ownership::safe_write::{OutputState, SafeWriteOutcome, SafeWriteSchedule};
+use labkeeper_machine::alarms::OwnerAlarm;
+use labkeeper_machine::{AlarmCommand, InterlockCommand, LogCommand, write_timing_problem};
+use labkeeper_model::{Name, TagPath};
+use labkeeper_ownership::safe_check::Safety;
 use labkeeper_supervision::{ChildError, Context};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::{Id, JoinError, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 /// How often interlocks are evaluated. That is five times per default poll interval. Evaluating 100 interlocks with ten inputs each takes 1
@@ -35,14 +34,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> {
-    let mut task = InterlockTask {
-        segment,
-        reports: JoinSet::new(),
-        alarm_reports: JoinSet::new(),
-        writes: JoinSet::new(),
-        forced: BTreeMap::new(),
-        unreported_writes: vec![],
-    };
+    let (reports, alarm_reports, safe_outputs, priority_runs) = Default::default();
+    let mut task = InterlockTask { segment, reports, alarm_reports, safe_outputs, priority_runs };
     ctx.ready();
     loop {
         ctx.progress();
@@ -50,82 +43,65 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             return Ok(());
         }
         task.evaluate();
+        task.serve_stopped_buses();
+        task.check_timing();
         task.report_owner_alarms();
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
-            Some(ended) = task.writes.join_next_with_id() => task.handle_write_result(ended),
-            Some(_) = task.reports.join_next() => {}
+            () = task.safe_outputs.next_response() => {}
+            Some(_) = task.priority_runs.join_next() => {}
+            Some(lost) = task.reports.join_next() => task.safe_outputs.unreported.extend(lost.unwrap_or_default()),
             Some(_) = task.alarm_reports.join_next() => {}
             () = sleep(EVALUATE_INTERVAL) => {}
         }
     }
 }
 
-/// The result of writing a safe value: the interlock, the tag and the outcome.
-type SafeWriteResult = (Name, TagPath, Result<(), WriteError>);
-
-/// A tag that an interlock currently forces.
-#[derive(Default)]
-struct ForcedTag {
-    schedule: SafeWriteSchedule,
-    /// The write in flight.
-    write: Option<Id>,
-    /// Whether the last attempt failed. Only the first of consecutive failures is logged, because there can be one each second.
-    is_failing: bool,
-}
-
-impl ForcedTag {
-    fn handle_result(&mut self, tag: &TagPath, result: &Result<(), WriteError>) {
-        match (result, self.is_failing) {
-            (Err(error), false) => tracing::warn!(%tag, %error, "failed to write the safe value"),
-            (Ok(()), true) => tracing::info!(%tag, "the safe value was written after earlier failures"),
-            _ => {}
-        }
-        self.write = None;
-        self.is_failing = result.is_err();
-        self.schedule.handle_outcome(match result {
-            Ok(()) => SafeWriteOutcome::Written,
-            Err(WriteError::NotSent(_)) => SafeWriteOutcome::NotSent,
-            Err(_) => SafeWriteOutcome::Unconfirmed,
-        });
-    }
-}
-
 struct InterlockTask {
     segment: Arc<Segment>,
-    /// At most one report is in flight.
-    reports: JoinSet<()>,
+    /// At most one report is in flight. A lost report returns its forced tags.
+    reports: JoinSet<Vec<(Name, TagPath)>>,
     /// At most one report of the owner's alarms is in flight.
     alarm_reports: JoinSet<()>,
-    /// The safe-value writes in flight. There is at most one per tag and trip, so that a slow write cannot fill its device's queue.
-    writes: JoinSet<SafeWriteResult>,
-    forced: BTreeMap<TagPath, ForcedTag>,
-    /// The tags whose safe values were written but not reported yet. Each pair of interlock and tag appears at most once.
-    unreported_writes: Vec<(Name, TagPath)>,
+    safe_outputs: SafeOutputs,
+    /// The runs that serve the priority lanes of restarting and quarantined buses. There is at most one for each bus.
+    priority_runs: JoinSet<()>,
 }
 
 impl InterlockTask {
     fn evaluate(&mut self) {
         let evaluation = self.segment.interlocks.evaluate_all();
-        self.forced.retain(|tag, _| evaluation.forced.contains_key(tag));
-        // A device's queue is bounded, so repeated writes come after first ones.
-        let mut outputs: Vec<_> = evaluation.forced.into_iter().collect();
-        outputs.sort_by_key(|(tag, _)| self.forced.get(tag).map_or(0, |forced| forced.schedule.attempts()));
-        for (tag, (value, interlock)) in outputs {
-            self.force_safe_value(tag, value, interlock);
-        }
-        if self.reports.is_empty() && !(evaluation.changes.is_empty() && self.unreported_writes.is_empty()) {
+        let mut outputs = self.safe_outputs.update(&self.segment, &evaluation);
+        outputs.extend(evaluation.undecided.into_iter().map(|tag| (tag, Safety::Pending)));
+        update_alarms(&self.segment, &outputs);
+        if self.reports.is_empty() && !(evaluation.changes.is_empty() && self.safe_outputs.unreported.is_empty()) {
             let (node, segment, epoch) = (self.segment.context.me, self.segment.name.clone(), self.segment.epoch);
-            let forced = std::mem::take(&mut self.unreported_writes);
-            let report = InterlockCommand::Report { node, segment, epoch, states: evaluation.changes, forced };
+            let forced: Vec<_> = std::mem::take(&mut self.safe_outputs.unreported).into_iter().collect();
+            let report = InterlockCommand::Report { node, segment, epoch, states: evaluation.changes, forced: forced.clone() };
             let cluster = self.segment.context.cluster.clone();
             self.reports.spawn(async move {
                 if let Err(error) = cluster.propose(LogCommand::Interlock(report), Instant::now() + REPORT_TIMEOUT).await {
                     tracing::debug!(%error, "an interlock report failed and will be retried");
                     sleep(EVALUATE_INTERVAL).await;
+                    return forced;
                 }
+                vec![]
             });
+        }
+    }
+
+    fn serve_stopped_buses(&mut self) {
+        for run in self.segment.factories().values().filter_map(|(_, factory)| factory.priority_run()) {
+            self.priority_runs.spawn(run);
+        }
+    }
+
+    /// Raises `not-writable` for the devices whose `effect` this node's lease cannot cover.
+    fn check_timing(&self) {
+        let Segment { site, name: segment, context, owner_alarms, .. } = &*self.segment;
+        for (name, device) in site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment) {
+            owner_alarms.set(OwnerAlarm::NotWritable, name, write_timing_problem(device, &context.name, context.terms));
         }
     }
 
@@ -147,69 +123,5 @@ impl InterlockTask {
             // This node's replica may not have applied the report yet.
             sleep(EVALUATE_INTERVAL).await;
         });
-    }
-
-    fn force_safe_value(&mut self, tag: TagPath, safe: Value, interlock: Name) {
-        // Do not write a tag that is under a write hold after a restore, because the restored interlock may be out of date.
-        if self.segment.context.cluster.read(|machine| machine.has_restore_hold(&tag)) {
-            return;
-        }
-        let (Ok(device), Ok(name)) = (Name::new(tag.device()), Name::new(tag.tag())) else { return };
-        let (Some(handle), Some((device_spec, spec))) = (self.segment.bus_of(&device), self.segment.site.tag(&tag)) else { return };
-        // The bus refuses a write before the first reading (A12), and a refused attempt would delay the next one.
-        let is_read = handle.watch_milestones().borrow().get(&device).is_some_and(|reached| reached.first_reading_at.is_some());
-        let forced = self.forced.entry(tag.clone()).or_default();
-        if !is_read || forced.write.is_some() {
-            return;
-        }
-        let output = spec.access.is_readable().then(|| name.clone());
-        let (readback, tolerance) = spec.verification(&name, &safe).map_or((None, 0.0), |verify| (Some(verify.readback), verify.tolerance));
-        // These readings were taken since the segment was opened, and no deadband hides a change in them.
-        let inputs = self.segment.inputs();
-        let sample = |name: &Name| {
-            let (input, time) = inputs.timed_input(&TagPath::new(&device_spec.segment, &device, name))?;
-            Some(Sample { time, value: input.value, quality: input.quality })
-        };
-        let is_offline = handle.stats().devices.get(&device).is_some_and(|stats| stats.health == HealthState::Offline);
-        let state = OutputState { output: output.as_ref().and_then(sample), readback: readback.as_ref().and_then(sample), is_offline };
-        if !forced.schedule.is_due(&safe, tolerance, &state, clock::boot()) {
-            return;
-        }
-        if !forced.is_failing {
-            tracing::warn!(%tag, value = %safe, %interlock, "an interlock has tripped: writing the safe value");
-        }
-        let (handle, guard) = (handle.clone(), self.segment.write_guard(tag.clone(), safe.clone()));
-        let tags_to_read: BTreeSet<Name> = output.into_iter().chain(readback).collect();
-        let write = self.writes.spawn(async move {
-            let result = handle.write(&device, &name, safe, guard).await.map(drop);
-            if !matches!(result, Err(WriteError::NotSent(_))) {
-                for name in &tags_to_read {
-                    // The result can be ignored, because the next evaluation sees the reading.
-                    let _ = handle.read(&device, name).await;
-                }
-            }
-            (interlock, tag, result)
-        });
-        forced.write = Some(write.id());
-    }
-
-    fn handle_write_result(&mut self, ended: Result<(Id, SafeWriteResult), JoinError>) {
-        let (id, (interlock, tag, result)) = match ended {
-            Ok(ended) => ended,
-            Err(panic) => {
-                if let Some(forced) = self.forced.values_mut().find(|forced| forced.write == Some(panic.id())) {
-                    forced.write = None;
-                }
-                return;
-            }
-        };
-        // A write from an earlier trip says nothing about the current one.
-        if let Some(forced) = self.forced.get_mut(&tag).filter(|forced| forced.write == Some(id)) {
-            forced.handle_result(&tag, &result);
-        }
-        let entry = (interlock, tag);
-        if result.is_ok() && !self.unreported_writes.contains(&entry) {
-            self.unreported_writes.push(entry);
-        }
     }
 }

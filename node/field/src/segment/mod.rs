@@ -11,13 +11,16 @@ pub mod context;
 pub mod control;
 pub mod interlock_evaluator;
 pub mod interlocks;
+mod lease_loss;
 pub mod manager;
 pub mod node_clock;
+pub mod overrides;
 pub mod owner_alarms;
 pub mod probes;
 pub mod quarantine;
 pub mod read_only;
 pub mod reconfigure;
+mod safe_outputs;
 pub(crate) mod setpoint_history;
 pub mod subtree;
 
@@ -65,6 +68,8 @@ pub struct Segment {
     pub alarm_feed: AlarmFeed,
     /// Decides whether an interlock blocks a write.
     pub interlocks: InterlockEvaluator,
+    /// Keeps earlier work from undoing a safe value.
+    pub overrides: Arc<overrides::Overrides>,
     /// The system alarms about the segment's devices.
     pub owner_alarms: Arc<owner_alarms::OwnerAlarms>,
     /// Records the readings in the history.
@@ -152,6 +157,7 @@ impl Segment {
         Arc::new(Self {
             interlocks,
             owner_alarms: Arc::default(),
+            overrides: Arc::default(),
             recording,
             context,
             name,
@@ -197,6 +203,7 @@ impl Segment {
             if segment.context.cluster.read(|machine| machine.has_restore_hold(&tag)) {
                 return Err("the tag has been under a write hold since the site was restored".into());
             }
+            segment.overrides.check_write(&tag, &value, labkeeper_host::clock::boot())?;
             segment.interlocks.check_write(&tag, &value).map_or(Ok(()), |blocked| Err(blocked.reason))
         }
     }

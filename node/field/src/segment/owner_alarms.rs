@@ -46,6 +46,7 @@ impl OwnerAlarms {
         if now < wanted.compare_at {
             return vec![];
         }
+        wanted.texts.retain(|(_, device), _| machine.site().devices.get(device).is_some_and(|spec| spec.segment.as_str() == segment));
         let mut changes = vec![];
         let mut has_transition = false;
         for ((kind, subject), text) in &wanted.texts {
