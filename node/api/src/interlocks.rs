@@ -65,6 +65,7 @@ pub fn explain(tags: &Tags, request: &v1::ExplainTagRequest) -> Result<v1::Expla
     reasons.extend(tags.cluster.read(|machine| crate::computed::explanation(machine.site(), &tag)));
     reasons.extend(tags.with_readings(|_, readings| read_error_reason(readings, &tag)));
     reasons.extend(tags.cluster.read(|machine| crate::setpoint_origin::explanation(machine, &tag)));
+    reasons.extend(tags.with_readings(|_, readings| crate::setpoint_origin::loss_explanation(readings, &tag)));
     let refused = reasons.iter().any(|reason| reason.impact == Impact::Refuses);
     let selection = tags.cluster.read(|machine| machine.selection(&tag).map(crate::operate::selection_to_wire));
     let two_person = tags.cluster.read(|machine| machine.site().tag(&tag).is_some_and(|(_, spec)| spec.two_person));

@@ -13,7 +13,7 @@ use labkeeper_field::measure::read_owned;
 use labkeeper_field::telemetry::readings::stale_after;
 use labkeeper_host::clock;
 use labkeeper_model::site::{Access, SiteSpec};
-use labkeeper_model::{CommandState, Epoch, ErrorCode, NodeId, Quality, TagPath, Timestamp};
+use labkeeper_model::{CommandState, Epoch, ErrorCode, NodeId, Quality, Sample, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::ReadKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ impl Tags {
             match outcome {
                 Ok((owner, samples)) => {
                     for (reading, owned) in pending.iter_mut().zip(samples) {
-                        store(reading, &owner, owned);
+                        self.store(reading, &owner, owned);
                     }
                     pending.retain(|reading| quality(reading) == v1::Quality::BadNotYetRead);
                     if pending.is_empty() || is_last_attempt {
@@ -128,7 +128,7 @@ impl Tags {
         for reading in batch {
             let is_read = |owned: &v1::OwnedSample| owned.sample.as_ref().is_some_and(|s| s.quality() != v1::Quality::BadNotYetRead);
             if let Some(owned) = samples.next().filter(is_read) {
-                store(reading, &owner, owned);
+                self.store(reading, &owner, owned);
                 if clock::now().saturating_since(time(reading)) > stale_after(Duration::from_millis(reading.poll_ms)) {
                     mark_stale(reading, "");
                 }
@@ -197,6 +197,19 @@ impl Tags {
         read_owned(&site, &self.buses, &request).await.map_err(|reason| ApiError::new(ErrorCode::NotOwner, reason))
     }
 
+    /// Replaces the sample of a reading with that of its owner.
+    fn store(&self, reading: &mut v1::TagReading, owner: &str, owned: v1::OwnedSample) {
+        if let Some(setpoint) = &mut reading.setpoint
+            && let Ok(path) = TagPath::parse(&reading.tag)
+        {
+            let sample = owned.sample.clone().and_then(|sample| Sample::try_from(sample).ok());
+            setpoint.lost = self.with_readings(|_, readings| wire::setpoint_loss(readings, &path, setpoint.revision, sample.as_ref()));
+        }
+        owner.clone_into(&mut reading.owner);
+        reading.sample = owned.sample;
+        reading.why = owned.why;
+    }
+
     async fn wait_for_new_epoch(&self, segment: &str, epoch: Epoch) {
         while self.cluster.read(|machine| machine.ownership(segment).epoch) == epoch {
             sleep(RETRY_INTERVAL).await;
@@ -254,12 +267,6 @@ fn quality(reading: &v1::TagReading) -> v1::Quality {
 
 fn time(reading: &v1::TagReading) -> Timestamp {
     Timestamp(reading.sample.as_ref().map_or(0, |sample| sample.time_unix_ns))
-}
-
-fn store(reading: &mut v1::TagReading, owner: &str, owned: v1::OwnedSample) {
-    owner.clone_into(&mut reading.owner);
-    reading.sample = owned.sample;
-    reading.why = owned.why;
 }
 
 fn mark_stale(reading: &mut v1::TagReading, why: &str) {

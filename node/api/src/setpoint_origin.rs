@@ -1,9 +1,11 @@
 //! Describes who set a tag's setpoint, when and why. These texts are for clients, and are never stored.
 
+use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::Machine;
 use labkeeper_machine::commands::explain::{Explanation, Impact};
 use labkeeper_machine::state::{Setpoint, TagCommand};
-use labkeeper_model::{ErrorCode, TagPath, Timestamp};
+use labkeeper_model::site::TagSpec;
+use labkeeper_model::{ErrorCode, TagPath, Timestamp, Value};
 use labkeeper_proto::v1;
 
 /// Returns when a setpoint was set. Below feature level 3 the time is known only while its command is stored.
@@ -17,12 +19,23 @@ pub(crate) fn time(machine: &Machine, setpoint: &Setpoint) -> Option<Timestamp> 
 /// Returns a text such as `ann set it to 12.5 degC at 2026-03-01T12:00:00Z (cool down)`, or `None` if the tag has no setpoint.
 fn describe(machine: &Machine, tag: &TagPath) -> Option<String> {
     let (setpoint, (_, spec)) = (machine.setpoint(tag)?, machine.site().tag(tag)?);
-    let label = spec.labels.label(&setpoint.value).or_else(|| spec.display.label(&setpoint.value));
-    let value = label.map_or_else(|| format!("{} {}", setpoint.value, spec.unit), str::to_owned);
     let second = time(machine, setpoint).and_then(|time| jiff::Timestamp::from_second(time.as_millis().div_euclid(1_000)).ok());
     let when = second.map(|second| format!(" at {second}")).unwrap_or_default();
     let why = if setpoint.reason.is_empty() { String::new() } else { format!(" ({})", setpoint.reason) };
-    Some(format!("{} set it to {}{when}{why}", setpoint.actor, value.trim_end()))
+    Some(format!("{} set it to {}{when}{why}", setpoint.actor, format_value(spec, &setpoint.value)))
+}
+
+fn format_value(spec: &TagSpec, value: &Value) -> String {
+    let label = spec.labels.label(value).or_else(|| spec.display.label(value));
+    label.map_or_else(|| format!("{value} {}", spec.unit).trim_end().to_owned(), str::to_owned)
+}
+
+/// Returns the note of `labkeeper why` about a verified setpoint that the device no longer has.
+pub(crate) fn loss_explanation(readings: &Readings<'_>, tag: &TagPath) -> Option<Explanation> {
+    let (loss, (_, spec)) = (readings.setpoint_loss(tag)?, readings.machine.site().tag(tag)?);
+    let cause = loss.cause.as_deref().unwrap_or("the cause is not known");
+    let message = format!("the setpoint is lost, and the device has {}: {cause}", format_value(spec, &loss.actual));
+    Some(Explanation { impact: Impact::Informs, topic: "setpoint", code: None, message })
 }
 
 /// Returns the note of `labkeeper why` about a tag's setpoint.

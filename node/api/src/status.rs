@@ -75,7 +75,7 @@ impl StatusSource {
         let is_leading = match self.peers.state(leader) {
             _ if raft.node_id == Some(leader) => self.cluster.is_leader(),
             Some(state) => state.role != Role::Candidate.as_str(),
-            None => self.peers.is_reachable(leader, raft.node_id),
+            None => self.peers.is_reachable(leader, raft.node_id) && self.peers.forwarding(leader).is_none(),
         };
         is_leading.then_some(leader)
     }

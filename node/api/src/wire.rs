@@ -3,11 +3,12 @@
 use crate::error::ApiError;
 use crate::setpoint_origin;
 use labkeeper_field::telemetry::readings::Readings;
+use labkeeper_field::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_keys::KeyError;
 use labkeeper_machine::Machine;
 use labkeeper_machine::state::{CommandKind, Drift, Hold, HoldReason, ReconcileOutcome, Setpoint, TagCommand, TakeoverCause};
 use labkeeper_model::site::{Access, DeviceSpec, TagDisplay, TagSpec};
-use labkeeper_model::{CommandState, ErrorCode, TagPath, Timestamp, WaitLevel};
+use labkeeper_model::{CommandState, ErrorCode, Sample, TagPath, Timestamp, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_raft::{ClusterError, ProposeError};
 
@@ -22,7 +23,18 @@ pub fn access(access: Access) -> v1::Access {
 pub fn reading(readings: &Readings<'_>, path: &TagPath, device: &DeviceSpec, tag: &TagSpec) -> v1::TagReading {
     let sample = tag.access.is_readable().then(|| readings.sample(path, device));
     let why = sample.as_ref().map(|sample| readings.quality_message(path, sample.quality)).unwrap_or_default();
-    v1::TagReading { sample: sample.as_ref().map(Into::into), why, ..reading_without_sample(readings.machine, path, device, tag) }
+    let mut reading = reading_without_sample(readings.machine, path, device, tag);
+    if let Some(setpoint) = &mut reading.setpoint {
+        setpoint.lost = setpoint_loss(readings, path, setpoint.revision, sample.as_ref());
+    }
+    v1::TagReading { sample: sample.as_ref().map(Into::into), why, ..reading }
+}
+
+/// Returns how the device differs from the setpoint with this revision. `shown` is the sample of the tag that the client gets with it.
+pub(crate) fn setpoint_loss(readings: &Readings<'_>, path: &TagPath, revision: u64, shown: Option<&Sample>) -> Option<v1::SetpointLoss> {
+    let verified = VerifiedSetpoint::of(readings.machine, path).filter(|verified| verified.setpoint.revision.0 == revision)?;
+    let loss = verified.loss(|tag| if tag == path { shown.cloned() } else { Some(readings.latest.get(tag)?.sample) })?;
+    Some(v1::SetpointLoss { actual: Some((&loss.actual).into()), cause: loss.cause.unwrap_or_default() })
 }
 
 /// Like [`reading`], but without the sample. The result changes only when the replicated state does.
@@ -68,6 +80,7 @@ pub fn setpoint(machine: &Machine, setpoint: &Setpoint) -> v1::Setpoint {
         reason: setpoint.reason.clone(),
         command_id: setpoint.command_id.to_string(),
         set_unix_ms: setpoint_origin::time(machine, setpoint).map_or(0, Timestamp::as_millis),
+        lost: None,
     }
 }
 

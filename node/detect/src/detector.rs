@@ -1,15 +1,16 @@
 //! The detector of one tag alarm. Combines its evaluator, the freshness of its input, and its report queue.
 
 use crate::AlarmReport;
-use crate::condition::RecordedCondition;
+use crate::condition::{ConditionLevel, RecordedCondition};
 use crate::evaluator::{AlarmEvaluator, Finding};
 use crate::freshness::{Freshness, FreshnessTracker, stale_timeout};
 use crate::inputs::{Inputs, Now};
+use crate::replay::ReplayedInputs;
 use crate::report_queue::ReportQueue;
 use crate::suppression::Suppression;
 use labkeeper_expression::{Expression, Scope};
 use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec};
-use labkeeper_model::{Name, Quality, Sample, TagPath, Timestamp, Value};
+use labkeeper_model::{Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
 use std::collections::VecDeque;
 
 /// The detector of one alarm.
@@ -69,6 +70,31 @@ impl Detector {
         sources
     }
 
+    /// Returns the alarm's own tag, if the alarm compares it with another one.
+    pub(crate) const fn compared_tag(&self) -> Option<&TagPath> {
+        if matches!(self.evaluator, AlarmEvaluator::Deviation { from: Some(_), .. }) { Some(&self.source) } else { None }
+    }
+
+    /// Returns whether the condition combines several tags. It is then evaluated by [`Detector::handle_replayed`] alone.
+    pub(crate) const fn is_combined(&self) -> bool {
+        self.evaluator.is_expression() || self.compared_tag().is_some()
+    }
+
+    /// Evaluates everything that depends on other tags or on the time.
+    pub(crate) fn handle_replayed(&mut self, now: Now, inputs: &ReplayedInputs<'_>) {
+        if let Some((sample, at)) = self.compared_tag().and_then(|tag| inputs.replay.last(tag))
+            && now.moment.saturating_since(*at) <= self.freshness.timeout()
+        {
+            self.handle_sample(&Sample { time: now.time, ..sample.clone() }, now, inputs);
+        }
+        self.handle_time(now, inputs);
+    }
+
+    /// Returns why the alarm cannot be evaluated, if it cannot.
+    pub(crate) fn unevaluated_cause(&self) -> Option<&str> {
+        self.reports.unevaluated_cause()
+    }
+
     /// Records that the previous owner has reported the device as unresponsive.
     pub const fn skip_takeover_grace(&mut self) {
         self.freshness.skip_takeover_grace();
@@ -88,12 +114,15 @@ impl Detector {
         if matches!(self.freshness.state(now.moment), Freshness::Bad(_)) {
             self.evaluator.reset_after_gap();
         }
+        let is_live = !matches!(sample.quality, Quality::Uncertain(UncertainReason::Stale | UncertainReason::Source));
         let finding = match (&sample.quality, &sample.value) {
             (Quality::Bad(_), _) => Finding::Unusable(sample.quality.to_string()),
             (_, Some(value)) => self.evaluator.evaluate(&self.tag, value, now.moment, inputs),
             (_, None) => Finding::Unusable("it has no value".into()),
         };
-        self.apply_finding(finding, sample.value.as_ref(), at);
+        // A value that is not live can raise the alarm, but it cannot show that the condition is absent.
+        let is_usable = is_live || matches!(finding, Finding::Level(ConditionLevel::Active(_)) | Finding::Changed);
+        self.apply_finding(if is_usable { finding } else { Finding::Unusable(sample.quality.to_string()) }, sample.value.as_ref(), at);
         self.queue_reports(at);
     }
 

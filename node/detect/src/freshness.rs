@@ -69,6 +69,10 @@ impl FreshnessTracker {
         }
     }
 
+    pub(crate) const fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     pub(crate) const fn is_last_input_unusable(&self) -> bool {
         self.cause.is_some()
     }

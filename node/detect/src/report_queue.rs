@@ -103,6 +103,14 @@ impl ReportQueue {
         }
     }
 
+    /// Returns why the condition cannot be evaluated. Until the first result, the recorded state applies.
+    pub(crate) fn unevaluated_cause(&self) -> Option<&str> {
+        match &self.quality {
+            Some(quality) => quality.as_ref().err().map(String::as_str),
+            None => self.reported.is_bad.then_some("it has no usable input yet"),
+        }
+    }
+
     /// Records whether the alarm is suppressed by design.
     pub(crate) const fn set_suppressed(&mut self, is_suppressed: bool) {
         self.is_suppressed = Some(is_suppressed);

@@ -7,9 +7,11 @@ use crate::comm_fault::{CommFault, Responding};
 use crate::condition::RecordedCondition;
 use crate::detector::Detector;
 use crate::inputs::{Inputs, Now};
-use labkeeper_model::site::SiteSpec;
+use crate::replay::{Replay, ReplayedInputs, other_inputs};
+use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
 use labkeeper_model::{AlarmId, Name, Sample, TagPath, Timestamp, Value};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 /// A report that has not been committed yet. Its alarm and its timestamp identify it.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,21 +27,30 @@ pub struct SegmentDetectors {
     segment: Name,
     detectors: BTreeMap<AlarmId, Detector>,
     faults: BTreeMap<AlarmId, CommFault>,
-    /// The alarms that need the readings of each tag.
+    /// For each tag, the alarms that evaluate only its readings.
     listeners: BTreeMap<TagPath, Vec<AlarmId>>,
+    replay: Replay,
     /// The alarms that may have pending reports.
     with_pending: BTreeSet<AlarmId>,
 }
 
 impl SegmentDetectors {
     /// Creates the detectors for the alarms that are configured for a segment. Each continues from its recorded condition.
+    /// `same_poll_window` gives the time within which the changes of a tag's device belong to one poll.
     #[must_use]
-    pub fn new(site: &SiteSpec, segment: &Name, recorded: &dyn Fn(&AlarmId) -> RecordedCondition, now: Now) -> Self {
+    pub fn new(
+        site: &SiteSpec,
+        segment: &Name,
+        recorded: &dyn Fn(&AlarmId) -> RecordedCondition,
+        same_poll_window: fn(&DeviceSpec, &TagSpec) -> Duration,
+        now: Now,
+    ) -> Self {
         let mut detectors = Self {
             segment: segment.clone(),
             detectors: BTreeMap::new(),
             faults: BTreeMap::new(),
             listeners: BTreeMap::new(),
+            replay: Replay::default(),
             with_pending: BTreeSet::new(),
         };
         for (name, device) in site.devices.iter().filter(|(_, device)| device.segment == *segment) {
@@ -52,7 +63,11 @@ impl SegmentDetectors {
                 if fault.level.is_active() {
                     detector.skip_takeover_grace();
                 }
-                for source in detector.sources() {
+                let with_window =
+                    |input: TagPath| site.tag(&input).map(|(device, tag)| same_poll_window(device, tag)).map(|window| (input, window));
+                let replayed = other_inputs(spec, site).into_iter().chain(detector.compared_tag().cloned());
+                detectors.replay.add(&id, &replayed.filter_map(with_window).collect());
+                for source in detector.sources().into_iter().filter(|_| !detector.is_combined()) {
                     detectors.listeners.entry(source).or_default().push(id.clone());
                 }
                 detectors.detectors.insert(id, detector);
@@ -63,7 +78,12 @@ impl SegmentDetectors {
 
     /// Returns the tags whose readings the detectors need.
     pub fn sources(&self) -> impl Iterator<Item = &TagPath> {
-        self.listeners.keys()
+        self.listeners.keys().chain(self.replay.tags().filter(|tag| !self.listeners.contains_key(*tag)))
+    }
+
+    /// Returns the alarms that cannot be evaluated, each with the cause.
+    pub fn unevaluated(&self) -> impl Iterator<Item = (&AlarmId, &str)> {
+        self.detectors.iter().filter_map(|(id, detector)| Some((id, detector.unevaluated_cause()?)))
     }
 
     /// Returns the ids of all alarms, including the communication faults.
@@ -82,6 +102,14 @@ impl SegmentDetectors {
 
     /// Passes a reading to the detectors that need it.
     pub fn handle_sample(&mut self, tag: &TagPath, sample: &Sample, now: Now, inputs: &dyn Inputs) {
+        self.replay.put(tag, sample, now.moment, |replay, id, time| {
+            let Some(detector) = self.detectors.get_mut(id) else { return };
+            // The clock of another node may have given the time, and a report must not be from the future.
+            detector.handle_replayed(Now { time: time.min(now.time), ..now }, &ReplayedInputs { replay, current: inputs });
+            if !detector.pending().is_empty() {
+                self.with_pending.insert(id.clone());
+            }
+        });
         for id in self.listeners.get(tag).into_iter().flatten() {
             let Some(detector) = self.detectors.get_mut(id) else { continue };
             detector.handle_sample(sample, now, inputs);
@@ -103,8 +131,10 @@ impl SegmentDetectors {
 
     /// Updates the time-based state of all tag alarms. Call it periodically.
     pub fn handle_time(&mut self, now: Now, inputs: &dyn Inputs) {
+        self.replay.clear_deferred();
+        let inputs = ReplayedInputs { replay: &self.replay, current: inputs };
         for (id, detector) in &mut self.detectors {
-            detector.handle_time(now, inputs);
+            detector.handle_replayed(now, &inputs);
             if !detector.pending().is_empty() {
                 self.with_pending.insert(id.clone());
             }

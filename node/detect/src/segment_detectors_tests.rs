@@ -55,7 +55,7 @@ struct FakeMachine {
 
 impl FakeMachine {
     fn owner(&self, ms: i64) -> SegmentDetectors {
-        SegmentDetectors::new(&site(), &name("cryo"), &|id| self.get(id), now(ms))
+        SegmentDetectors::new(&site(), &name("cryo"), &|id| self.get(id), |_, _| Duration::ZERO, now(ms))
     }
 
     fn get(&self, id: &AlarmId) -> RecordedCondition {

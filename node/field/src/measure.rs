@@ -37,7 +37,7 @@ pub async fn read_owned(site: &SiteSpec, buses: &BusRegistry, request: &v1::Read
     let by_device = join_all(reads).await;
     let samples = (0u32..).zip(by_device.into_iter().flatten()).map(|(id, measured)| {
         let why = measured.quality_message.map(|message| device_message::sanitize(&message).to_string()).unwrap_or_default();
-        v1::OwnedSample { id, sample: Some((&measured.sample).into()), why }
+        v1::OwnedSample { id, sample: Some((&measured.sample).into()), why, unreliable: false }
     });
     Ok(v1::ReadOwnedResponse { samples: samples.collect() })
 }

@@ -24,11 +24,19 @@ const SILENT_PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The header in which a node sends its id with a status request.
 const CALLER_HEADER: &str = "labkeeper-caller";
 
+/// The route of samples whose origin this node cannot reach directly.
+#[derive(Clone, Copy, Debug)]
+pub struct Forwarding {
+    /// The node that forwards them.
+    pub via: NodeId,
+    pub since: Instant,
+}
+
 /// This node's view of the other nodes.
 #[derive(Debug, Default)]
 pub struct Peers {
     states: Mutex<BTreeMap<NodeId, (Instant, v1::GetNodeStateResponse)>>,
-    last_relay_message: Mutex<BTreeMap<NodeId, Instant>>,
+    last_relay_message: Mutex<BTreeMap<NodeId, (Instant, Option<Forwarding>)>>,
     round_trips: Mutex<BTreeMap<NodeId, RoundTrips>>,
     last_request: Mutex<BTreeMap<NodeId, Instant>>,
     /// The nodes that the last round has asked for their status.
@@ -91,15 +99,28 @@ impl Peers {
     }
 
     /// Records that a message has arrived on a node's relay stream.
-    pub fn record_relay_message(&self, id: NodeId) {
-        self.last_relay_message.lock().insert(id, Instant::now());
+    pub fn record_relay_message(&self, id: NodeId, forwarding: Option<Forwarding>) {
+        self.last_relay_message.lock().insert(id, (Instant::now(), forwarding));
+    }
+
+    /// Returns the route of a node's samples, if they currently arrive through a third node.
+    #[must_use]
+    pub fn forwarding(&self, id: NodeId) -> Option<Forwarding> {
+        self.last_relay_message.lock().get(&id).filter(|(at, _)| at.elapsed() < LIVENESS_TIMEOUT)?.1
+    }
+
+    /// Returns the other nodes that respond, and that report that `target` responds to them.
+    #[must_use]
+    pub fn nodes_that_reach(&self, target: NodeId) -> Vec<NodeId> {
+        let states = self.states().into_iter().filter(|state| state.node_id != target.0 && !state.unreached.contains(&target.0));
+        states.map(|state| NodeId(state.node_id)).collect()
     }
 
     /// Returns whether samples or keepalives have recently arrived from a node. This node, `own_id`, has no relay stream to itself and
     /// is always reachable.
     #[must_use]
     pub fn is_reachable(&self, id: NodeId, own_id: Option<NodeId>) -> bool {
-        Some(id) == own_id || self.last_relay_message.lock().get(&id).is_some_and(|at| at.elapsed() < LIVENESS_TIMEOUT)
+        Some(id) == own_id || self.last_relay_message.lock().get(&id).is_some_and(|(at, _)| at.elapsed() < LIVENESS_TIMEOUT)
     }
 
     /// Polls the status of all other nodes forever. While no leader responds, it also queries the seeds to discover the other nodes.

@@ -1,6 +1,6 @@
 //! Raises a node's alarms about itself: clock offset, a nearly full or slow disk, diverged states, a nearly full or stopped history, MQTT
-//! publishing failures, overdue backups, too many connections, an expiring certificate and a conflicting site. Also reports whether the
-//! node listens beyond loopback.
+//! publishing failures, overdue backups, too many connections, an expiring certificate, a failed link and a conflicting site. Also reports
+//! whether the node listens beyond loopback.
 //!
 //! The checks are level-triggered. Each result is compared with the replicated state, and reported again until the two agree.
 
@@ -37,6 +37,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The lower bound of the slow-disk threshold, which is the time that the default lease leaves for a sync. It keeps a tighter timing from
 /// flagging every disk as slow.
 const SYNC_LIMIT_MIN: Duration = Duration::from_millis(40);
+/// How long samples must have been forwarded before the link raises an alarm. After a partition, links recover a few seconds apart.
+const LINK_FAILED_AFTER: Duration = Duration::from_secs(10);
 
 /// The dependencies of the worker that raises a node's alarms.
 #[derive(Clone)]
@@ -108,6 +110,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 has_feature_level.then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
                 check_other_site(&context),
                 check_certificate(&context),
+                check_links(&context),
                 connections_id.map(|id| (id, is_short, shortage)),
                 check_recording(&context).map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
                 Some(context.publish_errors.iter().find_map(|error| error.borrow().clone()))
@@ -181,6 +184,24 @@ fn check_certificate(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, Stri
     let warning = context.cluster.keyring().external_certificate().and_then(|certificate| certificate.expiry_warning(clock::host_time()));
     let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Three);
     has_feature_level.then(|| (alarm, warning.is_some(), warning.unwrap_or_default()))
+}
+
+/// Checks whether this node gets the samples of another node only through a third one. Returns `None` below feature level 4.
+fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
+    let me = &context.config.name;
+    let alarm = AlarmId::system(&Name::new("link").ok()?, me);
+    context.cluster.read(|machine| {
+        let describe = |id: &NodeId| {
+            let forwarding = context.status.peers.forwarding(*id).filter(|forwarding| forwarding.since.elapsed() >= LINK_FAILED_AFTER)?;
+            Some(format!(
+                "{me} cannot reach {}, and gets its samples through {}",
+                machine.node_name(*id),
+                machine.node_name(forwarding.via)
+            ))
+        };
+        let text = machine.nodes().keys().find_map(describe);
+        (machine.feature_level() >= FeatureLevel::Four).then(|| (alarm, text.is_some(), text.unwrap_or_default()))
+    })
 }
 
 fn is_reported_active(cluster: &Cluster, alarm: &AlarmId) -> bool {

@@ -163,6 +163,7 @@ impl From<&DeviceSpec> for v1::Device {
             simulate,
             tags,
             exclusive,
+            setpoint_alarm,
             comm_priority,
             effect,
             max_age,
@@ -189,6 +190,7 @@ impl From<&DeviceSpec> for v1::Device {
             simulate: simulate.clone().unwrap_or_default(),
             tags: tags.iter().map(|(name, tag)| (name.to_string(), tag.into())).collect(),
             exclusive: *exclusive,
+            no_setpoint_alarm: !setpoint_alarm,
             comm_priority: self::comm_priority(*comm_priority),
             effect_ms: effect.map(millis),
             max_age_ms: max_age.map(millis),
@@ -233,6 +235,7 @@ impl TryFrom<v1::Device> for DeviceSpec {
             simulate: (!device.simulate.is_empty()).then_some(device.simulate),
             tags: named_map::<_, TagSpec>("tags", device.tags)?.into(),
             exclusive: device.exclusive,
+            setpoint_alarm: !device.no_setpoint_alarm,
             comm_priority: match device.comm_priority.as_str() {
                 "" => Priority::default(),
                 text => priority("comm_priority", text)?,

@@ -28,6 +28,7 @@ impl From<&TagSpec> for v1::Tag {
             takeover,
             safe,
             dangerous,
+            setpoint_alarm,
             alarms,
             action,
             select,
@@ -61,6 +62,7 @@ impl From<&TagSpec> for v1::Tag {
             takeover: v1::Takeover::from(*takeover).into(),
             safe: safe.as_ref().map(Into::into),
             dangerous: *dangerous,
+            no_setpoint_alarm: !setpoint_alarm,
             two_person: *two_person,
             alarms: alarms.iter().map(Into::into).collect(),
             action: action.as_ref().map(|ActionSpec { probe, within, timeout, parameters }| v1::Action {
@@ -111,6 +113,7 @@ impl TryFrom<v1::Tag> for TagSpec {
             takeover: v1::Takeover::try_from(tag.takeover).map_err(|_| unknown_number("takeover", tag.takeover))?.into(),
             safe: value_opt(tag.safe).map_err(|e| e.within("safe"))?,
             dangerous: tag.dangerous,
+            setpoint_alarm: !tag.no_setpoint_alarm,
             two_person: tag.two_person,
             alarms: alarms.map(|(i, a)| AlarmSpec::try_from(a).map_err(|e| e.within(&format!("alarms.{i}")))).collect::<Result<_, _>>()?,
             action: tag

@@ -205,6 +205,7 @@ fn takeover_settings_round_trip() {
     let tag = TagSpec {
         safe: Some(Value::F64(20.0)),
         dangerous: true,
+        setpoint_alarm: false,
         action: Some(ActionSpec {
             probe: Some(name_of("starts")),
             within: Some(Duration::from_secs(3)),

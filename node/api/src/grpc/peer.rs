@@ -93,8 +93,11 @@ impl PeerService for Services {
         };
         tracing::debug!(node = request.get_ref().node, "a peer subscribed to this node's samples");
         let (out, stream) = mpsc::channel(RELAY_QUEUE);
-        let serve = relay::serve(self.tags.latest.clone(), identity.node_id, Cluster::clone(&self.cluster), out);
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(serve));
+        let (me, cluster, stop) = (identity.node_id, Cluster::clone(&self.cluster), self.stop.clone());
+        match request.get_ref().origin {
+            Some(origin) => tokio::spawn(stop.run_until_cancelled_owned(relay::forward(NodeId(origin), me, cluster, out))),
+            None => tokio::spawn(stop.run_until_cancelled_owned(relay::serve(self.tags.latest.clone(), me, cluster, out))),
+        };
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 

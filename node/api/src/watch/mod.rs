@@ -225,6 +225,7 @@ impl WatchGroup {
                 recheck_all,
                 |tag, poll| readings.quality_context(tag, poll),
             );
+            state.watch_state.update_losses(recheck_all, |tag, revision, sample| wire::setpoint_loss(readings, tag, revision, sample));
             state.watch_state.step()
         })
     }

@@ -14,7 +14,7 @@ use axum::body::Bytes;
 use labkeeper_field::telemetry::deadband::REPORT_INTERVAL_MAX;
 use labkeeper_field::telemetry::latest::MeasuredSample;
 use labkeeper_field::telemetry::readings::{QualityContext, effective_quality, effective_sample, quality_message};
-use labkeeper_model::{TagPath, Timestamp};
+use labkeeper_model::{Sample, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
@@ -80,6 +80,8 @@ struct Row {
     reading: Box<v1::TagReading>,
     /// Whether `reading` has an error text that explains why the sample is not good.
     has_error_text: bool,
+    /// Whether `reading` has a setpoint.
+    has_setpoint: bool,
     reading_changed: u64,
     measured: Option<MeasuredSample>,
     /// The last published sample.
@@ -204,6 +206,29 @@ impl WatchState {
         }
     }
 
+    /// Updates whether the setpoints are lost, for the tags that have changed in this step. `loss_of` gets a tag, the revision of its
+    /// setpoint, and its sample.
+    ///
+    /// With `recheck_all`, also updates write-only tags and the details of known losses. A noisy value would otherwise send its tag's
+    /// metadata with every sample.
+    pub(super) fn update_losses(
+        &mut self,
+        recheck_all: bool,
+        loss_of: impl Fn(&TagPath, u64, Option<&Sample>) -> Option<v1::SetpointLoss>,
+    ) {
+        for row in self.rows.iter_mut().filter(|row| row.has_setpoint) {
+            let Some(setpoint) = &mut row.reading.setpoint else { continue };
+            let needs_details = row.reading_changed == self.step || (recheck_all && (setpoint.lost.is_some() || !row.is_readable));
+            if !needs_details && row.sample_changed != self.step {
+                continue;
+            }
+            let lost = loss_of(&row.path, setpoint.revision, row.measured.as_ref().map(|measured| &measured.sample));
+            if lost.is_some() != setpoint.lost.is_some() || (needs_details && lost != setpoint.lost) {
+                (setpoint.lost, row.reading_changed, self.readings_changed) = (lost, self.step, self.step);
+            }
+        }
+    }
+
     /// Returns the changes that a watcher has not received yet, or `None` if there are none. The first update contains all tags.
     pub(super) fn next_update(&mut self, position: &mut WatcherPosition, format: UpdateFormat) -> Option<WatchUpdate> {
         if position.step == self.step || matches!(format, UpdateFormat::Columns(layout) if layout != self.layout) {
@@ -320,6 +345,7 @@ impl Row {
             is_readable: false,
             reading: Box::default(),
             has_error_text: false,
+            has_setpoint: false,
             reading_changed: 0,
             measured,
             published: v1::TagSample { tag: path.to_string(), sample: None },
@@ -329,8 +355,12 @@ impl Row {
 
     /// Updates the metadata. Returns whether it changed.
     fn update_metadata(&mut self, mut reading: v1::TagReading, step: u64) -> bool {
-        // The error text comes with the samples, not from the replicated state.
+        // The error text and the loss of the setpoint come with the samples, not from the replicated state.
         reading.why.clone_from(&self.reading.why);
+        if let Some((new, old)) = reading.setpoint.as_mut().zip(self.reading.setpoint.as_ref()) {
+            new.lost.clone_from(&old.lost);
+        }
+        self.has_setpoint = reading.setpoint.is_some();
         let is_changed = *self.reading != reading;
         if is_changed {
             (*self.reading, self.reading_changed) = (reading, step);

@@ -34,6 +34,7 @@ impl Fixture {
         let measured = |value| MeasuredSample {
             origin: NodeId(1),
             sample: Sample { time, value: Some(Value::F64(value)), quality: Quality::Good },
+            is_unreliable: false,
             quality_message: None,
         };
         let new_samples = values.iter().map(|(tag, value)| (u32::try_from(*tag).expect("few tags"), measured(*value))).collect();
@@ -89,7 +90,10 @@ fn device_error_text_is_sent_once_and_cleared_with_its_sample() {
         fixture.step(&[]);
         fixture.state.update_metadata(&path(1), metadata(1).reading);
         let sample = Sample { time: Timestamp(0), value: None, quality: Quality::Bad(labkeeper_model::BadReason::DeviceError) };
-        fixture.update_samples(vec![(1, MeasuredSample { origin, sample, quality_message: Some("overload".into()) })], false);
+        fixture.update_samples(
+            vec![(1, MeasuredSample { origin, sample, is_unreliable: false, quality_message: Some("overload".into()) })],
+            false,
+        );
         fixture
             .state
             .metadata_changes(since, layout)

@@ -40,6 +40,15 @@ pub(crate) struct SetpointJson {
     state: &'static str,
     by: String,
     reason: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost: Option<LossJson>,
+}
+
+/// How a device differs from its verified setpoint, as JSON. Its keys are stable.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+struct LossJson {
+    actual: serde_json::Value,
+    cause: Option<String>,
 }
 
 /// A tag with its latest sample, its setpoint and its status.
@@ -68,6 +77,13 @@ struct Setpoint {
     state: &'static str,
     by: String,
     reason: String,
+    lost: Option<Loss>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Loss {
+    actual: Option<Value>,
+    cause: Option<String>,
 }
 
 impl TryFrom<v1::TagReading> for Reading {
@@ -76,12 +92,16 @@ impl TryFrom<v1::TagReading> for Reading {
         let setpoint = wire.setpoint.map(|setpoint| {
             let state = command_state("setpoint.state", setpoint.state).map_err(|error| bad_response(&error))?;
             let value = value_opt(setpoint.value).map_err(|error| bad_response(&error))?;
+            let lost = setpoint.lost.map(|v1::SetpointLoss { actual, cause }| {
+                value_opt(actual).map(|actual| Loss { actual, cause: (!cause.is_empty()).then_some(cause) })
+            });
             Ok::<_, CliError>(Setpoint {
                 value,
                 revision: setpoint.revision,
                 state: state.as_str(),
                 by: setpoint.actor,
                 reason: setpoint.reason,
+                lost: lost.transpose().map_err(|error| bad_response(&error))?,
             })
         });
         Ok(Self {
@@ -140,6 +160,10 @@ impl Reading {
                 state: setpoint.state,
                 by: setpoint.by.clone(),
                 reason: setpoint.reason.clone(),
+                lost: setpoint
+                    .lost
+                    .as_ref()
+                    .map(|loss| LossJson { actual: value::to_json(loss.actual.as_ref()), cause: loss.cause.clone() }),
             }),
             drift: self.drift.as_ref().map(Drift::json),
             hold: self.hold.as_ref().map(Hold::json),
@@ -201,10 +225,18 @@ impl Reading {
         value.and_then(|value| self.labels.label(value)).map_or_else(|| value::to_text(value), str::to_owned)
     }
 
-    /// Describes the setpoint with its state, ramp, drift and write hold, such as "12.5 (verified), device had 20, held".
+    /// Describes the setpoint with its state, ramp, drift and write hold, such as "12.5 (lost), device has 20, held".
     fn describe_setpoint(&self, format_value: impl Fn(Option<&Value>) -> String) -> String {
-        let setpoint = self.setpoint.as_ref().map(|s| format!("{} ({})", format_value(s.value.as_ref()), s.state));
-        let drift = self.drift.as_ref().map(|drift| format!("device had {}", format_value(drift.actual.as_ref())));
+        let loss = self.setpoint.as_ref().and_then(|setpoint| setpoint.lost.as_ref());
+        let setpoint = self
+            .setpoint
+            .as_ref()
+            .map(|s| format!("{} ({})", format_value(s.value.as_ref()), if loss.is_some() { "lost" } else { s.state }));
+        let drift = match loss {
+            Some(Loss { actual, cause: Some(cause) }) => Some(format!("device has {}: {cause}", format_value(actual.as_ref()))),
+            Some(Loss { actual, cause: None }) => Some(format!("device has {}", format_value(actual.as_ref()))),
+            None => self.drift.as_ref().map(|drift| format!("device had {}", format_value(drift.actual.as_ref()))),
+        };
         let held = self.hold.as_ref().map(|_| "held".to_owned());
         let ramp = self.ramp.as_ref().map(Ramp::describe).filter(|text| !text.is_empty());
         setpoint.into_iter().chain(ramp).chain(drift).chain(held).collect::<Vec<_>>().join(", ")
@@ -259,6 +291,7 @@ pub(crate) mod tests {
                 reason: "cool down".into(),
                 command_id: String::new(),
                 set_unix_ms: 0,
+                lost: None,
             }),
             rung: "F1".into(),
             ..v1::TagReading::default()
@@ -303,6 +336,17 @@ pub(crate) mod tests {
         let json = serde_json::to_value(reading.json()).expect("JSON");
         assert_eq!(json["drift"].to_string(), r#"{"actual":20.0,"outcome":"held","since":"2026-03-01T12:00:00Z"}"#);
         assert_eq!(json["hold"].to_string(), r#"{"actual":20.0,"reason":"policy","since":"2026-03-01T12:00:00Z"}"#);
+    }
+
+    #[test]
+    fn lost_setpoint_is_not_shown_as_verified() {
+        let mut wire = full_reading();
+        let loss = v1::SetpointLoss { actual: Some((&Value::F64(20.0)).into()), cause: "a takeover wrote the safe value".into() };
+        wire.setpoint.as_mut().expect("a setpoint").lost = Some(loss);
+        let reading = Reading::try_from(wire).expect("a reading");
+        assert_eq!(reading.row(Timestamp(0))[6], "12.5 (lost), device has 20: a takeover wrote the safe value");
+        let json = serde_json::to_value(reading.json()).expect("JSON");
+        assert_eq!(json["setpoint"]["lost"].to_string(), r#"{"actual":20.0,"cause":"a takeover wrote the safe value"}"#);
     }
 
     #[test]

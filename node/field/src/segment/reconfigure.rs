@@ -37,10 +37,11 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
         tag.description.clear();
         tag.display = TagDisplay::default();
         tag.alarms.clear();
+        tag.setpoint_alarm = true;
         tag.record = None;
         tag.was.clear();
     }
-    DeviceSpec { description: String::new(), comm_priority: Priority::default(), ..device }
+    DeviceSpec { description: String::new(), comm_priority: Priority::default(), setpoint_alarm: true, ..device }
 }
 
 /// Returns the addresses of the MQTT brokers whose connections stay open when the segment is reopened.

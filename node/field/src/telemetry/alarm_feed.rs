@@ -25,6 +25,7 @@ pub struct AlarmFeed {
 }
 
 /// The sending end for one tag, used by its bus.
+#[derive(Debug)]
 pub struct TagInput {
     tag: Arc<TagPath>,
     is_wanted: Arc<AtomicBool>,
@@ -48,6 +49,13 @@ impl AlarmFeed {
         let sender = self.sender.clone();
         let dropped = self.dropped.clone();
         Some(TagInput { tag: Arc::new(tag.clone()), is_wanted: is_wanted.clone(), sender, dropped })
+    }
+
+    /// Returns an enabled sending end for a tag of another segment.
+    #[must_use]
+    pub fn remote_input(&self, tag: &TagPath) -> TagInput {
+        let is_wanted = Arc::new(AtomicBool::new(true));
+        TagInput { tag: Arc::new(tag.clone()), is_wanted, sender: self.sender.clone(), dropped: self.dropped.clone() }
     }
 
     /// Enables the feed for these tags, and disables it for all others.

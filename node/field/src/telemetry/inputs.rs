@@ -1,7 +1,7 @@
 //! The inputs of conditions: the value, unit, quality and age of any tag in the site.
 //!
 //! Tags of the owner's own segment come directly from its buses. Other tags come from the table of latest samples, whether this
-//! node or another one owns them. They have passed their deadbands, so an unchanged value may be a second old.
+//! node or another one owns them. No deadband applies to them.
 //!
 //! This module does not depend on what the conditions are used for.
 

@@ -6,17 +6,18 @@
 //!
 //! The table does not depend on segment ownership. It stores which node measured each sample, and `readings` derives the quality from that.
 
+use super::alarm_feed::TagInput;
 use super::arrays::LatestArrays;
 use super::filter::Filter;
 use super::monitor::MonitorInput;
 use super::subscription::Subscription;
 use labkeeper_host::clock;
-use labkeeper_model::{NodeId, Quality, Sample, Selector, TagPath};
+use labkeeper_model::{BadReason, NodeId, Quality, Sample, Selector, TagPath, UncertainReason};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-/// The maximum number of changes of interlock inputs that are queued for one relay stream. It covers 100 inputs that change every 10 ms,
+/// The maximum number of changes of remote inputs that are queued for one relay stream. It covers 100 inputs that change every 10 ms,
 /// for the one second that a slow link may lag. The changes take about 1 MB. Beyond this limit, only the latest sample of each tag is sent.
 const CHANGES_MAX: usize = 10_000;
 
@@ -28,6 +29,8 @@ pub struct MeasuredSample {
     pub sample: Sample,
     /// The message from the device or its driver that explains a quality other than good.
     pub quality_message: Option<Arc<str>>,
+    /// Whether the device itself reports that it has no valid value. Set only for the inputs of other segments.
+    pub is_unreliable: bool,
 }
 
 /// The table of the latest sample of every tag.
@@ -47,7 +50,7 @@ struct Tags {
     published: u64,
 }
 
-/// The samples of one node that are queued for one relay stream: every change of an input of another segment's interlock, and the latest
+/// The samples of one node that are queued for one relay stream: every change of an input of another segment's condition, and the latest
 /// sample of every other tag.
 #[derive(Debug)]
 pub struct RelaySubscription {
@@ -69,10 +72,12 @@ struct Row {
     measured: Option<MeasuredSample>,
     /// The latest good sample, if the latest sample is not good.
     good: Option<Box<MeasuredSample>>,
-    /// Whether an interlock or a computed tag of another segment reads this tag.
+    /// Whether an interlock, an alarm or a computed tag of another segment reads this tag.
     is_remote_input: bool,
     /// The monitors on this node of the other segments' interlocks that read this tag.
     monitors: Vec<MonitorInput>,
+    /// The alarm feeds on this node of the other segments that read this tag.
+    alarm_feeds: Vec<Weak<TagInput>>,
     /// The number of samples published for this tag.
     count: u64,
 }
@@ -81,6 +86,16 @@ struct Row {
 fn deliver(monitor: &MonitorInput, sample: &Sample) {
     let now = clock::boot();
     monitor.put(sample, now.saturating_sub(clock::now().saturating_since(sample.time)), now);
+}
+
+/// Queues a change for the relay streams of the node that measured it.
+fn queue_change(relays: &[Weak<RelaySubscription>], id: u32, measured: &MeasuredSample) {
+    for relay in relays.iter().filter_map(Weak::upgrade).filter(|relay| relay.origin == measured.origin) {
+        let mut changes = relay.changes.lock();
+        if changes.len() < CHANGES_MAX {
+            changes.push((id, measured.clone()));
+        }
+    }
 }
 
 /// The number of rows that a [`Cursor`] reads while it holds the table's lock. Copying them takes about 20 us, and a device poll may have
@@ -153,7 +168,15 @@ impl LatestSamples {
         }
         let id = u32::try_from(tags.rows.len()).unwrap_or(u32::MAX);
         tags.ids.insert(path.clone(), id);
-        tags.rows.push(Row { path: path.clone(), measured: None, good: None, is_remote_input: false, monitors: vec![], count: 0 });
+        tags.rows.push(Row {
+            path: path.clone(),
+            measured: None,
+            good: None,
+            is_remote_input: false,
+            monitors: vec![],
+            alarm_feeds: vec![],
+            count: 0,
+        });
         id
     }
 
@@ -165,17 +188,13 @@ impl LatestSamples {
         row.count += 1;
         let is_good = sample.quality == Quality::Good;
         row.monitors.iter().for_each(|monitor| deliver(monitor, &sample));
-        let measured = MeasuredSample { origin, sample, quality_message };
+        row.alarm_feeds.iter().filter_map(Weak::upgrade).for_each(|feed| feed.offer(&sample));
+        let measured = MeasuredSample { origin, sample, quality_message, is_unreliable: false };
         let is_same = |previous: &MeasuredSample| {
             previous.sample.value == measured.sample.value && previous.sample.quality == measured.sample.quality
         };
         if row.is_remote_input && !row.measured.as_ref().is_some_and(is_same) {
-            for relay in relays.iter().filter_map(Weak::upgrade).filter(|relay| relay.origin == origin) {
-                let mut changes = relay.changes.lock();
-                if changes.len() < CHANGES_MAX {
-                    changes.push((id, measured.clone()));
-                }
-            }
+            queue_change(relays, id, &measured);
         }
         let previous = row.measured.replace(measured);
         if is_good {
@@ -189,7 +208,35 @@ impl LatestSamples {
         }
     }
 
-    /// Sets the tags that are read by an interlock or a computed tag of another segment. No deadband applies to them, and the relay sends
+    /// Discards the last good sample of another segment's input, on every node, because the device reports that it has no valid value.
+    pub fn mark_unreliable(&self, id: u32) {
+        if !self.is_remote_input(id) {
+            return;
+        }
+        let mut tags = self.tags.write();
+        let Tags { rows, relays, .. } = &mut *tags;
+        let Some(Row { path, measured: Some(measured), good, monitors, .. }) = rows.get_mut(id as usize) else { return };
+        // A new owner reports these qualities while it waits for the first push. They do not contradict the previous owner's sample.
+        if matches!(measured.sample.quality, Quality::Bad(BadReason::NotYetRead) | Quality::Uncertain(UncertainReason::Stale)) {
+            return;
+        }
+        measured.is_unreliable = true;
+        *good = None;
+        monitors.iter().for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
+        queue_change(relays, id, measured);
+        relays.iter().filter_map(Weak::upgrade).for_each(|relay| relay.latest.mark(id, path, measured.origin));
+    }
+
+    /// Offers every later sample of a tag to an alarm feed, for as long as `feed` exists.
+    pub fn connect_alarms(&self, path: &TagPath, feed: &Arc<TagInput>) {
+        let id = self.id(path);
+        let mut tags = self.tags.write();
+        let Some(row) = tags.rows.get_mut(id as usize) else { return };
+        row.alarm_feeds.retain(|feed| feed.strong_count() > 0);
+        row.alarm_feeds.push(Arc::downgrade(feed));
+    }
+
+    /// Sets the tags that are read by a condition or a computed tag of another segment. No deadband applies to them, and the relay sends
     /// each of their changes.
     pub fn set_remote_inputs(&self, inputs: &BTreeSet<TagPath>) {
         let ids: BTreeSet<u32> = inputs.iter().map(|path| self.id(path)).collect();
@@ -198,7 +245,7 @@ impl LatestSamples {
         }
     }
 
-    /// Returns whether an interlock or a computed tag of another segment reads the tag.
+    /// Returns whether an interlock, an alarm or a computed tag of another segment reads the tag.
     #[must_use]
     pub fn is_remote_input(&self, id: u32) -> bool {
         self.tags.read().rows.get(id as usize).is_some_and(|row| row.is_remote_input)
@@ -298,7 +345,7 @@ impl LatestSamples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::{BadReason, Timestamp, Value};
+    use labkeeper_model::{Timestamp, Value};
 
     fn sample(value: f64) -> Sample {
         Sample { time: Timestamp(0), value: Some(Value::F64(value)), quality: Quality::Good }
@@ -340,6 +387,21 @@ mod tests {
             (CHANGES_MAX + 1, Some(&(input, 19 + CHANGES_MAX as i64))),
             "bounded, and the latest is kept"
         );
+    }
+
+    #[test]
+    fn broken_sensor_invalidates_a_remote_input_but_a_missing_first_push_does_not() {
+        for (reason, is_invalidated) in [(BadReason::NoValue, true), (BadReason::NotYetRead, false)] {
+            let (latest, tag) = (LatestSamples::default(), path("s/d/input"));
+            latest.set_remote_inputs(&[tag.clone()].into());
+            let (relay, id) = (latest.subscribe_relay(NodeId(1)), latest.id(&tag));
+            latest.publish(id, NodeId(1), sample(7.0), None);
+            latest.publish(id, NodeId(1), Sample { quality: Quality::Bad(reason), ..sample(7.0) }, None);
+            latest.mark_unreliable(id);
+            assert_eq!(latest.last_good(&tag).is_none(), is_invalidated);
+            latest.publish(id, NodeId(1), sample(8.0), None);
+            assert_eq!(latest.take_for_relay(&relay).iter().any(|(_, measured)| measured.is_unreliable), is_invalidated);
+        }
     }
 
     #[test]

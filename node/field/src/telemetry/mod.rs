@@ -6,7 +6,7 @@
 //!            │                     └─────── relay ◄───────── the other nodes' WatchOwned
 //!            ├──► raw_readings ──► inputs: the values on which conditions are evaluated
 //!            │      └─────► monitor ◄── latest: every reading of an interlock's inputs
-//!            ├──► alarm_feed ──► the alarm detectors
+//!            ├──► alarm_feed ──► the alarm detectors; latest adds the inputs from other segments
 //!            └──► recorder ◄──── history_sync, file_sync ◄── the other nodes' history
 //! ```
 //!
@@ -27,5 +27,6 @@ pub mod monitor;
 pub mod raw_readings;
 pub mod readings;
 pub mod relay;
+pub mod setpoint_loss;
 pub mod sink;
 pub mod subscription;

@@ -10,7 +10,7 @@ use super::inputs::apply_max_age;
 use super::raw_readings::TagReadings;
 use labkeeper_drivers::capabilities;
 use labkeeper_expression::{Expression, Input, Inputs};
-use labkeeper_model::site::SiteSpec;
+use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
 use labkeeper_model::{BadReason, Moment, Quality, Sample, TagPath, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -20,6 +20,11 @@ use std::time::Duration;
 /// MQTT values that arrive within this time count as one message. The values of one message are microseconds apart, unless the thread is
 /// preempted for a time slice of some milliseconds.
 const SAME_MESSAGE_WINDOW: Duration = Duration::from_millis(10);
+
+/// Returns the time within which the changes of a tag and of other tags of its device belong to one poll.
+pub(crate) fn same_poll_window(device: &DeviceSpec, tag: &TagSpec) -> Duration {
+    if capabilities(device).has_separate_messages { SAME_MESSAGE_WINDOW } else { device.poll_interval(tag) / 2 }
+}
 
 /// A way in which readings did not meet a requirement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,8 +74,7 @@ impl Monitor {
     pub fn new(requirement: Expression, max_age: Duration, site: &SiteSpec) -> Arc<Self> {
         let slot = |path: TagPath| {
             let (device, tag) = site.tag(&path)?;
-            let same_poll_window =
-                if capabilities(device).has_separate_messages { SAME_MESSAGE_WINDOW } else { device.poll_interval(tag) / 2 };
+            let same_poll_window = same_poll_window(device, tag);
             Some((path, Slot { readings: TagReadings::default(), unit: tag.unit.clone(), same_poll_window }))
         };
         let inputs = requirement.tags().into_iter().filter_map(slot).collect();
@@ -189,7 +193,6 @@ impl Inputs for InputsAt<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::{DeviceSpec, TagSpec};
     use labkeeper_model::{Name, Value};
 
     /// Delivers readings of the tags `a` (0) and `b` (1) of a device that is polled every 20 ms, and returns the first violation. Each

@@ -119,7 +119,7 @@ mod tests {
 
     fn measured(age_ms: i64) -> Option<MeasuredSample> {
         let sample = Sample { time: Timestamp::from_millis(100_000 - age_ms), value: Some(Value::I64(7)), quality: Quality::Good };
-        Some(MeasuredSample { origin: NodeId(1), sample, quality_message: None })
+        Some(MeasuredSample { origin: NodeId(1), sample, quality_message: None, is_unreliable: false })
     }
 
     #[test]

@@ -2,9 +2,11 @@
 //!
 //! Each node pulls from every other node. Seven nodes therefore have 42 streams, and each stream is flushed at most once per
 //! [`FLUSH_INTERVAL`]. A stream starts with a full snapshot of its source, so a reconnect needs no state from the previous stream.
+//!
+//! While a direct stream cannot be opened, a third node forwards it. A failed link between two nodes therefore stops no evaluation.
 
 use super::latest::{LatestSamples, MeasuredSample};
-use crate::peers::Peers;
+use crate::peers::{Forwarding, Peers};
 use labkeeper_expression::Expression;
 use labkeeper_model::site::{InterlockSpec, SiteSpec};
 use labkeeper_model::{NodeId, Sample, TagPath};
@@ -14,8 +16,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use tonic::{Status, Streaming};
 
 /// How long samples are batched into one message. Users do not notice this delay, and 40 messages per second are cheap.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(25);
@@ -25,6 +28,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a lost stream is reopened.
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
+/// How long a direct stream may take to open before a third node is asked. With [`IDLE_TIMEOUT`], it is half of an interlock's default
+/// `max_age`.
+const FORWARD_AFTER: Duration = Duration::from_millis(500);
 /// The maximum number of samples in one message. A sample usually takes 60 bytes. With the longest name, text value and quality message it
 /// takes 900 bytes, which gives 3.6 MB of gRPC's 4 MB limit.
 const MESSAGE_SAMPLES_MAX: usize = 4_000;
@@ -45,7 +51,8 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
         streams.retain(|id, (grpc, _)| nodes.get(id) == Some(grpc));
         for (id, grpc) in nodes {
             streams.entry(id).or_insert_with(|| {
-                let task = tokio::spawn(follow(id, grpc.clone(), me, cluster.clone(), latest.clone(), peers.clone()));
+                let receiver = Receiver { origin: id, me, cluster: cluster.clone(), latest: latest.clone(), peers: peers.clone() };
+                let task = tokio::spawn(receiver.run(grpc.clone()));
                 (grpc, AbortOnDropHandle::new(task))
             });
         }
@@ -56,7 +63,7 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
     }
 }
 
-/// Returns the tags that are read by an interlock or a computed tag of another segment.
+/// Returns the tags that are read by an interlock, an alarm or a computed tag of another segment.
 fn remote_inputs(site: &SiteSpec) -> BTreeSet<TagPath> {
     let interlock_remote_inputs = |interlock: &InterlockSpec| {
         let mut inputs = Expression::condition(&interlock.require, site).map(|requirement| requirement.tags()).unwrap_or_default();
@@ -68,47 +75,131 @@ fn remote_inputs(site: &SiteSpec) -> BTreeSet<TagPath> {
         inputs.retain(|input| input.segment() != path.segment());
         inputs
     });
-    site.interlocks.values().flat_map(interlock_remote_inputs).chain(computed_remote_inputs).collect()
+    let alarm_remote_inputs = site.devices.values().flat_map(|device| {
+        let alarms = device.tags.values().flat_map(|tag| &tag.alarms);
+        alarms.flat_map(|alarm| labkeeper_detect::other_inputs(alarm, site)).filter(move |input| input.segment() != device.segment.as_str())
+    });
+    site.interlocks.values().flat_map(interlock_remote_inputs).chain(computed_remote_inputs).chain(alarm_remote_inputs).collect()
 }
 
-async fn follow(id: NodeId, grpc: String, me: NodeId, cluster: Cluster, latest: Arc<LatestSamples>, peers: Arc<Peers>) {
-    loop {
-        let my_name = cluster.read(|machine| machine.node_name(me));
-        match follow_once(id, &grpc, my_name, &cluster, &latest, &peers).await {
-            Ok(()) => tracing::debug!(node = id.0, grpc, "a node's sample stream ended"),
-            Err(status) => tracing::debug!(node = id.0, grpc, %status, "a node's sample stream failed"),
+/// A stream that has delivered its first message.
+struct OpenStream {
+    first: Option<v1::WatchOwnedResponse>,
+    rest: Streaming<v1::WatchOwnedResponse>,
+}
+
+impl OpenStream {
+    /// Requests the samples of the node at `grpc`, or asks that node to forward those of `origin`.
+    async fn open(cluster: &Cluster, me: NodeId, grpc: &str, origin: Option<NodeId>) -> Result<Self, Status> {
+        let mut client = cluster.peer(grpc).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let origin = origin.map(|id| id.0);
+        let request = v1::WatchOwnedRequest { node: cluster.read(|machine| machine.node_name(me)), origin };
+        let rest = timeout(IDLE_TIMEOUT, client.watch_owned(request)).await.map_err(|_| timed_out())??.into_inner();
+        let mut stream = Self { first: None, rest };
+        let first = stream.next().await?;
+        if first.origin != origin {
+            return Err(Status::unimplemented("the node's version cannot forward samples"));
         }
-        sleep(RECONNECT_AFTER).await;
+        stream.first = Some(first);
+        Ok(stream)
+    }
+
+    async fn next(&mut self) -> Result<v1::WatchOwnedResponse, Status> {
+        if let Some(first) = self.first.take() {
+            return Ok(first);
+        }
+        timeout(IDLE_TIMEOUT, self.rest.message())
+            .await
+            .map_err(|_| timed_out())??
+            .ok_or_else(|| Status::unavailable("the stream has ended"))
     }
 }
 
-async fn follow_once(
-    id: NodeId,
-    grpc: &str,
-    my_name: String,
-    cluster: &Cluster,
-    latest: &LatestSamples,
-    peers: &Peers,
-) -> Result<(), tonic::Status> {
-    let mut client = cluster.peer(grpc).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
-    let timed_out = |_| tonic::Status::deadline_exceeded("no message received in time");
-    let request = v1::WatchOwnedRequest { node: my_name };
-    let mut stream = timeout(IDLE_TIMEOUT, client.watch_owned(request)).await.map_err(timed_out)??.into_inner();
-    let mut tags: Vec<Option<(u32, TagPath)>> = vec![];
-    while let Some(message) = timeout(IDLE_TIMEOUT, stream.message()).await.map_err(timed_out)?? {
-        peers.record_relay_message(id);
-        let current = cluster.read(|machine| current_segments(&message.segments, |segment| machine.ownership(segment).epoch.0));
-        tags.extend(message.names.iter().map(|name| TagPath::parse(name).ok().map(|path| (latest.id(&path), path))));
-        for owned in message.samples {
-            let Some(Some((tag, path))) = tags.get(owned.id as usize) else { continue };
-            if let Some(sample) = owned.sample.and_then(|sample| Sample::try_from(sample).ok())
-                && current.contains(path.segment())
-            {
-                latest.publish(*tag, id, sample, (!owned.why.is_empty()).then(|| owned.why.into()));
+fn timed_out() -> Status {
+    Status::deadline_exceeded("no message received in time")
+}
+
+/// Receives the samples of one other node.
+struct Receiver {
+    origin: NodeId,
+    me: NodeId,
+    cluster: Cluster,
+    latest: Arc<LatestSamples>,
+    peers: Arc<Peers>,
+}
+
+impl Receiver {
+    async fn run(self, grpc: String) {
+        let mut delay = Duration::ZERO;
+        loop {
+            let stream = tokio::select! {
+                stream = self.open_direct(&grpc, delay) => stream,
+                () = self.receive_forwarded() => continue,
+            };
+            self.receive(stream, None).await;
+            delay = RECONNECT_AFTER;
+        }
+    }
+
+    /// Waits for `delay`, and then tries until the direct stream is open.
+    async fn open_direct(&self, grpc: &str, delay: Duration) -> OpenStream {
+        sleep(delay).await;
+        loop {
+            match OpenStream::open(&self.cluster, self.me, grpc, None).await {
+                Ok(stream) => return stream,
+                Err(status) => tracing::debug!(node = self.origin.0, grpc, %status, "a node's sample stream cannot be opened"),
+            }
+            sleep(RECONNECT_AFTER).await;
+        }
+    }
+
+    /// Receives the samples through any node that reaches their origin. Never returns.
+    async fn receive_forwarded(&self) {
+        loop {
+            sleep(FORWARD_AFTER).await;
+            for via in self.peers.nodes_that_reach(self.origin) {
+                let Some(grpc) = self.cluster.address_of(via) else { continue };
+                if let Ok(stream) = OpenStream::open(&self.cluster, self.me, &grpc, Some(self.origin)).await {
+                    self.receive(stream, Some(via)).await;
+                }
             }
         }
     }
-    Ok(())
+
+    /// Publishes the samples of a stream until it fails. `via` is the node that forwards it.
+    async fn receive(&self, mut stream: OpenStream, via: Option<NodeId>) {
+        let Self { origin, cluster, latest, peers, .. } = self;
+        let forwarding = via.map(|via| Forwarding { via, since: Instant::now() });
+        let log_failure = |status: &Status| tracing::debug!(node = origin.0, %status, "a node's sample stream failed");
+        let mut tags: Vec<Option<(u32, TagPath)>> = vec![];
+        while let Ok(message) = stream.next().await.inspect_err(log_failure) {
+            peers.record_relay_message(*origin, forwarding);
+            let current = cluster.read(|machine| current_segments(&message.segments, |segment| machine.ownership(segment).epoch.0));
+            tags.extend(message.names.iter().map(|name| TagPath::parse(name).ok().map(|path| (latest.id(&path), path))));
+            for owned in message.samples {
+                let Some(Some((tag, path))) = tags.get(owned.id as usize) else { continue };
+                if let Some(sample) = owned.sample.and_then(|sample| Sample::try_from(sample).ok())
+                    && current.contains(path.segment())
+                {
+                    latest.publish(*tag, *origin, sample, (!owned.why.is_empty()).then(|| owned.why.into()));
+                    if owned.unreliable {
+                        latest.mark_unreliable(*tag);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Passes the stream of the member `origin` on to `out`, until either side ends. A stream is forwarded at most once.
+pub async fn forward(origin: NodeId, me: NodeId, cluster: Cluster, out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>) {
+    let Some(grpc) = cluster.address_of(origin) else { return };
+    let Ok(mut stream) = OpenStream::open(&cluster, me, &grpc, None).await else { return };
+    while let Ok(message) = stream.next().await {
+        if out.send(Ok(v1::WatchOwnedResponse { origin: Some(origin.0), ..message })).await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Returns the segments for which a node's samples are accepted: those that it claims under an epoch at least as new as the one in this
@@ -122,18 +213,15 @@ fn current_segments(claimed: &[v1::OwnedSegment], known_epoch: impl Fn(&str) -> 
 }
 
 /// Serves a relay stream: sends this node's samples to `out` until the receiver is dropped.
-pub async fn serve(
-    latest: Arc<LatestSamples>,
-    me: NodeId,
-    cluster: Cluster,
-    out: mpsc::Sender<Result<v1::WatchOwnedResponse, tonic::Status>>,
-) {
+pub async fn serve(latest: Arc<LatestSamples>, me: NodeId, cluster: Cluster, out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>) {
     let subscription = latest.subscribe_relay(me);
     // Maps the table's tag ids to the ids used on this stream.
     let mut ids: HashMap<u32, u32> = HashMap::new();
+    // A node without samples would otherwise look unreachable until its first keepalive.
+    let mut wait = Duration::ZERO;
     loop {
-        let pending =
-            timeout(KEEPALIVE_INTERVAL, subscription.changed()).await.map(|()| latest.take_for_relay(&subscription)).unwrap_or_default();
+        let pending = timeout(wait, subscription.changed()).await.map(|()| latest.take_for_relay(&subscription)).unwrap_or_default();
+        wait = KEEPALIVE_INTERVAL;
         for samples in split(&pending) {
             let message = message(&latest, &cluster, me, samples, &mut ids);
             if out.send(Ok(message)).await.is_err() {
@@ -171,7 +259,7 @@ fn message(
             next_id
         });
         let why = measured.quality_message.as_deref().unwrap_or_default().to_owned();
-        response.samples.push(v1::OwnedSample { id, sample: Some((&measured.sample).into()), why });
+        response.samples.push(v1::OwnedSample { id, sample: Some((&measured.sample).into()), why, unreliable: measured.is_unreliable });
     }
     response
 }

@@ -88,7 +88,9 @@ impl SampleSink for BusSink {
     }
 
     fn mark_unreliable(&self, device: &Name, tag: &Name) {
-        if let Some(tag) = self.find(device, tag).and_then(|row| row.raw_readings.as_ref()) {
+        let Some(row) = self.find(device, tag) else { return };
+        self.latest.mark_unreliable(row.id);
+        if let Some(tag) = &row.raw_readings {
             let mut shared = tag.lock();
             shared.readings.invalidate_last_good();
             shared.monitors.iter().for_each(|monitor| monitor.invalidate_last_good(clock::boot()));

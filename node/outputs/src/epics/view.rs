@@ -127,19 +127,28 @@ impl TagView<'_> {
     /// Until the tag has a setpoint, the PV shows its reading, as an output record does after an IOC's start.
     fn setpoint(&self) -> (Option<Value>, Alarm, Timestamp) {
         let desired = self.readings.machine.setpoint(self.path).map(|setpoint| setpoint.value.clone());
-        let value = desired.or_else(|| self.sample().value.filter(|_| self.tag.action.is_none()));
+        let (sample, shows_reading) = (self.sample(), desired.is_none() && self.tag.action.is_none());
+        let value = if shows_reading { sample.value } else { desired };
         let alarm = match self.outcome.filter(|outcome| outcome.is_failure) {
             Some(failure) => Alarm::invalid(Status::Write, failure.text.clone()),
             None if value.is_none() && self.tag.action.is_none() => Alarm::invalid(Status::Undefined, "the tag has no setpoint".into()),
-            None => Alarm::default(),
+            None if shows_reading && sample.quality != Quality::Good => Alarm::of_quality(sample.quality, ""),
+            None => self.loss().map(|text| Alarm::of_priority(Priority::Low, &text)).unwrap_or_default(),
         };
         (value, alarm, self.readings.now)
+    }
+
+    /// Describes a verified setpoint that the device no longer has. The text has no value, so that a noisy reading causes no events.
+    fn loss(&self) -> Option<String> {
+        let cause = self.readings.setpoint_loss(self.path)?.cause;
+        Some(format!("lost: {}", cause.as_deref().unwrap_or("the device has another value")))
     }
 
     fn result(&self) -> String {
         let machine = self.readings.machine;
         // A client without write access sends no put, so no command would give the reason.
         obstacle(machine, self.path, "", |topic| ["hold", "interlock"].contains(&topic))
+            .or_else(|| self.loss().filter(|_| !self.outcome.is_some_and(|outcome| outcome.is_failure)))
             .or_else(|| self.outcome.map(|outcome| outcome.text.clone()))
             .or_else(|| machine.setpoint(self.path).map(|setpoint| setpoint.state.to_string()))
             .unwrap_or_default()

@@ -154,6 +154,8 @@ pub struct DeviceSpec {
     pub tags: TagMap,
     /// Whether writes require the device's control lock.
     pub exclusive: bool,
+    /// Whether the loss of a verified setpoint raises the `setpoint-lost` alarm.
+    pub setpoint_alarm: bool,
     /// The priority of the device's communication fault alarm.
     pub comm_priority: Priority,
     /// How long a frame may still take effect after it was sent. `None` means the node's `write_timeout`.
@@ -193,6 +195,7 @@ impl Default for DeviceSpec {
             simulate: None,
             tags: TagMap::default(),
             exclusive: false,
+            setpoint_alarm: true,
             comm_priority: Priority::default(),
             effect: None,
             max_age: None,

@@ -143,6 +143,8 @@ pub struct TagSpec {
     /// Whether a wrong write could cause damage. If only the lease protects the device, an operator must then confirm an unplanned
     /// takeover.
     pub dangerous: bool,
+    /// Whether the loss of a verified setpoint raises the device's `setpoint-lost` alarm.
+    pub setpoint_alarm: bool,
     pub alarms: Vec<AlarmSpec>,
     /// Set if the tag is an action, whose write must not be repeated. `None` for a setpoint.
     pub action: Option<ActionSpec>,
@@ -191,6 +193,7 @@ impl Default for TagSpec {
             takeover: Takeover::default(),
             safe: None,
             dangerous: false,
+            setpoint_alarm: true,
             alarms: vec![],
             action: None,
             select: None,

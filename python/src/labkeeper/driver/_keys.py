@@ -32,6 +32,7 @@ class TagKeys(TypedDict, total=False):
     safe: bool | int | float | str
     takeover: str
     dangerous: bool
+    setpoint_alarm: bool
     select: bool | str
     two_person: bool
     record: bool | str | Mapping[str, Any]

@@ -19,6 +19,7 @@
 //! | `system/node-stalled/NODE`, `system/not-controlled/SEGMENT`, `system/sink/NAME` | the leader reports it (see `health`); from feature level 3 on |
 //! | `system/connections/NODE` | the node reports that a port is full, or that it has no file descriptors; from feature level 3 on |
 //! | `system/certificate/NODE` | the node reports that its `http_cert` expires soon; from feature level 3 on |
+//! | `system/link/NODE` | the node reports that it gets the samples of another node through a third one; from feature level 4 on |
 //!
 //! The alarms about interlocks, notifications, access, ramps, restores and the logbook are raised by their own modules.
 //! So are those that a segment's owner reports (`owner` and `lease_loss`).
@@ -40,7 +41,7 @@ const NO_OWNER_DELAY: Duration = Duration::from_secs(5);
 /// Maximum number of commands with an unknown outcome that each get an alarm. It is more than an operator would ever investigate. Further
 /// commands appear only in the audit log.
 pub const UNKNOWN_OUTCOME_ALARMS_MAX: usize = 1_000;
-/// Maximum number of system alarm reports in one command. A node has eleven kinds of alarms about itself.
+/// Maximum number of system alarm reports in one command. A node has twelve kinds of alarms about itself.
 pub const SYSTEM_REPORTS_MAX: usize = 16;
 
 const NODE_LOST: &str = "node-lost";
@@ -67,6 +68,8 @@ const NODE_KINDS_LEVEL_2: [&str; 6] = [STATES_DIFFER, NOT_RECORDED, "history-roo
 const OTHER_SITE: &str = "other-site";
 /// The alarms that a node may report about itself from feature level 3 on.
 const NODE_KINDS_LEVEL_3: [&str; 3] = [OTHER_SITE, "connections", "certificate"];
+/// The alarms that a node may report about itself from feature level 4 on.
+const NODE_KINDS_LEVEL_4: [&str; 1] = ["link"];
 
 /// Returns the kind of a system alarm; empty for any other alarm.
 fn kind(id: &AlarmId) -> &str {
@@ -133,7 +136,7 @@ impl Machine {
     /// Clears the alarms that nodes have reported about themselves. This is needed when all nodes are removed, because normally only the
     /// reporting node clears such an alarm.
     pub(crate) fn clear_node_reported_alarms(&mut self, effects: &mut Vec<Effect>) {
-        for kind in NODE_KINDS.iter().chain(&NODE_KINDS_LEVEL_2).chain(&NODE_KINDS_LEVEL_3) {
+        for kind in NODE_KINDS.iter().chain(&NODE_KINDS_LEVEL_2).chain(&NODE_KINDS_LEVEL_3).chain(&NODE_KINDS_LEVEL_4) {
             for alarm in self.alarms.ids_with_prefix(&format!("system/{kind}/")) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
@@ -288,6 +291,7 @@ impl Machine {
                 NODE_KINDS.contains(&kind)
                     || (NODE_KINDS_LEVEL_2.contains(&kind) && self.feature_level >= FeatureLevel::Two)
                     || (NODE_KINDS_LEVEL_3.contains(&kind) && self.feature_level >= FeatureLevel::Three)
+                    || (NODE_KINDS_LEVEL_4.contains(&kind) && self.feature_level >= FeatureLevel::Four)
             };
             let is_clock_jump = self.feature_level >= FeatureLevel::Three && parts(alarm) == Some((CLOCK_JUMP, "site"));
             if !is_clock_jump

@@ -157,6 +157,7 @@ fn device_fields(device: &DeviceSpec) -> Vec<Field> {
         simulate,
         tags: _,
         exclusive,
+        setpoint_alarm,
         comm_priority,
         effect: _,
         max_age: _,
@@ -182,6 +183,7 @@ fn device_fields(device: &DeviceSpec) -> Vec<Field> {
         ("on_lease_loss", self::on_lease_loss(*on_lease_loss).to_owned()),
         ("simulate", or_none(simulate.as_deref().map(quoted))),
         ("exclusive", exclusive.to_string()),
+        ("setpoint_alarm", setpoint_alarm.to_string()),
         ("comm_priority", comm_priority.as_str().to_owned()),
     ]
 }
@@ -204,6 +206,7 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         takeover,
         safe,
         dangerous,
+        setpoint_alarm,
         alarms: _,
         action,
         select,
@@ -247,6 +250,7 @@ fn tag_fields(tag: &TagSpec) -> Vec<Field> {
         ("takeover", self::takeover(*takeover).to_owned()),
         ("safe", or_none(safe.as_ref().map(value))),
         ("dangerous", dangerous.to_string()),
+        ("setpoint_alarm", setpoint_alarm.to_string()),
         ("action", or_none(action.as_ref().map(self::action))),
         ("select", or_none(select.map(duration))),
         ("two_person", two_person.to_string()),

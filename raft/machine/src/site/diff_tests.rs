@@ -134,6 +134,8 @@ fn diff_covers_all_fields_of_devices_and_tags() {
         ("tags.setpoint.safe: none -> \"off\"", |_, t| t.safe = Some(Value::Text("off".into()))),
         ("tags.setpoint.two_person: false -> true", |_, t| t.two_person = true),
         ("tags.setpoint.dangerous: false -> true", |_, t| t.dangerous = true),
+        ("tags.setpoint.setpoint_alarm: true -> false", |_, t| t.setpoint_alarm = false),
+        ("setpoint_alarm: true -> false", |d, _| d.setpoint_alarm = false),
         ("effect: none -> 1s", |d, _| d.effect = Some(Duration::from_secs(1))),
         ("modbus.loose: none -> unit", |d, _| d.modbus.loose_unit = true),
         ("line.start: none -> \"SYST:REM\"", |d, _| d.line.start.push("SYST:REM".into())),

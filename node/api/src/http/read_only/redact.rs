@@ -25,7 +25,7 @@ pub(super) fn message(message: Kind) -> Kind {
 
 pub(super) fn readings(readings: Vec<v1::TagReading>) -> Vec<v1::TagReading> {
     let redact = |full: v1::TagReading| v1::TagReading {
-        setpoint: full.setpoint.map(|setpoint| only!(setpoint as Setpoint: value, revision, state, set_unix_ms)),
+        setpoint: full.setpoint.map(|setpoint| only!(setpoint as Setpoint: value, revision, state, set_unix_ms, lost)),
         ramp: full.ramp.map(|ramp| only!(ramp as Ramp: state, target, rate_per_s, start, at, time_to_target_s, since_unix_ms)),
         ..only!(full as TagReading: tag, unit, sample, owner, access, limits, description, r#type, poll_ms, drift, hold, labels, on_request,
             display)

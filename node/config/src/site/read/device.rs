@@ -78,6 +78,7 @@ fn common(table: &Table<'_>) -> DeviceSpec {
         alive: alive(table),
         on_lease_loss: table.get("on_lease_loss", values::keyword(ON_LEASE_LOSS)).unwrap_or_default(),
         exclusive: table.get("exclusive", values::flag).unwrap_or_default(),
+        setpoint_alarm: table.get("setpoint_alarm", values::flag).unwrap_or(true),
         comm_priority: table.get("comm_priority", values::keyword(&Priority::ALL)).unwrap_or_default(),
         simulate: table.get("simulate", values::name).map(|model| model.as_str().to_owned()),
         quirks: table.get("quirk", quirks).unwrap_or_default(),

@@ -44,6 +44,7 @@ pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> O
         takeover: table.get("takeover", values::keyword(TAKEOVER)).unwrap_or_default(),
         safe: table.get("safe", fence::any_value),
         dangerous: table.get("dangerous", values::flag).unwrap_or_default(),
+        setpoint_alarm: table.get("setpoint_alarm", values::flag).unwrap_or(true),
         alarms: table.list_of_tables("alarms").into_iter().filter_map(alarm::read).collect(),
         action: action(&table),
         select: select(&table),

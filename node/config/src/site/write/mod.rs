@@ -115,6 +115,7 @@ fn device_table(device: &DeviceSpec) -> Table {
         simulate,
         tags,
         exclusive,
+        setpoint_alarm,
         comm_priority,
         effect,
         max_age: _,
@@ -156,6 +157,9 @@ fn device_table(device: &DeviceSpec) -> Table {
         table["simulate"] = value(model.as_str());
     }
     driver::set_list(&mut table, "quirk", quirks);
+    if !setpoint_alarm {
+        table["setpoint_alarm"] = value(false);
+    }
     if *exclusive {
         table["exclusive"] = value(true);
     }
@@ -196,6 +200,7 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         takeover,
         safe,
         dangerous,
+        setpoint_alarm,
         alarms,
         action,
         select,
@@ -245,6 +250,9 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
     set_keyword(&mut table, "takeover", *takeover, TAKEOVER);
     if let Some(safe) = safe {
         table["safe"] = Item::Value(any_value(safe));
+    }
+    if !setpoint_alarm {
+        table["setpoint_alarm"] = value(false);
     }
     if *dangerous {
         table["dangerous"] = value(true);

@@ -28,6 +28,7 @@ on_lease_loss = "stop_polling"
 simulate = "chiller"
 exclusive = true
 comm_priority = "high"
+setpoint_alarm = false
 
 [devices.chiller-1.tags.outlet_temperature]
 register = "input:0"
@@ -77,6 +78,7 @@ verify = { readback = "temperature_setpoint", tolerance = 0.05, timeout = "2s" }
 takeover = "reassert"
 safe = 20.0
 dangerous = true
+setpoint_alarm = false
 select = "10s"
 two_person = true
 ramp = 0.1

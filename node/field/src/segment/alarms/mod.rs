@@ -10,9 +10,14 @@
 //! The detectors decide whether a condition holds, and the state machine decides what that means for the alarm. While one batch is in
 //! flight, further reports accumulate for the next, so a burst of alarms needs few log entries.
 
+mod device_alarms;
+mod setpoint_lost;
 mod view;
 
 use super::Segment;
+use crate::telemetry::alarm_feed::TagInput;
+use crate::telemetry::monitor::same_poll_window;
+use device_alarms::DeviceAlarms;
 use labkeeper_detect::{PendingReport, Responding, SegmentDetectors};
 use labkeeper_drivers::ValueStatus;
 use labkeeper_drivers::health::HealthState;
@@ -41,6 +46,8 @@ const REPORTS_MAX: usize = 256;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before a failed proposal is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// The maximum number of items that the text of an alarm names. Three fit a stored text together with their causes.
+const NAMED_MAX: usize = 3;
 /// The time without progress after which the supervisor considers this task hung. It equals 20 ticks.
 pub const HANG_AFTER: Duration = Duration::from_secs(5);
 
@@ -87,24 +94,43 @@ struct AlarmTask {
     site: Arc<SiteSpec>,
     detectors: SegmentDetectors,
     inputs: DetectorInputs,
+    device_alarms: DeviceAlarms,
+    /// Keeps the inputs from other segments connected to the feed.
+    remote_inputs: Vec<Arc<TagInput>>,
     /// At most one proposal is in flight.
     reports: JoinSet<ProposalResult>,
     /// The index of the latest entry with reports from this task. Until this node has applied it, its replica is older than the reports.
     last_report_index: LogIndex,
     reconciled_at: Instant,
+    /// When `device_alarms` was last updated.
+    checked_at: Instant,
 }
 
 impl AlarmTask {
     fn new(segment: Arc<Segment>, name: Name) -> Self {
         let inputs = DetectorInputs { tags: segment.inputs(), cluster: segment.context.cluster.clone() };
         let (site, detectors) = build_detectors(&segment, &name);
-        Self { segment, name, site, detectors, inputs, reports: JoinSet::new(), last_report_index: 0, reconciled_at: Instant::now() }
+        let remote_inputs = connect_remote_inputs(&segment, &detectors);
+        Self {
+            segment,
+            name,
+            site,
+            detectors,
+            inputs,
+            remote_inputs,
+            reports: JoinSet::new(),
+            last_report_index: 0,
+            device_alarms: DeviceAlarms::default(),
+            checked_at: Instant::now(),
+            reconciled_at: Instant::now(),
+        }
     }
 
     /// Passes the current time and the health of each device to the detectors. Also reconciles them if that is due.
     fn tick(&mut self) {
         let dropped = self.segment.alarm_feed.take_dropped();
         if dropped > 0 {
+            self.device_alarms.overloaded_at = Some(now().moment);
             tracing::warn!(
                 segment = self.segment.name,
                 left_out = dropped,
@@ -128,6 +154,10 @@ impl AlarmTask {
             }
         }
         self.detectors.handle_time(now, &self.inputs);
+        if self.checked_at.elapsed() >= RECONCILE_INTERVAL {
+            self.checked_at = Instant::now();
+            self.device_alarms.update(&self.segment, &self.site, &self.detectors, now);
+        }
     }
 
     /// Reconciles the detectors with the replicated state, unless this node has not applied its latest report yet. If the site
@@ -143,6 +173,7 @@ impl AlarmTask {
             cluster.read(|machine| self.detectors.reconcile(&|alarm| recorded(machine, alarm)));
         } else {
             (self.site, self.detectors) = build_detectors(&self.segment, &self.name);
+            self.remote_inputs = connect_remote_inputs(&self.segment, &self.detectors);
         }
     }
 
@@ -172,11 +203,25 @@ impl AlarmTask {
     }
 }
 
+impl Drop for AlarmTask {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            device_alarms::announce_crash(&self.segment, &self.site);
+        }
+    }
+}
+
+/// Lists the first items, and counts the others.
+fn summary(items: &[String]) -> String {
+    let (named, others) = items.split_at(items.len().min(NAMED_MAX));
+    if others.is_empty() { named.join(", ") } else { format!("{} and {} more", named.join(", "), others.len()) }
+}
+
 /// Builds the segment's detectors from the current site configuration, starting from the conditions in the replicated state.
 fn build_detectors(segment: &Segment, name: &Name) -> (Arc<SiteSpec>, SegmentDetectors) {
     let (site, mut detectors) = segment.context.cluster.read(|machine| {
         let site = machine.site().clone();
-        let detectors = SegmentDetectors::new(&site, name, &|alarm| recorded(machine, alarm), now());
+        let detectors = SegmentDetectors::new(&site, name, &|alarm| recorded(machine, alarm), same_poll_window, now());
         (site, detectors)
     });
     let sources: Vec<TagPath> = detectors.sources().cloned().collect();
@@ -187,6 +232,16 @@ fn build_detectors(segment: &Segment, name: &Name) -> (Arc<SiteSpec>, SegmentDet
     }
     segment.alarm_feed.set_wanted(&sources.iter().collect());
     (site, detectors)
+}
+
+/// Adds the readings of the other segments' tags that the detectors need to the feed, until the result is dropped.
+fn connect_remote_inputs(segment: &Segment, detectors: &SegmentDetectors) -> Vec<Arc<TagInput>> {
+    let connect = |tag: &TagPath| {
+        let input = Arc::new(segment.alarm_feed.remote_input(tag));
+        segment.context.latest.connect_alarms(tag, &input);
+        input
+    };
+    detectors.sources().filter(|tag| tag.segment() != segment.name).map(connect).collect()
 }
 
 async fn deliver(cluster: Cluster, command: LogCommand, reports: Vec<PendingReport>) -> ProposalResult {

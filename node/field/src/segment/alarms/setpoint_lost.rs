@@ -1,0 +1,105 @@
+//! Decides when a device has the alarm `system/setpoint-lost/DEVICE`. The state, the samples and the time are passed in.
+
+use super::summary;
+use crate::telemetry::readings::Readings;
+use crate::telemetry::setpoint_loss::VerifiedSetpoint;
+use labkeeper_detect::Debounce;
+use labkeeper_drivers::capabilities;
+use labkeeper_machine::alarms::OwnerAlarm;
+use labkeeper_model::site::{AlarmKind, DeviceSpec, TagSpec, Takeover};
+use labkeeper_model::{Moment, Name, Quality, Revision, TagPath, UncertainReason};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a device must differ. It is twice the duration of a takeover, whose policy may write the setpoint again.
+const RAISE_AFTER: Duration = Duration::from_secs(5);
+
+/// The check of one device's verified setpoints.
+#[derive(Default)]
+pub(super) struct SetpointCheck {
+    tags: BTreeMap<TagPath, TagCheck>,
+    has_run: bool,
+}
+
+#[derive(Default)]
+struct TagCheck {
+    revision: Revision,
+    /// Whether the setpoint is older than this check, so that an earlier owner may have found it lost.
+    is_inherited: bool,
+    debounce: Debounce,
+    /// The smallest distance from the setpoint so far, for a tag that a takeover ramps back to it.
+    closest: Option<f64>,
+    cause: Option<String>,
+}
+
+impl SetpointCheck {
+    /// Returns the text of the alarm if it must be active. Call it about once a second.
+    pub(super) fn update(&mut self, readings: &Readings<'_>, name: &Name, device: &DeviceSpec, now: Moment) -> Option<String> {
+        let recorded = readings.machine.owner_alarm_text(OwnerAlarm::SetpointLost, name);
+        let is_inherited = !std::mem::replace(&mut self.has_run, true);
+        let mut previous = std::mem::take(&mut self.tags);
+        let (mut lost, mut keeps_recorded) = (vec![], false);
+        for (tag, spec) in device.tags.iter().filter(|(tag, spec)| is_checked(device, tag, spec)) {
+            let path = TagPath::new(&device.segment, name, tag);
+            let Some(verified) = VerifiedSetpoint::of(readings.machine, &path) else { continue };
+            // A discrepancy alarm covers the tag with its own limits, except after a takeover or an interlock has left another value.
+            if spec.alarms.iter().any(|alarm| matches!(alarm.kind, AlarmKind::Discrepancy { .. }))
+                && readings.machine.drift(&path).is_none()
+            {
+                continue;
+            }
+            let revision = verified.setpoint.revision;
+            let check = previous.remove(&path).filter(|check| check.revision == revision);
+            let mut check = check.unwrap_or_else(|| TagCheck { revision, is_inherited, ..TagCheck::default() });
+            match check.update(readings, &verified, device, spec, now) {
+                Some(true) => lost.push(check.cause.as_ref().map_or_else(|| tag.to_string(), |cause| format!("{tag} ({cause})"))),
+                Some(false) => {}
+                None => keeps_recorded |= check.is_inherited && recorded.is_some_and(|text| text.contains(tag.as_str())),
+            }
+            self.tags.insert(path, check);
+        }
+        if lost.is_empty() {
+            return recorded.filter(|_| keeps_recorded).map(str::to_owned);
+        }
+        Some(format!("{name} has lost the verified value of {}; check the device, then set the value that it should have", summary(&lost)))
+    }
+}
+
+/// A program changes its own tags by design, and the owner itself writes the heartbeat.
+fn is_checked(device: &DeviceSpec, name: &Name, tag: &TagSpec) -> bool {
+    let is_heartbeat = || device.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.tag == *name);
+    tag.access.is_writable() && device.setpoint_alarm && tag.setpoint_alarm && !is_heartbeat() && !capabilities(device).is_program
+}
+
+impl TagCheck {
+    /// Returns whether the setpoint is lost, or `None` if that is not known yet.
+    fn update(
+        &mut self,
+        readings: &Readings<'_>,
+        verified: &VerifiedSetpoint<'_>,
+        device: &DeviceSpec,
+        spec: &TagSpec,
+        now: Moment,
+    ) -> Option<bool> {
+        let sample = readings.sample(verified.readback(), device);
+        let is_live = matches!(sample.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange));
+        let differs = sample.value.filter(|_| is_live).and_then(|value| {
+            let distance = value.as_f64().zip(verified.setpoint.value.as_f64()).map(|(actual, wanted)| (actual - wanted).abs());
+            let is_ramping_back =
+                spec.takeover == Takeover::Reassert && spec.ramp_per_s.is_some() && (self.closest.is_none() || distance < self.closest);
+            if is_ramping_back {
+                self.closest = distance;
+            }
+            if !verified.is_contradicted_by(&value, sample.time) {
+                return Some(false);
+            }
+            self.cause = verified.cause(&value);
+            // The interlock's own alarm covers a forced tag.
+            (!is_ramping_back && !verified.is_forced()).then_some(true)
+        });
+        // A separate readback may leave its tolerance for as long as it was given to arrive. Two polls ensure a second reading.
+        let settle = if verified.separate_readback.is_some() { verified.verify.timeout } else { Duration::ZERO };
+        let poll = device.tags.get(&verified.verify.readback).map_or(device.poll, |readback| device.poll_interval(readback));
+        self.debounce.update(differs, RAISE_AFTER.max(settle).max(poll.saturating_mul(2)), now)
+    }
+}
