@@ -20,6 +20,7 @@ use crate::link::Link;
 use crate::send_permit::SendPermit;
 use labkeeper_model::BadReason;
 use labkeeper_model::site::Table;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -53,6 +54,8 @@ pub struct ModbusClient {
     /// The echo state that the next connection starts with. It is known only if this client closed the last connection itself after a
     /// failed request. In any other case, the adapter may have been replaced.
     echo: Echo,
+    /// The units that may still respond to a read that has failed, each with its span. `None` stands for several different spans.
+    unanswered: BTreeMap<u8, Option<Span>>,
 }
 
 struct Connection {
@@ -65,7 +68,14 @@ impl ModbusClient {
     /// Creates a disconnected client.
     #[must_use]
     pub fn new(link: Link, options: impl Into<LinkOptions>) -> Self {
-        Self { link, options: options.into(), connection: None, quiet_until: Instant::now(), echo: Echo::Unknown }
+        Self {
+            link,
+            options: options.into(),
+            connection: None,
+            quiet_until: Instant::now(),
+            echo: Echo::Unknown,
+            unanswered: BTreeMap::new(),
+        }
     }
 
     /// Opens the connection, after closing any previous one.
@@ -108,6 +118,23 @@ impl ModbusClient {
     /// # Errors
     /// Returns a [`DriverError`] if the device refuses the request or sends no valid response.
     pub async fn read(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
+        let data = self.read_once(target, span).await?;
+        let Some(earlier) = self.unanswered.remove(&target.unit_id) else { return Ok(data) };
+        // The response may belong to an earlier read, however long ago that was. The right one then follows, and must be discarded.
+        self.pause_for(target.timeout);
+        if earlier == Some(span) { Ok(data) } else { self.read_once(target, span).await }
+    }
+
+    async fn read_once(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
+        let result = self.request_span(target, span).await;
+        let lacks_numbers = self.options.framing == Framing::Rtu || self.options.loose_transaction;
+        if lacks_numbers && result.as_ref().is_err_and(|error| matches!(error.reason(), BadReason::Timeout | BadReason::Protocol)) {
+            self.unanswered.entry(target.unit_id).or_insert(Some(span)).take_if(|earlier| *earlier != span);
+        }
+        result
+    }
+
+    async fn request_span(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
         let (address, count) = (span.first.address, span.count);
         let describe_request = || format!("read {} of unit {}, count {count}", span.first, target.unit_id);
         let request = match span.first.table {

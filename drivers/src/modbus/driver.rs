@@ -71,7 +71,9 @@ impl ModbusDriver {
         // come first.
         let frames = devices.map(frames_max).max().unwrap_or(1) + u32::from(options.framing == Framing::Rtu);
         let silence = options.after_connect.max(options.after_timeout).max(initial_wait.unwrap_or_default());
-        let extra_timeout = silence + options.pause * (frames + 2) + timeout * (frames - 1);
+        // Without transaction numbers, the first read after a timeout is followed by a pause and a repetition.
+        let recovery = if options.framing == Framing::Rtu || options.loose_transaction { 2 * timeout } else { Duration::ZERO };
+        let extra_timeout = silence + recovery + options.pause * (frames + 2) + timeout * (frames - 1);
         Self {
             client: ModbusClient::new(link, options),
             devices: spec.devices.iter().map(Device::new).collect(),

@@ -75,6 +75,33 @@ async fn response_to_the_previous_owner_or_a_timed_out_request_is_discarded() {
 }
 
 #[tokio::test]
+async fn very_late_response_is_not_taken_for_another_register() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let tags = [("a", tag("holding:0", ValueType::U16)), ("b", tag("holding:500", ValueType::U16))];
+    let spec = buses([(name("d"), rtu(&listener.local_addr().unwrap().to_string(), &tags))].into_iter()).remove(0);
+    let mut bus = Bus::start(spec, BusOptions::default());
+    // The unit stalls at the first read of `b`. It sends that response after the next request, which it has missed.
+    let unit = tokio::spawn(async move {
+        let (mut request, mut has_stalled, mut late) = ([0; 8], false, None);
+        loop {
+            let mut line = listener.accept().await.unwrap().0;
+            while line.read_exact(&mut request).await.is_ok() {
+                let response = if request == READ_REQUEST { RESPONSE_ONE } else { RESPONSE_TWO };
+                if response == RESPONSE_TWO && !std::mem::replace(&mut has_stalled, true) {
+                    late = Some(response);
+                } else {
+                    let _ = line.write_all(&late.take().unwrap_or(response)).await;
+                }
+            }
+        }
+    });
+    bus.readings.wait_bad("b", BadReason::Timeout).await;
+    assert_eq!(bus.readings.wait_good("a").await.value, Some(Value::U64(1)));
+    assert_eq!(bus.readings.wait_good("b").await.value, Some(Value::U64(2)));
+    unit.abort();
+}
+
+#[tokio::test]
 async fn write_is_not_sent_if_the_lease_expires_during_the_pause() {
     let mut device = DeviceSpec { poll: Duration::from_secs(3_600), ..one_register_device("127.0.0.1:1") };
     device.modbus.pause = Some(Duration::from_secs(1));
