@@ -170,7 +170,7 @@ pub struct ReadRequest<Q> {
 pub enum Reading {
     /// The current value, in the tag's unit.
     Value(Value),
-    /// A value with a timestamp from the source. It becomes stale when it is older than the device's `max_age`.
+    /// A value with a timestamp from the source. It becomes stale when it is older than `max_age`.
     Timestamped(Value, Timestamp),
     /// A value of unknown age. It is always stale.
     UnknownAge(Value),
@@ -178,7 +178,7 @@ pub enum Reading {
     Array(Arc<Array>),
     /// No value. Holds the reason for the bad quality and a message for users.
     Bad(BadReason, String),
-    /// The result of a computed tag whose quality is not good. It is not a fault of the device.
+    /// A computed result or a server's value whose quality is not good. It is not a fault of the device.
     Degraded {
         value: Option<Value>,
         quality: Quality,
@@ -194,8 +194,12 @@ pub enum Reading {
 pub enum Pushed {
     /// A new reading of a tag.
     Reading { device: usize, tag: usize, reading: Reading },
-    /// A change of a polled tag between two polls. Unlike a pushed reading, it is not repeated.
-    Change { device: usize, tag: usize, reading: Reading },
+    /// Changes of polled tags between two polls, in the server's order. Unlike pushed readings, they are not repeated.
+    Changes(Vec<Change>),
+    /// The reason why the server does not report the changes of some monitored tags, or `None` if it reports all.
+    Unmonitored { device: usize, reason: Option<String> },
+    /// Updates of the device were lost, for example because a queue was full.
+    Dropped { device: usize },
     /// The device went offline while the connection stayed open. Its tags are bad and it is not written to until it is online again or the
     /// bus reconnects.
     Offline {
@@ -205,6 +209,14 @@ pub enum Pushed {
     },
     /// The device is online.
     Online { device: usize },
+}
+
+/// A change that the monitor of a polled tag has reported.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Change {
+    pub device: usize,
+    pub tag: usize,
+    pub reading: Reading,
 }
 
 /// A request to write one tag.

@@ -4,12 +4,12 @@
 
 use crate::array::Array;
 use crate::bus::BusSpec;
-use crate::driver::{DriverError, NotSentReason, ReadRequest, Reading, WriteError};
+use crate::driver::{Change, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError};
 use crate::link::Link;
 use crate::scale::Scale;
 use labkeeper_model::site::{DriverKind, ElementType, Labels, Limits, ServerOptions, TagSpec, ValueType, VariableSource};
 use labkeeper_model::{BadReason, Quality, Timestamp, UncertainReason, Value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,6 +97,35 @@ impl BusTags {
         let (arrays, scalars): (Vec<usize>, Vec<usize>) =
             tags.iter().partition(|tag| self.all[self.position(device, **tag)].0.array.is_some());
         scalars.chunks(BATCH_TAGS_MAX).chain(arrays.chunks(1)).map(|tags| ReadRequest { query: (), tags: tags.to_vec() }).collect()
+    }
+
+    pub(crate) fn change(&self, position: usize, reading: Reading) -> Change {
+        let (device, tag) = self.locate(position);
+        Change { device, tag, reading }
+    }
+
+    /// Returns the positions of the tags with a monitor.
+    pub(crate) fn monitored(&self) -> impl Iterator<Item = usize> {
+        (0..self.all.len()).filter(|position| self.all[*position].1.monitor)
+    }
+
+    /// Reports that updates of the tags at these positions may have been lost.
+    pub(crate) fn dropped(&self, positions: impl IntoIterator<Item = usize>) -> Vec<Pushed> {
+        let devices: BTreeSet<usize> = positions.into_iter().map(|position| self.locate(position).0).collect();
+        devices.into_iter().map(|device| Pushed::Dropped { device }).collect()
+    }
+
+    /// Reports the state of each device's monitors. `failures` has the position of each failed monitor, with the cause.
+    pub(crate) fn unmonitored(&self, failures: &BTreeMap<usize, String>) -> Vec<Pushed> {
+        let report = |(device, start): (usize, &usize)| {
+            let mut own = failures.range(*start..self.starts.get(device + 1).copied().unwrap_or(usize::MAX));
+            let reason = own.next().map(|(position, cause)| {
+                let others = if own.next().is_some() { " and others" } else { "" };
+                format!("changes of {}{others} between two polls are missed: {cause}", self.all[*position].0.source)
+            });
+            Pushed::Unmonitored { device, reason }
+        };
+        self.starts.iter().enumerate().map(report).collect()
     }
 
     /// Returns the device and the tag at a position.

@@ -365,6 +365,18 @@ impl BusHandle {
         self.shared.last_values.lock().statuses()
     }
 
+    /// Returns whether the device has an `alive` tag that has not shown yet whether it runs. Its readings are stale until then.
+    #[must_use]
+    pub fn is_liveness_unknown(&self, device: &Name) -> bool {
+        self.shared.last_values.lock().is_liveness_unknown(device)
+    }
+
+    /// Returns why some changes of each device do not reach interlocks and alarms, in the order of the devices' names.
+    #[must_use]
+    pub fn missed_changes(&self) -> Vec<Option<String>> {
+        self.shared.last_values.lock().missed_changes()
+    }
+
     /// Returns a snapshot of the bus's statistics.
     #[must_use]
     pub fn stats(&self) -> BusStats {

@@ -8,10 +8,13 @@
 //!
 //! This module does not depend on requests.
 
+use super::liveness::{Liveness, Unchanged, Verdict};
 use super::measure::Measured;
+use super::overtaken::RecentPolls;
+use super::timer;
 use super::{BusSpec, SampleSink};
 use crate::clock::Clock;
-use crate::driver::{DriverError, Reading};
+use crate::driver::{Change, DriverError, Reading};
 use crate::health::OFFLINE_AFTER;
 use labkeeper_model::site::{DeviceSpec, Limits, TagSpec};
 use labkeeper_model::{BadReason, Name, Quality, Sample, Timestamp, UncertainReason, Value};
@@ -19,6 +22,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const STALE: Quality = Quality::Uncertain(UncertainReason::Stale);
+const NOT_LIVE: Quality = Quality::Uncertain(UncertainReason::Source);
+/// How long lost updates are reported. An overload that recurs within this time raises only one alarm.
+const DROPPED_REPORTED_FOR: Duration = Duration::from_secs(60);
 
 /// Whether a device delivers usable values. It is independent of the device's health, and affects neither writes nor ownership.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +33,8 @@ pub enum ValueStatus {
     Usable,
     /// It is too early to know.
     Unknown,
-    /// Every readable tag has failed several times in a row, or has had no update within `max_age`. Holds a message for users.
+    /// Every readable tag has failed several times in a row, or has had no update within `max_age`, or the `alive` tag shows that the
+    /// device has stopped. Holds a message for users.
     Unusable(String),
 }
 
@@ -35,6 +42,11 @@ struct DeviceValues {
     name: Name,
     max_age: Duration,
     tags: Vec<TagState>,
+    liveness: Option<Liveness>,
+    /// Why the server does not report the changes of some monitored tags.
+    unmonitored: Option<String>,
+    /// When pushed updates were last lost.
+    dropped_at: Option<Instant>,
 }
 
 struct TagState {
@@ -43,6 +55,14 @@ struct TagState {
     /// Whether the tag is read only on request. Its samples then do not show whether the device currently delivers values.
     is_on_request: bool,
     valid: Option<Limits>,
+    /// The tag's own `max_age`.
+    max_age: Option<Duration>,
+    /// Gives an age to a polled value without a time. Set if the tag has its own `max_age`.
+    unchanged: Option<Box<Unchanged>>,
+    /// Set if the tag has a monitor.
+    recent_polls: Option<Box<RecentPolls>>,
+    /// Whether the last sample would be good if the device were known to be running.
+    awaits_liveness: bool,
     last: Sample,
     /// The message that explains why the last sample is not good.
     quality_message: Option<String>,
@@ -78,6 +98,10 @@ impl LastValues {
                 is_readable: tag.access.is_readable(),
                 is_on_request: tag.on_request,
                 valid: tag.valid,
+                max_age: tag.max_age,
+                unchanged: tag.max_age.map(|_| Box::default()),
+                recent_polls: tag.source.variable().filter(|source| source.monitor).map(|_| Box::default()),
+                awaits_liveness: false,
                 last,
                 quality_message: None,
                 faults: 0,
@@ -92,6 +116,9 @@ impl LastValues {
             name: name.clone(),
             max_age: device.max_age.unwrap_or(Duration::MAX),
             tags: device.tags.iter().map(tag).collect(),
+            liveness: Liveness::of(device),
+            unmonitored: None,
+            dropped_at: None,
         };
         Self { sink, clock, devices: spec.devices.iter().map(device).collect() }
     }
@@ -127,17 +154,57 @@ impl LastValues {
         self.devices.iter().map(DeviceValues::status).collect()
     }
 
-    /// Reports the readings of one response, which arrived at `time`.
+    /// Returns whether the device has an `alive` tag that has not shown yet whether it runs.
+    pub(super) fn is_liveness_unknown(&self, device: &Name) -> bool {
+        let liveness = self.devices.iter().find(|values| values.name == *device).and_then(|values| values.liveness.as_ref());
+        liveness.is_some_and(|liveness| matches!(liveness.verdict, Verdict::Unknown(_)))
+    }
+
+    /// Returns for each device why some of its changes are not evaluated.
+    pub(super) fn missed_changes(&self) -> Vec<Option<String>> {
+        let is_recent = |at: &Instant| timer::now().saturating_duration_since(*at) < DROPPED_REPORTED_FOR;
+        let dropped = |_| "changes were lost, because they came too fast or their subscription was interrupted".to_owned();
+        self.devices.iter().map(|device| device.unmonitored.clone().or_else(|| device.dropped_at.filter(is_recent).map(dropped))).collect()
+    }
+
+    pub(super) fn set_unmonitored(&mut self, device: usize, reason: Option<String>) {
+        self.devices[device].unmonitored = reason;
+    }
+
+    pub(super) fn record_dropped(&mut self, device: usize, at: Instant) {
+        self.devices[device].dropped_at = Some(at);
+    }
+
+    /// Reports the readings of one response, which arrived at `time`. The `alive` tag goes first, because it applies to the others.
     pub(super) fn report_readings(&mut self, device: usize, tags: &[usize], readings: Vec<Reading>, time: Timestamp) {
-        for (tag, reading) in tags.iter().zip(readings) {
-            self.devices[device].tags[*tag].is_outdated = false;
-            self.devices[device].report_reading(&*self.sink, *tag, reading, Duration::ZERO, time);
+        let device = &mut self.devices[device];
+        let alive_tag = device.liveness.as_ref().map(|liveness| liveness.tag);
+        let first = alive_tag.and_then(|alive_tag| tags.iter().zip(&readings).find(|(tag, _)| **tag == alive_tag));
+        let first = first.map(|(tag, reading)| (tag, reading.clone()));
+        for (tag, reading) in first.into_iter().chain(tags.iter().zip(readings).filter(|(tag, _)| Some(**tag) != alive_tag)) {
+            let state = &mut device.tags[*tag];
+            state.is_outdated = false;
+            state.recent_polls.iter_mut().for_each(|polls| polls.record(&reading));
+            let age = state.unchanged_for(&reading);
+            device.report_reading(&*self.sink, *tag, reading, age, time);
         }
     }
 
-    /// Reports a change between two polls. It may be older than the last write, so the tag still counts as outdated.
-    pub(super) fn report_change(&mut self, device: usize, tag: usize, reading: Reading) {
-        self.devices[device].report_reading(&*self.sink, tag, reading, Duration::ZERO, self.clock.now());
+    /// Reports changes between two polls. They may be older than the last write, so their tags still count as outdated.
+    pub(super) fn report_changes(&mut self, changes: Vec<Change>) {
+        let changed: Vec<_> = changes.iter().map(|change| (change.device, change.tag)).collect();
+        for Change { device, tag, reading } in changes {
+            let state = &mut self.devices[device].tags[tag];
+            if state.recent_polls.as_mut().is_none_or(|polls| polls.admit(&reading)) {
+                let age = state.unchanged_for(&reading);
+                self.devices[device].report_reading(&*self.sink, tag, reading, age, self.clock.now());
+            }
+        }
+        for (device, tag) in changed {
+            if let Some(reading) = self.devices[device].tags[tag].recent_polls.as_mut().and_then(|polls| polls.take_newer_poll()) {
+                self.devices[device].report_reading(&*self.sink, tag, reading, Duration::ZERO, self.clock.now());
+            }
+        }
     }
 
     /// Reports that a request for these tags failed. The bad samples carry the last value.
@@ -146,6 +213,8 @@ impl LastValues {
         let message = error.to_string();
         for tag in tags {
             self.devices[device].tags[tag].count_fault(true);
+            // The server may restart with an earlier clock.
+            self.devices[device].tags[tag].recent_polls.iter_mut().for_each(|polls| **polls = RecentPolls::default());
             self.devices[device].report(&*self.sink, tag, Quality::Bad(error.reason()), Some(&message), now);
         }
     }
@@ -153,6 +222,7 @@ impl LastValues {
     /// Reports a failure for all tags of a device.
     pub(super) fn report_device_failure(&mut self, device: usize, error: &DriverError) {
         self.report_failure(device, 0..self.devices[device].tags.len(), error);
+        self.devices[device].liveness.iter_mut().for_each(Liveness::handle_outage);
     }
 
     /// Stores a pushed reading.
@@ -207,10 +277,23 @@ impl LastValues {
     }
 }
 
+/// Returns whether a quality claims that the value is the device's current one.
+const fn is_current(quality: Quality) -> bool {
+    matches!(quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange))
+}
+
 impl TagState {
     /// Returns the timestamp of a sample that is reported at `now`.
     fn next_time(&self, now: Timestamp) -> Timestamp {
         now.max(Timestamp(self.last.time.0.saturating_add(1)))
+    }
+
+    /// Returns how long a polled value without a time has stayed the same, if the tag has its own `max_age`.
+    fn unchanged_for(&mut self, reading: &Reading) -> Duration {
+        match (&mut self.unchanged, reading) {
+            (Some(unchanged), Reading::Value(value)) => unchanged.observe(value, timer::now()),
+            _ => Duration::ZERO,
+        }
     }
 
     const fn count_fault(&mut self, is_fault: bool) {
@@ -220,10 +303,15 @@ impl TagState {
 
 impl DeviceValues {
     fn status(&self) -> ValueStatus {
+        match self.liveness.as_ref().map(|liveness| &liveness.verdict) {
+            Some(Verdict::Stopped(message)) => return ValueStatus::Unusable(message.clone()),
+            Some(Verdict::Unknown(_)) => return ValueStatus::Unknown,
+            Some(Verdict::Alive) | None => {}
+        }
         let readable = || self.tags.iter().filter(|tag| tag.is_readable && !tag.is_on_request);
         let Some(first) = readable().next() else { return ValueStatus::Usable };
         // With `max_age`, a new owner cannot judge a silent device until a value has arrived or `max_age` has passed.
-        if readable().any(|tag| tag.faults == 0 && (tag.has_been_usable || self.max_age == Duration::MAX)) {
+        if readable().any(|tag| tag.faults == 0 && (tag.has_been_usable || tag.max_age.unwrap_or(self.max_age) == Duration::MAX)) {
             ValueStatus::Usable
         } else if readable().all(|tag| tag.faults >= OFFLINE_AFTER) {
             ValueStatus::Unusable(format!(
@@ -261,7 +349,7 @@ impl DeviceValues {
             }
         };
         let is_fault = match &problem {
-            _ if is_awaited => age > self.max_age,
+            _ if is_awaited => age > self.tags[tag].max_age.unwrap_or(self.max_age),
             Some((Quality::Bad(reason), _)) => *reason != BadReason::NoValue,
             Some((quality, _)) => *quality == STALE,
             None => false,
@@ -278,11 +366,10 @@ impl DeviceValues {
         let tag = &mut self.tags[tag];
         let outside = tag.valid.filter(|valid| value.as_f64().is_some_and(|number| number < valid.min || number > valid.max));
         tag.last.value = Some(value);
+        let (owner, max_age) = tag.max_age.map_or(("device", self.max_age), |max_age| ("tag", max_age));
         match (age, outside) {
             (None, _) => Some((STALE, "the value's age is unknown until the device sends it again".into())),
-            (Some(age), _) if age > self.max_age => {
-                Some((STALE, format!("the value is older than the device's max_age of {:?}", self.max_age)))
-            }
+            (Some(age), _) if age > max_age => Some((STALE, format!("the value is older than the {owner}'s max_age of {max_age:?}"))),
             (_, Some(Limits { min, max })) => {
                 Some((Quality::Uncertain(UncertainReason::OutOfRange), format!("the valid range is {min} to {max}")))
             }
@@ -290,7 +377,48 @@ impl DeviceValues {
         }
     }
 
+    /// Reports a sample, with the quality that the device's liveness allows.
     fn report(&mut self, sink: &dyn SampleSink, index: usize, quality: Quality, message: Option<&str>, now: Timestamp) {
+        let Some(liveness) = &self.liveness else { return self.publish(sink, index, quality, message, now) };
+        if index == liveness.tag {
+            self.publish(sink, index, quality, message, now);
+            return self.update_liveness(sink, now);
+        }
+        let verdict = liveness.verdict.clone();
+        self.tags[index].awaits_liveness = quality == Quality::Good && matches!(verdict, Verdict::Unknown(_));
+        match &verdict {
+            Verdict::Unknown(reason) if is_current(quality) => self.publish(sink, index, STALE, Some(reason), now),
+            Verdict::Stopped(reason) if is_current(quality) => self.publish(sink, index, NOT_LIVE, Some(reason), now),
+            _ => self.publish(sink, index, quality, message, now),
+        }
+        if matches!(verdict, Verdict::Stopped(_)) {
+            sink.mark_unreliable(&self.name, &self.tags[index].name);
+        }
+    }
+
+    /// Judges the last sample of the `alive` tag. A new verdict applies to the other tags at once, because their next poll may be far away.
+    /// A value that was read from a stopped device never becomes good.
+    fn update_liveness(&mut self, sink: &dyn SampleSink, now: Timestamp) {
+        let Some(liveness) = &mut self.liveness else { return };
+        let (alive_tag, previous) = (liveness.tag, liveness.verdict.clone());
+        match &self.tags[alive_tag].last {
+            Sample { value: Some(value), quality: Quality::Good, .. } => liveness.handle_value(value, timer::now()),
+            _ => liveness.handle_unreadable(timer::now()),
+        }
+        if liveness.verdict == previous || matches!(liveness.verdict, Verdict::Unknown(_)) {
+            return;
+        }
+        let has_stopped = liveness.verdict != Verdict::Alive;
+        for index in (0..self.tags.len()).filter(|index| *index != alive_tag) {
+            let TagState { awaits_liveness, is_outdated, is_on_request, last, .. } = &self.tags[index];
+            let is_affected = if has_stopped { *awaits_liveness || is_current(last.quality) } else { *awaits_liveness && !is_outdated };
+            if is_affected && !is_on_request {
+                self.report(sink, index, Quality::Good, None, now);
+            }
+        }
+    }
+
+    fn publish(&mut self, sink: &dyn SampleSink, index: usize, quality: Quality, message: Option<&str>, now: Timestamp) {
         let tag = &mut self.tags[index];
         if !tag.is_readable {
             return;

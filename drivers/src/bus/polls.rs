@@ -164,7 +164,9 @@ impl<D: Driver> BusLoop<D> {
                         last_values.report_pushed(device, &[tag], at);
                     }
                 }
-                Pushed::Change { device, tag, reading } => self.shared.last_values.lock().report_change(device, tag, reading),
+                Pushed::Changes(changes) => self.shared.last_values.lock().report_changes(changes),
+                Pushed::Unmonitored { device, reason } => self.shared.last_values.lock().set_unmonitored(device, reason),
+                Pushed::Dropped { device } => self.shared.last_values.lock().record_dropped(device, at),
                 Pushed::Offline { device, error } => {
                     self.shared.last_values.lock().mark_pushed_stale(device);
                     self.on_device_failed(device, &error, at);

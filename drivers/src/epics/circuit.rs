@@ -13,7 +13,7 @@ use labkeeper_epics::ca::dbr::{Dbr, Form, Native, VALUE_BYTES_MAX};
 use labkeeper_epics::ca::message::{Header, MAY_READ, MAY_WRITE, MINOR_VERSION, Message, command, mask, status};
 use labkeeper_epics::ca::{OWN_SITE, driver_host_name};
 use labkeeper_model::BadReason;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// to the second, at which a wrong name costs nothing.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The most monitor updates that wait for the bus. Older ones are dropped, which loses nothing that the next poll does not read.
+/// The most monitor updates that wait for the bus. Older ones are dropped, which raises an alarm.
 const EVENTS_MAX: usize = 10_000;
 /// The user name that is claimed. An IOC's access rules can name it.
 const USER: &str = "labkeeper";
@@ -81,6 +81,12 @@ pub(super) struct Circuit {
     pub channels: Vec<Channel>,
     /// The updates of monitors that have not been taken yet, each with its channel.
     pub events: VecDeque<(usize, Response)>,
+    pub has_dropped_events: bool,
+    /// The channels whose monitor the server has refused, each with the reason.
+    pub refused_monitors: BTreeMap<usize, String>,
+    pub have_refusals_changed: bool,
+    /// The bytes of an oversized value that have yet to be discarded.
+    bytes_to_skip: usize,
     /// The server's minor version, once it has sent that.
     version: Option<u32>,
     pending_channels: usize,
@@ -109,6 +115,10 @@ impl Circuit {
             searcher,
             channels,
             events,
+            has_dropped_events: false,
+            refused_monitors: BTreeMap::new(),
+            have_refusals_changed: true,
+            bytes_to_skip: 0,
             version: None,
             pending_channels: 0,
             next_request: 0,
@@ -146,7 +156,7 @@ impl Circuit {
 
     /// Waits for the updates of monitors, and meanwhile retries the missing channels. Cancel safe.
     pub(super) async fn wait_for_events(&mut self) -> Result<(), DriverError> {
-        while self.events.is_empty() {
+        while self.events.is_empty() && !self.have_refusals_changed {
             if Instant::now() >= self.retry_at {
                 let missing = (0..).zip(&self.channels).filter(|(_, channel)| channel.connected.is_none());
                 self.searcher.as_ref().inspect(|searcher| searcher.send(missing.map(|(id, channel)| (id, channel.name.as_str()))));
@@ -173,6 +183,7 @@ impl Circuit {
             self.next_request = self.next_request.wrapping_add(1);
         }
         let mut awaited = responses.iter().filter(|response| response.is_none()).count();
+        let requested = awaited;
         let collect = async {
             while awaited > 0 {
                 if let Some(Answer::Read(id, response)) = self.step().await?
@@ -184,8 +195,14 @@ impl Circuit {
             }
             Ok::<_, DriverError>(())
         };
-        timeout(wait, collect).await.map_err(|_| no_response(wait))??;
-        Ok(responses.into_iter().flatten().collect())
+        match timeout(wait, collect).await {
+            Ok(collected) => collected?,
+            Err(_) if awaited == requested => return Err(no_response(wait)),
+            // A gateway does not answer for a PV whose IOC hangs. A late answer has the id of its request, and is ignored.
+            Err(_) => {}
+        }
+        let unanswered = || Err((BadReason::Timeout, format!("the server responds, but not for this PV within {wait:?}; check its IOC")));
+        Ok(responses.into_iter().map(|response| response.unwrap_or_else(unanswered)).collect())
     }
 
     /// Returns the header that requests a channel's value. From version 13 on, a count of 0 asks for the elements that are in use.
@@ -218,6 +235,17 @@ impl Circuit {
     /// Handles one received message, or else waits for more bytes. Cancel safe.
     async fn step(&mut self) -> Result<Option<Answer>, DriverError> {
         let invalid = |reason: &str| DriverError::protocol(format!("the server does not follow Channel Access: {reason}; check address"));
+        let skipped = self.bytes_to_skip.min(self.stream.input.len());
+        self.stream.input.advance(skipped);
+        self.bytes_to_skip -= skipped;
+        if let Some((header, start, size)) = Header::parse(&self.stream.input)
+            && header.command == command::READ_NOTIFY
+            && size > VALUE_BYTES_MAX
+        {
+            self.bytes_to_skip = start.saturating_add(size);
+            let message = format!("the value is larger than {} MiB", VALUE_BYTES_MAX >> 20);
+            return Ok(Some(Answer::Read(header.second, Err((BadReason::Protocol, message)))));
+        }
         let Some(message) = Message::parse(&self.stream.input, VALUE_BYTES_MAX).map_err(|malformed| invalid(malformed.0))? else {
             return self.stream.transfer().await.map(|()| None);
         };
@@ -244,6 +272,8 @@ impl Circuit {
 
     fn queue_event(&mut self, channel: usize, response: Response) {
         if self.channels.get(channel).is_some_and(|channel| channel.monitor) {
+            self.have_refusals_changed |= self.refused_monitors.remove(&channel).is_some();
+            self.has_dropped_events |= self.events.len() >= EVENTS_MAX;
             self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX - 1));
             // A payload keeps its whole receive buffer in memory, so a queued one is copied.
             self.events.push_back((channel, response.map(|(header, payload)| (header, Bytes::copy_from_slice(&payload)))));
@@ -256,11 +286,11 @@ impl Circuit {
             command::WRITE => Ok(Some(Answer::WriteRefused(failure(status, text).1))),
             command::HOST_NAME if text == OWN_SITE => Err(DriverError::permanent(format!("{OWN_SITE}; use the published tag itself"))),
             command::EVENT_ADD => {
-                tracing::warn!(
-                    pv = self.channels.get(request.second as usize).map(|channel| &channel.name),
-                    text,
-                    "the server refused a monitor"
-                );
+                let channel = request.second as usize;
+                if self.channels.get(channel).is_some_and(|channel| channel.monitor) {
+                    self.refused_monitors.insert(channel, failure(status, text).1);
+                    self.have_refusals_changed = true;
+                }
                 Ok(None)
             }
             _ => Err(DriverError::protocol(failure(status, text).1)),

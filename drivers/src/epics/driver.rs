@@ -9,7 +9,6 @@ use crate::link::Link;
 use crate::send_permit::SendPermit;
 use crate::variable::{self, BusTags, no_response};
 use labkeeper_epics::ca::dbr::Form;
-use labkeeper_model::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -19,8 +18,6 @@ pub struct EpicsDriver {
     link: Link,
     site: u32,
     tags: BusTags,
-    /// The record's time in the last poll of each tag. An IOC may send an older update of a monitor after the response to a read.
-    polled_at: Vec<Option<Timestamp>>,
     circuit: Option<Circuit>,
 }
 
@@ -29,7 +26,7 @@ impl EpicsDriver {
     #[must_use]
     pub fn new(spec: &BusSpec, link: Link, site: u32) -> Self {
         let tags = BusTags::of(spec);
-        Self { link, site, polled_at: vec![None; tags.all.len()], tags, circuit: None }
+        Self { link, site, tags, circuit: None }
     }
 }
 
@@ -65,10 +62,8 @@ impl Driver for EpicsDriver {
         let mut circuit = self.circuit.take().ok_or_else(DriverError::not_connected)?;
         let positions: Vec<usize> = request.tags.iter().map(|tag| self.tags.position(device, *tag)).collect();
         let responses = circuit.read(&positions, Form::Time, self.tags.timeouts[device]).await?;
-        circuit.events.retain(|(position, _)| positions.binary_search(position).is_err());
         let mut readings = Vec::with_capacity(positions.len());
         for (position, response) in positions.into_iter().zip(responses) {
-            self.polled_at[position] = value::time(&response);
             let count = circuit.channels[position].count();
             readings.push(variable::convert(&self.tags.all[position].0, move |tag| value::reading(tag, count, &response)).await);
         }
@@ -97,19 +92,17 @@ impl Driver for EpicsDriver {
     async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
         let circuit = self.circuit.as_mut().ok_or_else(DriverError::not_connected)?;
         circuit.wait_for_events().await?;
-        let events = circuit
-            .events
-            .drain(..)
-            .filter(|(position, response)| value::time(response).is_none_or(|time| Some(time) >= self.polled_at[*position]));
         let change = |(position, response): (usize, Response)| {
-            let (device, tag) = self.tags.locate(position);
-            Pushed::Change {
-                device,
-                tag,
-                reading: value::reading(&self.tags.all[position].0, circuit.channels[position].count(), &response),
-            }
+            self.tags.change(position, value::reading(&self.tags.all[position].0, circuit.channels[position].count(), &response))
         };
-        Ok(events.map(change).collect())
+        let mut updates = vec![Pushed::Changes(circuit.events.drain(..).map(change).collect())];
+        if std::mem::take(&mut circuit.has_dropped_events) {
+            updates.extend(self.tags.dropped(self.tags.monitored()));
+        }
+        if std::mem::take(&mut circuit.have_refusals_changed) {
+            updates.extend(self.tags.unmonitored(&circuit.refused_monitors));
+        }
+        Ok(updates)
     }
 
     fn close(&mut self) {

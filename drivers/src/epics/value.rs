@@ -7,7 +7,7 @@ use labkeeper_epics::ca::dbr::{Native, Received, STRING_BYTES};
 use labkeeper_epics::ca::message::text;
 use labkeeper_epics::{Severity, Status};
 use labkeeper_model::site::{TagSpec, ValueType};
-use labkeeper_model::{BadReason, Timestamp, Value};
+use labkeeper_model::{BadReason, Quality, Value};
 
 /// The names of the alarm statuses, from `alarm.h` of EPICS base.
 const STATUSES: [&str; 22] = [
@@ -35,15 +35,18 @@ const STATUSES: [&str; 22] = [
     "WRITE_ACCESS",
 ];
 
-/// Returns the record's own time in a response.
-pub(super) fn time(response: &Response) -> Option<Timestamp> {
-    response.as_ref().ok().and_then(|(header, payload)| Received::parse(*header, payload)?.time())
-}
+/// The statuses of a record whose value does not come from its hardware, whatever the severity.
+const NOT_MEASURED: [&str; 4] = ["READ", "COMM", "TIMEOUT", "SIMM"];
 
 /// Converts a response in the form with a time. `count` is the most elements that the PV can have.
 pub(super) fn reading(tag: &TagSpec, count: u32, response: &Response) -> Reading {
     let (header, payload) = match response {
         Ok(response) => response,
+        // A missing response says nothing about the value.
+        Err((BadReason::Timeout, message)) => {
+            let quality = Quality::Bad(BadReason::Timeout);
+            return Reading::Degraded { value: None, quality, message: message.clone(), keeps_last_good: true };
+        }
         Err((reason, message)) => return Reading::Bad(*reason, message.clone()),
     };
     let Some(received) = Received::parse(*header, payload) else { return variable::misfit(tag, "a malformed value") };
@@ -57,6 +60,9 @@ pub(super) fn reading(tag: &TagSpec, count: u32, response: &Response) -> Reading
             Reading::Bad(BadReason::DeviceError, format!("{} is INVALID with the status {status_name}; check the IOC", tag.source))
         }
         _ if status == Status::Disabled as u16 => variable::uncertain(value(tag, count, &received), format!("{} is disabled", tag.source)),
+        _ if NOT_MEASURED.contains(status_name) => {
+            variable::uncertain(value(tag, count, &received), format!("{} has the status {status_name}; check the IOC", tag.source))
+        }
         _ => value(tag, count, &received),
     }
 }

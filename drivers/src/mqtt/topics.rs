@@ -228,11 +228,18 @@ impl TopicRouter {
     fn keep_latest(&mut self) {
         let (mut read, mut offline, mut online) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         self.updates.reverse();
+        let mut dropped = BTreeSet::new();
         self.updates.retain(|update| match *update {
-            Pushed::Reading { device, tag, .. } | Pushed::Change { device, tag, .. } => read.insert((device, tag)),
+            Pushed::Reading { device, tag, .. } if read.insert((device, tag)) => true,
+            Pushed::Reading { device, .. } | Pushed::Dropped { device } => {
+                dropped.insert(device);
+                false
+            }
             Pushed::Offline { device, .. } => offline.insert(device),
             Pushed::Online { device } => online.insert(device),
+            Pushed::Changes(_) | Pushed::Unmonitored { .. } => true,
         });
+        self.updates.extend(dropped.into_iter().map(|device| Pushed::Dropped { device }));
         self.updates.reverse();
     }
 }

@@ -56,7 +56,9 @@ fn message_may_omit_a_value_only_if_max_age_is_set() {
 fn backlog_overflow_keeps_only_the_latest_update() {
     // The router has three listeners.
     let last = BACKLOG_MAX as u64 + 3;
-    assert!(values_from(None, (0..=last).map(|n| format!("[{n}]"))) == [Some(Value::U64(last))]);
+    let mut topics = router(device());
+    (0..=last).for_each(|n| topics.handle_message(&Message::new("t", format!("[{n}]").as_bytes(), false), Timestamp(0)));
+    assert!(topics.take().unwrap() == [vec![Pushed::Dropped { device: 0 }], update(Reading::Value(Value::U64(last)))].concat());
 }
 
 #[test]

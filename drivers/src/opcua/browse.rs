@@ -11,7 +11,6 @@ use opcua::types::{
     Argument, AttributeId, EUInformation, EnumValueType, NodeClass, NodeId, ObjectId, Range, ReferenceDescription, ReferenceTypeId, Variant,
 };
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::Arc;
 
 /// The most nodes that one browse visits. It is the design size of a whole site.
 const NODES_MAX: usize = 10_000;
@@ -37,9 +36,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
     }
     let mut connection = Connection::open(&request.link, login, request.wait).await?;
     let catalog = Walk { connection: &mut connection, catalog: Catalog::default(), labels: HashMap::new() }.run(request).await;
-    // Ignore the result: the server also ends the session by itself, only later.
-    let session = Arc::clone(&connection.session);
-    let _ = connection.request(session.disconnect()).await;
+    connection.close().await;
     catalog
 }
 

@@ -30,6 +30,14 @@ const KEEP_ALIVE: Duration = Duration::from_secs(3);
 const NODES_PER_REQUEST_MAX: usize = 1_000;
 /// The most references of one node. A server that never stops continuing would otherwise exhaust the memory.
 const REFERENCES_MAX: usize = 100_000;
+/// The failures of a whole read that one of its values can cause.
+const VALUE_FAILURES: [StatusCode; 5] = [
+    StatusCode::BadDecodingError,
+    StatusCode::BadEncodingError,
+    StatusCode::BadEncodingLimitsExceeded,
+    StatusCode::BadResponseTooLarge,
+    StatusCode::BadInternalError,
+];
 /// The security policies that are accepted, best first. The older ones use SHA-1.
 const POLICIES: [&str; 3] = ["#Aes256_Sha256_RsaPss", "#Aes128_Sha256_RsaOaep", "#Basic256Sha256"];
 
@@ -135,22 +143,33 @@ impl Connection {
         Ok(response)
     }
 
-    /// Reads attributes, in as many requests as the server needs.
+    /// Reads attributes, in as many requests as the server needs. An attribute that makes its whole request fail gets that status.
     pub(super) async fn read(&mut self, attributes: &[ReadValueId]) -> Result<Vec<DataValue>, DriverError> {
         let (session, mut values) = (Arc::clone(&self.session), Vec::with_capacity(attributes.len()));
-        while values.len() < attributes.len() {
-            let batch = &attributes[values.len()..attributes.len().min(values.len() + self.nodes_per_request)];
+        let mut batches: Vec<_> = attributes.chunks(self.nodes_per_request).rev().collect();
+        while let Some(batch) = batches.pop() {
+            let (first, second) = batch.split_at(batch.len() / 2);
             match self.request(session.read(batch, TimestampsToReturn::Source, 0.0)).await? {
                 Ok(read) if read.len() == batch.len() => values.extend(read),
                 Ok(_) => return Err(DriverError::protocol("the server returned a wrong number of values")),
                 // Some servers have a limit that they do not state.
-                Err(StatusCode::BadTooManyOperations | StatusCode::BadResponseTooLarge) if batch.len() > 1 => {
-                    self.nodes_per_request = batch.len() / 2
+                Err(StatusCode::BadTooManyOperations) if batch.len() > 1 => {
+                    self.nodes_per_request = self.nodes_per_request.min(second.len());
+                    batches.extend([second, first]);
                 }
-                Err(status) => return Err(failure(status)),
+                Err(status) if !VALUE_FAILURES.contains(&status) => return Err(failure(status)),
+                Err(_) if batch.len() > 1 => batches.extend([second, first]),
+                Err(status) => values.push(DataValue { status: Some(status), ..DataValue::null() }),
             }
         }
         Ok(values)
+    }
+
+    /// Ends the session, so that the server can give its place to another client at once.
+    pub(super) async fn close(mut self) {
+        let session = Arc::clone(&self.session);
+        // Ignore the result: the server also ends the session by itself, only later.
+        let _ = self.request(session.disconnect()).await;
     }
 
     /// Returns the children and properties of a node, or the server's refusal.
@@ -204,6 +223,7 @@ fn create_client(bundle: Option<&str>) -> Result<(Client, IdentityFiles), Driver
         .ignore_clock_skew(true)
         // The largest array of doubles, with room for its envelope, in the smallest chunks that the protocol allows.
         .max_array_length(ARRAY_BYTES_MAX / 8)
+        .max_string_length(ARRAY_BYTES_MAX)
         .max_byte_string_length(ARRAY_BYTES_MAX)
         .max_message_size(ARRAY_BYTES_MAX + (1 << 20))
         .max_chunk_count(ARRAY_BYTES_MAX / 8_000);

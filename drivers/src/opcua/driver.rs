@@ -2,6 +2,7 @@
 
 use super::browse::input_type;
 use super::connection::{Connection, HANDSHAKE_TIMEOUT, attribute};
+use super::subscription::Subscription;
 use super::value::{self, Builtin};
 use crate::ProtocolSettings;
 use crate::bus::BusSpec;
@@ -10,25 +11,12 @@ use crate::link::Link;
 use crate::send_permit::SendPermit;
 use crate::variable::{self, BusTags, Login};
 use labkeeper_model::site::{ServerOptions, TagSpec};
-use labkeeper_model::{BadReason, Timestamp, Value};
-use opcua::client::{DataChangeCallback, MonitoredItem};
-use opcua::types::{
-    AttributeId, CallMethodRequest, DataValue, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters, NodeId, StatusCode,
-    TimestampsToReturn, Variant, WriteValue,
-};
+use labkeeper_model::{BadReason, Value};
+use opcua::types::{AttributeId, CallMethodRequest, DataValue, NodeId, StatusCode, VariableId, Variant, WriteValue};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
 
-/// How often the server sends the changes of monitored tags. Few PLCs sample faster.
-const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
-/// The publish intervals after which a silent subscription sends a keep-alive. It ends after three times as many without a client.
-const KEEP_ALIVE_INTERVALS: u32 = 30;
-/// The changes of one tag that the server keeps between two messages.
-const SERVER_QUEUE_LEN: u32 = 10;
-/// The most changes that wait for the bus. Further ones are dropped, which loses nothing that the next poll does not read.
-const CHANGES_MAX: usize = 10_000;
 /// The requests of one poll that may each take their whole timeout: 1,000 tags at a PLC that reads 20 at a time.
 const REQUESTS_PER_POLL_MAX: u32 = 50;
 
@@ -38,8 +26,6 @@ pub(crate) struct OpcUaDriver {
     options: ServerOptions,
     protocols: ProtocolSettings,
     tags: BusTags,
-    /// The source's time in the last poll of each tag. A change that is older than that has been overtaken.
-    polled_at: Vec<Option<Timestamp>>,
     session: Option<OpenSession>,
 }
 
@@ -49,13 +35,15 @@ struct OpenSession {
     nodes: Vec<Result<NodeId, String>>,
     /// The type of each tag that has been written. `None` for a method without an argument.
     write_types: BTreeMap<usize, Option<Builtin>>,
-    changes: mpsc::Receiver<(usize, DataValue)>,
+    subscription: Subscription,
+    /// The server's state at the last read, unless it was Running.
+    abnormal_state: Option<&'static str>,
 }
 
 impl OpcUaDriver {
     pub(crate) fn new(spec: &BusSpec, link: Link, protocols: ProtocolSettings) -> Self {
         let (tags, options) = (BusTags::of(spec), spec.devices.values().next().map(|device| device.server.clone()).unwrap_or_default());
-        Self { link, options, protocols, polled_at: vec![None; tags.all.len()], tags, session: None }
+        Self { link, options, protocols, tags, session: None }
     }
 
     /// Takes the session out, so that an error or a dropped future closes it.
@@ -72,45 +60,18 @@ impl OpenSession {
             tags.all.iter().map(|(_, source)| self.connection.namespaces.resolve(source.node.as_deref().unwrap_or_default())).collect();
     }
 
-    /// Subscribes to the monitored tags. A refusal is only logged, because polls read the same tags.
-    async fn subscribe(&mut self, tags: &BusTags, sender: mpsc::Sender<(usize, DataValue)>) -> Result<(), DriverError> {
-        let monitored = (1..).zip(tags.all.iter().zip(&self.nodes)).filter(|(_, ((_, source), _))| source.monitor);
-        let items = monitored.filter_map(|(client_handle, (_, node))| {
-            let sampling_interval = PUBLISH_INTERVAL.as_secs_f64() * 1e3 / f64::from(SERVER_QUEUE_LEN);
-            let parameters = MonitoringParameters {
-                client_handle,
-                sampling_interval,
-                queue_size: SERVER_QUEUE_LEN,
-                discard_oldest: true,
-                ..Default::default()
-            };
-            Some(MonitoredItemCreateRequest::new(attribute(node.clone().ok()?, AttributeId::Value), MonitoringMode::Reporting, parameters))
-        });
-        let items: Vec<_> = items.collect();
-        if items.is_empty() {
-            return Ok(());
+    /// Requests any missing monitors, and then reads values together with the server's state.
+    async fn read_values(&mut self, mut nodes: Vec<NodeId>) -> Result<Vec<DataValue>, DriverError> {
+        self.subscription.complete(&mut self.connection, &self.nodes).await?;
+        nodes.push(VariableId::Server_ServerStatus_State.into());
+        let attributes: Vec<_> = nodes.into_iter().map(|node| attribute(node, AttributeId::Value)).collect();
+        let mut values = self.connection.read(&attributes).await?;
+        let state = values.pop().unwrap_or_default();
+        if state.status() == StatusCode::BadInternalError {
+            return Err(DriverError::unreachable("the server reports BadInternalError for its own state; check the server"));
         }
-        let session = Arc::clone(&self.connection.session);
-        let on_change = move |value, item: &MonitoredItem| drop(sender.try_send(((item.client_handle() as usize).wrapping_sub(1), value)));
-        let create = session.create_subscription(
-            PUBLISH_INTERVAL,
-            3 * KEEP_ALIVE_INTERVALS,
-            KEEP_ALIVE_INTERVALS,
-            0,
-            0,
-            true,
-            DataChangeCallback::new(on_change),
-        );
-        let subscription = self.connection.request(create).await?;
-        for batch in items.chunks(self.connection.nodes_per_request) {
-            let created = match subscription {
-                Ok(id) => self.connection.request(session.create_monitored_items(id, TimestampsToReturn::Source, batch.to_vec())).await?,
-                Err(status) => Err(status),
-            };
-            let refusal = created.map_or_else(Some, |created| created.iter().map(|item| item.result.status_code).find(StatusCode::is_bad));
-            refusal.inspect(|status| tracing::warn!(%status, "the OPC UA server refused a monitor, so its tag is only polled"));
-        }
-        Ok(())
+        self.abnormal_state = value::abnormal_state(&state);
+        Ok(values)
     }
 
     /// Returns the value to send, in the type of the variable or of the method's argument. The type is read before the first write.
@@ -186,10 +147,10 @@ impl Driver for OpcUaDriver {
         let password = self.protocols.secret(self.options.password.as_ref()).await?.unwrap_or_default();
         let connection =
             Connection::open(&self.link, Login { options: self.options.clone(), certificate, password }, self.tags.timeout_max()).await?;
-        let (sender, changes) = mpsc::channel(CHANGES_MAX);
-        let mut session = OpenSession { connection, nodes: vec![], write_types: BTreeMap::new(), changes };
+        let subscription = Subscription::new(&self.tags);
+        let mut session = OpenSession { connection, nodes: vec![], write_types: BTreeMap::new(), subscription, abnormal_state: None };
         session.resolve_nodes(&self.tags);
-        session.subscribe(&self.tags, sender).await?;
+        session.read_values(vec![]).await?;
         self.session = Some(session);
         Ok(())
     }
@@ -210,17 +171,16 @@ impl Driver for OpcUaDriver {
             session.connection.read_namespaces().await?;
             session.resolve_nodes(&self.tags);
         }
-        let nodes = positions.iter().filter_map(|position| session.nodes[*position].clone().ok());
-        let mut values =
-            session.connection.read(&nodes.map(|node| attribute(node, AttributeId::Value)).collect::<Vec<_>>()).await?.into_iter();
+        let nodes = positions.iter().filter_map(|position| session.nodes[*position].clone().ok()).collect();
+        let mut values = session.read_values(nodes).await?.into_iter();
         let mut readings = Vec::with_capacity(positions.len());
         for position in positions {
             readings.push(match &session.nodes[position] {
                 Err(reason) => Reading::Bad(BadReason::Configuration, reason.clone()),
                 Ok(_) => {
                     let value = values.next().unwrap_or_default();
-                    self.polled_at[position] = value::time(&value);
-                    variable::convert(&self.tags.all[position].0, move |tag| value::reading(tag, &value)).await
+                    let reading = variable::convert(&self.tags.all[position].0, move |tag| value::reading(tag, &value)).await;
+                    value::in_state(reading, session.abnormal_state)
                 }
             });
         }
@@ -248,19 +208,20 @@ impl Driver for OpcUaDriver {
     }
 
     async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
-        let OpenSession { connection, changes, .. } = self.session.as_mut().ok_or_else(DriverError::not_connected)?;
-        let mut received = vec![];
-        tokio::select! {
-            biased;
-            1.. = changes.recv_many(&mut received, CHANGES_MAX) => {}
-            ended = connection.run() => return Err(ended),
-        }
+        let OpenSession { connection, subscription, abnormal_state, .. } = self.session.as_mut().ok_or_else(DriverError::not_connected)?;
+        let changes = subscription.next_changes(connection).await?;
         let change = |(position, value): (usize, DataValue)| {
-            let is_current = value::time(&value) >= *self.polled_at.get(position)?;
-            let (device, tag) = self.tags.locate(position);
-            is_current.then(|| Pushed::Change { device, tag, reading: value::reading(&self.tags.all[position].0, &value) })
+            self.tags.change(position, value::in_state(value::reading(&self.tags.all[position].0, &value), *abnormal_state))
         };
-        Ok(received.into_iter().filter_map(change).collect())
+        let mut updates = subscription.take_reports(&self.tags);
+        updates.push(Pushed::Changes(changes.into_iter().map(change).collect()));
+        Ok(updates)
+    }
+
+    async fn shut_down(&mut self, _: &Arc<SendPermit>) {
+        if let Some(session) = self.session.take() {
+            session.connection.close().await;
+        }
     }
 
     fn close(&mut self) {

@@ -2,7 +2,9 @@
 //!
 //! ```text
 //!   driver.rs, browse.rs ──┬── connection.rs ──┬── stream.rs       checks the send permit before each write to the socket
+//!                          │                   ├── responses.rs    keeps the connection if decode.rs cannot decode a response
 //!                          │                   └── certificate.rs  the client's certificate, and the server's fingerprint
+//!                          ├── subscription.rs                     the monitors, and their failures
 //!                          └── value.rs, node_id.rs                variants <-> values, text <-> node ids      (pure)
 //! ```
 //!
@@ -11,10 +13,13 @@
 mod browse;
 mod certificate;
 mod connection;
+mod decode;
 pub(crate) mod descriptor;
 mod driver;
 mod node_id;
+mod responses;
 mod stream;
+mod subscription;
 mod value;
 
 pub(crate) use browse::browse;

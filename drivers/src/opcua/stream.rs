@@ -3,6 +3,7 @@
 //! The library queues a request, and sends it whenever its event loop next runs, even if the caller has given up. The check must therefore
 //! sit below that queue. A refusal fails the write, which ends the connection and discards the request.
 
+use super::responses::{CopyingReader, ReceivedCopy, TolerantTransport};
 use crate::send_permit::SendPermit;
 use opcua::client::ConnectionSource;
 use opcua::client::transport::{
@@ -18,7 +19,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWrite;
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::tcp::OwnedWriteHalf;
+use tokio::sync::mpsc;
 use tokio_util::codec::FramedRead;
 
 /// Holds the permit from the moment that a write is handed to the library until its response has arrived.
@@ -68,7 +70,7 @@ impl OpenStream {
 }
 
 impl Connector for OpenStream {
-    type Transport = StreamTransport<OwnedReadHalf, GuardedWriter>;
+    type Transport = TolerantTransport<StreamTransport<CopyingReader, GuardedWriter>>;
 
     async fn connect(
         &self,
@@ -76,18 +78,22 @@ impl Connector for OpenStream {
         requests: RequestRecv,
         config: TransportConfiguration,
     ) -> Result<Self::Transport, Error> {
+        let copy = ReceivedCopy::default();
         let take = |url, options| {
             let halves = self.stream.lock().take().map(TcpStream::into_split);
             let connection = halves.map(|(reader, half)| {
                 StreamConnection::new(
-                    FramedRead::new(reader, TcpCodec::new(options)),
+                    FramedRead::new(CopyingReader { half: reader, copy: Arc::clone(&copy) }, TcpCodec::new(options)),
                     GuardedWriter { half, permit: Arc::clone(&self.permit) },
                     url,
                 )
             });
             ready(connection.ok_or_else(|| Error::new(StatusCode::BadConnectionClosed, "the connection has ended")))
         };
-        StreamConnector::new(take, self.url.clone()).connect(channel, requests, config).await
+        // Requests are passed on one at a time.
+        let (to_inner, forwarded) = mpsc::channel(1);
+        let inner = StreamConnector::new(take, self.url.clone()).connect(Arc::clone(&channel), forwarded, config).await?;
+        Ok(TolerantTransport::new(inner, channel, requests, to_inner, copy))
     }
 
     fn default_endpoint(&self) -> EndpointDescription {

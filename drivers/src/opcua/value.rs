@@ -123,8 +123,21 @@ pub(super) fn scalar(variant: &Variant) -> Option<Value> {
 }
 
 /// Returns the source's time of a value, if it has one.
-pub(super) fn time(value: &DataValue) -> Option<Timestamp> {
+fn time(value: &DataValue) -> Option<Timestamp> {
     value.source_timestamp.filter(|time| !time.is_null())?.as_chrono().timestamp_nanos_opt().map(Timestamp)
+}
+
+/// Returns the name of a server's state, unless it is Running or cannot be read (Part 5, ServerState).
+pub(super) fn abnormal_state(state: &DataValue) -> Option<&'static str> {
+    let Value::I64(code @ 1..) = scalar(state.value.as_ref()?)? else { return None };
+    let names = ["Failed", "NoConfiguration", "Suspended", "Shutdown", "Test", "CommunicationFault"];
+    Some(names.get(code as usize - 1).copied().unwrap_or("Unknown"))
+}
+
+/// Marks a reading from a server in an abnormal state.
+pub(super) fn in_state(reading: Reading, state: Option<&str>) -> Reading {
+    let Some(state) = state else { return reading };
+    variable::uncertain(reading, format!("the server's state is {state}, not Running; check the server"))
 }
 
 pub(super) fn reading(tag: &TagSpec, value: &DataValue) -> Reading {
@@ -135,6 +148,7 @@ pub(super) fn reading(tag: &TagSpec, value: &DataValue) -> Reading {
             SubStatusCode::BadNodeIdUnknown | SubStatusCode::BadNodeIdInvalid | SubStatusCode::BadAttributeIdInvalid => {
                 Reading::Bad(BadReason::Configuration, reported("; check node"))
             }
+            SubStatusCode::BadDecodingError => variable::misfit(tag, "a malformed value"),
             SubStatusCode::BadWaitingForInitialData => Reading::Bad(BadReason::NoValue, reported("")),
             _ => Reading::Bad(BadReason::DeviceError, reported("")),
         };

@@ -137,7 +137,8 @@ impl Control {
                 if milestones.claimed_at.is_some() {
                     self.takeover.handle_claimed(&device, now);
                 }
-                if milestones.first_reading_at.is_some() {
+                // Takeover policies need good readings, so they wait for the `alive` tag.
+                if milestones.first_reading_at.is_some() && !handle.is_liveness_unknown(&device) {
                     let readings = self.segment.readings(&device);
                     let decisions = self.segment.context.cluster.read(|machine| reconcile_device(machine, &device, &readings));
                     self.takeover.handle_read(&device, decisions, now);

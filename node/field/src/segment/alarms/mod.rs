@@ -22,6 +22,7 @@ use labkeeper_detect::{PendingReport, Responding, SegmentDetectors};
 use labkeeper_drivers::ValueStatus;
 use labkeeper_drivers::health::HealthState;
 use labkeeper_machine::alarms::AlarmCommand;
+use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{LogCommand, Reply};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{LogIndex, Name, TagPath};
@@ -142,7 +143,10 @@ impl AlarmTask {
         }
         let now = now();
         for (_, bus) in self.segment.buses() {
-            for ((device, stats), values) in bus.stats().devices.into_iter().zip(bus.value_statuses()) {
+            for (((device, stats), values), missed) in bus.stats().devices.into_iter().zip(bus.value_statuses()).zip(bus.missed_changes()) {
+                if responding_from_health(stats.health) == Responding::Yes {
+                    self.segment.owner_alarms.set(OwnerAlarm::NotSubscribed, &device, missed.map(|reason| format!("{device}: {reason}")));
+                }
                 let is_quarantined = self.segment.context.cluster.read(|machine| machine.quarantine(device.as_str()).is_some());
                 let (responding, error) = match (responding_from_health(stats.health), values) {
                     _ if is_quarantined => (Responding::Unknown, None),
