@@ -79,7 +79,8 @@ def test_wrapped_class_reaches_a_verified_setpoint_on_three_nodes_in_two_command
         assert site.json("site", "show")["version"] == 1
         (hosts / "lab-c.down").unlink()
         assert re.search(r"(?s)lab-a has it, lab-b has it, lab-c has it\n.*applied as version 2", run(deploy))
-        good(lab, "hall/smu/current")
+        good(lab, "hall/smu/source_voltage")
+        assert lab.measure("hall/smu/current").is_good
         assert lab.set("hall/smu/source_voltage", 1 / 3, wait="verified").state == "verified"
         assert instrument.twin.volts == 0.333333
         assert lab.set("hall/smu/source_voltage", 211, check=False).error.code == "LAB3005"

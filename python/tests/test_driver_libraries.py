@@ -19,6 +19,7 @@ from labkeeper.driver._new import write_project
 from labkeeper.driver._port import ConfigError
 from labkeeper.driver._site_file import tags, update_site
 from labkeeper.driver._wrap import _source, wrap
+from labkeeper.driver._wrap._effects import first_effect
 from labkeeper.driver._wrap._model import Quantity
 from labkeeper.driver.bench import Bench, Crashed
 
@@ -233,6 +234,24 @@ def test_wrap_takes_units_limits_and_labels_from_the_class_and_makes_only_named_
     device = {"segment": "hall", "driver": "python", "code": "a", "digest": "0" * 32, "class": "A", "link": "own"}
     (tmp_path / "site.toml").write_text(update_site(HEAD, "smu", device, everything | found)[0])
     subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], check=True)
+
+
+def test_polls_of_a_wrapped_class_send_only_plain_queries(tmp_path):
+    _, found = wrapped(tmp_path, "pymeasure:keithley.Keithley2400")
+    assert [found[name].get("poll") for name in ("current", "voltage", "source_voltage")] == [False, False, "10s"]
+    for message in (":MEASure:CURR?", "meas2:volt?", ":READ?", "*TST?", "*ESR?", "SYST:ERR?", "STAT:QUES?", "CONF:VOLT;:FETC?"):
+        assert first_effect(["VOLT?", message], [], is_setting=False) == message
+    for message in ("FETC?", "KRDG? A", "IN_PV_00", "CALC:DATA?", "STAT:OPER:COND?", "MEASU:IMM:VAL?", "INST:NSEL 2;:VOLT?", "READY?"):
+        assert first_effect([message], [], is_setting=False) is None, message
+    assert first_effect(["OUTP ON", "FETC?"], ["OUTP ON"], is_setting=True) == "OUTP ON"
+    assert first_effect(["CAL:AUTO?"], [], is_setting=True) is None
+
+
+def test_setting_whose_query_has_an_effect_is_write_only():
+    library = types.SimpleNamespace(GET="self.instrument.{path}", SET="self.instrument.{path} = {value}", CLOSE=[])
+    quantity, namespace = Quantity("volt", "x", "", "", True, float, (0, 5), is_writable=True, effect=":READ?"), {"__name__": "generated"}
+    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], [quantity]), namespace)
+    assert tags(namespace["Source"])["volt"] == {"type": "f64", "access": "w", "limits": {"min": 0, "max": 5}}
 
 
 def test_wrap_finds_channels_and_the_terminators_of_the_class(tmp_path):

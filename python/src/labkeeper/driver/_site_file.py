@@ -45,6 +45,8 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
             keys |= {"access": "w", "action": action_keys or True}
         elif isinstance(member, Pushed):
             keys["pushed"] = True
+        elif name in setters(cls) and keys.get("access") == "w" and keys.get("poll") is False:
+            del keys["poll"]
         elif name in setters(cls):
             keys["access"] = "rw"
         tables[name] = json.loads(json.dumps(keys))

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import importlib
 import importlib.metadata
 import inspect
@@ -13,7 +14,6 @@ import io
 import json
 import logging
 import pkgutil
-import re
 import sys
 import time
 import warnings
@@ -27,6 +27,7 @@ from .._new import names, write_project
 from .._port import ConfigError
 from ..bench import OPEN_S
 from . import _source
+from ._effects import first_effect
 from ._model import Library, Quantity, Unsupported
 from ._stand_in import StandIn, TooSlow
 
@@ -138,7 +139,7 @@ def _select(
     """Returns the quantities that become tags, and notes about the others."""
     found = {path.replace(".", "_").replace("[", "_").replace("]", ""): (path, member) for path, member in library.members(instrument)}
     named = list(dict.fromkeys([*writable, *read_only]))
-    quantities, notes, measuring = [], [], []
+    quantities, notes = [], []
     for name in named or [name for name, (path, _) in found.items() if path.rpartition(".")[2] not in library.GENERIC]:
         if name not in found:
             raise ConfigError(f"{type(instrument).__name__} has no {name}; {suggestion(name, found)}")
@@ -152,14 +153,18 @@ def _select(
             continue
         quantity.is_writable = quantity.has_setter and name in writable and name not in read_only
         quantities.append(quantity)
-        # In SCPI, this query also configures the instrument.
-        measuring += [name] if any(re.match(r"(?i):?MEAS", message) for message in stand_in.take_messages()) else []
+        unanswered = stand_in.commands()
+        quantity.effect = first_effect(stand_in.take_messages(), unanswered, is_setting=quantity.has_setter)
+        if quantity.effect:
+            sent = "MEASure" if quantity.effect.lstrip(":").upper().startswith("MEAS") else repr(quantity.effect)
+            result = f"it is write-only, and {name}_measured is" if quantity.is_writable else "it is"
+            notes.append(f"polling {name} sends {sent}, which can change the instrument, so {result} read only on request (poll=None)")
+            if quantity.is_writable:
+                quantities.append(dataclasses.replace(quantity, name=f"{name}_measured", is_writable=False))
     if not quantities:
         raise ConfigError(f"{type(instrument).__name__} has no readable number, flag or text; write a driver with `labkeeper driver new`")
     if not named:
-        notes.append("every tag is polled, and a query that the instrument does not know makes all tags bad; delete the unneeded tags")
-    if measuring:
-        notes.append(f"warning: polling {', '.join(measuring)} sends MEASure, which can change settings or enable an output")
+        notes.append("a query that the instrument does not know delays the other tags; delete the unneeded tags")
     return quantities, notes
 
 

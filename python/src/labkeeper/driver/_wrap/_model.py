@@ -36,6 +36,8 @@ class Quantity:
     """The only values that the class accepts."""
     has_labels: bool = False
     is_writable: bool = False
+    effect: str | None = None
+    """A message of the getter that can change the instrument. Such a quantity is not polled."""
 
     def set_limits(self, low: Any, high: Any) -> None:
         if is_number(low) and is_number(high) and -math.inf < low < high < math.inf:

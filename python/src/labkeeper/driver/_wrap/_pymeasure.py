@@ -25,7 +25,7 @@ GENERIC = {"id", "status", "complete", "options", "next_error", "error", "errors
 DEPENDS_ON_RESPONSES = False
 GET, SET = "self.instrument.{path}", "self.instrument.{path} = {value}"
 # `shutdown()` would switch outputs off after each communication error.
-CLOSE: list[str] = []
+CLOSE = ["self.instrument.adapter.close()", "super().close()"]
 
 _SPELLED_UNITS = {
     "volt": "V", "millivolt": "mV", "amp": "A", "ampere": "A", "milliamp": "mA", "watt": "W", "milliwatt": "mW", "ohm": "ohm",
@@ -120,6 +120,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
             responses = list(values.values())
             values = [key for index, key in enumerate(values) if responses.index(responses[index]) == index]
         quantity.set_choices(values, is_mapped=True)
+        stand_in.record(lambda: getattr(owner, attribute))
         return quantity
     observed = stand_in.kind_of(lambda: getattr(owner, attribute))
     command = str(definition.get("set_command") or "")

@@ -73,6 +73,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
     quantity = Quantity(name, path, description=str(label), unit=str(member.unit or ""), has_setter=member.settable)
     if member.val_mapping:
         quantity.set_choices(member.inverse_val_mapping.values(), is_mapped=True)
+        stand_in.record(member.get)
         return quantity
     observed = stand_in.kind_of(member.get)
     if isinstance(vals, _validators.Ints):

@@ -57,10 +57,12 @@ def _tag_keys(quantity: Quantity, labels: str) -> list[str]:
         keys.append(f"labels=dict(enumerate({labels}))")
     if quantity.is_writable and quantity.limits:
         keys.append(f"limits={literal(quantity.limits)}")
-        if quantity.kind is float and not quantity.choices:
+        if quantity.kind is float and not quantity.choices and not quantity.effect:
             # Most classes send six significant digits.
             keys.append(f"tolerance={1e-5 * max(map(abs, quantity.limits)):.1g}")
-    if quantity.has_setter and not quantity.is_writable:
+    if quantity.effect:
+        keys += ['access="w"', "poll=None"] if quantity.is_writable else ["poll=None"]
+    elif quantity.has_setter and not quantity.is_writable:
         keys.append('poll="10s"')  # A setting rarely changes.
     return keys
 
@@ -72,7 +74,8 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
     # A class can pass a response on as text. An integer may then look like +1.0E+01, and `bool` alone would turn "0" or "OFF" into true.
     conversions = {"int": f"round(float({value}))", "bool": f"bool(float({value}))", "float": f"_number({value})"}
     conversion = f"{labels}.index({value})" if quantity.has_labels else conversions.get(kind, f"{kind}({value})")
-    getter = [*_docstring(quantity.description), f"return {conversion}"]
+    warning = _comment(f"Not polled, because {literal(quantity.effect)} can change the instrument.") if quantity.effect else []
+    getter = [*_docstring(quantity.description), *warning, f"return {conversion}"]
     lines = ["", f"@tag({', '.join(keys)})" if keys else "@tag", f"def {name}(self) -> {kind}:", *_indented(getter)]
     if not quantity.is_writable:
         return lines
@@ -93,7 +96,7 @@ def driver(class_name: str, library: Library, wrapped: str, opening: list[str], 
     alias = "Instrument" if imported == class_name else imported
     warning = _comment(f"The constructor sends {', '.join(map(literal, startup))}. This runs at every takeover.") if startup else []
     body = [
-        "# The class raises these for a response that it cannot parse. The tags turn bad, but the process keeps running.",
+        "# The class raises these for a response that it cannot parse. The process then keeps running.",
         "expected = (ValueError, LookupError, TypeError)",
         "",
         "def open(self) -> None:",

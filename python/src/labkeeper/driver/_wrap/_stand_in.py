@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import numbers
 import re
@@ -76,6 +77,11 @@ class StandIn(Link):
         """Returns the messages since the last call."""
         sent, self._sent, self._queries = self._sent, [], set()
         return sent
+
+    def record(self, getter: Callable[[], Any]) -> None:
+        """Calls a getter only to see its messages."""
+        with contextlib.suppress(Unsupported):
+            self.kind_of(getter)
 
     def kind_of(self, getter: Callable[[], Any]) -> type | None:
         """Calls a getter, and returns the tag type of its result. Returns None if the getter accepts none of the responses."""
