@@ -15,10 +15,12 @@
 //! The caller supplies the guard and the driver supplies the frame, so this module does not depend on leases or sockets.
 
 use crate::clock::Clock;
+use labkeeper_model::Timestamp;
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 /// Decides whether a write may be sent. It is called immediately before each attempt to send the frame, and must not block. The error is
 /// the caller's reason for refusing.
@@ -27,9 +29,18 @@ pub type WriteGuard = Box<dyn Fn() -> Result<(), String> + Send>;
 /// Marks a time that is not set yet. The boot clock never reaches this value.
 const NOT_SET: u64 = u64::MAX;
 
+/// Further conditions of a write.
+#[derive(Default)]
+struct Conditions {
+    guard: Option<WriteGuard>,
+    deadline: Option<Timestamp>,
+}
+
 /// The permission to send one write, and the record of whether it was sent. Shared by the waiting caller and the driver.
 pub struct SendPermit {
     guard: Mutex<WriteGuard>,
+    each_send: Mutex<Conditions>,
+    start: Mutex<Conditions>,
     clock: Arc<dyn Clock>,
     abandoned: AtomicBool,
     refusal: OnceLock<String>,
@@ -43,12 +54,45 @@ impl SendPermit {
     pub fn new(guard: WriteGuard, clock: Arc<dyn Clock>) -> Self {
         Self {
             guard: Mutex::new(guard),
+            each_send: Mutex::default(),
+            start: Mutex::default(),
             clock,
             abandoned: AtomicBool::new(false),
             refusal: OnceLock::new(),
             checked_ns: AtomicU64::new(NOT_SET),
             sent_ns: AtomicU64::new(NOT_SET),
         }
+    }
+
+    /// Adds conditions that every check applies.
+    pub(crate) fn for_each_send(self, guard: Option<WriteGuard>, deadline: Option<Timestamp>) -> Self {
+        Self { each_send: Mutex::new(Conditions { guard, deadline }), ..self }
+    }
+
+    /// Adds conditions that apply until [`Self::mark_started`].
+    pub(crate) fn for_start(self, guard: Option<WriteGuard>, deadline: Option<Timestamp>) -> Self {
+        Self { start: Mutex::new(Conditions { guard, deadline }), ..self }
+    }
+
+    /// Records that a step of an action is running.
+    pub(crate) fn mark_started(&self) {
+        *self.start.lock() = Conditions::default();
+    }
+
+    /// Returns the time until the deadline, or the longest duration if there is none.
+    pub(crate) fn time_left(&self) -> Duration {
+        let deadline = [&self.each_send, &self.start].into_iter().filter_map(|conditions| conditions.lock().deadline).min();
+        deadline
+            .map_or(Duration::MAX, |deadline| Duration::from_nanos(deadline.0.saturating_sub(self.clock.now().0).try_into().unwrap_or(0)))
+    }
+
+    /// The checks of the time come last, because the others may wait for a lock.
+    fn decide(&self) -> Result<(), String> {
+        for conditions in [&self.each_send, &self.start] {
+            conditions.lock().guard.as_ref().map_or(Ok(()), |guard| guard())?;
+        }
+        (self.guard.lock())()?;
+        if self.time_left().is_zero() { Err("the deadline has passed".to_owned()) } else { Ok(()) }
     }
 
     /// Checks whether the frame may be passed to the socket right now. A refusal is final.
@@ -60,7 +104,7 @@ impl SendPermit {
         // Store the time before the guard reads its own clock, so that the recorded time is never later than the checked time.
         self.checked_ns.store(self.clock.boot_ns(), Ordering::Release);
         let abandoned = self.abandoned.load(Ordering::Acquire);
-        let result = if abandoned { Err("the caller stopped waiting".to_owned()) } else { (self.guard.lock())() };
+        let result = if abandoned { Err("the caller stopped waiting".to_owned()) } else { self.decide() };
         result.map_err(|reason| self.refusal.get_or_init(|| reason)).is_ok()
     }
 
@@ -137,6 +181,22 @@ mod tests {
         assert!(!permit.check(), "a refusal is final, even if the guard would now allow the write");
         assert_eq!(permit.refusal(), Some("the lease has ended"));
         assert!(!permit.was_sent());
+    }
+
+    #[test]
+    fn conditions_of_the_start_end_with_it_and_the_others_stay() {
+        let blocked = || -> Option<WriteGuard> { Some(Box::new(|| Err("blocked".to_owned()))) };
+        let (permit, past) = (|| permit_with(|| Ok(())), Some(Timestamp(1)));
+        for is_started in [false, true] {
+            let permits = [
+                permit().for_start(blocked(), None),
+                permit().for_start(None, past),
+                permit().for_each_send(blocked(), None),
+                permit().for_each_send(None, past),
+            ];
+            permits.iter().filter(|_| is_started).for_each(SendPermit::mark_started);
+            assert_eq!(permits.map(|permit| permit.check()), [is_started, is_started, false, false]);
+        }
     }
 
     #[test]

@@ -53,12 +53,10 @@ impl<D: Driver> BusLoop<D> {
         let heartbeat = &self.heartbeats[index];
         let (device, tag, name) = (heartbeat.device, heartbeat.tag, heartbeat.name.clone());
         let next = heartbeat.next(self.shared.last_values.lock().last(device, tag).value.as_ref());
-        if let Some(value) = next.filter(|_| (self.shared.options.lease_check)().is_ok())
-            && !(self.shared.options.is_held)(&self.devices[device].name, &name)
-            && self.prepare_write(device).await.is_ok()
-        {
-            let (request, permit) = (self.shared.write_request(device, tag, value), self.shared.lease_only_permit());
-            if self.send(&request, name, &permit, false).await.is_ok() {
+        if let Some(value) = next {
+            let request = self.shared.write_request(device, tag, value);
+            let permit = self.shared.write_permit((&self.devices[device].name, &name), &request, None, Box::new(|| Ok(())));
+            if permit.check() && self.prepare_write(device).await.is_ok() && self.send(&request, name, &permit, false).await.is_ok() {
                 self.heartbeats[index].last = Some(request.value);
             }
         }

@@ -19,7 +19,7 @@ use crate::send_permit::{SendPermit, WriteGuard};
 use futures::FutureExt as _;
 use labkeeper_model::site::TagSpec;
 use labkeeper_model::site::{DeviceSpec, Fencing};
-use labkeeper_model::{Name, Sample, SessionId, Value};
+use labkeeper_model::{Name, Sample, SessionId, Timestamp, Value};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,24 +73,13 @@ impl BusShared {
             |device: &DeviceSpec| device.fencing == Fencing::SingleConnection && !crate::capabilities(device).allows_other_connections;
         if self.spec.devices.values().any(evicts_owner) { (self.options.lease_check)() } else { Ok(()) }
     }
-
-    /// Returns the permit for a write that the bus makes itself, which needs only the lease check.
-    pub(super) fn lease_only_permit(&self) -> Arc<SendPermit> {
-        self.send_permit(Box::new(|| Ok(())))
-    }
-
-    /// Returns a permit that requires the lease check to pass first, and then the write's own guard.
-    fn send_permit(&self, guard: WriteGuard) -> Arc<SendPermit> {
-        let lease_check = Arc::clone(&self.options.lease_check);
-        let combined_guard = move || lease_check().and_then(|()| guard());
-        Arc::new(SendPermit::new(Box::new(combined_guard), Arc::clone(&self.clock)))
-    }
 }
 
 /// A handle to a bus. Cheap to clone. The bus keeps running when all handles are dropped.
 #[derive(Clone)]
 pub struct BusHandle {
     shared: Arc<BusShared>,
+    deadline: Option<Timestamp>,
 }
 
 /// Abandons a write when its caller stops waiting, so that the write is not sent.
@@ -139,7 +128,7 @@ impl BusHandle {
             clock,
         });
         let factory = BusFactory::new(driver, Arc::clone(&shared));
-        (Self { shared }, factory)
+        (Self { shared, deadline: None }, factory)
     }
 
     /// Creates a bus and runs it on the current runtime, without supervision.
@@ -153,6 +142,12 @@ impl BusHandle {
     ) -> (Self, JoinHandle<()>) {
         let (handle, factory) = Self::open(spec, options, sink, clock);
         (handle, tokio::spawn(factory.task(Arc::new(|| ())).run(cancel).map(drop)))
+    }
+
+    /// Returns a handle whose writes do not start after `deadline`.
+    #[must_use]
+    pub fn with_deadline(&self, deadline: Option<Timestamp>) -> Self {
+        Self { deadline, ..self.clone() }
     }
 
     /// Returns the configuration of the bus.
@@ -253,9 +248,9 @@ impl BusHandle {
         let (device_index, tag_index, spec) = self.find_tag(device, tag).map_err(not_sent)?;
         let value = spec.accept(&value).map_err(|invalid| not_sent(DriverError::permanent(format!("{device}/{tag}: {invalid}"))))?;
         let (reply, response) = oneshot::channel();
-        let permit = self.shared.send_permit(guard);
-        let abandon_on_drop = AbandonOnDrop(Arc::clone(&permit));
         let request = WriteRequest { step, ..self.shared.write_request(device_index, tag_index, value) };
+        let permit = self.shared.write_permit((device, tag), &request, self.deadline, guard);
+        let abandon_on_drop = AbandonOnDrop(Arc::clone(&permit));
         let job = WriteJob { request, tag: tag.clone(), permit, reply };
         Ok((job, response, abandon_on_drop))
     }

@@ -1,7 +1,7 @@
 //! Computes the time and the value of the next heartbeat for a device's watchdog.
 //!
 //! The sequence continues from the value that the device holds, so a new owner's first heartbeat also changes the value. A heartbeat is an
-//! ordinary write, and is subject to the lease check of the bus.
+//! ordinary write, and passes the write guard.
 
 use labkeeper_model::site::{DeviceSpec, TagSpec, ValueType};
 use labkeeper_model::{Name, Value};

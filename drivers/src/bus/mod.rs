@@ -17,12 +17,13 @@
 //!
 //! The bus does not depend on any protocol. It exchanges values per tag with its driver.
 //!
-//! It does not depend on leases or setpoints either. The owner supplies a lease check, and each write has a guard. Both are called
+//! It does not depend on leases or setpoints either. The owner supplies a lease check, and its rules for writes. `guard.rs` applies them
 //! immediately before the frame is sent. Only a priority write is sent before the device has been read once.
 
 mod commands;
 mod confirmation;
 mod factory;
+mod guard;
 mod handle;
 mod heartbeat;
 mod last_values;
@@ -41,6 +42,7 @@ mod timer;
 mod write_trace;
 
 pub use factory::{BusFactory, BusTask};
+pub use guard::{NoRules, Restriction, WriteRules};
 pub use handle::BusHandle;
 pub use last_values::ValueStatus;
 pub use measure::Measured;

@@ -1,7 +1,8 @@
 //! The options of a bus: the identity of its owner, and the checks that the owner applies to writes.
 
+use super::guard::{NoRules, WriteRules};
 use crate::ProtocolSettings;
-use labkeeper_model::{Epoch, Name, SessionId};
+use labkeeper_model::{Epoch, SessionId};
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,9 +11,6 @@ use std::time::Duration;
 /// Checks whether this node's lease currently allows it to control the devices of the bus. It is called immediately before every frame that
 /// changes a device, before the command's own guard, with no await in between. It must not block.
 pub type LeaseCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
-
-/// Returns whether a tag, given by device and tag name, is under a write hold. Not even heartbeats are written to such a tag.
-pub(crate) type WriteHoldCheck = Arc<dyn Fn(&Name, &Name) -> bool + Send + Sync>;
 
 /// Called at each step of a bus, so that its supervisor can detect a hang.
 pub type ProgressCallback = Arc<dyn Fn() + Send + Sync>;
@@ -31,8 +29,8 @@ pub struct BusOptions {
     /// T_io: how long a write that was sent may still take effect.
     pub write_timeout: Duration,
     pub lease_check: LeaseCheck,
-    /// Suspends the heartbeats of tags under a write hold, until an operator releases the hold.
-    pub is_held: WriteHoldCheck,
+    /// The epoch, holds and interlocks that every write must pass.
+    pub rules: Arc<dyn WriteRules>,
     /// Read only by the driver, never by the bus.
     pub protocols: ProtocolSettings,
 }
@@ -52,7 +50,7 @@ impl Default for BusOptions {
             source: None,
             write_timeout: Self::WRITE_TIMEOUT_DEFAULT,
             lease_check: Arc::new(|| Ok(())),
-            is_held: Arc::new(|_, _| false),
+            rules: Arc::new(NoRules),
             protocols: ProtocolSettings::default(),
         }
     }

@@ -3,6 +3,7 @@
 //!
 //! The node cannot tell which bytes change the instrument, so all of them are sent under a guard, including those of a getter.
 
+use super::permission::Permissions;
 use super::port::{Port, PortLost};
 use super::wire::{FromDriverKind, ToDriverKind, pb};
 use crate::driver::DriverError;
@@ -27,6 +28,7 @@ pub(super) struct PendingCall<'c> {
     /// The connection to the instrument, if the node owns it. It is set to `None` when it fails.
     pub(super) stream: &'c mut Option<TcpStream>,
     pub(super) permit: &'c SendPermit,
+    pub(super) permissions: &'c Permissions,
     pub(super) deadline: Instant,
 }
 
@@ -40,6 +42,10 @@ impl PendingCall<'_> {
         loop {
             let outcome = match self.port.next().await? {
                 None => continue,
+                Some(FromDriverKind::Ask(ask)) => {
+                    self.port.send(self.permissions.answer(ask, Some(self.permit)), 0);
+                    continue;
+                }
                 Some(FromDriverKind::Send(send)) => self.send(send).await.map(|()| vec![]),
                 Some(FromDriverKind::Receive(wait_ms)) => self.receive(Duration::from_millis(wait_ms)).await,
                 Some(response) => return Ok(response),

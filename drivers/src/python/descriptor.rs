@@ -5,6 +5,7 @@ use crate::bus::{BusFactory, BusHandle};
 use crate::descriptor::{Capabilities, Descriptor};
 use crate::open::BusParts;
 use labkeeper_model::site::{DeviceSpec, PythonLink, Source, TagSpec};
+use std::sync::Arc;
 
 /// The tags that every subclass of `labkeeper.program.Program` has.
 const PROGRAM_TAGS: [&str; 3] = ["running", "progress", "step"];
@@ -13,8 +14,8 @@ pub(crate) struct Python;
 
 impl Descriptor for Python {
     fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
-        let options = parts.options.clone();
-        parts.open(move |spec, link| PythonDriver::new(spec, link, options.clone()))
+        let (options, timeouts) = (parts.options.clone(), Arc::default());
+        parts.open(move |spec, link| PythonDriver::new(spec, link, options.clone(), Arc::clone(&timeouts)))
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {

@@ -1,7 +1,7 @@
 //! Drivers that are written as Python classes. The node runs one process for each device.
 //!
 //! ```text
-//!   bus ─► driver.rs ─► call.rs ─► port.rs ═══ the process, run by process.rs: in the node, or in `labkeeper-drivers`
+//!   bus ─► driver/ ───► call.rs ─► port.rs ═══ the process, run by process.rs: in the node, or in `labkeeper-drivers`
 //!                          │          ╚═══════ or a driver host on another computer, which runs the process there
 //!                          ╚═ link.rs ════════ the instrument, if the node owns the connection to it
 //! ```
@@ -12,6 +12,8 @@ mod array;
 mod call;
 pub(crate) mod descriptor;
 mod driver;
+mod failed_getters;
+mod permission;
 mod port;
 mod process;
 mod wire;

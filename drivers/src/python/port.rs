@@ -73,6 +73,8 @@ pub(super) struct Port {
     pub(super) dropped: u64,
     /// Whether the process has a tag change to handle.
     pub(super) has_event: bool,
+    /// Whether a response of the instrument may be outstanding.
+    pub(super) may_be_shifted: bool,
     /// When the last frame arrived.
     pub(super) last_received_at: Instant,
 }
@@ -98,6 +100,7 @@ impl Port {
             array: None,
             dropped: 0,
             has_event: false,
+            may_be_shifted: false,
             last_received_at: Instant::now(),
         })
     }
@@ -139,6 +142,10 @@ impl Port {
                 Ok(None)
             }
             FromDriverKind::ArrayPart(part) => array::append(&mut self.array, part).map(|()| None).map_err(PortLost::Ended),
+            FromDriverKind::MayBeShifted(_) => {
+                self.may_be_shifted = true;
+                Ok(None)
+            }
             message => Ok(Some(message)),
         }
     }

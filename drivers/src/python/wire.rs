@@ -51,16 +51,20 @@ pub(super) fn value(value: &Value) -> pb::Value {
     pb::Value { kind: Some(kind) }
 }
 
+/// Returns `None` for no value and for a number that is not finite.
+pub(super) fn model_value(value: pb::Value) -> Option<Value> {
+    match value.kind? {
+        Kind::Boolean(flag) => Some(Value::Bool(flag)),
+        Kind::Integer(integer) => Some(Value::I64(integer)),
+        Kind::Unsigned(integer) => Some(Value::U64(integer)),
+        Kind::Number(number) => number.is_finite().then_some(Value::F64(number)),
+        Kind::Text(text) => Some(Value::Text(text)),
+    }
+}
+
 /// Converts the return value of a method to a reading of a tag of this type.
 pub(super) fn reading(returned: pb::Value, value_type: ValueType) -> Reading {
-    let value = match returned.kind {
-        Some(Kind::Boolean(flag)) => Value::Bool(flag),
-        Some(Kind::Integer(integer)) => Value::I64(integer),
-        Some(Kind::Unsigned(integer)) => Value::U64(integer),
-        Some(Kind::Number(number)) if number.is_finite() => Value::F64(number),
-        Some(Kind::Text(text)) => Value::Text(text),
-        Some(Kind::Number(_)) | None => return Reading::Bad(BadReason::NoValue, "the driver returned no value".into()),
-    };
+    let Some(value) = model_value(returned) else { return Reading::Bad(BadReason::NoValue, "the driver returned no value".into()) };
     let wrong_type = |reason| Reading::Bad(BadReason::Protocol, format!("the driver's value does not fit: {reason}; check the tag's type"));
     TagSpec { value_type, ..TagSpec::default() }.coerce(&value).map_or_else(wrong_type, Reading::Value)
 }

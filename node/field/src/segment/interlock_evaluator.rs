@@ -14,6 +14,7 @@
 
 use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::monitor::{Monitor, Violation};
+use labkeeper_drivers::bus::Restriction;
 use labkeeper_expression::{Expression, Input, Inputs};
 use labkeeper_host::clock;
 use labkeeper_machine::Machine;
@@ -160,6 +161,24 @@ impl InterlockEvaluator {
             let reason = block_reason(state.verdict(), &requirement, record)?;
             Some(Blocked { reason: format!("interlock {}: {reason}", interlock.name), is_known: *state.verdict() != Verdict::Unknown })
         })
+    }
+
+    /// Returns whether an interlock forces a tag of the device, or has no verdict yet.
+    pub(super) fn restriction(&self, device: &Name) -> Option<Restriction> {
+        let mut restriction = None;
+        for interlock in &self.interlocks {
+            let Some(tag) = interlock.tags.iter().find(|tag| tag.device() == device.as_str()) else { continue };
+            let record = self.recorded(&interlock.name);
+            interlock.handle_violation(record);
+            let state = interlock.state.lock();
+            if state.forces(record) {
+                return Some(Restriction::Protected(format!("the interlock {} forces {tag}", interlock.name)));
+            }
+            if *state.verdict() == Verdict::Unknown && !record.is_defeated {
+                restriction = Some(Restriction::Undecided);
+            }
+        }
+        restriction
     }
 
     fn evaluate(&self, interlock: &InterlockEntry) -> Requirement {

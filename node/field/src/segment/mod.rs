@@ -23,6 +23,7 @@ pub mod reconfigure;
 mod safe_outputs;
 pub(crate) mod setpoint_history;
 pub mod subtree;
+mod write_rules;
 
 use crate::computed::SegmentCalculator;
 use crate::segment::context::OwnerContext;
@@ -32,7 +33,7 @@ use crate::telemetry::alarm_feed::AlarmFeed;
 use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::{BusSink, Listeners};
-use labkeeper_drivers::bus::{BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, buses};
+use labkeeper_drivers::bus::{BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses};
 use labkeeper_drivers::computed::Calculator;
 use labkeeper_drivers::mqtt::KeptConnections;
 use labkeeper_machine::LogCommand;
@@ -67,7 +68,7 @@ pub struct Segment {
     /// Passes readings to the segment's alarms.
     pub alarm_feed: AlarmFeed,
     /// Decides whether an interlock blocks a write.
-    pub interlocks: InterlockEvaluator,
+    pub interlocks: Arc<InterlockEvaluator>,
     /// Keeps earlier work from undoing a safe value.
     pub overrides: Arc<overrides::Overrides>,
     /// The system alarms about the segment's devices.
@@ -91,7 +92,7 @@ pub(crate) fn open_buses(
     listeners: Listeners<'_>,
     kept_connections: &KeptConnections,
     calculator: SegmentCalculator,
-    lease_check: impl Fn(&BusSpec) -> LeaseCheck,
+    (lease_check, rules): (impl Fn(&BusSpec) -> LeaseCheck, Arc<dyn WriteRules>),
 ) -> Buses {
     let calculator: Option<Arc<dyn Calculator>> = Some(Arc::new(calculator));
     let open = |spec: BusSpec| {
@@ -99,19 +100,14 @@ pub(crate) fn open_buses(
         let (node, mqtt) = (context.name.to_string(), context.mqtt.clone());
         let (mut python, lease_handle) = (context.python.clone(), context.lease_handle.clone());
         python.lease_remaining = Arc::new(move || lease_handle.remaining_of(session));
-        let cluster = context.cluster.clone();
-        let is_held = Arc::new(move |device: &Name, tag: &Name| {
-            cluster.read(|machine| {
-                machine.site().devices.get(device).is_some_and(|spec| machine.has_restore_hold(&TagPath::new(&spec.segment, device, tag)))
-            })
-        });
+        let rules = Arc::clone(&rules);
         let protocols = labkeeper_drivers::ProtocolSettings {
             mqtt,
             kept_connections: kept_connections.clone(),
             python,
             calculator: calculator.clone(),
         };
-        let options = BusOptions { node, protocols, epoch, session, source, write_timeout, is_held, lease_check: lease_check(&spec) };
+        let options = BusOptions { node, protocols, epoch, session, source, write_timeout, rules, lease_check: lease_check(&spec) };
         let sink = BusSink::new(&spec, context.latest.clone(), listeners, context.me, context.readings_taken.clone());
         (spec.address.clone(), BusHandle::open(spec, options, Arc::new(sink), Arc::new(NodeClock)))
     };
@@ -150,14 +146,24 @@ impl Segment {
         };
         let listeners = Listeners { raw_readings: &raw_readings, alarm_feed: &alarm_feed, recording: &recording };
         let calculator = SegmentCalculator::new(&context, &site, &name, &raw_readings);
-        let buses = open_buses(&context, (epoch, session), devices, listeners, &kept_connections, calculator, lease_check);
         let inputs =
             TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), raw_readings.clone());
-        let interlocks = InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs);
+        let interlocks = Arc::new(InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs));
+        let overrides = Arc::default();
+        let rules: Arc<dyn WriteRules> = Arc::new(write_rules::SegmentRules {
+            cluster: context.cluster.clone(),
+            me: context.me,
+            session,
+            segment: name.clone(),
+            epoch,
+            interlocks: Arc::clone(&interlocks),
+            overrides: Arc::clone(&overrides),
+        });
+        let buses = open_buses(&context, (epoch, session), devices, listeners, &kept_connections, calculator, (lease_check, rules));
         Arc::new(Self {
             interlocks,
             owner_alarms: Arc::default(),
-            overrides: Arc::default(),
+            overrides,
             recording,
             context,
             name,

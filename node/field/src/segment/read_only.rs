@@ -10,7 +10,7 @@ use crate::computed::SegmentCalculator;
 use crate::telemetry::alarm_feed::AlarmFeed;
 use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::Listeners;
-use labkeeper_drivers::bus::{BusSpec, LeaseCheck};
+use labkeeper_drivers::bus::{BusSpec, LeaseCheck, NoRules};
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::mqtt::KeptConnections;
 use labkeeper_history::record::READ_ONLY_CAUSE;
@@ -47,7 +47,7 @@ impl ReadOnlySegment {
             listeners,
             &KeptConnections::default(),
             SegmentCalculator::new(context, &site, name, &raw_readings),
-            reject_writes,
+            (reject_writes, Arc::new(NoRules)),
         );
         Self { epoch, site, buses, _recording: recording }
     }

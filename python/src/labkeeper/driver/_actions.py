@@ -28,6 +28,10 @@ class Actions:
         self._progress = ""
         self._has_started_one = False
 
+    @property
+    def is_running(self) -> bool:
+        return self._running is not None
+
     def start(self, action: Action, value: Any, arguments: str) -> Reply:
         """Calls the method. `arguments` is a JSON object, or empty if the caller has passed only the value."""
         bound = self._bind(action, value, arguments)

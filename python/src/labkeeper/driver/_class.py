@@ -195,10 +195,13 @@ def action(method: Any = None, /, **keys: Any) -> Any:
     return Action(method, keys) if method else partial(Action, keys=keys)
 
 
-def on(tag: str) -> Callable[[Method], Method]:
+def on(tag: str, *, uses_setters: bool = False) -> Callable[[Method], Method]:
     """Decorates a method that receives a `Reading` for each change of "segment/device/tag", or of the tags of a glob.
 
     The method also receives the current reading when the process starts. It never runs at the same time as another method.
+
+    While a tag of the device is forced or held, the method can reach the instrument only through getters, setters and actions. In a driver
+    without a link, it is then not called. `uses_setters=True` lifts both, and promises that only setters and actions change such a tag.
     """
     if not isinstance(tag, str) or (tag.count("/") != 2 and "**" not in tag):
         raise TypeError(f'@on needs the full path of a tag, like @on("cryo/stage/temperature"), not {tag!r}')
@@ -207,6 +210,7 @@ def on(tag: str) -> Callable[[Method], Method]:
         if not inspect.isfunction(method) or inspect.isgeneratorfunction(method) or len(inspect.signature(method).parameters) != 2:
             raise TypeError(f"@on({tag!r}) needs a plain method that takes one reading")
         vars(_reject_async(method)).setdefault("subscriptions", []).append(tag)
+        vars(method)["uses_setters"] = uses_setters or vars(method).get("uses_setters", False)
         return method
 
     return subscribe
@@ -237,7 +241,8 @@ def _add_subscription_tags(cls: type) -> None:
 class Driver:
     """The base class of instrument drivers. Methods run one at a time, in one thread. The device's `settings` are passed to `__init__`.
 
-    `OSError`, `TimeoutError` and `DeviceError` produce a bad sample. Any other exception counts as a bug, and restarts the process.
+    Any exception of a getter produces a bad sample. In other methods, an exception that is not an `OSError`, a `DeviceError` or `expected`
+    counts as a bug, and restarts the process.
     """
 
     link: Link = Link()
@@ -252,7 +257,7 @@ class Driver:
         """Prepares the instrument without changing its outputs. It is called at each takeover, and again after errors."""
 
     def close(self) -> None:
-        """Releases the resources of `open` before that is called again. It is not called when the process is killed."""
+        """Releases the resources of `open` before that is called again, and at a planned stop. A crash or a lost lease skips it."""
         self.link.close()
 
     def push(self, name: str, value: Value | None) -> None:

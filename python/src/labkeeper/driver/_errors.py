@@ -32,7 +32,7 @@ def link_failure_as_cause(link: Link) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        if link._failure is None or isinstance(error, OSError | DeviceError):
+        if link._failure is None or isinstance(error, OSError | DeviceError) or is_visa_timeout(error):
             raise
         raise link._failure from error
 

@@ -2,7 +2,7 @@
 
     node's API ── one watch thread for each subscription ──► backlog ── the node gives the main thread a turn ──► method
 
-A method runs only on the node's request, like a getter. It therefore never overlaps with another method, and is fenced by the lease.
+A method runs only on the node's request, like a getter. It therefore never overlaps with another method, and passes the write guard.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..errors import BadQuality, LabError
 from ._class import Driver, Value, handlers
+from ._guard import Guard
 from ._link import DeviceError
 from ._port import ConfigError, printable
 
@@ -36,8 +37,8 @@ OVERFLOW_REPORT_S = 60.0
 
 
 class Events:
-    def __init__(self, driver: Driver, on_waiting: Callable[[], None]) -> None:
-        self._driver, self._on_waiting = driver, on_waiting
+    def __init__(self, driver: Driver, on_waiting: Callable[[], None], guard: Guard | None = None) -> None:
+        self._driver, self._on_waiting, self._guard = driver, on_waiting, guard or Guard()
         self.subscriptions = handlers(type(driver))
         self._backlog: deque[tuple[str, Reading]] = deque(maxlen=BACKLOG_MAX)
         self._problems: dict[str, str] = {}
@@ -82,13 +83,15 @@ class Events:
             self._add(method, reading)
         return len(methods)
 
-    def handle_next(self) -> None:
+    def handle_next(self, restriction: str = "") -> None:
         """Calls a method with the oldest change. A change is delivered at most once, even if the method fails."""
         if not self._backlog:
             return
         method, reading = self._backlog.popleft()
         try:
-            getattr(self._driver, method)(reading)
+            handler = getattr(self._driver, method)
+            with self._guard.event(self._driver, restriction, uses_setters=getattr(handler, "uses_setters", False)):
+                handler(reading)
         except BadQuality:
             pass  # The method has used a bad reading as a number. The device of that tag has its own alarm.
         except Exception as error:

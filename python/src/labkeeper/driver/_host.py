@@ -121,4 +121,5 @@ class Host(Server):
                 f"the host has {self._class_name} of {self._code.title} ({digest}); run it with the code that site.toml names"
             )
         settings = {key: to_value(value) for key, value in self._settings.items()}
-        return pb.ToDriver(hello={"protocol": hello.protocol, "class_name": self._class_name, "link": "host", "settings": settings})
+        local = {"class_name": self._class_name, "link": "host", "settings": settings}
+        return pb.ToDriver(hello={"protocol": hello.protocol, "has_guard": hello.has_guard, **local})

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, ClassVar
 
 if TYPE_CHECKING:
     from pyvisa.resources import MessageBasedResource
@@ -19,6 +20,10 @@ class DeviceError(Exception):
     """The instrument responded with an error. A setter or an action that raises it guarantees that nothing was done."""
 
 
+class WriteRefused(DeviceError):
+    """The driver's own code has called a setter or an action, and the lease, a deadline, a hold or an interlock forbids that write."""
+
+
 class Link:
     """A connection to an instrument. A read that times out raises `TimeoutError`, and a broken connection raises `OSError`."""
 
@@ -28,6 +33,8 @@ class Link:
     _is_input_stale = False
     _is_first_send = False  # The runtime sets this when a getter or a setter begins.
     _sends = 0  # Counts the attempts to send, so that the runtime knows whether a failed setter can have changed the instrument.
+    _receipts = _timeouts = 0  # Count the reads that have returned bytes, and those that have timed out.
+    _before_send: ClassVar[Callable[..., None]] = staticmethod(lambda: None)  # The write guard, which may raise `WriteRefused`.
     _failure: Exception | None = None  # The last error of the node's link, which a library may have caught.
 
     def __init__(self) -> None:
@@ -84,6 +91,7 @@ class Link:
 
     def send(self, data: bytes) -> None:
         """Sends bytes in one write."""
+        Link._before_send()
         afresh, self._is_input_stale = self._is_input_stale, False
         self._is_first_send = False
         self._sends += 1
@@ -126,10 +134,12 @@ class Link:
         if self._is_first_send:
             self._discard_input()
 
-    def _fill_buffer(self) -> None:
+    def _fill_buffer(self, timeout_ms: int | None = None) -> None:
         try:
-            self._input_buffer += self._receive()
+            self._input_buffer += self._receive() if timeout_ms is None else self._receive_within(timeout_ms)
+            self._receipts += 1
         except TimeoutError as error:
+            self._timeouts += 1
             if not self._input_buffer:
                 raise
             raise TimeoutError(f"{error}: only {bytes(self._input_buffer[:60])!r} arrived; check link.receive_end") from None

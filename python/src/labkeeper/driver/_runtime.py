@@ -27,7 +27,9 @@ from ._class import Action, Driver, Kept, Pushed, Tag, Value, members, setters
 from ._code import Code, is_program
 from ._errors import is_visa_error, link_failure_as_cause, refused_values
 from ._events import Events
-from ._link import DeviceError, Link
+from ._getters import Getters, noting_reads
+from ._guard import Guard, has_link
+from ._link import DeviceError, Link, WriteRefused
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
 from ._pushes import Pushes
 
@@ -83,13 +85,16 @@ class Runtime:
         self._driver = Driver()
         self._is_open = False
         self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event)
+        self._guard, self._getters = Guard(), Getters(self._driver, self._report_doubt)
+        self._permissions: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        self._ask_lock = threading.Lock()
         self._has_new_event = False
         self._pushes, self._push_condition = Pushes(), threading.Condition()
         self._timer: KillTimer | None = None
         self._until, self._timer_lock = 0, threading.Lock()
 
     def run(self) -> NoReturn:
-        threading.excepthook = lambda hook: self._crash(hook.exc_value or hook.exc_type())
+        threading.excepthook = lambda hook: self._on_thread_failed(hook.exc_value or hook.exc_type())
         for target in (self._listen, self._send_pushes):
             threading.Thread(target=target, daemon=True).start()
         try:
@@ -103,6 +108,22 @@ class Runtime:
             self._port.send(pb.FromDriver(**fields))
         except OSError:
             kill_process_group()
+
+    def _ask(self, ask: dict[str, Any]) -> Any:
+        with self._ask_lock:
+            self.send(ask=ask)
+            return self._permissions.get()
+
+    def _report_doubt(self) -> None:
+        if self._guard.is_active:
+            self.send(may_be_shifted=True)
+
+    def _on_thread_failed(self, error: BaseException) -> None:
+        if isinstance(error, WriteRefused):
+            # A new process would be refused again, and might never deliver the reading that the interlock is waiting for.
+            print(f"a thread has ended, and the driver will restart when its write is allowed: {error}")
+            self._guard.wait_until_allowed()
+        self._crash(error)
 
     def _crash(self, error: BaseException) -> NoReturn:
         try:
@@ -120,6 +141,8 @@ class Runtime:
                 message = self._port.receive(pb.ToDriver)
                 if message.HasField("lease"):
                     self._renew(message.lease.until, message.lease.credit)
+                elif message.HasField("permission"):
+                    self._permissions.put(message.permission)
                 else:
                     self.inbox.put(message)
         kill_process_group()
@@ -169,20 +192,17 @@ class Runtime:
     def _handle(self, request: Any) -> dict[str, Any]:
         expected: tuple[type[Exception], ...] = (OSError, DeviceError, ConfigError, *self._driver.expected)
         if isinstance(self._driver.link, Link):
-            self._driver.link._is_first_send = request.WhichOneof("kind") in ("read", "write")
+            self._driver.link._is_first_send = request.WhichOneof("kind") in ("read", "probe", "write")
         try:
             match request.WhichOneof("kind"):
                 case "hello":
                     return {"hello": self._hello(request.hello)}
                 case "describe":
                     return {"description": self._description()}
-                case "read" if (element := self._members[request.read].element) is not None:
-                    if (array := getattr(self._driver, request.read)()) is not None:
-                        for part in to_parts(request.read, array, element):
-                            self.send(array_part=part)
                 case "read":
-                    member, attribute = self._members[request.read], getattr(self._driver, request.read)
-                    return {"done": to_wire(member.plain(attribute if isinstance(member, Kept) else attribute()))}
+                    return {"done": self._read(request.read)}
+                case "probe":
+                    return {"done": to_wire(self._probe(request.probe))}
                 case "write" | "run" as kind:
                     self._write(getattr(request, kind), request.begin_by)
                 case "action":
@@ -191,18 +211,19 @@ class Runtime:
                     self._events.subscribe(request.subscribe, vars(self._driver)["_hello"])
                 case "change":
                     return {"done": to_wire(self._events.simulate(request.change.tag, from_value(request.change.value)))}
-                case "handle_event":
+                case "handle_event" | "handle_restricted_event":
                     _check_not_late(request.begin_by)
-                    self._events.handle_next()
+                    self._events.handle_next(request.handle_restricted_event)
                 case "open":
                     self._arm()
-                    with link_failure_as_cause(self._driver.link):
-                        self._driver.open()
-                    self._is_open = True
-                    self._actions.stop()  # An action that an error has interrupted can run its cleanup only over an open link.
+                    with self._guard.skipping_refused():
+                        with link_failure_as_cause(self._driver.link):
+                            self._driver.open()
+                        self._is_open = True
+                        self._actions.stop()  # An action that an error has interrupted can run its cleanup only over an open link.
                 case "close":
                     was_open, self._is_open = self._is_open, False
-                    with contextlib.suppress(*expected):
+                    with contextlib.suppress(*expected), self._guard.skipping_refused():
                         (self._driver if was_open else self._driver.link).close()
                     if isinstance(self._driver.link, NodeLink):
                         self._driver.link.close()
@@ -228,9 +249,14 @@ class Runtime:
         except TypeError as error:
             raise ConfigError(f"{cls.__name__}: {error}; correct the device's settings") from None
         self._members, self._setters = members(cls), setters(cls)
-        self._driver = cls(**settings)
+        if hello.has_guard:
+            self._guard = Guard(self._ask, hello.link)
+            self._guard.install(cls)
+        with self._guard.skipping_refused():
+            self._driver = cls(**settings)
+        self._getters = Getters(self._driver, self._report_doubt)
         vars(self._driver).update(_push=self._push, _hello=hello)
-        self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event)
+        self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event, self._guard)
         vars(self._driver).update(_subscription_error=self._events.problem)
         if hello.link == "tcp":
             self._driver.link = NodeLink(self, hello.timeout_ms)
@@ -247,7 +273,31 @@ class Runtime:
             "run": named(Action),
             "runs_steps": True,
             "subscribes": bool(self._events.subscriptions),
+            "is_guarded": self._guard.is_active,
+            "lacks_open": type(self._driver).open is Driver.open,
         }
+
+    def _read(self, name: str) -> Any:
+        member, attribute = self._members[name], getattr(self._driver, name)
+        with self._getters.calling(name, may_reopen=not self._actions.is_running):
+            value = attribute if isinstance(member, Kept) else attribute()
+            if member.element is None:
+                return to_wire(member.plain(value))
+            for part in () if value is None else to_parts(name, value, member.element):
+                self.send(array_part=part)
+        return pb.Value()
+
+    def _probe(self, name: str) -> bool:
+        """Calls a getter, and returns whether the instrument was seen to respond."""
+        link = self._driver.link if has_link(self._driver) else Link()
+        receipts, reads, value = link._receipts, set[str](), None
+        with contextlib.suppress(DeviceError), self._getters.calling(name, may_reopen=False), noting_reads(reads):
+            value = getattr(self._driver, name)()
+        if has_link(self._driver):
+            link._discard_input()
+            return link._receipts != receipts
+        self._report_doubt()  # Only close() and open() can discard the input.
+        return bool(reads) and value is not None
 
     def _value(self, write: Any) -> Any:
         member = self._members[write.tag]
@@ -259,16 +309,25 @@ class Runtime:
     def _write(self, write: Any, begin_by: int) -> None:
         member, value = self._members[write.tag], self._value(write)
         _check_not_late(begin_by)
-        if isinstance(member, Kept):
-            vars(self._driver)[write.tag] = value
-        elif isinstance(member, Action):
-            self._actions.run_to_end(member, member.plain(value))
-        else:
-            with refused_values(self._driver.link):
-                getattr(self._driver, self._setters[write.tag])(value)
+        with self._guard.requested(member):
+            if isinstance(member, Kept):
+                vars(self._driver)[write.tag] = value
+            elif isinstance(member, Action):
+                self._actions.run_to_end(member, member.plain(value))
+            else:
+                with refused_values(self._driver.link):
+                    getattr(self._driver, self._setters[write.tag])(value)
 
     def _action_step(self, request: Any, begin_by: int) -> dict[str, str]:
         _check_not_late(begin_by)
+        with self._guard.requested(self._members[request.write.tag]):
+            try:
+                return self._run_step(request)
+            except WriteRefused as refusal:
+                # A failure would tell the caller that the action has done nothing.
+                return {"interrupted": printable(str(refusal))}
+
+    def _run_step(self, request: Any) -> dict[str, str]:
         if request.step != request.START:
             return self._actions.resume() if request.step == request.RESUME else self._actions.stop()
         member = self._members[request.write.tag]

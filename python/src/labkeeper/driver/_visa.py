@@ -57,7 +57,7 @@ class LinkLibrary(VisaLibraryBase):
         end = self._attributes[ResourceAttribute.termchar] if self._attributes[ResourceAttribute.termchar_enabled] else None
         while (at := -1 if end is None else buffer.find(end, 0, count)) < 0 and len(buffer) < count:
             try:
-                buffer += self.link._receive() if timeout_ms == VI_TMO_INFINITE else self.link._receive_within(timeout_ms)
+                self.link._fill_buffer(None if timeout_ms == VI_TMO_INFINITE else timeout_ms)
             except TimeoutError as error:
                 self._read_timed_out = True
                 raise VisaIOError(StatusCode.error_timeout) from error

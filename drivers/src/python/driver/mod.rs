@@ -4,25 +4,33 @@
 //! | event | consequence |
 //! |---|---|
 //! | an expected error | a bad sample; after three in a row, a new `open()` |
-//! | no response on the node's link | a new `open()` immediately, so that a late response is not matched to the next request |
+//! | a timeout, or any error of the node's link | a new `open()` immediately; `read.rs` then discards late responses |
 //! | the process exits or hangs | a fault: the bus task ends, and its supervisor restarts both |
 //! | a remote driver host stops responding | a lost connection, because the cause may be the network |
 
+mod read;
+
 use super::call::{GRACE, PendingCall};
+use super::failed_getters::FailedGetters;
+use super::permission::Permissions;
 use super::port::{Port, PortLost};
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
-use super::{ProgramCredentials, array, run_driver_process};
-use crate::bus::{BusOptions, BusSpec};
+use super::{ProgramCredentials, run_driver_process};
+use crate::bus::{BusOptions, BusSpec, Restriction};
 use crate::clock::{Clock as _, SystemClock};
-use crate::driver::{ActionStep, Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{
+    ActionReply, ActionStep, Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, SHUT_DOWN_TIMEOUT, WriteError,
+    WriteRequest,
+};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions, Source, TagSpec};
 use labkeeper_model::{BadReason, Name};
+use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UnixStream};
@@ -36,6 +44,8 @@ const OPEN_MAX: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The number of consecutive errors that closes the connection. The same number makes a device offline.
 const ERRORS_MAX: usize = 3;
+/// Why the `@on` methods and long actions of a runtime before version 0.4 do not run.
+const UNGUARDED: &str = "a tag is forced or held, and this driver's runtime cannot check its writes; install it again with this version";
 const PUSHED_SOURCE: Source = Source::Method { is_pushed: true };
 
 /// The driver for one device, which owns the device's process.
@@ -60,6 +70,17 @@ pub struct PythonDriver {
     subscribes: Arc<AtomicBool>,
     /// When the latest action started.
     action_started_at: Instant,
+    /// The action that has yielded and waits for its next step.
+    running_action: Option<Name>,
+    permissions: Permissions,
+    /// Whether tag changes are waiting because of [`UNGUARDED`].
+    are_events_paused: bool,
+    failed_getters: FailedGetters,
+    /// The number of consecutive exceptions of each getter that raises.
+    refusing_getters: BTreeMap<usize, usize>,
+    slowest_getter: Duration,
+    /// The number of timeouts since the link was last resynchronized.
+    timeouts: Arc<AtomicU32>,
 }
 
 /// Returns the boot-clock time that is `ahead` from now. The clock is read first, so a stall in between makes the result earlier, never
@@ -70,10 +91,12 @@ fn boot_ns_after(ahead: impl FnOnce() -> Duration) -> u64 {
 
 impl PythonDriver {
     /// Creates the driver for a bus, which in a valid configuration has exactly one device. The process starts at the first connect.
+    /// All drivers of one bus share `timeouts`, because a late response can outlast a restart.
     #[must_use]
-    pub fn new(spec: &BusSpec, link: Link, options: BusOptions) -> Self {
-        let first_device = spec.devices.first_key_value().map(|(name, device)| (format!("{}/{name}", device.segment), device.clone()));
-        let (path, mut device) = first_device.unwrap_or_default();
+    pub fn new(spec: &BusSpec, link: Link, options: BusOptions, timeouts: Arc<AtomicU32>) -> Self {
+        let (name, device) = spec.devices.first_key_value().expect("a bus is created only for the address of a device");
+        let permissions = Permissions { name: name.clone(), device: device.clone(), options: options.clone(), is_making_safe: false };
+        let (path, mut device) = (format!("{}/{name}", device.segment), device.clone());
         let python = device.python.take().unwrap_or_default();
         let tags = std::mem::take(&mut device.tags).into_iter().collect();
         let (class, unsupported_pushed, port, stream, fault) = Default::default();
@@ -94,6 +117,13 @@ impl PythonDriver {
             fault,
             subscribes: Arc::default(),
             action_started_at: Instant::now(),
+            running_action: None,
+            permissions,
+            are_events_paused: false,
+            failed_getters: FailedGetters::default(),
+            refusing_getters: BTreeMap::new(),
+            slowest_getter: Duration::ZERO,
+            timeouts,
         }
     }
 
@@ -108,8 +138,12 @@ impl PythonDriver {
         if !self.needs_kill_timer() {
             return 0;
         }
-        let effect_window = self.device.effect.unwrap_or(self.options.write_timeout);
-        boot_ns_after(|| self.device.timeout.min((self.options.protocols.python.lease_remaining)().saturating_sub(effect_window)))
+        boot_ns_after(|| self.permissions.start_within())
+    }
+
+    /// Returns whether `close()` and `open()` give the driver a new connection.
+    fn can_reopen(&self) -> bool {
+        self.python.link == PythonLink::Tcp || !self.class.lacks_open
     }
 
     /// Returns how long a setter or a step of an action may take. The steps of an action share its timeout, but each gets at least the
@@ -180,7 +214,7 @@ impl PythonDriver {
             endpoint,
             token,
             authority,
-            has_guard: false,
+            has_guard: true,
         };
         let wrong_protocol = || {
             DriverError::permanent("the driver's runtime uses an incompatible protocol; reinstall the driver with this version's package")
@@ -193,6 +227,10 @@ impl PythonDriver {
             return Err(wrong_protocol());
         };
         self.class = class;
+        if !self.class.is_guarded && link != PythonLink::None {
+            let remedy = "run `labkeeper driver deploy --again`, or upgrade the package on its driver host";
+            tracing::warn!(device = self.path, remedy, "the driver's runtime is older than 0.4, and does not check its own writes");
+        }
         if self.class.subscribes {
             self.subscribe().await?;
         }
@@ -215,12 +253,19 @@ impl PythonDriver {
 
     async fn await_response(&mut self, operation: &str, timeout: Duration, permit: &SendPermit) -> Result<FromDriverKind, DriverError> {
         let port = self.port.as_mut().ok_or_else(not_running_error)?;
-        let response = PendingCall { port, stream: &mut self.stream, permit, deadline: Instant::now() + timeout }.response().await;
+        let (permissions, deadline) = (&self.permissions, Instant::now() + timeout);
+        let response = PendingCall { port, stream: &mut self.stream, permit, permissions, deadline }.response().await;
+        self.permissions.is_making_safe = false;
         let hung = || PortLost::TimedOut(format!("{operation} hung for {:?}; increase `timeout` if it needs that long", timeout + GRACE));
-        match response.unwrap_or_else(|| Err(hung())).map_err(|lost| self.on_port_lost(lost))? {
-            FromDriverKind::Failure(failure) => Err(failure.into()),
-            message => Ok(message),
+        let error = match response.unwrap_or_else(|| Err(hung())) {
+            Ok(FromDriverKind::Failure(failure)) => failure.into(),
+            Ok(message) => return Ok(message),
+            Err(lost) => self.on_port_lost(lost),
+        };
+        if error.reason() == BadReason::Timeout {
+            self.timeouts.fetch_add(1, Ordering::Relaxed);
         }
+        Err(error)
     }
 
     /// Ends the process after its port was lost. Samples get the first line of the reason, and the supervisor gets all of it.
@@ -238,8 +283,7 @@ impl PythonDriver {
         error
     }
 
-    /// Extracts the result of a getter or setter, and closes the connection after too many consecutive errors. Refusals close the
-    /// connection only when there are enough of them to cover every readable tag, so that three broken sensors do not block a fourth.
+    /// Extracts the result of a getter or setter, and closes the connection after too many consecutive errors.
     fn finish_call(&mut self, response: Result<FromDriverKind, DriverError>) -> Result<pb::Value, DriverError> {
         let error = match response {
             Ok(FromDriverKind::Done(value)) => {
@@ -247,12 +291,14 @@ impl PythonDriver {
                 return Ok(value);
             }
             Ok(_) => self.on_port_lost(PortLost::Ended("the driver process sent an unexpected response".into())),
+            Err(error) if error.device_responded() => return Err(error),
             Err(error) => error,
         };
+        self.set_may_be_shifted(true);
         self.errors += 1;
         let errors_max = match self.python.link {
             PythonLink::None => usize::MAX,
-            _ if error.device_responded() => ERRORS_MAX.max(self.class.read.len()),
+            _ if error.reason() == BadReason::Timeout && self.can_reopen() => 1,
             PythonLink::Tcp => 1,
             PythonLink::Own | PythonLink::Host => ERRORS_MAX,
         };
@@ -285,9 +331,10 @@ impl Driver for PythonDriver {
     }
 
     /// Allows for starting the process, fetching its description, `open()`, and one request with its repetition or the longest action.
+    /// A read may also resynchronize twice, which takes four timeouts and another start each time.
     fn extra_timeout(&self) -> Duration {
         let longest_action = self.tags.iter().filter_map(|(_, tag)| tag.action.as_ref()?.timeout).max().unwrap_or_default();
-        START_MAX + 2 * OPEN_MAX + 5 * GRACE + longest_action
+        3 * (START_MAX + 2 * OPEN_MAX + 5 * GRACE) + 8 * self.device.timeout + longest_action
     }
 
     async fn connect(&mut self) -> Result<(), DriverError> {
@@ -304,7 +351,7 @@ impl Driver for PythonDriver {
             self.stream = Some(self.link.open().await?);
         }
         self.request("open()", ToDriverKind::Open(true), timeout).await.inspect_err(|_| self.stream = None)?;
-        (self.is_open, self.errors) = (true, 0);
+        (self.is_open, self.errors, self.running_action) = (true, 0, None);
         Ok(())
     }
 
@@ -317,21 +364,7 @@ impl Driver for PythonDriver {
     }
 
     async fn read(&mut self, _: usize, request: &ReadRequest<usize>) -> Result<Vec<Reading>, DriverError> {
-        let (name, value_type) = (self.tags[request.query].0.clone(), self.tags[request.query].1.value_type);
-        if let Some(reason) = self.missing_member(&name, "getter", &self.class.read) {
-            return Ok(vec![Reading::Bad(BadReason::Configuration, reason)]);
-        }
-        let response = self.request(name.as_str(), ToDriverKind::Read(name.to_string()), self.device.timeout).await;
-        let received = self.port.as_mut().and_then(|port| port.array.take());
-        let result = self.finish_call(response);
-        let spec = self.tags[request.query].1.array.as_ref();
-        match result {
-            Ok(value) if received.is_some() || (spec.is_some() && value.kind.is_some()) => Ok(vec![array::reading(spec, received).await]),
-            Ok(value) => Ok(vec![wire::reading(value, value_type)]),
-            // Report it as unreachable, because the bus backs off only if the device did not respond.
-            Err(error) if error.device_responded() && !self.is_open => Err(DriverError::unreachable(error.to_string())),
-            Err(error) => Err(error),
-        }
+        self.read_tag(request.query).await.map(|reading| vec![reading])
     }
 
     async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
@@ -350,6 +383,12 @@ impl Driver for PythonDriver {
             (None, _) => (ToDriverKind::Write(write), self.missing_member(&name, "setter", &self.class.written)),
         };
         missing.map_or(Ok(()), |reason| Err(WriteError::NotSent(NotSentReason::Unencodable(reason))))?;
+        if !self.class.is_guarded
+            && request.step == Some(ActionStep::Resume)
+            && matches!(self.permissions.restriction(), Some(Restriction::Protected(_)))
+        {
+            return Err(WriteError::NotSent(NotSentReason::Guard(UNGUARDED.to_owned())));
+        }
         let port = self.port.as_ref().ok_or_else(|| WriteError::NotSent(not_running_error().into()))?;
         let begin_by = self.begin_by();
         let refused = || WriteError::NotSent(NotSentReason::Guard(permit.refusal().unwrap_or_default().to_owned()));
@@ -357,19 +396,30 @@ impl Driver for PythonDriver {
             return Err(refused());
         }
         port.send(message, begin_by);
-        if self.python.link != PythonLink::Tcp {
+        let is_stop =
+            tag.stop_value().as_ref() == Some(&request.value) && self.tags.iter().any(|(_, tag)| tag.stop.as_ref() == Some(&name));
+        self.permissions.is_making_safe = is_stop || tag.is_safe(&request.value);
+        // A runtime that asks first changes nothing until it has its permission.
+        let asks_first = self.class.is_guarded && self.python.link != PythonLink::Tcp;
+        if self.python.link == PythonLink::Tcp {
+            permit.mark_started();
+        } else if !asks_first {
             permit.mark_sent();
         }
         let (response, delivery) = match self.await_response(name.as_str(), timeout, permit).await {
             Ok(FromDriverKind::Action(reply)) => (Ok(FromDriverKind::Done(pb::Value::default())), Delivery::Step(reply.into())),
             response => (response, Delivery::Confirmed),
         };
+        if request.step.is_some() {
+            self.running_action = matches!(delivery, Delivery::Step(ActionReply::Yielded(_))).then_some(name);
+        }
         // A refusal by the guard takes precedence over the result of the method.
         match (self.finish_call(response), permit.refusal()) {
             (_, Some(_)) if !permit.was_sent() => Err(refused()),
             (_, Some(reason)) => {
                 Err(WriteError::MayHaveReached(DriverError::unreachable(format!("the write was only partly sent: {reason}"))))
             }
+            (Err(error), None) if asks_first && !permit.was_sent() && !error.device_responded() => Err(WriteError::NotSent(error.into())),
             (Err(error), None) => Err(WriteError::after_sending(error)),
             (Ok(_), None) => {
                 // A setter may store its value without sending anything.
@@ -402,6 +452,7 @@ impl Driver for PythonDriver {
             }
             match timeout_at(port.last_received_at + SILENCE_MAX, port.next()).await {
                 Ok(Ok(None)) => {}
+                Ok(Ok(Some(FromDriverKind::Ask(ask)))) => port.send(self.permissions.answer(ask, None), 0),
                 Ok(Ok(Some(_))) => break PortLost::Ended("the driver process sent an unexpected response".into()),
                 Ok(Err(lost)) => break lost,
                 Err(_) => break PortLost::TimedOut(format!("the driver process sent no heartbeat for {SILENCE_MAX:?}")),
@@ -415,15 +466,43 @@ impl Driver for PythonDriver {
     }
 
     async fn handle_event(&mut self) -> Result<(), DriverError> {
-        let lease_check = Arc::clone(&self.options.lease_check);
-        let permit = SendPermit::new(Box::new(move || lease_check()), Arc::new(SystemClock));
-        self.port.as_ref().ok_or_else(not_running_error)?.send(ToDriverKind::HandleEvent(true), self.begin_by());
+        self.resynchronize(None).await?;
+        let restriction = self.permissions.restriction();
+        self.are_events_paused = !self.class.is_guarded && matches!(restriction, Some(Restriction::Protected(_)));
+        let message = match restriction {
+            None => ToDriverKind::HandleEvent(true),
+            Some(Restriction::Protected(reason)) if self.class.is_guarded => ToDriverKind::HandleRestrictedEvent(reason),
+            // The change keeps waiting, and the process announces it again with each heartbeat.
+            Some(_) => return Ok(()),
+        };
+        let options = self.options.clone();
+        let permit = SendPermit::new(Box::new(move || options.check_control()), Arc::new(SystemClock));
+        self.port.as_ref().ok_or_else(not_running_error)?.send(message, self.begin_by());
         let response = self.await_response("an @on method", self.device.timeout, &permit).await;
         self.finish_call(response).map(drop)
     }
 
     fn take_fault(&mut self) -> Option<String> {
         self.fault.take()
+    }
+
+    async fn shut_down(&mut self, permit: &Arc<SendPermit>) {
+        let cleanup = self.running_action.take().filter(|_| self.is_open).map(|action| {
+            (
+                "the cleanup of an action",
+                wire::action_request(pb::to_driver::Write { tag: action.to_string(), value: None }, &ActionStep::Stop),
+            )
+        });
+        for (operation, message) in cleanup.into_iter().chain([("close()", ToDriverKind::Close(true))]) {
+            let Some(port) = self.port.as_ref().filter(|_| permit.check()) else { return };
+            port.send(message, self.begin_by());
+            if matches!(self.python.link, PythonLink::Own | PythonLink::Host) {
+                permit.mark_sent();
+            }
+            if let Err(error) = self.await_response(operation, SHUT_DOWN_TIMEOUT, permit).await {
+                tracing::warn!(device = self.path, operation, %error, "a driver failed while it was stopped");
+            }
+        }
     }
 
     fn close(&mut self) {

@@ -1,0 +1,93 @@
+//! The write guard. The bus builds the permit of every write of a tag here, so no caller can leave out a check.
+//!
+//! | write | lease | epoch, holds, interlocks | deadline |
+//! |---|---|---|---|
+//! | a command, a step of a ramp, a takeover write, a heartbeat, a safe value | each send | each send | each send, if it has one |
+//! | the first step of an action with its own timeout | each send | each send | its start |
+//! | a later step of an action | each send | its start | none |
+//! | the cleanup of an action | each send | none | none |
+//!
+//! A refused send closes the link, and the cleanup could then not stop a motion. That is why a later step is checked only at its start.
+//! The setters that a driver's own code calls are always checked, by the same [`WriteRules`].
+
+use super::handle::BusShared;
+use super::options::BusOptions;
+use crate::driver::{ActionStep, WriteRequest};
+use crate::send_permit::{SendPermit, WriteGuard};
+use labkeeper_model::{Name, Timestamp, Value};
+use std::sync::Arc;
+
+/// The owner's conditions for writes, other than its lease. No method may block. The defaults allow everything.
+pub trait WriteRules: Send + Sync {
+    /// Checks that this node still owns the devices under the epoch of the bus.
+    ///
+    /// # Errors
+    /// Returns the reason why it does not.
+    fn check_owner(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Checks the holds and the interlocks of a tag.
+    ///
+    /// # Errors
+    /// Returns the reason why the value must not be written.
+    fn check_tag(&self, _device: &Name, _tag: &Name, _value: &Value) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns why the device must not receive a write whose tag is unknown.
+    fn restriction(&self, _device: &Name) -> Option<Restriction> {
+        None
+    }
+}
+
+/// The rules of a bus that has no site, or whose lease check refuses every write.
+pub struct NoRules;
+
+impl WriteRules for NoRules {}
+
+/// The reason why a device must not receive a write whose tag is unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Restriction {
+    /// One of its interlocks has no verdict yet. This ends within the interlock's `max_age` after a takeover.
+    Undecided,
+    /// One of its tags is forced or held. Holds a description.
+    Protected(String),
+}
+
+impl BusOptions {
+    /// Checks the lease and the epoch.
+    pub(crate) fn check_control(&self) -> Result<(), String> {
+        (self.lease_check)()?;
+        self.rules.check_owner()
+    }
+}
+
+impl BusShared {
+    /// Returns the permit for a frame that writes no tag, such as a handshake or a claim.
+    pub(super) fn lease_only_permit(&self) -> Arc<SendPermit> {
+        let lease_check = Arc::clone(&self.options.lease_check);
+        Arc::new(SendPermit::new(Box::new(move || lease_check()), Arc::clone(&self.clock)))
+    }
+
+    /// Returns the permit for a write of a tag. `condition` is the caller's own, such as that its command is still open.
+    pub(super) fn write_permit(
+        &self,
+        (device, tag): (&Name, &Name),
+        request: &WriteRequest,
+        deadline: Option<Timestamp>,
+        condition: WriteGuard,
+    ) -> Arc<SendPermit> {
+        let own_timeout = self.spec.devices.get(device).and_then(|spec| spec.tags.get(tag)?.action.as_ref()?.timeout);
+        let (rules, device, tag, value) = (Arc::clone(&self.options.rules), device.clone(), tag.clone(), request.value.clone());
+        let rules: WriteGuard = Box::new(move || rules.check_owner().and_then(|()| rules.check_tag(&device, &tag, &value)));
+        let lease_check = Arc::clone(&self.options.lease_check);
+        let permit = SendPermit::new(Box::new(move || lease_check().and_then(|()| condition())), Arc::clone(&self.clock));
+        Arc::new(match request.step {
+            Some(ActionStep::Start(_)) if own_timeout.is_some() => permit.for_each_send(Some(rules), None).for_start(None, deadline),
+            None | Some(ActionStep::Start(_)) => permit.for_each_send(Some(rules), deadline),
+            Some(ActionStep::Resume) => permit.for_start(Some(rules), None),
+            Some(ActionStep::Stop) => permit,
+        })
+    }
+}

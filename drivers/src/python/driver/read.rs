@@ -1,0 +1,184 @@
+//! Calls getters, and resynchronizes the link so that a late response is never matched to another query.
+//!
+//! ```text
+//!   a response may be outstanding ─► call getters until one is answered, and drop their values ─► wait ─► discard the input
+//! ```
+//!
+//! Reopening alone is not enough, because a serial line delivers the late response to the new connection. An instrument responds in order.
+//! Once it responds again, the remaining responses therefore follow at its usual speed. If the runtime cannot discard the input, `close()`
+//! and `open()` do that.
+
+use super::{PUSHED_SOURCE, PythonDriver};
+use crate::driver::{Driver as _, DriverError, Reading};
+use crate::python::array;
+use crate::python::wire::{self, ToDriverKind, pb};
+use labkeeper_model::site::PythonLink;
+use labkeeper_model::{BadReason, Value};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The shortest wait for outstanding responses. It covers one TCP retransmission, or 240 bytes at 9,600 baud.
+const SETTLE_MIN: Duration = Duration::from_millis(250);
+/// The tags that the runtime adds to a class with `@on` methods.
+const SUBSCRIPTION_FAILED: &str = "subscription_failed";
+const SUBSCRIPTION_ERROR: &str = "subscription_error";
+
+impl PythonDriver {
+    pub(super) async fn read_tag(&mut self, tag: usize) -> Result<Reading, DriverError> {
+        if let Some(reading) = self.reading_without_call(tag) {
+            return Ok(reading);
+        }
+        self.resynchronize(Some(tag)).await?;
+        let mut result = self.call_getter(tag).await;
+        if matches!(result, Ok(Reading::Value(_) | Reading::Array(_))) && self.may_be_shifted() {
+            self.resynchronize(Some(tag)).await?;
+            result = self.call_getter(tag).await;
+        }
+        match result {
+            Ok(reading) => {
+                self.failed_getters.record_return(tag);
+                self.refusing_getters.remove(&tag);
+                Ok(reading)
+            }
+            Err(error) if self.python.link == PythonLink::None || self.port.is_none() => Err(error),
+            Err(error) if error.device_responded() => Err(self.on_getter_refused(tag, error)),
+            Err(error) => self.failed_getters.record_failure(tag, &error, Instant::now()).ok_or(error),
+        }
+    }
+
+    fn reading_without_call(&self, tag: usize) -> Option<Reading> {
+        let name = &self.tags[tag].0;
+        if let Some(reason) = self.missing_member(name, "getter", &self.class.read) {
+            return Some(Reading::Bad(BadReason::Configuration, reason));
+        }
+        match name.as_str() {
+            SUBSCRIPTION_FAILED if self.are_events_paused => Some(Reading::Value(Value::Bool(true))),
+            SUBSCRIPTION_ERROR if self.are_events_paused => Some(Reading::Value(Value::Text(super::UNGUARDED.to_owned()))),
+            _ => {
+                // Another failure would reopen the driver, which ends a running action.
+                let timeout = if self.running_action.is_some() { Duration::MAX } else { self.device.timeout };
+                self.failed_getters.suspended(tag, timeout, Instant::now())
+            }
+        }
+    }
+
+    async fn call_getter(&mut self, tag: usize) -> Result<Reading, DriverError> {
+        let (name, started) = (self.tags[tag].0.clone(), Instant::now());
+        let response = self.request(name.as_str(), ToDriverKind::Read(name.to_string()), self.device.timeout).await;
+        let received = self.port.as_mut().and_then(|port| port.array.take());
+        let value = self.finish_call(response)?;
+        self.slowest_getter = self.slowest_getter.max(started.elapsed());
+        let spec = &self.tags[tag].1;
+        if received.is_some() || (spec.array.is_some() && value.kind.is_some()) {
+            return Ok(array::reading(spec.array.as_ref(), received).await);
+        }
+        Ok(wire::reading(value, spec.value_type))
+    }
+
+    /// Closes the connection once every polled getter keeps raising, so that broken sensors do not block a working one.
+    fn on_getter_refused(&mut self, tag: usize, error: DriverError) -> DriverError {
+        self.failed_getters.record_return(tag);
+        let count = self.refusing_getters.entry(tag).or_default();
+        *count = count.saturating_add(1);
+        let polled = self.polled_getters();
+        let do_all_refuse = polled.contains(&tag) && polled.iter().all(|tag| self.refusing_getters.contains_key(tag));
+        if !do_all_refuse || self.refusing_getters.values().sum::<usize>() < super::ERRORS_MAX {
+            return error;
+        }
+        self.refusing_getters.clear();
+        self.close();
+        // The bus backs off only if the device did not respond.
+        DriverError::unreachable(error.to_string())
+    }
+
+    fn polled_getters(&self) -> Vec<usize> {
+        let is_polled = |tag: &usize| {
+            let (name, spec) = &self.tags[*tag];
+            let has_getter = spec.source != PUSHED_SOURCE && self.class.read.iter().any(|getter| getter == name.as_str());
+            has_getter
+                && spec.access.is_readable()
+                && !spec.on_request
+                && ![SUBSCRIPTION_FAILED, SUBSCRIPTION_ERROR].contains(&name.as_str())
+        };
+        (0..self.tags.len()).filter(is_polled).collect()
+    }
+
+    fn may_be_shifted(&self) -> bool {
+        self.python.link != PythonLink::None
+            && (self.timeouts.load(Ordering::Relaxed) > 0 || self.port.as_ref().is_some_and(|port| port.may_be_shifted))
+    }
+
+    /// Ensures that no response is outstanding. `wanted` is the tag that will be read next.
+    pub(super) async fn resynchronize(&mut self, wanted: Option<usize>) -> Result<(), DriverError> {
+        if !self.may_be_shifted() {
+            return Ok(());
+        }
+        let (has_responded, can_discard) = self.probe_getters(wanted).await?;
+        let timeouts = self.timeouts.load(Ordering::Relaxed);
+        sleep(self.device.timeout.min(SETTLE_MIN + self.slowest_getter.saturating_mul(timeouts.saturating_add(1)))).await;
+        if !can_discard || (timeouts > 0 && self.python.link != PythonLink::Tcp) {
+            if self.can_reopen() {
+                self.connect().await?;
+            } else if has_responded || timeouts > 0 {
+                self.port = None;
+                self.connect().await?;
+            }
+        }
+        self.timeouts.store(0, Ordering::Relaxed);
+        self.set_may_be_shifted(false);
+        Ok(())
+    }
+
+    /// Calls getters for about one timeout at most. Returns whether the instrument was seen to respond, and whether the runtime will
+    /// discard its remaining responses.
+    async fn probe_getters(&mut self, wanted: Option<usize>) -> Result<(bool, bool), DriverError> {
+        let mut getters = self.polled_getters();
+        if let Some(wanted) = wanted.filter(|wanted| !getters.contains(wanted)) {
+            getters.push(wanted);
+        }
+        getters.sort_by_key(|tag| (self.tags[*tag].1.on_request, self.failed_getters.failed_at(*tag), Some(*tag) != wanted));
+        let (until, mut has_responded) = (Instant::now() + self.device.timeout, false);
+        for tag in getters {
+            let is_last_resort = self.failed_getters.failed_at(tag).is_some() || self.tags[tag].1.on_request;
+            if Instant::now() >= until || (has_responded && is_last_resort) {
+                break;
+            }
+            self.set_may_be_shifted(false);
+            let is_answered = self.probe_getter(tag).await;
+            let can_discard = !self.set_may_be_shifted(true);
+            if is_answered? {
+                self.failed_getters.record_response();
+                has_responded = true;
+                if can_discard {
+                    return Ok((true, true));
+                }
+            }
+        }
+        Ok((has_responded, false))
+    }
+
+    async fn probe_getter(&mut self, tag: usize) -> Result<bool, DriverError> {
+        let (name, errors) = (self.tags[tag].0.to_string(), self.errors);
+        let message = if self.class.is_guarded { ToDriverKind::Probe(name.clone()) } else { ToDriverKind::Read(name.clone()) };
+        let response = self.request(&name, message, self.device.timeout).await;
+        drop(self.port.as_mut().and_then(|port| port.array.take()));
+        match self.finish_call(response) {
+            Err(error) if !error.device_responded() => {
+                self.failed_getters.record_failure(tag, &error, Instant::now());
+                Err(error)
+            }
+            result => {
+                // A getter that returns a stored value must not keep a broken connection open.
+                self.errors = errors;
+                self.failed_getters.record_return(tag);
+                Ok(self.class.is_guarded && result.is_ok_and(|value| value.kind == Some(pb::value::Kind::Boolean(true))))
+            }
+        }
+    }
+
+    /// Returns the previous value.
+    pub(super) fn set_may_be_shifted(&mut self, may_be_shifted: bool) -> bool {
+        self.port.as_mut().is_some_and(|port| std::mem::replace(&mut port.may_be_shifted, may_be_shifted))
+    }
+}

@@ -1,0 +1,83 @@
+//! Answers a driver process that asks whether a write may start. Does no I/O.
+//!
+//! The answer is a duration, which the process counts from before its question. It therefore also holds on a driver host, whose clock the
+//! node does not know.
+
+use super::wire::{self, ToDriverKind, pb};
+use crate::bus::{BusOptions, Restriction};
+use crate::send_permit::SendPermit;
+use labkeeper_model::site::{DeviceSpec, Fencing};
+use labkeeper_model::{Name, Value};
+use std::time::Duration;
+
+/// A permission is shortened by this fraction, because the clock of a driver host may run slower. It is twice the default `drift_ppm`.
+const DRIFT_DIVISOR: u32 = 50;
+
+/// Applies the write guard to the writes of one driver process.
+pub(super) struct Permissions {
+    pub(super) name: Name,
+    pub(super) device: DeviceSpec,
+    pub(super) options: BusOptions,
+    /// Whether the current request writes a safe value or is a stop.
+    pub(super) is_making_safe: bool,
+}
+
+impl Permissions {
+    /// Returns the response to a question. `permit` belongs to the request that is running, if there is one.
+    pub(super) fn answer(&self, ask: pb::from_driver::Ask, permit: Option<&SendPermit>) -> ToDriverKind {
+        ToDriverKind::Permission(match self.decide(ask.write, permit.filter(|_| !ask.is_background)) {
+            Ok(valid) => {
+                let valid_ns = (valid - valid / DRIFT_DIVISOR).as_nanos().try_into().unwrap_or(u64::MAX);
+                pb::to_driver::Permission { refusal: String::new(), valid_ns }
+            }
+            Err(refusal) => pb::to_driver::Permission { refusal, valid_ns: 0 },
+        })
+    }
+
+    pub(super) fn restriction(&self) -> Option<Restriction> {
+        self.options.rules.restriction(&self.name)
+    }
+
+    /// Returns the time within which a write must start, so that the lease outlasts it. A driver host orders the writes of two owners, so
+    /// its `effect` does not count.
+    pub(super) fn start_within(&self) -> Duration {
+        let effect = self.device.effect.filter(|_| !matches!(self.device.fencing, Fencing::Gate { .. }));
+        let lease = (self.options.protocols.python.lease_remaining)();
+        self.device.timeout.min(lease.saturating_sub(effect.unwrap_or(self.options.write_timeout)))
+    }
+
+    fn decide(&self, write: Option<pb::to_driver::Write>, permit: Option<&SendPermit>) -> Result<Duration, String> {
+        let is_requested = write.is_none();
+        // Only a method that is running can call another one.
+        if let Some(permit) = permit.filter(|_| !is_requested) {
+            permit.mark_started();
+        }
+        let is_safe = write.map_or(Ok(false), |write| self.check_tag(write, permit.is_some() && self.is_making_safe))?;
+        match permit {
+            None => self.options.check_control()?,
+            // A method can still switch its output off after its own command was refused.
+            Some(_) if is_safe => (self.options.lease_check)()?,
+            Some(permit) if !permit.check() => return Err(permit.refusal().unwrap_or_default().to_owned()),
+            Some(permit) => {
+                let time_left = permit.time_left();
+                if is_requested {
+                    permit.mark_sent();
+                }
+                return Ok(self.start_within().min(time_left));
+            }
+        }
+        Ok(self.start_within())
+    }
+
+    /// Checks a write that the driver's own code makes. Returns whether its value is the tag's safe value.
+    fn check_tag(&self, write: pb::to_driver::Write, is_making_safe: bool) -> Result<bool, String> {
+        let Some((tag, spec)) = self.device.tags.get_key_value(write.tag.as_str()) else { return Ok(false) };
+        // A safe value or a stop may need other settings, such as a manual mode. It must not undo another safe value.
+        if is_making_safe && spec.safe.is_none() {
+            return Ok(false);
+        }
+        // NaN equals no safe value.
+        let value = write.value.and_then(wire::model_value).and_then(|value| spec.coerce(&value).ok()).unwrap_or(Value::F64(f64::NAN));
+        self.options.rules.check_tag(&self.name, tag, &value).map(|()| spec.is_safe(&value))
+    }
+}

@@ -1,0 +1,57 @@
+//! The conditions that a segment's buses apply to every write, in addition to the lease and the deadline.
+//!
+//! | condition | exceptions |
+//! |---|---|
+//! | this node owns the segment under the same session and epoch | none |
+//! | the tag is not held after a restore | a stop; not the safe value, because the restored one may be out of date |
+//! | the tag is not held after a takeover | a stop and the safe value |
+//! | the tag was not just made safe for an expiring lease | a stop and the safe value |
+//! | no interlock blocks the tag | a stop and the safe value |
+
+use super::interlock_evaluator::InterlockEvaluator;
+use super::overrides::Overrides;
+use labkeeper_drivers::bus::{Restriction, WriteRules};
+use labkeeper_host::clock;
+use labkeeper_model::{Epoch, Name, NodeId, SessionId, TagPath, Value};
+use labkeeper_raft::Cluster;
+use std::sync::Arc;
+
+/// The write rules of one segment under one epoch.
+pub(super) struct SegmentRules {
+    pub(super) cluster: Cluster,
+    pub(super) me: NodeId,
+    pub(super) session: SessionId,
+    pub(super) segment: String,
+    pub(super) epoch: Epoch,
+    pub(super) interlocks: Arc<InterlockEvaluator>,
+    pub(super) overrides: Arc<Overrides>,
+}
+
+impl WriteRules for SegmentRules {
+    fn check_owner(&self) -> Result<(), String> {
+        let is_owner = self.cluster.read(|machine| machine.owns_segment(self.me, self.session, &self.segment, self.epoch));
+        if is_owner { Ok(()) } else { Err("this node does not own the segment any more".into()) }
+    }
+
+    fn check_tag(&self, device: &Name, tag: &Name, value: &Value) -> Result<(), String> {
+        let path = TagPath::new(&Name::new(&self.segment).map_err(|error| error.to_string())?, device, tag);
+        if self.cluster.read(|machine| machine.accept_as_stop(&path, Some(value), "").is_some()) {
+            return Ok(());
+        }
+        self.cluster.read(|machine| {
+            if machine.has_restore_hold(&path) {
+                return Err("the tag has been under a write hold since the site was restored");
+            }
+            let is_exempt = || machine.site().tag(&path).is_some_and(|(_, spec)| spec.is_safe(value));
+            if machine.hold(&path).is_some() && !is_exempt() { Err("the tag is held until an operator confirms it") } else { Ok(()) }
+        })?;
+        self.overrides.check_write(&path, value, clock::boot())?;
+        self.interlocks.check_write(&path, value).map_or(Ok(()), |blocked| Err(blocked.reason))
+    }
+
+    fn restriction(&self, device: &Name) -> Option<Restriction> {
+        let held =
+            self.cluster.read(|machine| machine.held_tags().map(|(tag, _)| tag).find(|tag| tag.device() == device.as_str()).cloned());
+        self.interlocks.restriction(device).or_else(|| held.map(|tag| Restriction::Protected(format!("{tag} is held"))))
+    }
+}
