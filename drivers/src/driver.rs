@@ -102,6 +102,11 @@ pub trait Driver: Send {
         async { Ok(()) }
     }
 
+    /// Returns the device's own statement that it has not reached the value that this tag shows.
+    fn shortfall(&self, _device: usize, _tag: usize) -> Option<Shortfall> {
+        None
+    }
+
     /// Returns whether the device reports that it is still moving, so that a tag's reading must not verify a write yet.
     fn is_settling(&self, _device: usize, _tag: usize) -> bool {
         false
@@ -187,6 +192,15 @@ pub enum Reading {
         /// Whether the last good value may still be correct, as after a lost response.
         keeps_last_good: bool,
     },
+}
+
+/// The reason why a device that is not moving has not arrived, with a message for users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Shortfall {
+    /// Its measured value is not near its target.
+    Distance(String),
+    /// It is disabled, or has failed.
+    Fault(String),
 }
 
 /// An update that a device sent without a request.

@@ -212,6 +212,9 @@ impl<D: Driver> BusLoop<D> {
             Ok(()) => self.read_tag(job.device, job.tag).await,
             Err(error) => Err(error),
         };
+        if let Some((sender, shortfall)) = job.shortfall.zip(self.driver.shortfall(job.device, job.tag)) {
+            drop(sender.send(shortfall));
+        }
         // Ignore the error: if the caller has stopped waiting, the sink still has the sample.
         let _ = job.reply.send(outcome);
     }

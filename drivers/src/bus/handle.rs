@@ -14,7 +14,7 @@ use super::stats::{BusStats, DeviceStats, QueueStats};
 use super::write_trace::{WriteEntry, WriteTrace};
 use super::{BusSpec, SampleSink};
 use crate::clock::Clock;
-use crate::driver::{ActionStep, Driver, DriverError, NotSentReason, TransientCause, WriteError, WriteRequest};
+use crate::driver::{ActionStep, Driver, DriverError, NotSentReason, Shortfall, TransientCause, WriteError, WriteRequest};
 use crate::send_permit::{SendPermit, WriteGuard};
 use futures::FutureExt as _;
 use labkeeper_model::site::TagSpec;
@@ -25,13 +25,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// How long a priority job waits at a bus that nothing serves. The owner starts a run for it within a tenth of a second, unless the bus was
 /// stopped permanently.
 const UNSERVED_MAX: Duration = Duration::from_secs(3);
+/// How many requests of commands may be in a device's queues. That keeps the bus busy, and leaves most of each queue to other callers.
+const TURNS_MAX: usize = QUEUE_LEN / 4;
+/// The pause before a readback is queued again. A typical device takes that long for one request.
+const QUEUE_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 type WriteResponse = oneshot::Receiver<Result<WriteReceipt, WriteError>>;
 
@@ -41,6 +45,7 @@ pub(super) struct BusShared {
     pub(super) options: BusOptions,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) queues: CommandQueues,
+    turns: BTreeMap<Name, Arc<Semaphore>>,
     pub(super) priority: PriorityLane,
     pub(super) last_values: Mutex<LastValues>,
     pub(super) stats: Mutex<BusStats>,
@@ -116,6 +121,7 @@ impl BusHandle {
         let devices = spec.devices.iter().map(|(name, device)| (name.clone(), stats(device.poll))).collect();
         let shared = Arc::new(BusShared {
             queues: CommandQueues::new(spec.devices.len()),
+            turns: spec.devices.keys().map(|name| (name.clone(), Arc::new(Semaphore::new(TURNS_MAX)))).collect(),
             priority: PriorityLane::default(),
             last_values: Mutex::new(LastValues::new(&spec, sink, Arc::clone(&clock))),
             stats: Mutex::new(BusStats { devices, ..BusStats::default() }),
@@ -221,7 +227,9 @@ impl BusHandle {
         let found = self.find_readable(device.as_str(), tag.as_str());
         let (device, tag) = found.ok_or_else(|| DriverError::permanent(format!("{device} has no readable tag {tag}")))?;
         let (reply, response) = oneshot::channel();
-        self.run_priority_job(PriorityJob::Read(ReadJob { device, tag, reply }), response).await.unwrap_or_else(|| Err(stopped_error()))
+        self.run_priority_job(PriorityJob::Read(ReadJob { device, tag, reply, shortfall: None }), response)
+            .await
+            .unwrap_or_else(|| Err(stopped_error()))
     }
 
     /// Returns `None` if the run that took the job has ended, or if nothing serves the lane.
@@ -266,7 +274,7 @@ impl BusHandle {
             return Err(DriverError::permanent(format!("{device}/{tag} is write-only")));
         }
         let (reply, response) = oneshot::channel();
-        match self.shared.queues.push_read(ReadJob { device: device_index, tag: tag_index, reply }) {
+        match self.shared.queues.push_read(ReadJob { device: device_index, tag: tag_index, reply, shortfall: None }) {
             Err(EnqueueError::Full) => {
                 self.update_queue_stats(device, |queues| queues.reads_refused += 1);
                 return Err(DriverError::Transient {
@@ -278,6 +286,26 @@ impl BusHandle {
             Ok(()) => {}
         }
         response.await.unwrap_or_else(|_| Err(stopped_error()))
+    }
+
+    /// Waits until a command may queue one request for a device. Hold the result until the response. Callers are served in order, so a
+    /// burst of commands neither fills the queues nor starves its own readbacks.
+    pub async fn turn(&self, device: &Name) -> Option<OwnedSemaphorePermit> {
+        let turns = Arc::clone(self.shared.turns.get(device)?);
+        turns.acquire_owned().await.ok()
+    }
+
+    /// Like [`Self::read`], for a command. It waits for its turn, and a full queue only delays it.
+    pub async fn read_back(&self, device: &Name, tag: &Name) -> (Result<Sample, DriverError>, Option<Shortfall>) {
+        let _turn = self.turn(device).await;
+        while let Some((device, tag)) = self.find_readable(device.as_str(), tag.as_str()) {
+            let ((reply, response), (sender, mut shortfall)) = (oneshot::channel(), oneshot::channel());
+            if self.shared.queues.push_read(ReadJob { device, tag, reply, shortfall: Some(sender) }) != Err(EnqueueError::Full) {
+                return (response.await.unwrap_or_else(|_| Err(stopped_error())), shortfall.try_recv().ok());
+            }
+            tokio::time::sleep(QUEUE_RETRY_DELAY).await;
+        }
+        (Err(DriverError::permanent(format!("{device} has no readable tag {tag}"))), None)
     }
 
     /// Reads tags of one device with requests that are sent after this call, and returns the results in the order of `tags`. Concurrent

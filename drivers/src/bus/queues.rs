@@ -13,7 +13,7 @@
 //! This module does not depend on any driver.
 
 use super::measure::MeasureJob;
-use crate::driver::{Delivery, DriverError, WriteError, WriteRequest};
+use crate::driver::{Delivery, DriverError, Shortfall, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
 use labkeeper_model::{Name, Sample, Timestamp};
 use parking_lot::Mutex;
@@ -50,6 +50,8 @@ pub(super) struct ReadJob {
     pub(super) device: usize,
     pub(super) tag: usize,
     pub(super) reply: oneshot::Sender<Result<Sample, DriverError>>,
+    /// Receives the driver's [`Shortfall`] before the reply, if there is one.
+    pub(super) shortfall: Option<oneshot::Sender<Shortfall>>,
 }
 
 /// A queued ad hoc query.

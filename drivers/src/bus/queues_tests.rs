@@ -15,7 +15,7 @@ fn write(device: usize) -> (WriteJob, ReplyReceiver<WriteReceipt, WriteError>) {
 }
 
 fn read(device: usize) -> ReadJob {
-    ReadJob { device, tag: 0, reply: oneshot::channel().0 }
+    ReadJob { device, tag: 0, reply: oneshot::channel().0, shortfall: None }
 }
 
 /// Takes the next command and describes it: `w0` is a write to device 0. Returns `None` if the call would block or there is a newer task.

@@ -37,10 +37,11 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             (variable.tag, variable.reading) = (tag, reading);
         }
     }
+    super::motor::complete(request, &mut catalog, prefix).await?;
     Ok(catalog)
 }
 
-async fn describe(request: &BrowseRequest, names: &[String]) -> Result<Catalog, DriverError> {
+pub(super) async fn describe(request: &BrowseRequest, names: &[String]) -> Result<Catalog, DriverError> {
     let (link, wait) = (&request.link, request.wait);
     let description = |name: &String| format!("{}.DESC", name.split('.').next().unwrap_or_default());
     let channels = names.iter().cloned().chain(names.iter().map(description)).map(|name| Channel::new(name, false)).collect();

@@ -213,20 +213,21 @@ impl Circuit {
 
     /// Writes elements of the channel's own type. A read follows in the same frame, so the server reports a refusal before it answers the
     /// read. WRITE_NOTIFY is never used: an IOC queues it behind another client's, and may apply it after the lease has ended.
-    pub(super) async fn write(&mut self, channel: Connected, elements: &[u8], permit: &SendPermit) -> Result<(), WriteError> {
+    /// Returns the response to that read.
+    pub(super) async fn write(&mut self, channel: Connected, elements: &[u8], permit: &SendPermit) -> Result<Response, WriteError> {
         let (id, mut frame) = (self.next_request, vec![]);
         self.next_request = id.wrapping_add(1);
-        let read = Header { count: 1, ..self.request(command::READ_NOTIFY, channel, Form::Plain, id) };
-        let write = Header { command: command::WRITE, count: (elements.len() / channel.native.size()) as u32, ..read };
+        let write =
+            Header { count: (elements.len() / channel.native.size()) as u32, ..self.request(command::WRITE, channel, Form::Plain, id) };
         write.put_with(elements.len(), &mut frame, |frame| frame.extend_from_slice(elements));
-        read.put(&mut frame);
+        Header { count: 1, ..self.request(command::READ_NOTIFY, channel, Form::Time, id) }.put(&mut frame);
         self.stream.send_guarded(&frame, permit).await?;
         loop {
             match self.step().await.map_err(WriteError::MayHaveReached)? {
                 Some(Answer::WriteRefused(reason)) => {
                     return Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message: reason }));
                 }
-                Some(Answer::Read(answered, _)) if answered == id => return Ok(()),
+                Some(Answer::Read(answered, response)) if answered == id => return Ok(response),
                 _ => {}
             }
         }

@@ -2,7 +2,7 @@
 
 use super::EpicsDriver;
 use crate::bus::{BusFactory, BusHandle};
-use crate::descriptor::Descriptor;
+use crate::descriptor::{Capabilities, Descriptor};
 use crate::driver::DriverError;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
@@ -24,6 +24,10 @@ impl Descriptor for Epics {
     fn locate<'a>(&self, device: &'a DeviceSpec, source: Option<IpAddr>) -> BoxFuture<'a, Option<SocketAddr>> {
         let pvs: Vec<&str> = device.tags.values().filter_map(|tag| tag.source.variable()?.pv.as_deref()).take(SEARCHED_PVS_MAX).collect();
         Box::pin(async move { super::server_address(&device.address, source, &pvs).await.ok() })
+    }
+
+    fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
+        Capabilities { echoes_setpoints: true, ..Capabilities::of_instrument(device) }
     }
 
     fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {

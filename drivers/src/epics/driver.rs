@@ -86,7 +86,12 @@ impl Driver for EpicsDriver {
         let outcome = timeout(wait, circuit.write(connected, &elements, permit)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
         self.circuit = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(circuit);
-        outcome.map(|()| Delivery::Confirmed)
+        let (tag, response) = (&self.tags.all[position].0, outcome?);
+        // The alarm may be from before the put, so a readback decides if there is one.
+        let is_read_back = tag.action.is_none() && (tag.access.is_readable() || tag.verify.is_some());
+        let Some(status) = value::put_failure(&response).filter(|_| !is_read_back) else { return Ok(Delivery::Confirmed) };
+        let message = format!("{} has the alarm status {status} after the put", tag.source);
+        Err(WriteError::MayHaveReached(DriverError::Refused { narrower_may_work: false, message }))
     }
 
     async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {

@@ -12,6 +12,7 @@ mod circuit;
 pub(crate) mod descriptor;
 mod driver;
 mod locate;
+mod motor;
 mod value;
 
 pub(crate) use browse::browse;

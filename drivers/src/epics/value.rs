@@ -38,6 +38,15 @@ const STATUSES: [&str; 22] = [
 /// The statuses of a record whose value does not come from its hardware, whatever the severity.
 const NOT_MEASURED: [&str; 4] = ["READ", "COMM", "TIMEOUT", "SIMM"];
 
+/// Returns the alarm status with which a record shows that a put has not reached its hardware. A record without a value, such as a
+/// sequence, may be undefined (UDF) although it works.
+pub(super) fn put_failure(response: &Response) -> Option<&'static str> {
+    let (header, payload) = response.as_ref().ok()?;
+    let (status, severity) = Received::parse(*header, payload)?.alarm();
+    let name = STATUSES.get(usize::from(status)).copied().unwrap_or("unknown");
+    (["WRITE", "DISABLE", "SIMM"].contains(&name) || (severity >= Severity::Invalid as u16 && name != "UDF")).then_some(name)
+}
+
 /// Converts a response in the form with a time. `count` is the most elements that the PV can have.
 pub(super) fn reading(tag: &TagSpec, count: u32, response: &Response) -> Reading {
     let (header, payload) = match response {

@@ -15,7 +15,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 /// The most nodes that one browse visits. It is the design size of a whole site.
 const NODES_MAX: usize = 10_000;
 /// The properties that describe a variable or a data type.
-const PROPERTIES: [&str; 5] = ["EngineeringUnits", "EURange", "EnumStrings", "EnumValues", "InputArguments"];
+const PROPERTIES: [&str; 6] = ["EngineeringUnits", "EURange", "EnumStrings", "EnumValues", "InputArguments", "OutputArguments"];
 /// The bit of an access level that allows writing.
 const MAY_WRITE: i64 = 2;
 
@@ -216,4 +216,11 @@ pub(super) async fn input_type(connection: &mut Connection, method: &NodeId) -> 
         [argument] if argument.value_rank < 0 => Builtin::of(&argument.data_type, None).map(Some).ok_or_else(unsupported),
         _ => Err(unsupported()),
     })
+}
+
+/// Returns the names of a method's output arguments, as far as the server describes them.
+pub(super) async fn output_names(connection: &mut Connection, method: &NodeId) -> Result<Vec<String>, DriverError> {
+    let children = connection.children(method).await?.unwrap_or_default();
+    let properties = properties(connection, &children).await?;
+    Ok(structures::<Argument>(properties.get("OutputArguments")).map(|argument| argument.name.as_ref().to_owned()).collect())
 }

@@ -1,7 +1,8 @@
 //! The OPC UA driver, for the devices of one segment at one address. They share one session.
 
-use super::browse::input_type;
+use super::browse::{input_type, output_names};
 use super::connection::{Connection, HANDSHAKE_TIMEOUT, attribute};
+use super::outputs;
 use super::subscription::Subscription;
 use super::value::{self, Builtin};
 use crate::ProtocolSettings;
@@ -35,6 +36,8 @@ struct OpenSession {
     nodes: Vec<Result<NodeId, String>>,
     /// The type of each tag that has been written. `None` for a method without an argument.
     write_types: BTreeMap<usize, Option<Builtin>>,
+    /// The names of each method's outputs. They are read together with its type.
+    output_names: BTreeMap<usize, Vec<String>>,
     subscription: Subscription,
     /// The server's state at the last read, unless it was Running.
     abnormal_state: Option<&'static str>,
@@ -78,6 +81,8 @@ impl OpenSession {
     async fn encode(&mut self, position: usize, tag: &TagSpec, target: &NodeId, value: &Value) -> Result<Option<Variant>, WriteError> {
         if !self.write_types.contains_key(&position) {
             let write_type = if tag.source.variable().is_some_and(|source| source.method.is_some()) {
+                let names = output_names(&mut self.connection, target).await.map_err(|error| WriteError::NotSent(error.into()))?;
+                self.output_names.insert(position, names);
                 input_type(&mut self.connection, target).await
             } else {
                 self.variable_type(target).await.map(|found| found.map(Some))
@@ -111,7 +116,11 @@ impl OpenSession {
         let session = Arc::clone(&self.connection.session);
         if let Some(method_id) = method {
             let call = CallMethodRequest { object_id: node_id, method_id, input_arguments: Some(variant.into_iter().collect()) };
-            return Ok(self.connection.guarded(session.call_one(call), permit).await?.status_code);
+            let result = self.connection.guarded(session.call_one(call), permit).await?;
+            let failure = outputs::failure(&self.output_names[&position], &result.output_arguments.unwrap_or_default());
+            let Some(failure) = failure.filter(|_| !result.status_code.is_bad()) else { return Ok(result.status_code) };
+            let message = format!("{} returned {failure}", tag.source);
+            return Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message }));
         }
         // Many PLCs refuse a write that has a time or a status.
         let value = DataValue { value: variant, ..DataValue::null() };
@@ -148,7 +157,14 @@ impl Driver for OpcUaDriver {
         let connection =
             Connection::open(&self.link, Login { options: self.options.clone(), certificate, password }, self.tags.timeout_max()).await?;
         let subscription = Subscription::new(&self.tags);
-        let mut session = OpenSession { connection, nodes: vec![], write_types: BTreeMap::new(), subscription, abnormal_state: None };
+        let mut session = OpenSession {
+            connection,
+            nodes: vec![],
+            write_types: BTreeMap::new(),
+            output_names: BTreeMap::new(),
+            subscription,
+            abnormal_state: None,
+        };
         session.resolve_nodes(&self.tags);
         session.read_values(vec![]).await?;
         self.session = Some(session);
@@ -201,6 +217,7 @@ impl Driver for OpcUaDriver {
         let status = outcome?;
         let message = format!("the server refused {} with {}", tag.source, status.sub_code());
         match status.is_bad() {
+            false if status.is_uncertain() => Err(WriteError::MayHaveReached(DriverError::Refused { narrower_may_work: false, message })),
             false => Ok(Delivery::Confirmed),
             true if is_inconclusive(status) => Err(WriteError::MayHaveReached(DriverError::timeout(message))),
             true => Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message })),

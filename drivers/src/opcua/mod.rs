@@ -17,6 +17,7 @@ mod decode;
 pub(crate) mod descriptor;
 mod driver;
 mod node_id;
+mod outputs;
 mod responses;
 mod stream;
 mod subscription;

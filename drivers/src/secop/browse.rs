@@ -2,16 +2,12 @@
 
 use super::connection::Connection;
 use super::datainfo::DataInfo;
-use super::parameters::Parameters;
+use super::parameters::{Parameters, is_at_rest};
 use crate::driver::DriverError;
 use crate::variable::{self, BrowseRequest, Catalog, Variable};
-use labkeeper_model::Name;
-use labkeeper_model::site::{Access, ActionSpec, ArraySpec, ElementType, TagSpec, ValueType, VariableSource, Verify};
+use labkeeper_model::site::{Access, ActionSpec, ArraySpec, Done, ElementType, TagSpec, ValueType, VariableSource, Verify};
+use labkeeper_model::{Name, Value};
 use serde_json::Value as Json;
-use std::time::Duration;
-
-/// How long an imported `target` may stay busy. A cryostat or a magnet takes most of an hour for its whole range.
-const DRIVE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Lists the modules of the request, or else all modules.
 pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverError> {
@@ -120,19 +116,33 @@ impl Accessible<'_> {
             return Some(TagSpec { description, source, unit, value_type: ArraySpec::SUMMARY_TYPE, array, ..TagSpec::default() });
         }
         let mut tag = self.scalar(info, source, if is_writable { Access::ReadWrite } else { Access::Read })?;
-        let is_driven = self.name == "target"
-            && self.description["interface_classes"].as_array().is_some_and(|classes| classes.contains(&"Drivable".into()));
-        if is_writable && (is_driven || info.step().is_some()) {
+        let is_driven = is_writable && self.name == "target" && self.parameters.is_drivable(self.module);
+        if is_driven || (is_writable && tag.value_type == ValueType::F64) {
             // The node may round the value, and reports the one that it uses.
-            let tolerance = info.0["absolute_resolution"].as_f64().or(info.step()).unwrap_or_default();
-            let timeout = if is_driven { DRIVE_TIMEOUT } else { TagSpec::VERIFY_TIMEOUT_DEFAULT };
-            tag.verify = Name::new(&format!("{}_{}", self.module, self.name)).ok().map(|readback| Verify {
-                readback,
-                tolerance,
-                relative: 0.0,
-                timeout,
-            });
+            let (tolerance, relative) = (info.absolute_resolution(), info.relative_resolution());
+            let timeout = TagSpec::default_verify_timeout(is_driven);
+            tag.verify = self.tag_name(self.name).map(|readback| Verify { readback, tolerance, relative, timeout });
+        }
+        if is_driven {
+            let stop = DataInfo(&self.description["accessibles"]["stop"]["datainfo"]);
+            tag.stop = self.tag_name("stop").filter(|_| stop.kind() == "command" && stop.0["argument"].is_null());
+            tag.done = self.done();
         }
         Some(tag)
+    }
+
+    /// Returns the suggested tag name of one of the module's accessibles.
+    fn tag_name(&self, name: &str) -> Option<Name> {
+        Name::new(&format!("{}_{name}", self.module)).ok()
+    }
+
+    /// Returns the module's status with those of its codes that mean "at rest".
+    fn done(&self) -> Option<Done> {
+        let status = &self.description["accessibles"]["status"]["datainfo"]["members"][0];
+        let mut codes: Vec<u64> =
+            members(&status["members"]).filter_map(|(_, code)| code.as_u64()).filter(|code| is_at_rest(*code)).collect();
+        codes.sort_unstable();
+        let tag = self.tag_name("status").filter(|_| !codes.is_empty())?;
+        Some(Done { tag, equals: codes.into_iter().map(Value::U64).collect() })
     }
 }

@@ -109,21 +109,21 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends a `change` or a `do` under its permit. Returns the class and the text of the node's error, if it reports one.
+    /// Sends a `change` or a `do` under its permit. Returns the data of the reply, or the class and the text of the node's error.
     pub(super) async fn write(
         &mut self,
         (action, line): (&str, &str),
         specifier: &str,
         permit: &SendPermit,
-    ) -> Result<Option<(String, String)>, WriteError> {
+    ) -> Result<Result<String, (String, String)>, WriteError> {
         self.stream.send_guarded(line.as_bytes(), permit).await?;
         loop {
             let reply = self.next().await.map_err(WriteError::MayHaveReached)?;
             if reply.specifier == specifier && ["changed", "done"].contains(&reply.action.as_str()) {
-                return Ok(None);
+                return Ok(Ok(reply.data));
             }
             if reply.action.strip_prefix("error_") == Some(action) {
-                return Ok(Some(error_report(&reply.data)));
+                return Ok(Err(error_report(&reply.data)));
             }
         }
     }

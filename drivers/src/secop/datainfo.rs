@@ -47,6 +47,17 @@ impl<'j> DataInfo<'j> {
         self.0["scale"].as_f64().filter(|step| self.kind() == "scaled" && *step > 0.0)
     }
 
+    /// Returns the smallest difference between two distinct values.
+    pub(super) fn absolute_resolution(self) -> f64 {
+        self.0["absolute_resolution"].as_f64().filter(|resolution| *resolution >= 0.0).or(self.step()).unwrap_or_default()
+    }
+
+    /// Returns the same as a fraction of the value. The standard's default for a `double` allows for single precision.
+    pub(super) fn relative_resolution(self) -> f64 {
+        let stated = self.0["relative_resolution"].as_f64().filter(|resolution| (0.0..1.0).contains(resolution));
+        if self.kind() == "double" { stated.unwrap_or(1.2e-7) } else { 0.0 }
+    }
+
     /// Converts a number of steps. A step of 1/n divides, so that three steps of 0.1 are 0.3.
     fn scale(self, raw: f64) -> f64 {
         self.step().map_or(raw, |step| if 1.0 / (1.0 / step).round() == step { raw / (1.0 / step).round() } else { raw * step })

@@ -2,8 +2,11 @@
 
 use super::connection::{Connection, HANDSHAKE_TIMEOUT};
 use crate::bus::BusSpec;
-use crate::driver::{Delivery, Driver, DriverError, Pushed, ReadRequest, Reading, TransientCause, WriteError, WriteRequest};
+use crate::driver::{
+    Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, Shortfall, TransientCause, WriteError, WriteRequest,
+};
 use crate::link::Link;
+use crate::mqtt::parse_json;
 use crate::send_permit::SendPermit;
 use crate::variable::{BusTags, no_response};
 use std::collections::BTreeMap;
@@ -52,6 +55,33 @@ impl SecopDriver {
         let ping_interval = spec.devices.values().map(|device| device.poll).fold(PING_INTERVAL_MAX, Duration::min);
         Self { link, equipment_id, ping_interval, tags, readers, connection: None }
     }
+
+    /// Sends a `change` or a `do`, and interprets the reply.
+    async fn send(&mut self, device: usize, (action, line): (&str, &str), specifier: &str, permit: &SendPermit) -> Result<(), WriteError> {
+        // Take the connection out, so that an error or a dropped future closes it.
+        let (mut connection, wait) = (self.connection.take().ok_or_else(not_connected)?, self.tags.timeouts[device]);
+        let outcome = timeout(wait, connection.write((action, line), specifier, permit)).await;
+        let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
+        self.connection = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(connection);
+        let refusal = |message| DriverError::Refused { narrower_may_work: false, message };
+        let (class, text) = match outcome? {
+            Ok(data) if action == "do" && parse_json(&data).is_some_and(|report| report[0] == false) => {
+                return Err(WriteError::Refused(refusal(format!("{specifier} returned false"))));
+            }
+            Ok(_) => return Ok(()),
+            Err(error) => error,
+        };
+        let message = format!("the node refused {specifier} with {class}: {text}");
+        Err(match class.as_str() {
+            "IsBusy" | "CommandRunning" => WriteError::Refused(DriverError::Transient { cause: TransientCause::Busy, message }),
+            class if REFUSALS.contains(&class) => WriteError::Refused(refusal(message)),
+            _ => WriteError::MayHaveReached(refusal(message)),
+        })
+    }
+}
+
+fn not_connected() -> WriteError {
+    WriteError::NotSent(DriverError::not_connected().into())
 }
 
 impl Driver for SecopDriver {
@@ -63,6 +93,7 @@ impl Driver for SecopDriver {
     }
 
     fn extra_timeout(&self) -> Duration {
+        // This also covers the `go` after a target.
         HANDSHAKE_TIMEOUT.max(self.tags.timeout_max())
     }
 
@@ -95,22 +126,29 @@ impl Driver for SecopDriver {
         })
     }
 
+    fn shortfall(&self, device: usize, tag: usize) -> Option<Shortfall> {
+        self.connection.as_ref()?.parameters.shortfall(self.tags.all[self.tags.position(device, tag)].1.name())
+    }
+
     async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
-        let not_connected = || WriteError::NotSent(DriverError::not_connected().into());
         let (tag, source) = &self.tags.all[self.tags.position(request.device, request.tag)];
-        let (action, line) = self.connection.as_ref().ok_or_else(not_connected)?.parameters.request(tag, &request.value)?;
-        // Take the connection out, so that an error or a dropped future closes it.
-        let (mut connection, wait) = (self.connection.take().ok_or_else(not_connected)?, self.tags.timeouts[request.device]);
-        let outcome = timeout(wait, connection.write((action, &line), source.name(), permit)).await;
-        let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
-        self.connection = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(connection);
-        let Some((class, text)) = outcome? else { return Ok(Delivery::Confirmed) };
-        let message = format!("the node refused {} with {class}: {text}", source.name());
-        Err(match class.as_str() {
-            "IsBusy" | "CommandRunning" => WriteError::Refused(DriverError::Transient { cause: TransientCause::Busy, message }),
-            class if REFUSALS.contains(&class) => WriteError::Refused(DriverError::Refused { narrower_may_work: false, message }),
-            _ => WriteError::MayHaveReached(DriverError::Refused { narrower_may_work: false, message }),
-        })
+        let (parameters, specifier) = (&self.connection.as_ref().ok_or_else(not_connected)?.parameters, source.name().to_owned());
+        let (action, line) = parameters.request(tag, &request.value)?;
+        // A module with the command `go` does not move before it gets that command.
+        let go = specifier.strip_suffix(":target").filter(|module| parameters.has(module, "go")).map(|module| format!("{module}:go"));
+        self.send(request.device, (action, &line), &specifier, permit).await?;
+        let Some(go) = go else { return Ok(Delivery::Confirmed) };
+        match self.send(request.device, ("do", &format!("do {go}\n")), &go, permit).await {
+            Ok(()) => Ok(Delivery::Confirmed),
+            Err(error @ WriteError::MayHaveReached(_)) => Err(error),
+            Err(WriteError::NotSent(NotSentReason::Driver(error))) => Err(WriteError::MayHaveReached(error)),
+            Err(error) => {
+                let message = format!("{specifier} was changed, but the move was not started: {error}");
+                let failure = DriverError::Refused { narrower_may_work: false, message };
+                let is_final = matches!(error, WriteError::Refused(DriverError::Refused { .. }));
+                Err(if is_final { WriteError::Refused(failure) } else { WriteError::MayHaveReached(failure) })
+            }
+        }
     }
 
     async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {

@@ -2,12 +2,15 @@
 //!
 //! | code of a module's `status` | effect |
 //! |---|---|
+//! | below 100 (disabled) | a move fails, and the module's `value` is uncertain |
+//! | 100 to 299, and 390 to 399 (at rest) | the `target` of a drivable module verifies a write if its `value` is near it |
 //! | 300 to 389 (busy) | a write is not verified by the module's `target` or `value` |
-//! | 400 and above (error) | the same, and its `value` is bad |
+//! | 400 and above (error) | a move fails, and the `value` is bad |
+//! | unknown | a write is not verified, and the `value` is uncertain |
 
 use super::datainfo::DataInfo;
 use super::message::{Message, ascii_json};
-use crate::driver::{Reading, WriteError};
+use crate::driver::{Reading, Shortfall, WriteError};
 use crate::mqtt::parse_json;
 use crate::variable;
 use labkeeper_model::site::{TagSpec, ValueType};
@@ -15,8 +18,19 @@ use labkeeper_model::{BadReason, Timestamp, Value};
 use serde_json::Value as Json;
 use std::collections::HashMap;
 
+const IDLE_MIN: u64 = 100;
 const BUSY: std::ops::RangeInclusive<u64> = 300..=389;
 const ERROR_MIN: u64 = 400;
+/// How far a module's `value` may be from its `target`, as a fraction of the target. SECoP defines no such window. This one admits the
+/// noise of a regulated temperature, and still notices a move that has ended early.
+const NEAR_FRACTION: f64 = 0.01;
+/// The same for a target of 0, as a fraction of the larger limit, or of 1 without limits. It is the accuracy of a typical power supply.
+const NEAR_ZERO_FRACTION: f64 = 0.001;
+
+/// Returns whether a status code means that the module works, and has ended its move.
+pub(super) fn is_at_rest(code: u64) -> bool {
+    (IDLE_MIN..ERROR_MIN).contains(&code) && !BUSY.contains(&code)
+}
 
 /// A node's description, and the last report of each of its parameters.
 #[derive(Debug, Default)]
@@ -67,14 +81,74 @@ impl Parameters {
 
     /// Returns the code and the text of a module's status.
     fn status(&self, module: &str) -> Option<(u64, &str)> {
-        let (status, _) = self.reports.get(&format!("{module}:status"))?.as_ref().ok()?;
+        let specifier = format!("{module}:status");
+        let status = match self.reports.get(&specifier) {
+            Some(report) => &report.as_ref().ok()?.0,
+            None => &self.accessible(&specifier)?["constant"],
+        };
         Some((status[0].as_u64()?, status[1].as_str().unwrap_or_default()))
     }
 
     /// Returns whether a parameter cannot verify a write yet, because its module is still moving or has failed.
     pub(super) fn is_settling(&self, specifier: &str) -> bool {
         let Some((module, "target" | "value")) = specifier.split_once(':') else { return false };
-        self.status(module).is_some_and(|(code, _)| BUSY.contains(&code) || code >= ERROR_MIN)
+        self.has(module, "status") && !self.status(module).is_some_and(|(code, _)| is_at_rest(code))
+    }
+
+    pub(super) fn has(&self, module: &str, name: &str) -> bool {
+        self.description["modules"][module]["accessibles"].get(name).is_some()
+    }
+
+    pub(super) fn is_drivable(&self, module: &str) -> bool {
+        self.description["modules"][module]["interface_classes"].as_array().is_some_and(|classes| classes.contains(&"Drivable".into()))
+    }
+
+    /// Returns why the module of a `target` or a `value` has not arrived, although it is not busy.
+    pub(super) fn shortfall(&self, specifier: &str) -> Option<Shortfall> {
+        let Some((module, name @ ("target" | "value"))) = specifier.split_once(':') else { return None };
+        let (code, text) = self.status(module).filter(|(code, _)| !BUSY.contains(code))?;
+        if !is_at_rest(code) {
+            return Some(Shortfall::Fault(format!("{module} has the status {code}: {text:.300}")));
+        }
+        let target = self.scalar(module, "target").filter(|_| name == "target" && self.is_drivable(module))?;
+        // A `value` that is not a scalar cannot be compared.
+        self.info(module, "value").value_type()?;
+        match self.scalar(module, "value") {
+            Some(value) if value.within(&target, self.window(module, target.as_f64().unwrap_or_default())) => None,
+            Some(value) => Some(Shortfall::Distance(format!("{module} is at rest with the value {value}"))),
+            None => Some(Shortfall::Distance(format!("the value of {module} is unknown"))),
+        }
+    }
+
+    /// Returns the largest distance between a module's `value` and its `target` that counts as arrived.
+    fn window(&self, module: &str, target: f64) -> f64 {
+        let info = self.info(module, "value");
+        let limit = self.info(module, "target").range().map(|range| range.min.abs().max(range.max.abs()));
+        let default = match info.value_type() {
+            Some(ValueType::F64) if target == 0.0 => NEAR_ZERO_FRACTION * limit.filter(|limit| *limit < f64::from(f32::MAX)).unwrap_or(1.0),
+            Some(ValueType::F64) => NEAR_FRACTION * target.abs(),
+            _ => 0.0,
+        };
+        let own = ["tolerance", "_tolerance"].into_iter().find_map(|name| self.scalar(module, name)?.as_f64());
+        own.filter(|own| *own > 0.0).unwrap_or(default).max(info.absolute_resolution())
+    }
+
+    fn info(&self, module: &str, name: &str) -> DataInfo<'_> {
+        DataInfo(&self.description["modules"][module]["accessibles"][name]["datainfo"])
+    }
+
+    fn scalar(&self, module: &str, name: &str) -> Option<Value> {
+        self.info(module, name).decode(&self.reports.get(&format!("{module}:{name}"))?.as_ref().ok()?.0)
+    }
+
+    /// Returns why a module's `value` may not be a live measurement.
+    fn doubt(&self, specifier: &str) -> Option<String> {
+        let module = specifier.strip_suffix(":value").filter(|module| self.has(module, "status"))?;
+        match (self.status(module), self.reports.get(&format!("{module}:status"))) {
+            (Some((code, text)), _) => (code < IDLE_MIN).then(|| format!("{module} is disabled: {text:.300}")),
+            (None, Some(Err(error))) => Some(format!("{module}:status reports {error}")),
+            (None, _) => Some(format!("the status of {module} is unknown")),
+        }
     }
 
     /// Returns the current reading of a tag, or `None` if the node has not reported its parameter.
@@ -107,7 +181,7 @@ impl Parameters {
             (Some(Err(error)), _) => return Some(Reading::Bad(BadReason::DeviceError, format!("{specifier} reports {error}"))),
             (None, constant) => (constant?, None),
         };
-        Some(match value.pointer(pointer).unwrap_or(&Json::Null) {
+        let reading = match value.pointer(pointer).unwrap_or(&Json::Null) {
             Json::Array(values) => {
                 variable::array_reading(tag, values.iter().map_while(|json| element.decode(json)), vec![values.len() as u32], time)
             }
@@ -115,6 +189,10 @@ impl Parameters {
                 .decode(json)
                 .filter(|_| tag.array.is_none())
                 .map_or_else(|| variable::misfit(tag, "not as described"), |value| variable::reading(tag, &value, time)),
+        };
+        Some(match self.doubt(specifier) {
+            Some(doubt) => variable::uncertain(reading, doubt),
+            None => reading,
         })
     }
 

@@ -9,7 +9,7 @@ use clap::Command;
 pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Getting started", &["demo", "sim", "setup"]),
     ("Values and history", &["get", "watch", "history", "export"]),
-    ("Setpoints and actions", &["set", "run", "ramp", "preset", "cancel", "select", "countersign", "commands", "control", "why"]),
+    ("Setpoints and actions", &["set", "run", "stop", "ramp", "preset", "cancel", "select", "countersign", "commands", "control", "why"]),
     ("Alarms and interlocks", &["alarms", "interlocks", "notify"]),
     ("Logbook", &["note", "logbook"]),
     ("Site configuration and devices", &["site", "screen", "profile", "device", "driver"]),

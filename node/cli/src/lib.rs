@@ -82,6 +82,7 @@ enum Command {
     Set(commands::tags::set::SetArgs),
     Run(commands::tags::run::RunArgs),
     Cancel(commands::tags::cancel::CancelArgs),
+    Stop(commands::tags::stop::StopArgs),
     #[command(subcommand)]
     Ramp(commands::tags::ramp::RampCommand),
     #[command(subcommand)]
@@ -191,6 +192,7 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Watch(args) => commands::tags::watch::run(args).await,
             Command::Set(args) => commands::tags::set::run(args).await,
             Command::Run(args) => commands::tags::run::run(args).await,
+            Command::Stop(args) => commands::tags::stop::run(args).await,
             Command::Cancel(args) => commands::tags::cancel::run(args).await,
             Command::Ramp(command) => commands::tags::ramp::run(command).await,
             Command::Preset(command) => commands::presets::run(command).await,
@@ -293,6 +295,7 @@ mod tests {
         "labkeeper run cryo/a/start --select",
         "labkeeper run cryo/a/start",
         "labkeeper run cryo/a/start -3 --reason why --wait verified --id 018f3e1c-7a2b-7c3d-8e4f-0123456789ab --as ann",
+        "labkeeper stop cryo/stage/x --reason collision --json",
         "labkeeper cancel 018f3e1c-7a2b-7c3d-8e4f-0123456789ab --reason changed --json",
         "labkeeper commands --limit 5",
         "labkeeper alarms --all",

@@ -202,6 +202,8 @@ impl ActionJob {
             (Phase::Writing, Event::Busy(error)) => self.handle_not_sent(error, BUSY_RETRY_DELAY, now),
             (Phase::Writing, Event::Refused(code, error)) => self.end(CommandState::Failed, now, Some((code, error))),
             (Phase::Writing, Event::MayHaveReached(error)) => self.enter_doubt(now, error),
+            // A counter must not turn this into a success.
+            (Phase::Writing, Event::Faulted(error)) => self.handle_call_end(CallEnd::Interrupted(error), now),
             // The event does not belong to this phase, so repeat the phase's request.
             _ => self.repeat_request(RETRY_AFTER),
         }

@@ -301,3 +301,12 @@ fn uncounted_actions_are_derived_from_the_marks() {
     assert_eq!(uncounted(&[(94, 41)]), 0.0, "longer ago than `within`");
     assert_eq!(uncounted(&[(99, 65_535)]), 0.0, "the counter was reset");
 }
+
+#[test]
+fn counter_does_not_overrule_a_reported_failure() {
+    let (mut action, now) = (action(CommandState::Committed, settings_with_probe(), None), Timestamp(0));
+    let _ = action.handle(Event::Read(Ok(Sample { time: now, value: Some(Value::U64(7)), quality: Quality::Good })), now);
+    assert_eq!(action.handle_intent_committed(), Next::Write(Duration::ZERO));
+    assert_eq!(action.handle(Event::Faulted("jammed".into()), now), Next::End);
+    assert_eq!(action.take_reports().pop().map(|report| report.state), Some(CommandState::Unknown));
+}

@@ -18,8 +18,8 @@
 use crate::takeover::Takeover;
 use labkeeper_machine::{CommandKind, Machine, TagCommand};
 use labkeeper_model::site::Verify;
-use labkeeper_model::{CommandState, Epoch, NodeId, SessionId};
-use std::collections::BTreeMap;
+use labkeeper_model::{CommandState, Epoch, LogIndex, NodeId, SessionId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What to do with a segment that is granted to this node's session.
@@ -98,33 +98,59 @@ pub fn steps(
 
 /// Returns the commands of a segment that may be executed now, each with its verification. A command qualifies if it is outstanding, its
 /// device is enabled, its tag has no write hold, and it need not wait for an earlier command.
+///
+/// No command overtakes an action on the same device. No action overtakes a setpoint that the same device does not have yet. Setpoints of
+/// different tags do not wait for each other, and nothing waits for a ramp that has started. A stop waits for nothing.
 #[must_use]
 pub fn commands(machine: &Machine, segment: &str, takeover: &Takeover) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
-    let is_eligible = |record: &&Arc<TagCommand>| takeover.is_enabled(record.tag.device()) && machine.hold(&record.tag).is_none();
-    let eligible: Vec<&Arc<TagCommand>> = machine.outstanding(segment).filter(is_eligible).collect();
-    let ready =
-        eligible.iter().enumerate().filter(|(n, record)| !eligible[..*n].iter().any(|earlier| must_wait_for(machine, earlier, record)));
-    ready
-        .filter_map(|(_, record)| {
-            let (device, spec) = machine.site().tag(&record.tag)?;
-            let (name, _) = device.tags.get_key_value(record.tag.tag())?;
-            Some((Arc::clone(record), spec.verification(name, record.accepted.as_ref()?)))
-        })
-        .collect()
+    commands_from(machine, segment, takeover, &mut 0)
 }
 
-/// Returns whether `later` must wait for `earlier`. No command overtakes an action on the same device. No action overtakes a setpoint that
-/// the same device does not have yet. Setpoints of different tags do not wait for each other, and nothing waits for a ramp that has
-/// started.
-fn must_wait_for(machine: &Machine, earlier: &TagCommand, later: &TagCommand) -> bool {
-    let ramps = || earlier.ramp_per_s.is_some() || machine.site().tag(&earlier.tag).is_some_and(|(_, tag)| tag.ramp_per_s.is_some());
-    let is_in_progress = match (earlier.kind, earlier.state()) {
+/// Like [`commands`], but may skip the commands that earlier calls with this `cursor` have returned. A new setpoint then costs the same
+/// however many others are open. A cursor of 0 skips nothing.
+#[must_use]
+pub fn commands_from(
+    machine: &Machine,
+    segment: &str,
+    takeover: &Takeover,
+    cursor: &mut LogIndex,
+) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
+    // An action depends on all earlier commands.
+    let has_action = machine.outstanding_from(segment, *cursor).any(|record| record.kind == CommandKind::Action);
+    let from = if has_action { 0 } else { *cursor };
+    *cursor = if has_action { 0 } else { machine.applied().saturating_add(1) };
+    let (mut with_command, mut with_action, mut ready) = (BTreeSet::new(), BTreeSet::new(), vec![]);
+    for record in machine.outstanding_from(segment, from) {
+        let (device, is_action, is_stop) = (record.tag.device(), record.kind == CommandKind::Action, machine.is_stop(record));
+        if !is_stop && (!takeover.is_enabled(device) || machine.hold(&record.tag).is_some()) {
+            *cursor = record.log_index.min(*cursor);
+            continue;
+        }
+        let blocked = if is_action { &with_command } else { &with_action };
+        if is_stop || !blocked.contains(device) {
+            ready.extend(with_verification(machine, record));
+        }
+        if has_action && is_in_progress(machine, record) {
+            with_command.insert(device);
+            with_action.extend(is_action.then_some(device));
+        }
+    }
+    ready
+}
+
+fn with_verification(machine: &Machine, record: &Arc<TagCommand>) -> Option<(Arc<TagCommand>, Option<Verify>)> {
+    let (name, spec) = machine.site().tag(&record.tag)?.0.tags.get_key_value(record.tag.tag())?;
+    Some((Arc::clone(record), spec.verification(name, record.accepted.as_ref()?)))
+}
+
+/// Returns whether later commands may have to wait for this one.
+fn is_in_progress(machine: &Machine, record: &TagCommand) -> bool {
+    let ramps = || record.ramp_per_s.is_some() || machine.site().tag(&record.tag).is_some_and(|(_, tag)| tag.ramp_per_s.is_some());
+    match (record.kind, record.state()) {
         (_, CommandState::Committed) | (CommandKind::Action, CommandState::Dispatched) => true,
         (CommandKind::Setpoint, CommandState::Dispatched) => !ramps(),
         _ => false,
-    };
-    let is_ordered = CommandKind::Action == earlier.kind || CommandKind::Action == later.kind;
-    is_ordered && is_in_progress && earlier.tag.device() == later.tag.device()
+    }
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@
 //! repeated. If the readback differs, the device has clamped the value to its own limits, and would do so again. Actions, which must not be
 //! repeated, have their own rules ([`crate::action`]), and so do ramps ([`crate::ramp_job`]).
 
+use crate::arrival::{Arrival, Motion, START_DELAY_MAX};
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::{TagSpec, Verify};
@@ -69,6 +70,8 @@ pub enum Event {
     Refused(ErrorCode, String),
     /// The frame may have reached the device, but no response arrived.
     MayHaveReached(String),
+    /// The device reported a failure, and may have acted before it.
+    Faulted(String),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -87,6 +90,9 @@ pub struct SetpointJob {
     verification: Option<Verify>,
     /// Whether a good readback of a confirmed write is the value that the device will keep.
     is_readback_final: bool,
+    /// Whether the written tag is its own readback. It then matches before the move has started.
+    is_own_readback: bool,
+    arrival: Arrival,
     deadline: Timestamp,
     phase: Phase,
     /// Whether the device may have received the value, from this owner or from an earlier one that could not report it.
@@ -113,8 +119,10 @@ impl SetpointJob {
             id: record.id,
             epoch,
             wanted,
+            is_own_readback: verification.as_ref().is_some_and(|verify| verify.readback.as_str() == record.tag.tag()),
             verification,
             is_readback_final: false,
+            arrival: Arrival::default(),
             deadline: record.deadline,
             phase: if reads_first { Phase::Comparing } else { Phase::Writing },
             may_be_written,
@@ -172,8 +180,18 @@ impl SetpointJob {
                 self.write_or_give_up(now, BUSY_RETRY_DELAY)
             }
             Event::Refused(code, error) => self.end(CommandState::Failed, now, Some((code, error))),
-            Event::MayHaveReached(error) => self.handle_lost_response(error, now),
+            Event::MayHaveReached(error) | Event::Faulted(error) => self.handle_lost_response(error, now),
         }
+    }
+
+    /// Handles the device's statement about the move. Call it before the [`Event::Read`] to which the statement belongs.
+    pub fn handle_motion(&mut self, motion: Motion, now: Timestamp) {
+        let elapsed = match self.phase {
+            Phase::Verifying { until } => self.verify_timeout().saturating_sub(until.saturating_since(now)),
+            // An earlier owner's write is older than the takeover.
+            _ => START_DELAY_MAX,
+        };
+        self.arrival.handle(motion, elapsed);
     }
 
     /// Removes and returns the pending reports, in order.
@@ -186,7 +204,10 @@ impl SetpointJob {
         let tolerance = self.verification.as_ref().map_or(0.0, |v| v.tolerance);
         let actual = match reading {
             Ok(sample) if current_value(&sample).is_some_and(|value| value.within(&self.wanted, tolerance)) => {
-                return self.end(CommandState::Verified, sample.time, None);
+                if self.objection().is_none() {
+                    return self.end(CommandState::Verified, sample.time, None);
+                }
+                sample.value.map(|value| value.to_string()).unwrap_or_default()
             }
             Ok(sample) if self.is_readback_final && self.was_written && current_value(&sample).is_some() => {
                 return self.verify_failed(&sample.value.map(|value| value.to_string()).unwrap_or_default(), now);
@@ -202,7 +223,9 @@ impl SetpointJob {
             }
         };
         match self.phase {
-            Phase::Verifying { until } if is_still_waiting(until, now, self.verify_timeout()) => Next::Read(self.verify_pause(until, now)),
+            Phase::Verifying { until } if is_still_waiting(until, now, self.verify_timeout()) && !self.arrival.has_ended() => {
+                Next::Read(self.verify_pause(until, now))
+            }
             Phase::Verifying { .. } if self.was_written || self.sent >= WRITES_MAX => self.verify_failed(&actual, now),
             Phase::Verifying { .. } => {
                 self.last_error = format!("it reads {actual}");
@@ -241,7 +264,13 @@ impl SetpointJob {
         }
     }
 
+    fn objection(&self) -> Option<&str> {
+        let may_start_late = self.is_own_readback && !self.is_readback_final;
+        self.arrival.objection(if may_start_late { START_DELAY_MAX.min(self.verify_timeout()) } else { Duration::ZERO })
+    }
+
     fn verify_from(&mut self, at: Timestamp) -> Next {
+        self.arrival = Arrival::default();
         self.phase = Phase::Verifying { until: at.saturating_add(self.verify_timeout()) };
         Next::Read(Duration::ZERO)
     }
@@ -259,7 +288,9 @@ impl SetpointJob {
     }
 
     fn verify_failed(&mut self, actual: &str, now: Timestamp) -> Next {
-        let message = format!("wanted {}, got {actual}", self.wanted);
+        // Clients take the reading from the end of the message.
+        let cause = self.objection().map(|objection| format!("{objection}: ")).unwrap_or_default();
+        let message = format!("{cause}wanted {}, got {actual}", self.wanted);
         self.end(CommandState::VerifyFailed, now, Some((ErrorCode::VerifyFailed, message)))
     }
 

@@ -278,3 +278,39 @@ fn stale_or_bad_reading_does_not_verify_a_write() {
         assert_eq!(job.take_reports()[0].error, Some((ErrorCode::VerifyFailed, format!("wanted 20, got {quality}"))));
     }
 }
+
+/// Writes 20 at time 0, and passes the statements and readings to the job. Returns when and how it has ended.
+fn follow_move(readback: &str, steps: &[(i64, Motion, f64)]) -> Option<(i64, CommandState)> {
+    let verification = verify().map(|verify| Verify { readback: Name::new(readback).unwrap(), timeout: Duration::from_secs(60), ..verify });
+    let mut job = job(CommandState::Committed, verification, false);
+    let _ = job.handle(Event::Written(ms(0)), ms(0));
+    let (at, ..) = steps.iter().find(|(at, motion, value)| {
+        job.handle_motion(motion.clone(), ms(*at));
+        job.handle(reads(*value, *at), ms(*at)) == Next::End
+    })?;
+    Some((*at, states(&mut job).pop()?))
+}
+
+#[test]
+fn move_is_verified_only_at_rest_at_its_target() {
+    let [moving, unreadable, short] = [Motion::Moving, Motion::Unreadable, Motion::Short].map(|motion| motion(String::new()));
+    let steps = [(1, moving, 20.0), (2, unreadable, 20.0), (3, short, 20.0), (4, Motion::AtRest, 19.0), (5, Motion::AtRest, 20.0)];
+    assert_eq!(follow_move("position", &steps), Some((5, CommandState::Verified)));
+}
+
+#[test]
+fn rest_from_before_the_move_does_not_verify_an_echo() {
+    let own = record(CommandState::Committed).tag;
+    let rest = |at| (at, Motion::AtRest, 20.0);
+    assert_eq!(follow_move(own.tag(), &[rest(5), rest(999), rest(1_000)]), Some((1_000, CommandState::Verified)));
+    assert_eq!(follow_move(own.tag(), &[rest(5), (9, Motion::Moving(String::new()), 20.0), rest(20)]), Some((20, CommandState::Verified)));
+}
+
+#[test]
+fn move_that_ends_elsewhere_fails_before_its_timeout() {
+    let rest = |at| (at, Motion::AtRest, 3.0);
+    let steps = [rest(5), (9_000, Motion::Moving(String::new()), 2.0), rest(11_000), rest(20_999), rest(21_000)];
+    assert_eq!(follow_move("position", &steps), Some((21_000, CommandState::VerifyFailed)));
+    let fault = |at| (at, Motion::Faulty(String::new()), 20.0);
+    assert_eq!(follow_move("position", &[fault(5), fault(1_000)]), Some((1_000, CommandState::VerifyFailed)));
+}

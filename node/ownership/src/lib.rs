@@ -25,6 +25,7 @@
 //! This crate knows nothing of sockets, tasks, consensus or encodings, and never reads a clock (`clippy.toml` forbids it).
 
 pub mod action;
+pub mod arrival;
 pub mod assignment;
 pub mod effect;
 pub mod expiry;

@@ -156,7 +156,7 @@ impl RampJob {
             Event::Written(time) => self.handle_written(time, at),
             Event::NotSent(error) => self.handle_not_sent(error, READ_RETRY_DELAY, control, now),
             Event::Busy(error) => self.handle_not_sent(error, BUSY_RETRY_DELAY, control, now),
-            Event::MayHaveReached(error) => {
+            Event::MayHaveReached(error) | Event::Faulted(error) => {
                 self.mark_dispatched(now);
                 self.unconfirmed += 1;
                 if self.unconfirmed >= WRITES_MAX {

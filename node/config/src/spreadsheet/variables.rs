@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The room that a tag name leaves for a suffix that makes it unique. A site has at most 100,000 tags.
 const SUFFIX_LEN_MAX: usize = 7;
 
-/// Adds tags to a device of a site file. Each tag comes with a suggested name, which is made valid and unique. A `verify.readback` refers
-/// to a suggested name. A tag is skipped if the device already has its variable.
+/// Adds tags to a device of a site file. Each tag comes with a suggested name, which is made valid and unique. The keys that name
+/// other tags hold suggested names. A tag is skipped if the device already has its variable.
 ///
 /// # Errors
 /// Fails if the site file is invalid before or after the import.
@@ -36,6 +36,8 @@ pub fn import_variables((text, file): (&str, &str), device: &Name, tags: Vec<(St
                     other.clone_from(name);
                 }
             }
+            // An earlier import may have added the variable as a read-only tag.
+            tag.stop.take_if(|stop| spec.tags.get(&*stop).is_some_and(|known| known.stop_value().is_none()));
             document::add_tag(&mut document, &TagPath::new(&spec.segment, device, &name), tag_table(&tag));
         }
     }

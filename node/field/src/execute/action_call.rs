@@ -69,7 +69,10 @@ impl Runner {
             }
             reply = match self.send_step_with_retry(value, ActionStep::Resume).await {
                 Ok(reply) => reply,
-                Err(error) => break CallEnd::Interrupted(format!("a step failed: {error}")),
+                Err(error) => {
+                    let stopped_by = self.stop_requested_by().filter(|_| matches!(error, WriteError::NotSent(_)));
+                    break stopped_by.map_or_else(|| CallEnd::Interrupted(format!("a step failed: {error}")), CallEnd::Stopped);
+                }
             };
         };
         let cleanup_error = match self.send_step_with_retry(value, ActionStep::Stop).await {
@@ -94,7 +97,7 @@ impl Runner {
         (!self.should_continue()).then(|| CallEnd::Interrupted("it was stopped because its segment was handed over".to_owned()))
     }
 
-    fn stop_requested_by(&self) -> Option<String> {
+    pub(super) fn stop_requested_by(&self) -> Option<String> {
         self.segment.context.cluster.read(|machine| machine.command(&self.record.id)?.call.stop_requested_by.clone())
     }
 
@@ -150,6 +153,12 @@ impl Runner {
         let (step, has_started) = (step.clone(), AtomicBool::new(false));
         Box::new(move || match (&step, has_started.swap(true, Ordering::Relaxed)) {
             (ActionStep::Start(_), false) if clock::now() >= record.deadline => Err("the deadline has passed".to_owned()),
+            // A stop may have overtaken this step in the bus's queue.
+            (ActionStep::Start(_) | ActionStep::Resume, false)
+                if may_execute(&segment, &record, |_, record| record.call.stop_requested_by.is_some()) =>
+            {
+                Err("a user has stopped it".to_owned())
+            }
             (ActionStep::Start(_), _) | (ActionStep::Resume, false) => full_guard(),
             _ if may_execute(&segment, &record, |_, record| has_committed_intent(record, epoch)) => Ok(()),
             _ => Err("this node is not allowed to execute the command".to_owned()),

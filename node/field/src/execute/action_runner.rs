@@ -10,7 +10,7 @@ use labkeeper_machine::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::ActionSpec;
 use labkeeper_model::{CommandState, Epoch, Name, Value};
-use labkeeper_ownership::action::{ActionJob, Next, uncounted_before};
+use labkeeper_ownership::action::{ActionJob, CallEnd, Next, uncounted_before};
 use labkeeper_ownership::job::Event;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -63,8 +63,12 @@ impl Runner {
                 }
                 Next::Write(pause) => {
                     sleep_unless_zero(pause).await;
-                    let written = self.write_once(action.wanted().clone()).await;
-                    action.handle(written, clock::now())
+                    if let Some(user) = self.stop_requested_by() {
+                        action.handle_call_end(CallEnd::Stopped(user), clock::now())
+                    } else {
+                        let written = self.write_once(action.wanted().clone()).await;
+                        action.handle(written, clock::now())
+                    }
                 }
             };
         }
@@ -140,7 +144,10 @@ impl Runner {
     /// of the write.
     async fn write_once(&self, value: Value) -> Event {
         let epoch = self.segment.epoch;
-        self.write_if(value, Some(self.record.deadline), move |_, record| has_committed_intent(record, epoch)).await
+        self.write_if(value, Some(self.record.deadline), move |_, record| {
+            has_committed_intent(record, epoch) && record.call.stop_requested_by.is_none()
+        })
+        .await
     }
 }
 

@@ -37,6 +37,10 @@ impl Execution {
     pub fn for_command(segment: &Segment, record: &TagCommand, verification: Option<Verify>, is_inherited: bool) -> Option<Self> {
         let (device, tag) = segment.site.tag(&record.tag)?;
         let target = record.accepted.clone()?;
+        // A stop is harmless to repeat. Like a setpoint, it needs no committed intent, and is sent again if its response is lost.
+        if segment.context.cluster.read(|machine| machine.is_stop(record)) {
+            return Some(Self::Setpoint(Box::new(SetpointJob::new(record, target, None, segment.epoch, is_inherited)), None));
+        }
         if record.kind == CommandKind::Action {
             return Some(Self::Action(Box::new(action_run(segment, record, device, tag, target))));
         }

@@ -11,16 +11,17 @@
 use crate::segment::Segment;
 use labkeeper_drivers::bus::BusHandle;
 use labkeeper_drivers::capabilities;
-use labkeeper_drivers::driver::{Delivery, DriverError, NotSentReason, TransientCause, WriteError};
+use labkeeper_drivers::driver::{Delivery, DriverError, NotSentReason, Shortfall, TransientCause, WriteError};
 use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_model::{ErrorCode, Name, Timestamp, Value};
+use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
+use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job::{Event, Next, SetpointJob, current_value};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// How often to check whether a device reports a value that was written through an intermediary, such as an MQTT broker. Such a device
 /// pushes its values, so a check sends no request.
@@ -34,6 +35,7 @@ pub struct Runner {
     pub(super) handle: BusHandle,
     pub(super) device: Name,
     pub(super) tag: Name,
+    is_stop: bool,
 }
 
 impl Runner {
@@ -42,7 +44,8 @@ impl Runner {
     pub fn new(segment: Arc<Segment>, record: Arc<TagCommand>) -> Option<Self> {
         let (device, tag) = (Name::new(record.tag.device()).ok()?, Name::new(record.tag.tag()).ok()?);
         let handle = segment.bus_of(&device)?.clone();
-        Some(Self { segment, record, handle, device, tag })
+        let is_stop = segment.context.cluster.read(|machine| machine.is_stop(&record));
+        Some(Self { segment, record, handle, device, tag, is_stop })
     }
 
     /// Runs a setpoint's job until it ends, or until this node may not execute the command any more.
@@ -63,7 +66,9 @@ impl Runner {
                 _ if !self.should_continue() => return,
                 Next::Read(pause) => {
                     sleep_unless_zero(pause).await;
-                    self.read(readback.as_ref()).await
+                    let (motion, reading) = self.read_evidence(readback.as_ref()).await;
+                    job.handle_motion(motion, clock::now());
+                    Event::Read(reading)
                 }
                 Next::Write(pause) => {
                     sleep_unless_zero(pause).await;
@@ -82,8 +87,28 @@ impl Runner {
 
     /// Reads a tag of the command's device.
     pub(crate) async fn read(&self, tag: Option<&Name>) -> Event {
-        let Some(tag) = tag else { return Event::Read(Err("no tag to read back".into())) };
-        Event::Read(self.handle.read(&self.device, tag).await.map_err(|error| error.to_string()))
+        Event::Read(self.read_back(tag).await.0)
+    }
+
+    async fn read_back(&self, tag: Option<&Name>) -> (Result<Sample, String>, Option<Shortfall>) {
+        let Some(tag) = tag else { return (Err("no tag to read back".into()), None) };
+        let (reading, shortfall) = self.handle.read_back(&self.device, tag).await;
+        (reading.map_err(|error| error.to_string()), shortfall)
+    }
+
+    /// Reads the `done` tag and then the readback. In the other order, the readback could be from before the end of the move.
+    async fn read_evidence(&self, readback: Option<&Name>) -> (Motion, Result<Sample, String>) {
+        let motion = match self.segment.site.tag(&self.record.tag).and_then(|(device, tag)| Some((device, tag.done.as_ref()?))) {
+            Some((device, done)) => Motion::of_done(done, device, self.read_back(Some(&done.tag)).await.0),
+            None => Motion::Unreported,
+        };
+        let (reading, shortfall) = self.read_back(readback).await;
+        let motion = match (motion, shortfall) {
+            (_, Some(Shortfall::Fault(reason))) => Motion::Faulty(reason),
+            (Motion::Unreported | Motion::AtRest, Some(Shortfall::Distance(reason))) => Motion::Short(reason),
+            (motion, _) => motion,
+        };
+        (motion, reading)
     }
 
     /// Writes to the command's tag, but only before `deadline` and while `precondition` holds for the command's record. If only an
@@ -104,17 +129,16 @@ impl Runner {
     /// as the device's confirmation. Returns the time of the sample.
     async fn wait_for_confirmation(&self, value: &Value) -> Option<Timestamp> {
         let verify = self.segment.site.tag(&self.record.tag)?.1.verification(&self.tag, value)?;
-        let wait_for_readback = async {
-            loop {
-                match self.handle.read(&self.device, &verify.readback).await {
-                    Ok(sample) if current_value(&sample).is_some_and(|actual| actual.within(value, verify.tolerance)) => {
-                        return sample.time;
-                    }
-                    _ => sleep(CONFIRM_CHECK_INTERVAL).await,
+        let until = Instant::now() + verify.timeout;
+        loop {
+            match self.read_back(Some(&verify.readback)).await.0 {
+                Ok(sample) if current_value(&sample).is_some_and(|actual| actual.within(value, verify.tolerance)) => {
+                    return Some(sample.time);
                 }
+                _ if Instant::now() >= until || !self.is_owned() => return None,
+                _ => sleep(CONFIRM_CHECK_INTERVAL).await,
             }
-        };
-        timeout(verify.timeout, wait_for_readback).await.ok()
+        }
     }
 
     /// Sends one fenced write and returns its outcome. Returns `None` if an intermediary accepted the write and the device has not
@@ -129,7 +153,16 @@ impl Runner {
             return Some(blocked);
         }
         let guard = self.write_guard(deadline, value.clone(), precondition);
-        Some(match self.handle.write(&self.device, &self.tag, value, guard).await {
+        let outcome = if self.is_stop {
+            self.handle.write_priority(&self.device, &self.tag, value, None, guard).await
+        } else {
+            let _turn = self.handle.turn(&self.device).await;
+            if !self.should_continue() {
+                return Some(Event::NotSent("this node has stopped executing the command".into()));
+            }
+            self.handle.write(&self.device, &self.tag, value, guard).await
+        };
+        Some(match outcome {
             Ok(written) if written.delivery == Delivery::Forwarded => return None,
             Ok(written) => Event::Written(written.at),
             Err(error) => failure_event(error),
@@ -195,6 +228,7 @@ pub(super) fn failure_event(error: WriteError) -> Event {
         }
         WriteError::Refused(DriverError::Transient { cause: TransientCause::Busy, message }) => Event::Busy(message),
         WriteError::Refused(error) => Event::Refused(ErrorCode::WriteFailed, error.to_string()),
+        WriteError::MayHaveReached(error) if error.device_responded() => Event::Faulted(error.to_string()),
         WriteError::MayHaveReached(error) => Event::MayHaveReached(error.to_string()),
         error => Event::NotSent(error.to_string()),
     }

@@ -68,6 +68,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             }
             // This branch precedes the frequent events, so that they cannot starve it.
             _ = checks.tick() => {
+                control.review_jobs();
                 control.update_takeover();
                 control.update_reach();
             }
@@ -108,6 +109,8 @@ struct Control {
     /// The commands for which a job was started, with the task id while it runs. A finished job's entry is kept until its last report is in
     /// the replicated state. Until then, the command looks as if it had not been executed.
     started: BTreeMap<CommandId, Option<Id>>,
+    /// The log index from which commands may still need a job. Each periodic check resets it.
+    cursor: LogIndex,
     /// The writes for takeover policies: at most one per tag.
     writes: JoinSet<(Name, TagPath, bool)>,
     /// The ramps for takeover policies: at most one per tag.
@@ -120,7 +123,17 @@ impl Control {
         let takeover =
             Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
         let (jobs, writes, policy_ramps) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
-        Self { segment, inherited_until, takeover, reach: ReachMonitor::new(), jobs, started: BTreeMap::new(), writes, policy_ramps }
+        Self {
+            segment,
+            inherited_until,
+            takeover,
+            reach: ReachMonitor::new(),
+            jobs,
+            started: BTreeMap::new(),
+            cursor: 0,
+            writes,
+            policy_ramps,
+        }
     }
 
     /// Passes each device's milestones (connected, claimed and first read) from the buses to the takeover.
@@ -217,15 +230,20 @@ impl Control {
         }
     }
 
-    /// Starts a job for each executable command that has none. Removes the entries of finished jobs whose outcome is in the replicated
-    /// state.
+    /// Removes the entries of finished jobs whose outcome is in the replicated state, and has all open commands examined again.
+    fn review_jobs(&mut self) {
+        let segment = &self.segment;
+        let outstanding: BTreeSet<CommandId> =
+            segment.context.cluster.read(|machine| machine.outstanding(&segment.name).map(|record| record.id).collect());
+        self.started.retain(|id, running| running.is_some() || outstanding.contains(id));
+        self.cursor = 0;
+    }
+
+    /// Starts a job for each executable command that has none.
     fn start_jobs(&mut self) {
         let segment = Arc::clone(&self.segment);
-        let (outstanding, executable) = segment.context.cluster.read(|machine| {
-            let ids: BTreeSet<CommandId> = machine.outstanding(&segment.name).map(|record| record.id).collect();
-            (ids, assignment::commands(machine, &segment.name, &self.takeover))
-        });
-        self.started.retain(|id, running| running.is_some() || outstanding.contains(id));
+        let executable =
+            segment.context.cluster.read(|machine| assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor));
         for (record, verification) in executable {
             if self.started.contains_key(&record.id) {
                 continue;

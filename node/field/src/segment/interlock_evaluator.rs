@@ -154,6 +154,9 @@ impl InterlockEvaluator {
             return None;
         }
         self.interlocks.iter().filter(|interlock| interlock.tags.contains(tag)).find_map(|interlock| {
+            if self.cluster.read(|machine| machine.accept_as_stop(tag, Some(value), "").is_some()) {
+                return None;
+            }
             let record = self.recorded(&interlock.name);
             let requirement = self.evaluate(interlock);
             interlock.handle_violation(record);

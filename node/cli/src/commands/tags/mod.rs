@@ -15,6 +15,7 @@ pub(crate) mod ramp;
 pub(crate) mod run;
 pub(crate) mod select;
 pub(crate) mod set;
+pub(crate) mod stop;
 pub(crate) mod suggest;
 mod typed_value;
 pub(crate) mod watch;

@@ -1,7 +1,7 @@
 //! `labkeeper ramp`: pauses, resumes and stops setpoint ramps. Also formats a ramp as text and as JSON for other commands.
 
 use crate::client::identity::new_id;
-use crate::client::{Client, ClientArgs, Retry};
+use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::value;
@@ -9,9 +9,7 @@ use crate::output::{JsonLayout, Output};
 use labkeeper_model::Value;
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
-use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use serde::Serialize;
-use tonic::Response;
 
 /// Pause, resume or stop a setpoint ramp
 #[derive(Debug, clap::Subcommand)]
@@ -129,12 +127,7 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
     };
     let (tag, actor, reason) = (args.tag, args.client.actor(), args.reason);
     let request = v1::SteerRampRequest { tag, how: how.into(), actor, reason, wait_ms_max: 0, id: new_id() };
-    let response = Client::new(&args.client)?
-        .call(Retry::Idempotent, async |channel, _| {
-            CommandServiceClient::new(channel).steer_ramp(request.clone()).await.map(Response::into_inner)
-        })
-        .await?;
-    let command = response.command.ok_or_else(|| bad_response(&"missing command"))?;
+    let command = super::stop::steer(&Client::new(&args.client)?, &request).await?.ok_or_else(|| bad_response(&"missing command"))?;
     let ramp = Ramp::try_from(command.ramp.ok_or_else(|| bad_response(&"missing ramp"))?)?;
     let output = Output { json: args.client.json };
     if output.json {

@@ -2,6 +2,7 @@
 //!
 //! [`super::outcome`] sends the command and prints its outcome.
 
+use super::get::fetch_wire;
 use super::outcome::{self, CommandOutcome, RequestedCommand, Wait};
 use super::select::{SelectOptions, SelectTarget};
 use super::typed_value;
@@ -18,7 +19,7 @@ use std::io::IsTerminal as _;
 ///
 /// VALUE is parsed as true or false, an integer or a real number. A boolean tag also accepts on, off, 1 and 0. Anything else is taken as a
 /// label or text. Exits with status 0 only if the --wait level was reached. On a terminal without --wait, it is enough that the device has
-/// accepted the value, or that its ramp is moving.
+/// accepted the value, or that its ramp is moving, as long as the device still responds.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetArgs {
     /// Tag as segment/device/tag
@@ -89,13 +90,18 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
 }
 
 /// Checks whether the wait ended only because the tag is ramping, or because its readback is still following a confirmed write.
+/// A device that has stopped responding is not under way.
 async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> bool {
-    outcome.wait_error.as_ref().is_some_and(|error| error.code == ErrorCode::WaitTimedOut.to_string())
-        && (outcome.json.state == Some(CommandState::Written.as_str())
-            || typed_value::reading(client, tag)
-                .await
-                .and_then(|reading| reading.ramp)
-                .is_some_and(|ramp| ramp.state() == v1::RampState::Ramping))
+    if outcome.wait_error.as_ref().is_none_or(|error| error.code != ErrorCode::WaitTimedOut.to_string()) {
+        return false;
+    }
+    let Some((device, _)) = tag.rsplit_once('/') else { return false };
+    let readings = fetch_wire(client, &[format!("{device}/*")], false).await.unwrap_or_default();
+    let Some(own) = readings.iter().find(|reading| reading.tag == tag) else { return false };
+    let is_good = |reading: &v1::TagReading| reading.sample.as_ref().is_some_and(|sample| sample.quality() == v1::Quality::Good);
+    let responds = if own.access() == v1::Access::Write { readings.iter().any(is_good) } else { is_good(own) };
+    let is_moving = |ramp: &v1::Ramp| ramp.state() == v1::RampState::Ramping && ramp.time_to_target_s.is_some_and(|left| left > 0.0);
+    responds && (outcome.json.state == Some(CommandState::Written.as_str()) || own.ramp.as_ref().is_some_and(is_moving))
 }
 
 /// Sends a setpoint command and waits until it reaches `level`.

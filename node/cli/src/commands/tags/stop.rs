@@ -1,0 +1,63 @@
+//! `labkeeper stop`: stops a tag's move, ramp or long action, and waits until the device is at rest.
+
+use crate::client::identity::new_id;
+use crate::client::{Client, ClientArgs, Retry};
+use crate::error::CliError;
+use crate::output::{JsonLayout, Output};
+use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::command_service_client::CommandServiceClient;
+use tokio::time::Instant;
+use tonic::Response;
+
+/// The wait of one request, in milliseconds. It is below the shortest timeout of an attempt.
+const WAIT_MS: u32 = 500;
+
+/// Stop a move, a ramp or a long action
+///
+/// Cancels the tag's open commands, and runs its stop action ahead of all other commands. No control lock, hold or interlock blocks it.
+/// Fails if the device cannot be stopped, or is not at rest within --timeout.
+#[derive(Debug, clap::Args)]
+pub(crate) struct StopArgs {
+    /// Tag as segment/device/tag
+    tag: String,
+    /// Reason, for the audit log
+    #[arg(long, default_value = "")]
+    reason: String,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Fails if the stop is refused or not confirmed in time, or if no node responds.
+pub(crate) async fn run(args: StopArgs) -> Result<(), CliError> {
+    let (how, actor) = (v1::RampSteer::Halt.into(), args.client.actor());
+    let request = v1::SteerRampRequest { tag: args.tag, how, actor, reason: args.reason, wait_ms_max: WAIT_MS, id: new_id() };
+    let action = steer(&Client::new(&args.client)?, &request).await?;
+    let (output, tag) = (Output { json: args.client.json }, request.tag);
+    match action {
+        _ if output.json => {
+            output.json(&serde_json::json!({ "tag": tag, "command": action.map(|action| action.id) }), JsonLayout::Document)
+        }
+        Some(action) => output.line(format!("{tag}: stopped with {}", action.tag)),
+        None => output.line(format!("{tag}: no command is running any more; the tag has no stop action")),
+    }
+}
+
+/// Sends a request, and repeats it for as long as the node reports an unconfirmed stop.
+pub(super) async fn steer(client: &Client, request: &v1::SteerRampRequest) -> Result<Option<v1::Command>, CliError> {
+    let until = Instant::now() + client.timeout();
+    loop {
+        let call = async |channel, _| CommandServiceClient::new(channel).steer_ramp(request.clone()).await.map(Response::into_inner);
+        let response = client.call(Retry::Idempotent, call).await?;
+        if response.unconfirmed.is_empty() {
+            return Ok(response.command);
+        }
+        if Instant::now() >= until {
+            let (code, message) = (ErrorCode::NotStopped, response.unconfirmed);
+            return Err(CliError::from_wire(&v1::Error { code: code.to_string(), message, remedy: code.remedy().to_owned() }));
+        }
+    }
+}
