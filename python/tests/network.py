@@ -11,6 +11,8 @@ from harness import free_port
 
 class Network:
     def __enter__(self):
+        # The two nodes between which nothing is delivered.
+        self.broken_link = set()
         self.cut_off, self._nodes, started = None, [], threading.Event()
 
         async def run():
@@ -41,7 +43,7 @@ class Network:
         async def pump(source, sink):
             try:
                 while data := await source.read(1 << 16):
-                    while caller and self.cut_off in (caller, node):
+                    while caller and (self.cut_off in (caller, node) or self.broken_link == {caller, node}):
                         await asyncio.sleep(0.05)
                     sink.write(data)
                     await sink.drain()

@@ -32,7 +32,7 @@ from .errors import (
     VerifyFailed,
 )
 from .tables import Gap, History, Readings, Update
-from .types import Alarm, Holder, Outcome, Ramp, RampStatus, Reading, Setpoint, Value
+from .types import Alarm, Holder, Outcome, Ramp, RampStatus, Reading, Setpoint, SetpointLoss, Value
 
 __version__ = "0.4.0"
 
@@ -77,6 +77,7 @@ __all__ = [
     "Screen",
     "ScreenRevision",
     "Setpoint",
+    "SetpointLoss",
     "StillGoing",
     "Subscription",
     "Superseded",

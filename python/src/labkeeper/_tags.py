@@ -18,7 +18,7 @@ from ._web import Refusal, TransportError
 from ._wire import Message, enum_name, from_value
 from .errors import Rejected, Unreachable
 from .tables import DISCONNECTED, KINDS, WRITE_ONLY, ColumnIndex, RawSample, Readings, Update
-from .types import RampStatus, Reading, Setpoint
+from .types import RampStatus, Reading, Setpoint, SetpointLoss
 
 Tags = str | Iterable[str]
 
@@ -227,7 +227,8 @@ def _metadata(reading: Message) -> dict[str, Any]:
     if reading.HasField("setpoint"):
         raw = reading.setpoint
         state, time = enum_name("CommandState", raw.state), datetime.fromtimestamp(raw.set_unix_ms / 1000, UTC) if raw.set_unix_ms else None
-        setpoint = Setpoint(from_value(raw.value), raw.revision, state, raw.actor, raw.reason, raw.command_id, time=time)
+        lost = SetpointLoss(from_value(raw.lost.actual), raw.lost.cause) if raw.HasField("lost") else None
+        setpoint = Setpoint(from_value(raw.value), raw.revision, state, raw.actor, raw.reason, raw.command_id, time=time, lost=lost)
     return {
         "unit": reading.unit,
         "owner": reading.owner,

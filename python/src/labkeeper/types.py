@@ -62,6 +62,16 @@ class Via:
 
 
 @dataclass(frozen=True)
+class SetpointLoss:
+    """How a device differs from a setpoint that it once had."""
+
+    actual: Value | None
+    """The value of the tag or of its readback."""
+    cause: str
+    """The cause, for users; empty if it is not known."""
+
+
+@dataclass(frozen=True)
 class Setpoint:
     """A tag's desired value, and the state of the command that set it."""
 
@@ -73,6 +83,8 @@ class Setpoint:
     command_id: str
     time: datetime | None = field(default=None, kw_only=True)
     """When it was set; `None` if that is not known."""
+    lost: SetpointLoss | None = field(default=None, kw_only=True)
+    """Set if the command was verified, but the device has another value now."""
 
 
 @dataclass(frozen=True)

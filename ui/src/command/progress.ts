@@ -7,7 +7,7 @@
 //
 // The states come from the site (CommandState). This module only maps them to steps.
 
-import { type Command, CommandKind, CommandState } from '../gen/labkeeper/v1/command_pb.js';
+import { type Command, CommandKind, CommandState, type Setpoint } from '../gen/labkeeper/v1/command_pb.js';
 
 export type Step = { name: string; state: 'done' | 'current' | 'waiting' | 'failed'; atMs: number | undefined; detail: string };
 
@@ -119,4 +119,15 @@ function detailOf(command: Command, state: CommandState, done: boolean): string 
 
 export function capitalised(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/** Names the state of a setpoint. One that the device no longer has is lost, although its command was verified. */
+export function nameOfSetpoint({ state, lost }: Setpoint): string {
+  return lost ? 'lost' : nameOf(state);
+}
+
+/** Returns a setpoint's state in brackets, or nothing if the device has the setpoint or the state is unknown. */
+export function remarkOnSetpoint(setpoint: Setpoint): string {
+  const isSettled = !setpoint.lost && [CommandState.UNSPECIFIED, CommandState.VERIFIED].includes(setpoint.state);
+  return isSettled ? '' : `(${nameOfSetpoint(setpoint)})`;
 }

@@ -16,6 +16,17 @@ export function isAnnunciated({ state }: AlarmStatus): boolean {
   return !['normal', 'shelved', 'suppressed', 'out_of_service'].includes(state);
 }
 
+/** Returns the alarms that look normal only because they cannot be evaluated. */
+export function unevaluatedOf(alarms: readonly AlarmStatus[]): readonly AlarmStatus[] {
+  return alarms.filter(({ state, badQuality, priority }) => state === 'normal' && badQuality !== '' && priorityOf(priority) !== undefined);
+}
+
+/** Returns the headline for a list without annunciated alarms. */
+export function quietTitleOf(alarms: readonly AlarmStatus[]): string {
+  const count = unevaluatedOf(alarms).length;
+  return count === 0 ? 'Nothing needs attention.' : `${count} ${count === 1 ? 'alarm' : 'alarms'} cannot be evaluated.`;
+}
+
 /** Returns the annunciated alarms sorted by priority, then unacknowledged first, then active first, then oldest first. */
 export function worstFirst(alarms: readonly AlarmStatus[]): readonly AlarmStatus[] {
   const rank = ({ priority, acknowledged, active, raisedUnixNs = 0n }: AlarmStatus) =>

@@ -89,6 +89,8 @@ class CommandWidget(QWidget):
         state = reading.setpoint.state if reading.setpoint else ""
         if reading.ramp and reading.ramp.state != "done":
             return reading.ramp.state, ""
+        if reading.setpoint and (lost := reading.setpoint.lost):
+            return f"lost: device has {self._describe(reading, lost.actual)}", RED
         return state_text(state), RED if state in _FAILED_STATES else GREY if state == "verified" else ""
 
     def _hint(self) -> str:

@@ -1,7 +1,7 @@
 <!-- The active alarms: a matrix of counts, and a list with guidance. In a flood, the list is grouped by device. -->
 <script lang="ts">
   import { tick } from 'svelte';
-  import { isAnnunciated } from '../../data/alarms';
+  import { isAnnunciated, quietTitleOf } from '../../data/alarms';
   import type { AlarmJournalEntry, AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { ALARMS, actionOf, isTyping, ROWS } from '../keys';
@@ -123,7 +123,7 @@
       </div>
     {/if}
     {#if shown.length === 0 && groups.every(({ count }) => count === 0)}
-      <Empty icon="alarm" title={annunciated.length === 0 ? 'Nothing needs attention.' : 'No alarm matches.'}>
+      <Empty icon="alarm" title={annunciated.length === 0 ? quietTitleOf(page.alarms.all) : 'No alarm matches.'}>
         {#if annunciated.length > 0}<button onclick={() => page.address.go({ filter: '' })}>Show all {annunciated.length}</button>{/if}
       </Empty>
     {:else}

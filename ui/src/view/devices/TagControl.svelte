@@ -1,11 +1,10 @@
 <!-- One writable tag of a device: its value, its setpoint and its controls. -->
 <script lang="ts">
   import { formatSetpoint, describeOrigin } from '../../command/entry';
-  import { nameOf } from '../../command/progress';
+  import { remarkOnSetpoint } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import { describeTag } from '../../format/alarm';
-  import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { LiveTag } from '../parts/live.svelte';
   import Operate from '../setpoint/Operate.svelte';
@@ -48,9 +47,8 @@
         {#if reading.setpoint}
           <span class="quiet set">
             set to {formatSetpoint(reading.setpoint.value, reading.labels)}
-            {formatUnit(reading.unit)}{[CommandState.UNSPECIFIED, CommandState.VERIFIED].includes(reading.setpoint.state)
-              ? ''
-              : ` (${nameOf(reading.setpoint.state)})`}
+            {formatUnit(reading.unit)}
+            {remarkOnSetpoint(reading.setpoint)}
             {describeOrigin(reading.setpoint, page.site.ms)}
           </span>
         {:else}<span class="quiet set">never set</span>{/if}

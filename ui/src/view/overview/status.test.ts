@@ -96,6 +96,12 @@ describe('normal operation', () => {
     for (const unknown of [{ alarms: undefined }, { cluster: undefined }, { alarmsAsOfMs: NOW - 9_000 }, { isFresh: false }])
       expect(status(unknown).kind).toBe('unknown');
   });
+  it('is not reported while an alarm cannot be evaluated, unless that alarm is silenced', () => {
+    const alarm = { alarm: TOO_WARM, state: 'normal', priority: 'critical', badQuality: 'bad:no_value' };
+    expect(status({ alarms: listOf(alarm) })).toMatchObject({ kind: 'unknown', title: '1 alarm cannot be evaluated.' });
+    for (const silenced of [{ state: 'suppressed' }, { priority: 'diagnostic' }])
+      expect(status({ alarms: listOf({ ...alarm, ...silenced }) }).kind).toBe('normal');
+  });
   it('mentions shelved alarms', () => {
     expect(status({ alarms: listOf({ ...WARM, state: 'shelved' }) })).toMatchObject({ kind: 'normal', context: '1 alarm is shelved.' });
   });

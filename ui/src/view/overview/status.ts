@@ -4,7 +4,7 @@
 // normal operation. An unknown state is never reported as normal.
 
 import { formatMeasured } from '../../command/entry';
-import { worstFirst } from '../../data/alarms';
+import { quietTitleOf, unevaluatedOf, worstFirst } from '../../data/alarms';
 import { isControlled } from '../../data/controlled';
 import { numberOf } from '../../data/store';
 import { describeAlarm, priorityOf, type Priority, tagOfAlarm } from '../../format/alarm';
@@ -159,7 +159,7 @@ function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
 function normalStatus(
   alarms: readonly AlarmStatus[],
   cluster: GetClusterStatusResponse,
-  { isFresh, isReplay, alarmsAsOfMs }: StatusInput,
+  { isFresh, isReplay, alarmsAsOfMs, site }: StatusInput,
 ): Status {
   if (isReplay) return { kind: 'normal', title: 'Nothing needed attention.', advice: 'No alarm was active.', context: '' };
   // A stale empty list does not prove that there are no alarms now.
@@ -169,6 +169,13 @@ function normalStatus(
   // A held tag accepts no setpoints, and its ramp stalls. Only the stalled ramp raises an alarm, and only from feature level 3 on.
   const [held] = segments.flatMap((segment) => segment.held);
   if (held) return { kind: 'unknown', title: `${held.tag} is held.`, advice: 'Check the device, then release it.', context: '' };
+  // `system/not-evaluated` follows only after a delay, and only from feature level 4 on.
+  const [unevaluated] = unevaluatedOf(alarms);
+  if (unevaluated) {
+    const { displayName, source } = describeAlarm(unevaluated.alarm, site);
+    const advice = `Check the input of ${displayName}, ${source}: ${unevaluated.badQuality}.`;
+    return { kind: 'unknown', title: quietTitleOf(alarms), advice, context: '' };
+  }
   const controlled = segments.filter((segment) => isControlled(segment, cluster)).length;
   const sum = (of: 'devices' | 'devicesOnline') => segments.reduce((all, segment) => all + segment[of], 0);
   const [devices, online] = [sum('devices'), sum('devicesOnline')];
@@ -176,7 +183,7 @@ function normalStatus(
   return {
     ...(controlled < segments.length
       ? { kind: 'unknown', title: 'Waiting for a takeover.' }
-      : { kind: 'normal', title: 'Nothing needs attention.' }),
+      : { kind: 'normal', title: quietTitleOf(alarms) }),
     advice:
       segments.length === 0
         ? 'The site has no segments. Add them to site.toml, and apply the file.'

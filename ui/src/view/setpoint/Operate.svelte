@@ -48,6 +48,8 @@
   const isOperable = $derived(reading !== undefined && isWritable(reading) && canOperate(page));
   const isRamping = $derived(isRampActive(reading?.ramp));
   const hasDraft = $derived(flow?.stage === 'editing' || flow?.stage === 'review');
+  /** Whether the device no longer has the value of this tab's command, whose steps end with "Verified". */
+  const isLost = $derived(flow?.stage === 'sent' && reading?.setpoint?.lost && reading.setpoint.commandId === flow.request.id);
 
   // These are separate derived values so that the query is kept when the list is rebuilt with the same tag.
   const stableTag = $derived(tag);
@@ -185,7 +187,7 @@
         bind:this={reviewPanel}
       />
     {:else}
-      {#if flow && !isRamping}<SetpointProgress {flow} labels={reading?.labels} hasInternals={page.operator.hasInternals} />{/if}
+      {#if flow && !isRamping && !isLost}<SetpointProgress {flow} labels={reading?.labels} hasInternals={page.operator.hasInternals} />{/if}
       {#if !isRamping && (!flow || flow.finished)}{@render choices()}{/if}
     {/if}
     {#if twoPersonSelection}<Countersign {page} {reading} selection={twoPersonSelection} ondone={explanation.start} />{/if}

@@ -1,7 +1,7 @@
 <!-- The selected tag's value, limits, controls and history. -->
 <script lang="ts">
   import { formatRange, formatSetpoint, hasSetpoint, isWritable, describeOrigin } from '../../command/entry';
-  import { nameOf } from '../../command/progress';
+  import { nameOfSetpoint } from '../../command/progress';
   import { scaleOf } from '../../data/bands';
   import { numberOf } from '../../data/store';
   import { titleOf } from '../../format/alarm';
@@ -82,7 +82,7 @@
             <dd data-testid="setpoint">
               {#if reading.setpoint}
                 {formatSetpoint(reading.setpoint.value, reading.labels)}
-                {formatUnit(reading.unit)}{reading.setpoint.state ? ` · ${nameOf(reading.setpoint.state)}` : ''}
+                {formatUnit(reading.unit)}{reading.setpoint.state ? ` · ${nameOfSetpoint(reading.setpoint)}` : ''}
                 {@const origin = describeOrigin(reading.setpoint, page.site.ms)}
                 {#if origin}<div class="quiet origin">Set {origin}</div>{/if}
               {:else}<span class="quiet">never set</span>{/if}

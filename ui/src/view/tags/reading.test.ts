@@ -91,6 +91,12 @@ describe('a setpoint', () => {
     const unread = { ...drifting, drift: { outcome: ReconcileOutcome.UNREADABLE } as never };
     expect(noticesOfTag(unread)).toEqual(['The device could not be read: nothing was written.']);
   });
+  it('is lost instead of verified when the device has another value', () => {
+    const reading = withState(CommandState.VERIFIED);
+    reading.setpoint!.lost = { actual: { kind: { case: 'number', value: 20 } }, cause: '' } as never;
+    expect(formatSetpointCell(reading, undefined)).toEqual({ value: '22.50', state: 'lost', kind: 'drifting' });
+    expect(noticesOfTag(reading)).toEqual(['The setpoint is lost, and the device has 20.00 °C: the cause is not known.']);
+  });
   it('shows a draft as a draft', () => {
     const reading = withState(CommandState.VERIFIED);
     expect(formatSetpointCell(reading, edit(begin(reading), { text: '30' }))).toEqual({ value: '30', state: 'draft', kind: 'moving' });

@@ -58,6 +58,7 @@ export function formatSetpointCell(
   if (flow?.stage === 'editing' || flow?.stage === 'review') return { value: flow.text, state: 'draft', kind: 'moving' };
   const value = setpoint ? formatSetpoint(setpoint.value, reading.labels) : '';
   if (reading.hold) return { value, state: 'held', kind: 'held' };
+  if (setpoint?.lost) return { value, state: 'lost', kind: 'drifting' };
   if (reading.drift) return { value, state: 'drifts', kind: 'drifting' };
   if (!setpoint) return { value: '', state: isWritable(reading) ? 'not set' : '', kind: 'none' };
   // History does not record the command state.
@@ -66,15 +67,18 @@ export function formatSetpointCell(
   return { value, state: nameOf(setpoint.state), kind };
 }
 
-/** Returns sentences about a tag's hold and its drift after a takeover. */
-export function noticesOfTag({ unit, labels, hold, drift }: TagReading): string[] {
+/** Returns sentences about a tag's hold, and about its lost setpoint or its drift after a takeover. */
+export function noticesOfTag({ unit, labels, hold, drift, setpoint }: TagReading): string[] {
   const notices: string[] = [];
   if (hold) {
     const why = hold.reason === TagHoldReason.DANGEROUS ? 'It is dangerous, and only the lease blocks a lost node’s late write.' : '';
     const since = hold.reason === TagHoldReason.RESTORED ? 'restore' : 'takeover';
     notices.push(`Held since a ${since}: it takes no setpoints until a user has checked it. ${why}`.trim());
   }
-  if (drift) {
+  if (setpoint?.lost) {
+    const actual = `${formatValue(setpoint.lost.actual, labels)} ${formatUnit(unit)}`.trim();
+    notices.push(`The setpoint is lost, and the device has ${actual}: ${setpoint.lost.cause || 'the cause is not known'}.`);
+  } else if (drift) {
     const actual = `${formatValue(drift.actual, labels)} ${formatUnit(unit)}`.trim();
     notices.push(
       `${drift.actual ? `The device had ${actual} at the takeover` : 'The device could not be read'}: ${OUTCOMES[drift.outcome]}.`,

@@ -1,11 +1,10 @@
 <!-- A writable tag: its readback, its setpoint and its controls. -->
 <script lang="ts">
   import { describeOrigin, formatSetpoint, isWritable } from '../../../command/entry';
-  import { nameOf } from '../../../command/progress';
+  import { remarkOnSetpoint } from '../../../command/progress';
   import { numberOf } from '../../../data/store';
   import { titleOf } from '../../../format/alarm';
   import { formatUnit } from '../../../format/number';
-  import { CommandState } from '../../../gen/labkeeper/v1/command_pb.js';
   import type { Card } from '../../../gen/labkeeper/v1/screen_pb.js';
   import type { AppState } from '../../../state/page.svelte';
   import Indicator from '../../parts/Indicator.svelte';
@@ -32,7 +31,6 @@
   const setpoint = $derived(reading?.setpoint);
   /** A readback in another unit does not belong on the setpoint's scale. */
   const scale = $derived(live.reading?.unit === reading?.unit ? page.config.scaleOf(tag) : undefined);
-  const isSettled = $derived(!setpoint?.state || setpoint.state === CommandState.VERIFIED);
 </script>
 
 <div class="operate">
@@ -54,7 +52,7 @@
         <p class="quiet" data-testid="card-setpoint">
           {#if setpoint}
             Set to <b>{formatSetpoint(setpoint.value, reading.labels)} {formatUnit(reading.unit)}</b>
-            {isSettled ? '' : `(${nameOf(setpoint.state)})`}
+            {remarkOnSetpoint(setpoint)}
             <span class="small">{describeOrigin(setpoint, page.site.ms)}</span>
           {:else}Never set{/if}
         </p>
