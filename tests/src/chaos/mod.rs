@@ -15,4 +15,5 @@ pub mod ownership_checker;
 pub mod scenario;
 pub mod seed;
 pub mod slow_takeovers;
+pub mod unfinished_takeovers;
 pub mod workloads;

@@ -23,6 +23,7 @@ use labkeeper_tests::chaos::liveness::{self, Monitor};
 use labkeeper_tests::chaos::load::{self, Load};
 use labkeeper_tests::chaos::outage::{until_committed, until_controlled_with_retries};
 use labkeeper_tests::chaos::slow_takeovers::{self, ScenarioRun};
+use labkeeper_tests::chaos::unfinished_takeovers;
 use labkeeper_tests::chaos::workloads::runner::{self, ScenarioRecords, WorkloadRunner};
 use labkeeper_tests::chaos::{scenario, seed};
 use labkeeper_tests::distribution::Distribution;
@@ -128,6 +129,7 @@ async fn under_long_faults_failover_works_and_no_outage_is_silent() -> anyhow::R
             oracle.record(command).map_err(anyhow::Error::msg)?;
         }
         evidence.check(&cluster).await.context(name.clone())?;
+        unfinished_takeovers::check(&cluster, &evidence, nemesis.faults()).await.context(name.clone())?;
         println!("{name}: longest outage {outage:.1?}");
     }
     cluster.wait_applied(oracle.commands().map(|command| command.log_index).max().unwrap_or(0)).await?;
@@ -206,6 +208,7 @@ impl ChaosRun {
     /// Checks one scenario while no client sends commands. Returns a summary of how much was checked.
     pub(crate) async fn check_scenario(&mut self, cluster: &Cluster, outcome: ScenarioOutcome) -> anyhow::Result<String> {
         let checked_writes = self.evidence.check(cluster).await?;
+        unfinished_takeovers::check(cluster, &self.evidence, self.nemesis.faults()).await?;
         self.workloads.check(cluster, &self.nemesis, &self.evidence, outcome.workloads).await?;
         let mut samples = 0;
         for segment in ["cryo", "furnace", "vacuum"] {
