@@ -17,6 +17,10 @@ pub struct Capabilities {
     pub is_controlled: bool,
     /// Whether the device stands for an instrument, to which a node can lose its path.
     pub has_instrument: bool,
+    /// Whether the node itself connects to the instrument, or to its gate or driver host. Only then can it check its path.
+    pub has_address: bool,
+    /// Whether a connection starts with a login or a session, which a server can refuse to one node alone.
+    pub has_login: bool,
     /// Whether another node can connect without disturbing the owner's connection.
     pub allows_other_connections: bool,
     /// Whether an action runs in steps, with arguments, progress and a result.
@@ -37,6 +41,8 @@ impl Capabilities {
         Self {
             is_controlled: true,
             has_instrument: true,
+            has_address: true,
+            has_login: false,
             allows_other_connections: device.fencing.allows_other_connections(),
             has_action_steps: false,
             confirms_final_value: false,
@@ -71,9 +77,9 @@ pub trait Descriptor: Sync {
         false
     }
 
-    /// Finds the address at which the device accepts connections, without connecting. `source` is the local address for a search.
-    fn locate<'a>(&self, device: &'a DeviceSpec, _source: Option<IpAddr>) -> BoxFuture<'a, Option<SocketAddr>> {
-        Box::pin(async { tokio::net::lookup_host(&device.address).await.ok()?.next() })
+    /// Finds the addresses at which the device accepts connections, without connecting. `source` is the local address for a search.
+    fn locate<'a>(&self, device: &'a DeviceSpec, _source: Option<IpAddr>) -> BoxFuture<'a, Vec<SocketAddr>> {
+        Box::pin(crate::path::resolve(&device.address))
     }
 
     /// Splits the response of [`crate::Driver::probe`] into the answers that a user sees.

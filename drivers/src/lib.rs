@@ -35,6 +35,7 @@ pub mod mqtt;
 #[cfg_attr(not(feature = "opcua"), path = "opcua/missing.rs")]
 mod opcua;
 mod open;
+pub mod path;
 mod poll_interval;
 mod protocol_settings;
 pub mod python;

@@ -363,6 +363,8 @@ impl NodeContext {
             me: self.node_id(),
             lease_handle: self.lease_handle.clone(),
             source: self.config.field_source,
+            check_paths: self.config.check_paths,
+            buses: self.status.buses.clone(),
         }
     }
 

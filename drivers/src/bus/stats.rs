@@ -64,8 +64,11 @@ pub struct QueueStats {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeviceStats {
     pub health: HealthState,
-    /// Whether the last request or connection attempt got no valid response.
+    /// Whether the last request or connection attempt got no valid response. Until this run of the bus has read the device, that includes
+    /// earlier failures.
     pub is_failing: bool,
+    /// Whether the device is failing, and has had a timeout or several failures. A single crash of a driver does not count.
+    pub is_silent: bool,
     /// Requests sent to the device.
     pub requests: u64,
     /// Requests that failed, by kind.
@@ -87,11 +90,20 @@ pub struct DeviceStats {
     pub last_error: Option<String>,
 }
 
+impl DeviceStats {
+    /// Records that a request or a connection attempt got no valid response. Call it before `is_failing` is updated.
+    pub(super) const fn record_failure(&mut self, error: &DriverError) {
+        self.is_silent = self.is_failing || matches!(error, DriverError::Transient { cause: TransientCause::Timeout, .. });
+    }
+}
+
 /// The statistics of one bus.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BusStats {
     /// The health of the connection. It stays online until an attempt to reopen the connection fails.
     pub link: HealthState,
+    /// Whether an attempt to open the connection is in progress.
+    pub is_connecting: bool,
     /// Attempts to open the connection.
     pub connects: u64,
     /// Connection attempts that failed.

@@ -235,6 +235,7 @@ impl<D: Driver> BusLoop<D> {
     pub(super) async fn connect(&mut self) -> Result<(), DriverError> {
         self.held.clear();
         self.shared.stats.lock().connects += 1;
+        self.shared.stats.lock().is_connecting = true;
         let outcome = match self.shared.may_connect() {
             Ok(()) => self.driver.connect().await,
             Err(reason) => Err(DriverError::unreachable(format!("not allowed to connect: {reason}"))),
@@ -243,6 +244,7 @@ impl<D: Driver> BusLoop<D> {
             Ok(()) => self.on_connected(),
             Err(error) => self.on_connect_failed(error),
         }
+        self.shared.stats.lock().is_connecting = false;
         outcome
     }
 
@@ -271,7 +273,10 @@ impl<D: Driver> BusLoop<D> {
         for index in 0..self.devices.len() {
             self.shared.last_values.lock().report_device_failure(index, error);
             self.record_if_fenced(index, error);
-            self.update_stats(index, |device_stats| device_stats.last_error = Some(error.to_string()));
+            self.update_stats(index, |device_stats| {
+                device_stats.record_failure(error);
+                device_stats.last_error = Some(error.to_string());
+            });
         }
     }
 
@@ -283,6 +288,9 @@ impl<D: Driver> BusLoop<D> {
         self.scheduler.record_failure(device, started, self.line_free_at(), jitter());
         if !self.driver.is_connected() {
             self.scheduler.record_disconnect(now());
+        }
+        if let Some(stats) = self.shared.stats.lock().devices.get_mut(&self.devices[device].name) {
+            stats.record_failure(error);
         }
         self.count_error(device, error);
     }
@@ -315,7 +323,8 @@ impl<D: Driver> BusLoop<D> {
         let mut stats = self.shared.stats.lock();
         let Some(device) = stats.devices.get_mut(name) else { return };
         change(device);
-        device.is_failing = self.scheduler.is_failing(index);
+        device.is_failing = self.scheduler.is_failing(index) || (device.is_failing && !self.devices[index].has_polled_all_tags);
+        device.is_silent &= device.is_failing;
         // Each run resets the health, and the supervisor never quarantines a driver whose failures are far apart. Repeated faults must
         // therefore mark the device as offline here.
         let keeps_failing = !self.devices[index].has_polled_all_tags && *self.shared.faults.lock() >= OFFLINE_AFTER;

@@ -15,6 +15,12 @@ impl Descriptor for Computed {
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
-        Capabilities { is_controlled: false, has_instrument: false, allows_other_connections: true, ..Capabilities::of_instrument(device) }
+        Capabilities {
+            is_controlled: false,
+            has_instrument: false,
+            has_address: false,
+            allows_other_connections: true,
+            ..Capabilities::of_instrument(device)
+        }
     }
 }

@@ -21,13 +21,13 @@ impl Descriptor for Epics {
         parts.open(move |spec, link| EpicsDriver::new(spec, link, site))
     }
 
-    fn locate<'a>(&self, device: &'a DeviceSpec, source: Option<IpAddr>) -> BoxFuture<'a, Option<SocketAddr>> {
+    fn locate<'a>(&self, device: &'a DeviceSpec, source: Option<IpAddr>) -> BoxFuture<'a, Vec<SocketAddr>> {
         let pvs: Vec<&str> = device.tags.values().filter_map(|tag| tag.source.variable()?.pv.as_deref()).take(SEARCHED_PVS_MAX).collect();
-        Box::pin(async move { super::server_address(&device.address, source, &pvs).await.ok() })
+        Box::pin(async move { super::server_address(&device.address, source, &pvs).await.into_iter().collect() })
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
-        Capabilities { echoes_setpoints: true, ..Capabilities::of_instrument(device) }
+        Capabilities { echoes_setpoints: true, has_login: true, ..Capabilities::of_instrument(device) }
     }
 
     fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {

@@ -17,7 +17,7 @@ impl Descriptor for Mqtt {
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
         // A node that is not the owner has its own client id.
-        Capabilities { allows_other_connections: true, has_separate_messages: true, ..Capabilities::of_instrument(device) }
+        Capabilities { allows_other_connections: true, has_separate_messages: true, has_login: true, ..Capabilities::of_instrument(device) }
     }
 
     fn waits_for_push(&self, device: &DeviceSpec, _: &TagSpec) -> bool {

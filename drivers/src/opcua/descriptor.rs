@@ -2,11 +2,12 @@
 
 use super::OpcUaDriver;
 use crate::bus::{BusFactory, BusHandle};
-use crate::descriptor::Descriptor;
+use crate::descriptor::{Capabilities, Descriptor};
 use crate::driver::DriverError;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
+use labkeeper_model::site::DeviceSpec;
 
 pub(crate) struct OpcUa;
 
@@ -14,6 +15,10 @@ impl Descriptor for OpcUa {
     fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
         let protocols = parts.options.protocols.clone();
         parts.open(move |spec, link| OpcUaDriver::new(spec, link, protocols.clone()))
+    }
+
+    fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
+        Capabilities { has_login: true, ..Capabilities::of_instrument(device) }
     }
 
     fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {

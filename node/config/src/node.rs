@@ -55,6 +55,8 @@ pub struct NodeConfig {
     pub seeds: Vec<String>,
     /// The source address for device connections on a host with several networks. If `None`, the operating system chooses it.
     pub field_source: Option<IpAddr>,
+    /// Whether the node checks its paths to the devices.
+    pub check_paths: bool,
     /// The file with the password for the site's mail server. It is read each time a mail is sent.
     pub mail_password_file: Option<PathBuf>,
     /// The file with database passwords, in `.pgpass` format. It is read at each use.
@@ -157,6 +159,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
     let advertise_http = advertised(&root, advertise.as_ref(), "http", http, url).or_else(|| http.map(|a| format!("http://{a}")));
     let seeds = cluster.as_ref().and_then(|t| t.get("seeds", values::list(host_port))).unwrap_or_default();
     let field_source = field.as_ref().and_then(|t| t.get("source", source_address));
+    let check_paths = field.as_ref().and_then(|t| t.get("check_paths", values::flag)).unwrap_or(true);
     let timing = Timing::read(timing_table.as_ref());
     let drivers = DriversConfig::read(&root);
     let history_table = root.table("history");
@@ -183,6 +186,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
         advertise_http: advertise_http?,
         seeds,
         field_source,
+        check_paths,
         mail_password_file,
         postgres_password_file,
         nats_password_file,

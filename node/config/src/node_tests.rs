@@ -23,6 +23,7 @@ seeds = ["10.1.0.5:7600", "10.2.0.5:7600"]
 
 [field]
 source = "10.3.0.5"
+check_paths = false
 
 [timing]
 heartbeat = "50ms"
@@ -66,6 +67,7 @@ fn every_key_is_read() {
     assert_eq!(config.advertise_http, "http://10.1.0.5:7680", "without the slash");
     assert_eq!(config.seeds, ["10.1.0.5:7600", "10.2.0.5:7600"]);
     assert_eq!(config.field_source, Some([10, 3, 0, 5].into()));
+    assert!(!config.check_paths);
     assert_eq!(config.mail_password_file, Some(PathBuf::from("/etc/labkeeper/mail-password")));
     let dir = PathBuf::from("/srv/history");
     let keep = Duration::from_secs(90 * 86_400);
@@ -83,6 +85,7 @@ fn omitted_keys_get_their_defaults() {
     assert_eq!((config.advertise_grpc.as_str(), config.advertise_http.as_str()), ("127.0.0.1:7600", "http://127.0.0.1:7680"));
     assert_eq!(config.timing, Timing::default());
     assert_eq!(config.field_source, None);
+    assert!(config.check_paths);
     assert_eq!(config.mail_password_file, None);
     assert_eq!(config.history, HistoryConfig { dir: "data/history".into(), keep: Duration::from_secs(30 * 86_400), disk: None });
     assert_eq!(config.seeds, [""; 0]);

@@ -19,7 +19,7 @@
 //!   safe_write is a forced output safe? <---------+---------- read, write ---> |
 //! ```
 //!
-//! All state machines with timers have the same methods. `handle_*(.., now)` processes an event. `poll_timeout` returns the next deadline
+//! Most state machines with timers have the same methods. `handle_*(.., now)` processes an event. `poll_timeout` returns the next deadline
 //! and its reason. `handle_timeout(now)` processes a deadline that has passed. Requested actions are returned as data.
 //!
 //! This crate knows nothing of sockets, tasks, consensus or encodings, and never reads a clock (`clippy.toml` forbids it).

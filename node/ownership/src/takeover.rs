@@ -23,9 +23,8 @@ use labkeeper_model::{Name, TagPath, Timestamp, Value};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// How long the report waits for unresponsive devices. It equals the time after which poor reach is reported
-/// ([`crate::reach::REACH_TIMEOUT`]), because by then those devices count as unreachable.
-pub const REPORT_AFTER: Duration = crate::reach::REACH_TIMEOUT;
+/// How long the report waits for unresponsive devices. It allows for three attempts with the default timeout.
+pub const REPORT_AFTER: Duration = Duration::from_secs(3);
 
 /// The progress of one device in a takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

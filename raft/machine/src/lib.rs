@@ -78,6 +78,7 @@ pub use notifications::NotificationCommand;
 pub use ownership::device_moves::DeviceMoves;
 pub use ownership::failover::NoFailover;
 pub use ownership::placement::{Candidate, Placement, PlacementReason};
+pub use ownership::reach_view::ReachView;
 pub use ownership::takeover::TAKEOVERS_MAX;
 pub use ownership::timing::write_timing_problem;
 pub use reply::{ApplyResult, Effect, Rejection, Reply};

@@ -152,7 +152,7 @@ impl World {
         let held = reference.held_tags().next().map(|(tag, _)| tag.clone());
         let confirm = held.map(|tag| Operation::ReleaseHold { tag, adopt: None }.into_command(RequestOrigin::new(actor(), "looked at it")));
         let mismatched = (0..self.nodes.len()).find(|index| reference.draining(self.nodes[*index].id) != desired.drained.contains(index));
-        let drain = mismatched.map(|index| {
+        let drain = mismatched.filter(|_| self.env.config.scenario.is_none()).map(|index| {
             let node = self.nodes[index].id;
             let draining = desired.drained.contains(&index);
             Operation::SetDraining { node, draining }.into_command(RequestOrigin::new(actor(), "maintenance"))
@@ -165,5 +165,11 @@ impl World {
         for command in [confirm, drain, apply_site].into_iter().flatten() {
             self.submit(NO_CLIENT, 0, command);
         }
+    }
+
+    /// Drains a node in a scenario, in which the operator neither repeats nor ends a drain.
+    pub(crate) fn drain_once(&mut self, node: usize) {
+        let drain = Operation::SetDraining { node: self.nodes[node].id, draining: true };
+        self.submit(NO_CLIENT, 0, drain.into_command(RequestOrigin::new("olga", "maintenance")));
     }
 }

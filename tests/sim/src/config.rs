@@ -4,7 +4,7 @@ use crate::RunOptions;
 use crate::clock::{Clock, SimTime};
 use crate::mutation::Mutation;
 use crate::rng::SimRng;
-use crate::scenario::Scenario;
+use crate::scenario::{FIELD_SEGMENT, Scenario};
 use labkeeper_machine::FeatureLevel;
 use labkeeper_model::LeaseTerms;
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl SimConfig {
     pub fn draw(seed: u64, options: RunOptions, rng: &mut SimRng) -> Self {
         let RunOptions { mutation, scenario, is_fast, .. } = options;
         let has_bad_clocks = (rng.permille(150) && scenario.is_none() && !is_fast) || mutation == Some(Mutation::NoDriftFactor);
-        let or_scenario_end = |at: SimTime| if scenario.is_some() { SCENARIO_END } else { at };
+        let or_scenario_end = |at: SimTime| scenario.map_or(at, |scenario| SCENARIO_END.after(scenario.extra_time()));
         let drift_ppm = if has_bad_clocks { LeaseTerms::DRIFT_PPM_MAX } else { LeaseTerms::default().drift_ppm };
         let nodes = if rng.permille(800) { 3 } else { 5 };
         Self {
@@ -80,6 +80,13 @@ impl SimConfig {
             random_faults_until: or_scenario_end(RANDOM_FAULTS_UNTIL),
             end: or_scenario_end(END),
         }
+    }
+
+    /// Returns whether nodes can check their paths to a segment's devices. In every third run, the drivers of one segment have their own
+    /// links.
+    #[must_use]
+    pub const fn has_addresses(&self, segment: usize) -> bool {
+        segment != FIELD_SEGMENT || self.seed % 3 != 1
     }
 
     /// Returns the number of nodes.

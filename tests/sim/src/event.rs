@@ -103,7 +103,7 @@ pub enum Purpose {
     FirstReading,
     /// Check whether the device responds.
     Poll,
-    /// Test whether a device of another node's segment is reachable.
+    /// Check the path to a device, without opening a connection.
     Probe,
     /// Poll a device read-only, without controlling it.
     ReadOnlyPoll,

@@ -39,7 +39,7 @@ pub enum Mutation {
     ReleaseInFlight,
     /// A device is written as soon as it is connected, without being read first.
     WriteUnread,
-    /// Read-only polling and probes connect to every device, even one that accepts only a single connection.
+    /// Read-only polling connects to every device, even one that accepts only a single connection.
     ReadEverything,
     /// A node opens and renews sessions although it does not store or apply the log.
     IgnoreLogProgress,
@@ -47,11 +47,15 @@ pub enum Mutation {
     NoHandover,
     /// The leader reports neither stalled nodes nor uncontrolled segments.
     NoHealthAlarms,
+    /// No node checks its path to the devices.
+    NoPathChecks,
+    /// A node forgets that it has lost its devices as the owner.
+    ForgetFailure,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 20] = [
         Self::CountFromAck,
         Self::NoCompareAndSet,
         Self::KeepTimers,
@@ -70,6 +74,8 @@ impl Mutation {
         Self::IgnoreLogProgress,
         Self::NoHandover,
         Self::NoHealthAlarms,
+        Self::NoPathChecks,
+        Self::ForgetFailure,
     ];
 
     /// Returns the mutation with the given variant name.

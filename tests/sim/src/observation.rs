@@ -37,6 +37,8 @@ pub enum Observation {
     LastingFaultOver,
     /// A node was killed or frozen for good. No other fault occurs in this run.
     NodeDied { node: usize },
+    /// The devices of a segment or their paths have failed. No other fault occurs in this run.
+    FieldOutage { until: SimTime },
     /// All faults have ended.
     FaultsEnded,
     /// A client received the acknowledgement that its setpoint is committed.

@@ -72,7 +72,7 @@ impl World {
         }
         let first_fault_start = env.rng.ms(4_000, 5_000);
         if let Some(scenario) = options.scenario {
-            env.after(first_fault_start, Event::Fault(FaultEvent::BeginScenario(scenario)));
+            env.after(first_fault_start + scenario.delay(), Event::Fault(FaultEvent::BeginScenario(scenario)));
         } else {
             env.after(first_fault_start, Event::Fault(FaultEvent::BeginLastingFault));
             env.at(env.config.random_faults_from, Event::Fault(FaultEvent::InjectRandom));
@@ -333,12 +333,11 @@ fn observe_request(env: &mut Env, request: &DeviceRequest, response: &DeviceResp
         Purpose::Claim if matches!(response, DeviceResponse::Done) => {
             return env.observations.push(Observation::FenceClaimed { device, epoch });
         }
-        Purpose::Probe => return env.observations.push(Observation::NonOwnerConnected { device, node }),
         Purpose::ReadOnlyPoll => {
             env.counts.read_only_polls += 1;
             return env.observations.push(Observation::NonOwnerConnected { device, node });
         }
-        Purpose::Connect | Purpose::Claim | Purpose::Poll | Purpose::JobReading(..) => return,
+        Purpose::Connect | Purpose::Claim | Purpose::Poll | Purpose::Probe | Purpose::JobReading(..) => return,
         Purpose::JobWrite(id) => Some(*id),
         Purpose::Policy(..) | Purpose::GoSafe | Purpose::Heartbeat => None,
     };

@@ -4,15 +4,13 @@
 use anyhow::ensure;
 use labkeeper_proto::v1::GrantCause;
 use labkeeper_tests::chaos::outage::until_controlled;
-use labkeeper_tests::harness::wait;
+use labkeeper_tests::harness::{cli, wait};
 use labkeeper_tests::{Cluster, Evidence, Lab, Nemesis, Setup, Step, Victim};
 use std::time::{Duration, Instant};
 
-/// Timeout for a segment to move. It is four times the total time for an owner to report its devices unreachable (3 s), for another node to
-/// probe them, and for the move itself.
+/// Timeout for a segment to move. It is twice the guaranteed time.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long to observe a segment in order to detect flapping. It covers three reports of unreachable devices, the probes and one cool-down
-/// (10 s).
+/// How long to observe a segment in order to detect flapping. It covers one move and its cooldown (10 s).
 const OBSERVATION_TIME: Duration = Duration::from_secs(14);
 
 #[tokio::test]
@@ -89,5 +87,30 @@ async fn segment_stays_if_no_node_reaches_its_devices() -> anyhow::Result<()> {
     // then returns home.
     let moves = evidence.grants().keys().filter(|(segment, epoch)| segment == "cryo" && *epoch > before.1).count();
     assert!(moves <= 2, "the segment moved too often: {:#?}", evidence.grants());
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn standbys_without_a_path_raise_no_failover_and_prevent_a_drain() -> anyhow::Result<()> {
+    let mut cluster = Setup::new(3, Lab::for_chaos()?).with_network().with_long_lease().start().await?;
+    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    if !can_disconnect_devices(&cluster) {
+        return cluster.finish();
+    }
+    let before = cluster.owner_and_epoch("cryo").await?;
+    let cut = [1, 2].map(|offset| Step::DisconnectDevices(Victim::Node((before.0 + offset) % 3)));
+    nemesis.run(&mut cluster, &cut).await?;
+    wait::until("the alarm", 3 * MOVE_TIMEOUT, || async {
+        let alarms = cli::run(&cluster.endpoints(), &["alarms"]).await?.out;
+        ensure!(alarms.contains("system/no-failover/cryo"), "{alarms}");
+        Ok(())
+    })
+    .await?;
+    let refused = cli::run(&cluster.endpoints(), &["cluster", "drain", &cluster.nodes[before.0].name]).await?.with_code(1)?;
+    assert!(refused.err.contains("is the only node that can own cryo"), "{}", refused.err);
+    assert_eq!(cluster.owner_and_epoch("cryo").await?, before);
+    nemesis.run(&mut cluster, &[Step::Heal]).await?;
+    cluster.wait_segments_at_home().await?;
+    evidence.check(&cluster).await?;
     cluster.finish()
 }

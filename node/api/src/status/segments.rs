@@ -5,7 +5,7 @@ use super::StatusSource;
 use crate::wire;
 use labkeeper_host::clock;
 use labkeeper_machine::state::{Ownership, TakeoverCause};
-use labkeeper_machine::{Candidate, Machine, NoFailover, PlacementReason};
+use labkeeper_machine::{Candidate, Machine, PlacementReason};
 use labkeeper_model::site::DeviceSpec;
 use labkeeper_model::{NodeId, Timestamp};
 use labkeeper_proto::v1;
@@ -21,7 +21,8 @@ pub(super) fn statuses(
 ) -> Vec<v1::SegmentStatus> {
     let me = source.cluster.identity().map(|identity| identity.node_id);
     let now = clock::now();
-    let without_failover = machine.segments_without_failover(machine.site());
+    let mut without_failover = machine.segments_without_failover(machine.site());
+    without_failover.extend(machine.segments_without_standby_path());
     let status = |(name, ownership): (&str, Ownership)| {
         let online = ownership.owner.and_then(|id| states.get(&id)?.devices_online.get(name).copied());
         let own_lease = ownership.owner.filter(|owner| Some(*owner) == me).and_then(|_| source.lease_handle.remaining());
@@ -29,7 +30,7 @@ pub(super) fn statuses(
             devices_online: online.unwrap_or(0),
             lease_remaining_ms: own_lease.or_else(|| lease_remaining(machine, ownership, now)).map(millis),
             placement: why.then(|| placement(machine, name, now)).flatten(),
-            no_failover: without_failover.get(name).map(|found| format!("{}; {}", found.cause, NoFailover::REMEDY)).unwrap_or_default(),
+            no_failover: without_failover.get(name).map(|found| format!("{}; {}", found.cause, found.remedy)).unwrap_or_default(),
             ..segment(machine, name, ownership)
         }
     };

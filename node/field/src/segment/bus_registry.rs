@@ -1,7 +1,9 @@
-//! The registry of this node's running buses, for status and metrics.
+//! The registry of this node's running buses, for status, metrics and reach reports.
 
-use labkeeper_drivers::bus::{BusHandle, BusStats};
+use labkeeper_drivers::bus::{BusHandle, BusStats, DeviceStats};
 use labkeeper_drivers::health::HealthState;
+use labkeeper_model::Name;
+use labkeeper_ownership::reach::Contact;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -21,13 +23,21 @@ pub fn statistics(registry: &BusRegistry) -> Vec<(BusKey, BusStats)> {
     registry.lock().iter().map(|(key, handle)| (key.clone(), handle.stats())).collect()
 }
 
-/// Counts the reachable devices of a bus: all devices while the link is online, and otherwise those that respond.
-///
-/// Another node's probe only opens a connection. If the owner counted only responses, a faulty device would seem reachable from every other
-/// node, and its segment would keep moving.
+/// Returns the state of the communication with each device of the running buses.
 #[must_use]
-pub fn reachable_devices(stats: &BusStats) -> u64 {
-    if stats.link == HealthState::Online { stats.devices.len() as u64 } else { devices_online(stats) }
+pub fn contacts(registry: &BusRegistry) -> BTreeMap<Name, Contact> {
+    let buses = statistics(registry);
+    buses.iter().flat_map(|(_, bus)| bus.devices.iter().map(move |(name, device)| (name.clone(), contact(bus, device)))).collect()
+}
+
+fn contact(bus: &BusStats, device: &DeviceStats) -> Contact {
+    // A device is also offline if its polls never complete. A Python class may answer some requests without its instrument.
+    match (device.is_silent || device.health == HealthState::Offline, bus.link) {
+        (true, HealthState::Online) => Contact::Silent,
+        (true, _) => Contact::Disconnected,
+        _ if bus.is_connecting || device.is_failing || device.health == HealthState::Connecting => Contact::Waiting,
+        _ => Contact::Responding,
+    }
 }
 
 /// Counts the devices of a bus that respond.
@@ -39,18 +49,21 @@ pub fn devices_online(stats: &BusStats) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_drivers::bus::DeviceStats;
-    use labkeeper_model::Name;
 
     #[test]
-    fn unresponsive_device_on_an_online_link_counts_as_reachable() {
-        let device = |name: &str, health| (Name::new(name).expect("a name"), DeviceStats { health, ..DeviceStats::default() });
-        let devices = [device("silent", HealthState::Offline), device("well", HealthState::Online)];
-        let stats_with = |link| BusStats { link, devices: devices.clone().into(), ..BusStats::default() };
-        for (link, reached) in
-            [(HealthState::Online, 2), (HealthState::Degraded, 1), (HealthState::Offline, 1), (HealthState::Connecting, 1)]
-        {
-            assert_eq!((reachable_devices(&stats_with(link)), devices_online(&stats_with(link))), (reached, 1), "{link:?}");
+    fn unresponsive_device_on_an_online_link_is_not_disconnected() {
+        let well = DeviceStats { health: HealthState::Online, ..DeviceStats::default() };
+        let silent = DeviceStats { health: HealthState::Offline, is_failing: true, is_silent: true, ..DeviceStats::default() };
+        let devices = [("silent", &silent), ("well", &well)].map(|(name, device)| (Name::new(name).expect("a name"), device.clone()));
+        for link in [HealthState::Online, HealthState::Degraded, HealthState::Offline, HealthState::Connecting] {
+            let bus = BusStats { link, devices: devices.clone().into(), ..BusStats::default() };
+            let expected = if link == HealthState::Online { Contact::Silent } else { Contact::Disconnected };
+            assert_eq!(
+                (contact(&bus, &silent), contact(&bus, &well), devices_online(&bus)),
+                (expected, Contact::Responding, 1),
+                "{link:?}"
+            );
+            assert_eq!(contact(&BusStats { is_connecting: true, ..bus }, &well), Contact::Waiting);
         }
     }
 }

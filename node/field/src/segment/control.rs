@@ -1,10 +1,9 @@
-//! Controls one segment under one epoch: takes over its devices, executes its commands, and monitors how many devices are reachable.
+//! Controls one segment under one epoch: takes over its devices, and executes its commands.
 //!
 //! ```text
 //!  bus milestones --------> Takeover ---> policy writes, reports
 //!                              | enabled devices
 //!  outstanding commands -------+--> one job each ---> bus
-//!  reachable devices ------------> ReachMonitor ---> report
 //! ```
 //!
 //! The state machines in `labkeeper_ownership` make all decisions. At a planned handover, the task is asked to finish, and first waits for
@@ -21,7 +20,6 @@ use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, TakeoverReport};
 use labkeeper_model::{CommandId, LogIndex, Name, TagPath, Value};
 use labkeeper_ownership::assignment;
-use labkeeper_ownership::reach::{ReachCount, ReachMonitor};
 use labkeeper_ownership::reconcile::reconcile_device;
 use labkeeper_ownership::takeover::{Event, Stage, Takeover};
 use labkeeper_supervision::{ChildError, Context};
@@ -31,8 +29,7 @@ use std::time::Duration;
 use tokio::task::{Id, JoinSet};
 use tokio::time::{MissedTickBehavior, interval};
 
-/// How often the takeover's timeout and the devices' reachability are checked. It is a tenth of the delay that a user would notice in a
-/// takeover.
+/// How often the takeover's timeout is checked. It is a tenth of the delay that a user would notice in a takeover.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The time without progress after which the supervisor considers this task hung. It is 50 times [`CHECK_INTERVAL`].
 pub const HANG_AFTER: Duration = Duration::from_secs(5);
@@ -70,7 +67,6 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             _ = checks.tick() => {
                 control.review_jobs();
                 control.update_takeover();
-                control.update_reach();
             }
             Some(()) = milestones.next() => control.update_takeover(),
             Some(_) = control.policy_ramps.join_next() => {}
@@ -103,7 +99,6 @@ struct Control {
     /// started them (A7).
     inherited_until: LogIndex,
     takeover: Takeover,
-    reach: ReachMonitor,
     /// The running command jobs. There is at most one per tag, because a newer setpoint supersedes the older one.
     jobs: JoinSet<()>,
     /// The commands for which a job was started, with the task id while it runs. A finished job's entry is kept until its last report is in
@@ -123,17 +118,7 @@ impl Control {
         let takeover =
             Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
         let (jobs, writes, policy_ramps) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
-        Self {
-            segment,
-            inherited_until,
-            takeover,
-            reach: ReachMonitor::new(),
-            jobs,
-            started: BTreeMap::new(),
-            cursor: 0,
-            writes,
-            policy_ramps,
-        }
+        Self { segment, inherited_until, takeover, jobs, started: BTreeMap::new(), cursor: 0, writes, policy_ramps }
     }
 
     /// Passes each device's milestones (connected, claimed and first read) from the buses to the takeover.
@@ -260,32 +245,6 @@ impl Control {
     fn mark_job_finished(&mut self, ended: Id) {
         if let Some(running) = self.started.values_mut().find(|running| **running == Some(ended)) {
             *running = None;
-        }
-    }
-
-    /// Counts the reachable devices, and reports the count if it stays too low for too long.
-    fn update_reach(&mut self) {
-        let now = clock::boot();
-        let instruments = self.segment.site.devices.values().filter(|device| capabilities(device).has_instrument);
-        let total = instruments.filter(|device| device.segment.as_str() == self.segment.name).count();
-        let (mut reached, mut responding) = (0, 0);
-        for stats in self
-            .segment
-            .buses()
-            .filter(|(_, handle)| handle.spec().devices.values().any(|device| capabilities(device).has_instrument))
-            .map(|(_, handle)| handle.stats())
-        {
-            reached += super::bus_registry::reachable_devices(&stats);
-            responding += stats.devices.values().filter(|device| !device.is_failing).count() as u64;
-        }
-        let to_u32 = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
-        let of_total = |n: u64| ReachCount { reached: to_u32(n), total: to_u32(total as u64) };
-        self.reach.handle_responding(of_total(responding), now);
-        self.reach.handle_count(of_total(reached), now);
-        if let Some(reach_count) = self.reach.handle_timeout(now) {
-            let (reached, total) = (reach_count.reached, reach_count.total);
-            tracing::warn!(segment = self.segment.name, reached, of = total, "reporting the number of reachable devices");
-            self.segment.report(self.segment.reach_report(reach_count));
         }
     }
 

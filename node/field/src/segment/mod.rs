@@ -41,7 +41,6 @@ use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::{DeviceSpec, OnLeaseLoss, SiteSpec};
 use labkeeper_model::{Epoch, Name, Sample, SessionId, TagPath, Value};
 use labkeeper_ownership::effect;
-use labkeeper_ownership::reach::ReachCount;
 use labkeeper_recorder::Recording;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -244,19 +243,6 @@ impl Segment {
             safe.map(|(tag, value)| (name.clone(), TagPath::new(&device.segment, name, tag), value)).collect()
         };
         segment_devices.flat_map(device_safe_values).collect()
-    }
-
-    /// Builds the report of how many devices are reachable.
-    #[must_use]
-    pub fn reach_report(&self, reach_count: ReachCount) -> LogCommand {
-        LogCommand::ReportReach {
-            node: self.context.me,
-            session: self.session,
-            segment: self.name.clone(),
-            epoch: Some(self.epoch),
-            reached: reach_count.reached,
-            total: reach_count.total,
-        }
     }
 
     /// Commits a report in the background, so that neither devices nor commands wait for it.

@@ -1,28 +1,28 @@
-//! Probes the devices of segments whose owner reaches too few of them, when the replicated state requests it. A probe opens a connection to
-//! each device and sends nothing. The state machine decides whether a segment moves.
+//! Checks this node's paths to the instruments of all segments that it may own, and reports its reach. [`labkeeper_ownership::reach`]
+//! decides when. The state machine decides whether a segment moves.
 
+use super::bus_registry::{self, BusRegistry};
 use crate::lease::handle::LeaseHandle;
-use labkeeper_drivers::{capabilities, descriptor};
+use labkeeper_drivers::{capabilities, path};
 use labkeeper_host::clock;
 use labkeeper_machine::LogCommand;
-use labkeeper_model::site::{DeviceSpec, Fencing};
-use labkeeper_model::{Name, NodeId};
-use labkeeper_ownership::reach::{PROBE_TIMEOUT, Probe, ProbeSchedule, ReachCount};
+use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
+use labkeeper_model::{Epoch, Name, NodeId, SessionId};
+use labkeeper_ownership::reach::{Answer, Answers, CheckId, Contact, Coverage, Instrument, ReachCount, SegmentReach, UPDATE_EVERY};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpSocket, lookup_host};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-/// How often the replicated state is checked for requested probes. It is a tenth of a probe's duration.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The timeout of a report. If it is lost, the next probe reports again.
+/// The timeout of a report. A lost report is repeated after this time at the latest.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The node's resources that probing needs.
+/// The node's resources that the checks need.
 #[derive(Clone)]
 pub struct ProbeContext {
     /// The replicated state.
@@ -33,6 +33,10 @@ pub struct ProbeContext {
     pub lease_handle: LeaseHandle,
     /// The local address of connections to devices.
     pub source: Option<IpAddr>,
+    /// Whether this node may check its paths.
+    pub check_paths: bool,
+    /// The running buses.
+    pub buses: Arc<BusRegistry>,
 }
 
 /// Runs until it is cancelled.
@@ -40,71 +44,110 @@ pub struct ProbeContext {
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(context: ProbeContext, ctx: Context) -> Result<(), ChildError> {
-    let mut probes = ProbeSchedule::new();
-    let mut running: JoinSet<()> = JoinSet::new();
+    let mut probes = Probes { context, site: Arc::default(), segments: BTreeMap::new(), checks: JoinSet::new() };
     ctx.ready();
     loop {
         ctx.progress();
-        let now = clock::boot();
-        let wanted = context.cluster.read(|machine| machine.segments_to_probe(context.me));
-        probes.handle_wanted(wanted, now);
-        for segment in probes.handle_timeout(now) {
-            running.spawn(probe(context.clone(), segment));
-        }
+        probes.apply_config();
+        probes.update();
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
-            Some(_) = running.join_next() => {}
-            () = sleep(CHECK_INTERVAL) => {}
+            Some(Ok((segment, check, answers))) = probes.checks.join_next() => {
+                if let Some((reach, _)) = probes.segments.get_mut(&segment) {
+                    reach.handle_answers(check, answers);
+                }
+            }
+            () = sleep(UPDATE_EVERY) => {}
         }
     }
 }
 
-async fn probe(context: ProbeContext, segment: String) {
-    let devices = context.cluster.read(|machine| {
-        let may_probe = |device: &DeviceSpec| {
-            capabilities(device).has_instrument
-                && (capabilities(device).allows_other_connections || matches!(device.fencing, Fencing::Gate { .. }))
-        };
-        let probed_devices = machine.site().devices.iter().filter(|(_, device)| device.segment.as_str() == segment && may_probe(device));
-        probed_devices.map(|(name, device)| (name.clone(), device.clone())).collect::<BTreeMap<Name, DeviceSpec>>()
+struct Probes {
+    context: ProbeContext,
+    site: Arc<SiteSpec>,
+    segments: BTreeMap<Name, (SegmentReach, Vec<Instrument>)>,
+    /// The running checks. Each ends within 3 s, so a segment has a few at most.
+    checks: JoinSet<(Name, CheckId, Answers)>,
+}
+
+impl Probes {
+    fn apply_config(&mut self) {
+        let site = self.context.cluster.read(|machine| Arc::clone(machine.site()));
+        if Arc::ptr_eq(&site, &self.site) {
+            return;
+        }
+        self.segments.retain(|segment, _| site.segments.contains_key(segment));
+        for segment in site.segments.keys() {
+            let devices = site.devices.iter().filter(|(_, device)| device.segment == *segment && capabilities(device).has_instrument);
+            let instruments = devices.map(|(name, device)| {
+                let coverage = if self.context.check_paths { coverage(device) } else { Coverage::Nothing };
+                Instrument { name: name.clone(), coverage, timeout: device.timeout, contact: Contact::Waiting }
+            });
+            self.segments.entry(segment.clone()).or_default().1 = instruments.collect();
+        }
+        self.site = site;
+    }
+
+    fn update(&mut self) {
+        let context = &self.context;
+        let session = *context.lease_handle.session().borrow();
+        let Some(session) = session else { return };
+        let mut contacts = None;
+        for (segment, (reach, instruments)) in &mut self.segments {
+            let Some(view) = context.cluster.read(|machine| machine.reach_view(context.me, segment.as_str())) else { continue };
+            if view.is_owner {
+                let contacts = contacts.get_or_insert_with(|| bus_registry::contacts(&context.buses));
+                for instrument in instruments.iter_mut() {
+                    instrument.contact = contacts.get(&instrument.name).copied().unwrap_or(Contact::Waiting);
+                }
+            }
+            let actions = reach.update(&view, instruments, clock::boot());
+            if let Some(id) = actions.check {
+                let (segment, site, instruments, source) = (segment.clone(), Arc::clone(&self.site), instruments.clone(), context.source);
+                self.checks.spawn_blocking(move || (segment, id, check(&site, &instruments, source)));
+            }
+            if let Some(count) = actions.report {
+                tokio::spawn(report(context.clone(), session, segment.to_string(), view.is_owner.then_some(view.epoch), count));
+            }
+        }
+    }
+}
+
+fn coverage(device: &DeviceSpec) -> Coverage {
+    match capabilities(device) {
+        capabilities if !capabilities.has_address => Coverage::Nothing,
+        // Beyond a gate, all nodes share one path.
+        capabilities if capabilities.has_login && !matches!(device.fencing, Fencing::Gate { .. }) => Coverage::WithoutLogin,
+        _ => Coverage::Complete,
+    }
+}
+
+/// Checks each address of the instruments once.
+fn check(site: &SiteSpec, instruments: &[Instrument], source: Option<IpAddr>) -> Answers {
+    let mut buses: BTreeMap<&str, (&DeviceSpec, Vec<&Name>)> = BTreeMap::new();
+    let checked = instruments.iter().filter(|instrument| instrument.coverage != Coverage::Nothing);
+    for (name, device) in checked.filter_map(|instrument| site.devices.get_key_value(&instrument.name)) {
+        buses.entry(&device.address).or_insert((device, vec![])).1.push(name);
+    }
+    let devices: Vec<&DeviceSpec> = buses.values().map(|(device, _)| *device).collect();
+    let answers = path::check(&devices, source).into_iter().map(|result| match result {
+        Ok(()) => Answer::Accepted,
+        Err(ErrorKind::ConnectionRefused) => Answer::Refused,
+        Err(_) => Answer::Missing,
     });
-    let mut attempts: JoinSet<(Name, bool)> = JoinSet::new();
-    let mut probe = Probe::new(devices.keys().cloned().collect(), clock::boot());
-    for (device, spec) in devices {
-        let source = context.source;
-        attempts.spawn(async move { (device, can_connect(&spec, source).await) });
-    }
-    while let Some(Ok((device, reached))) = attempts.join_next().await {
-        probe.handle_device(&device, reached);
-    }
-    if let Some(reach_count) = probe.handle_timeout(clock::boot()) {
-        tracing::info!(segment, reached = reach_count.reached, of = reach_count.total, "probed a segment");
-        report(&context, segment, reach_count).await;
-    }
+    buses.into_values().zip(answers).flat_map(|((_, names), answer)| names.into_iter().map(move |name| (name.clone(), answer))).collect()
 }
 
-/// Connects to the device's gate if it has one, and otherwise to the device.
-async fn can_connect(device: &DeviceSpec, source: Option<IpAddr>) -> bool {
-    let connect = async {
-        let to = match &device.fencing {
-            Fencing::Gate { address } => lookup_host(address).await.ok()?.next()?,
-            _ => descriptor(device).locate(device, source).await?,
-        };
-        let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.ok()?;
-        if let Some(source) = source {
-            socket.bind(SocketAddr::new(source, 0)).ok()?;
-        }
-        socket.connect(to).await.ok()
-    };
-    matches!(timeout(PROBE_TIMEOUT, connect).await, Ok(Some(_)))
-}
-
-async fn report(context: &ProbeContext, segment: String, ReachCount { reached, total }: ReachCount) {
-    let session = *context.lease_handle.session().borrow();
-    let Some(session) = session else { return };
-    let command = LogCommand::ReportReach { node: context.me, session, segment, epoch: None, reached, total };
+async fn report(context: ProbeContext, session: SessionId, segment: String, epoch: Option<Epoch>, count: ReachCount) {
+    let ReachCount { reached, total } = count;
+    if count.is_poor() {
+        tracing::warn!(segment, reached, of = total, "this node reaches too few devices of a segment");
+    } else {
+        tracing::info!(segment, reached, of = total, "this node reaches the devices of a segment");
+    }
+    let command = LogCommand::ReportReach { node: context.me, session, segment, epoch, reached, total };
     if let Err(error) = context.cluster.propose(command, Instant::now() + REPORT_TIMEOUT).await {
-        tracing::debug!(%error, "a probe report failed; the next probe will report again");
+        tracing::debug!(%error, "a reach report failed and will be repeated");
     }
 }

@@ -4,7 +4,7 @@
 //!   cryo
 //!   ├── 10.1.0.40:502    one bus per connection; a bus that fails too often is quarantined by itself
 //!   ├── 10.1.0.41:502
-//!   ├── control          takeover, commands, reachability
+//!   ├── control          takeover, commands
 //!   ├── interlocks       evaluates the requirements, and writes safe values when one is violated
 //!   └── alarms           evaluates the alarm conditions
 //! ```

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `system/node-lost/NODE` | the node's session has expired, until it opens a new one |
 //! | `system/no-keeper/SEGMENT` | no node can own the segment, after [`NO_OWNER_DELAY`] |
-//! | `system/no-failover/SEGMENT` | several nodes reach the segment, and at most one has its Python drivers, after [`NO_OWNER_DELAY`]; from feature level 3 on |
+//! | `system/no-failover/SEGMENT` | several nodes reach the segment, and at most one has its Python drivers, after [`NO_OWNER_DELAY`]; from feature level 3 on. From level 4 on, also if no standby has a path to the devices |
 //! | `system/quarantined/DEVICE` | the device is quarantined |
 //! | `system/outcome-unknown/COMMAND` | the command's outcome is unknown, until an operator acknowledges that |
 //! | `system/no-quorum/site` | nothing can be committed; recorded after the outage (see `quorum_loss`) |
@@ -180,7 +180,9 @@ impl Machine {
         if owners_changed && !self.is_sessionless() {
             self.update_no_owner_alarms(effects);
         }
-        if owners_changed && self.feature_level() >= FeatureLevel::Three {
+        let reach_changed = effects.iter().any(|effect| matches!(effect, Effect::ReachChanged { .. }));
+        if (owners_changed && self.feature_level() >= FeatureLevel::Three) || (reach_changed && self.feature_level() >= FeatureLevel::Four)
+        {
             self.update_failover_alarms(effects);
         }
         if devices_changed {
@@ -213,15 +215,19 @@ impl Machine {
     }
 
     fn update_failover_alarms(&mut self, effects: &mut Vec<Effect>) {
-        let without_failover = self.segments_without_failover(&self.site);
+        let mut without_failover = self.segments_without_failover(&self.site);
+        if self.feature_level() >= FeatureLevel::Four {
+            without_failover.extend(self.segments_without_standby_path());
+        }
         for alarm in self.alarms.ids_with_prefix("system/no-failover/") {
             if parts(&alarm).is_none_or(|(_, segment)| !without_failover.contains_key(segment)) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
         }
-        for (segment, NoFailover { cause }) in without_failover {
+        for (segment, no_failover) in without_failover {
             if let Some(alarm) = id(NO_FAILOVER, segment.as_str()) {
-                let text = format!("{segment} has no failover: {cause}; {}", NoFailover::REMEDY);
+                let NoFailover { cause, .. } = no_failover;
+                let text = format!("{segment} has no failover: {cause}; {}", no_failover.remedy);
                 self.set_internal_alarm(&alarm, true, priority(&alarm), &text, effects);
             }
         }

@@ -2,15 +2,39 @@
 //!
 //! This is for maintenance: once a drained node owns nothing, it can be stopped without an outage. It keeps the segments that no other node
 //! can take. The drain persists across restarts of the node, because maintenance may include restarts.
+//!
+//! From feature level 4 on, a drain is undone if it has given a segment to nodes that turn out not to reach the devices.
 
-use crate::Machine;
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::cluster::nodes::unknown_node;
 use crate::reply::{Effect, Rejection, Reply};
+use crate::state::TakeoverCause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
+use crate::{FeatureLevel, Machine};
 use labkeeper_model::NodeId;
+use std::time::Duration;
+
+/// How long after a handover its drain can be undone. It is the longest time for which a client can follow a drain.
+const UNDO_WITHIN: Duration = Duration::from_secs(600);
 
 impl Machine {
+    /// Ends the drain that took a segment from the only node that reaches its devices. Placement then returns the segment.
+    pub(crate) fn undo_failed_drain(&mut self, segment: &str, effects: &mut Vec<Effect>) {
+        if self.feature_level() < FeatureLevel::Four {
+            return;
+        }
+        let handover = self.takeovers_without_control(segment).find(|record| record.cause == TakeoverCause::Drained);
+        let recent = handover.filter(|record| record.assigned.saturating_add(UNDO_WITHIN) > self.time);
+        let Some(node) = recent.and_then(|record| record.from) else { return };
+        let is_alive = self.sessions.get(&node).is_some_and(|session| session.alive);
+        let is_needed = self.reach_view(node, segment).is_some_and(|view| view.have_all_failed && !view.has_reported_poor());
+        if is_alive && is_needed && self.draining.remove(&node) {
+            let (name, detail) = (self.node_name(node), format!("takes segments again: no other node reaches the devices of {segment}"));
+            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "drain", target: &name, detail, reason: "" });
+            effects.push(Effect::NodesChanged);
+        }
+    }
+
     pub(crate) fn set_draining(
         &mut self,
         node: NodeId,

@@ -1,22 +1,22 @@
-//! Finds segments that cannot fail over because a Python driver is not installed on enough nodes.
+//! Finds segments that cannot fail over because too few nodes have their Python drivers, or a path to their devices.
 
-use crate::Machine;
 use crate::log_command::NodeInfo;
 use crate::ownership::reaches;
+use crate::{Machine, PlacementReason};
 use labkeeper_model::Name;
 use labkeeper_model::site::{Problem, PythonLink, PythonOptions, Severity, SiteSpec};
 use std::collections::BTreeMap;
 
-/// A segment that several nodes reach, of which at most one has all its drivers.
+const DRIVER_REMEDY: &str = "run `labkeeper driver install` on those nodes";
+const PATH_REMEDY: &str = "check their connections to the devices, and run `labkeeper restart` there if this remains";
+
+/// A segment that several nodes are configured to reach, of which at most one can control it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoFailover {
-    /// Which nodes lack which driver.
+    /// Which nodes lack which driver, or do not reach the devices.
     pub cause: String,
-}
-
-impl NoFailover {
     /// How to restore failover.
-    pub const REMEDY: &str = "run `labkeeper driver install` on those nodes";
+    pub remedy: &'static str,
 }
 
 impl Machine {
@@ -34,6 +34,28 @@ impl Machine {
         needed.into_iter().filter_map(|(segment, drivers)| Some((segment.clone(), self.no_failover(segment, &drivers)?))).collect()
     }
 
+    /// Returns the segments whose owner reaches the devices, while no standby that could take over does. If the owner does not reach them
+    /// either, they are probably switched off, and have their own alarms.
+    #[must_use]
+    pub fn segments_without_standby_path(&self) -> BTreeMap<Name, NoFailover> {
+        let has_poor_report =
+            |segment: &&Name| self.reach_reports.get(segment.as_str()).into_iter().flatten().any(|(_, report)| report.is_poor());
+        let segments = self.site.segments.keys().filter(has_poor_report);
+        segments.filter_map(|segment| Some((segment.clone(), self.no_standby_path(segment.as_str())?))).collect()
+    }
+
+    fn no_standby_path(&self, segment: &str) -> Option<NoFailover> {
+        let is_poor = |node| self.reach_report(segment, node).is_some_and(|report| report.is_poor());
+        let owner = self.stored_ownership(segment).owner.filter(|owner| !is_poor(*owner))?;
+        let standbys = self.placement(segment)?.candidates.into_iter().filter(|candidate| candidate.eligible && candidate.node != owner);
+        let causes = standbys.map(|standby| {
+            matches!(standby.reason, PlacementReason::PoorReach { .. })
+                .then(|| format!("{} {}", self.node_name(standby.node), standby.reason))
+        });
+        let causes = causes.collect::<Option<Vec<String>>>()?;
+        (!causes.is_empty()).then(|| NoFailover { cause: causes.join(", "), remedy: PATH_REMEDY })
+    }
+
     /// Returns a warning for each segment of `site` that would have no failover.
     #[must_use]
     pub fn failover_warnings(&self, site: &SiteSpec) -> Vec<Problem> {
@@ -41,7 +63,7 @@ impl Machine {
             severity: Severity::Warning,
             path: vec!["segments".to_owned(), segment.to_string()],
             message: format!("no failover: {}", no_failover.cause),
-            remedy: NoFailover::REMEDY.to_owned(),
+            remedy: no_failover.remedy.to_owned(),
         };
         self.segments_without_failover(site).into_iter().map(warning).collect()
     }
@@ -53,6 +75,7 @@ impl Machine {
             Some(format!("{} lacks the driver {} ({})", node.name, driver.code, driver.digest))
         };
         let obstacles: Vec<String> = candidates.iter().filter_map(describe_obstacle).collect();
-        (candidates.len() > 1 && obstacles.len().saturating_add(1) >= candidates.len()).then(|| NoFailover { cause: obstacles.join(", ") })
+        (candidates.len() > 1 && obstacles.len().saturating_add(1) >= candidates.len())
+            .then(|| NoFailover { cause: obstacles.join(", "), remedy: DRIVER_REMEDY })
     }
 }

@@ -27,6 +27,7 @@ pub(crate) mod hold;
 pub mod placement;
 pub(crate) mod quarantine;
 pub(crate) mod reach;
+pub(crate) mod reach_view;
 pub(crate) mod reconcile;
 pub(crate) mod session;
 pub(crate) mod sessionless;

@@ -109,7 +109,7 @@ impl NodeView {
         self.alive_since.is_some() && self.in_reach && self.has_drivers && !self.draining
     }
 
-    fn is_suitable(&self) -> bool {
+    pub(crate) fn is_suitable(&self) -> bool {
         self.is_usable() && !self.is_stalled && !self.has_poor_reach()
     }
 

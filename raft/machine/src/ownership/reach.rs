@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A node's report stays valid until its next report, also across restarts. A restart therefore does not give a segment back to a node that
-//! could not reach it. For the same reason, a home node that does not reach its segment is asked to probe repeatedly.
+//! could not reach it. Nodes also check their paths without being asked, and report when the result changes.
 //!
 //! **No flapping.** A segment that moved because of poor reach stays for a *cooldown*. The cooldown doubles with each such move, and is
 //! reset after a long time without one. `placement` decides whether a report is good enough for a move.
@@ -19,14 +19,14 @@ use crate::state::{Cooldown, ReachReport, Session};
 use labkeeper_model::{Epoch, ErrorCode, NodeId, SessionId, Timestamp};
 use std::time::Duration;
 
-/// Cooldown after the first move. It is three times the 3 s that an owner waits before it reports poor reach, plus a second for the probe.
+/// Cooldown after the first move. It is about four times as long as a move takes, so a segment is controlled for most of the time.
 pub(crate) const COOLDOWN_MIN: Duration = Duration::from_secs(10);
 /// Maximum cooldown, reached from 10 s at the fifth doubling. From then on, a flapping field network causes twelve moves an hour.
 pub(crate) const COOLDOWN_MAX: Duration = Duration::from_secs(300);
 /// After this long without a move, the cooldown is reset to its minimum. It is twice the maximum cooldown, so that a segment that moves as
 /// often as it may does not count as stable.
 const COOLDOWN_RESET_AFTER: Duration = Duration::from_secs(600);
-/// How often a node is asked to probe again. Each report is one log entry: with 7 nodes and 20 affected segments, that is 28 a second.
+/// How often a node is asked to probe again. It repeats only a good result, so that a move after a cooldown has a recent reason.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node's reach report for a segment, as it arrives in the log.
@@ -50,8 +50,19 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::BadRequest, format!("the site has no segment {segment}, or no node {}", update.node)));
         }
         self.store_reach_report(update.segment, update.node, update.reached.min(update.total), update.total, effects);
+        self.undo_failed_drain(update.segment, effects);
         self.review_placement(effects);
         Ok(Reply::Done)
+    }
+
+    /// Returns a node's last report about a segment.
+    pub(crate) fn reach_report(&self, segment: &str, node: NodeId) -> Option<ReachReport> {
+        self.reach_reports.get(segment)?.get(&node).copied()
+    }
+
+    /// Returns whether a node's last report is of good reach, and is not older than `time`.
+    pub(crate) fn has_good_reach_since(&self, segment: &str, node: NodeId, time: Timestamp) -> bool {
+        self.reach_report(segment, node).is_some_and(|report| !report.is_poor() && report.at >= time)
     }
 
     /// Stores how many devices of a segment a node reaches.
@@ -93,8 +104,8 @@ impl Machine {
 
     fn is_probe_due(&self, node: NodeId, segment: &str, is_home: bool) -> bool {
         let Some(owner) = self.ownership(segment).owner.filter(|owner| *owner != node) else { return false };
-        let report = |node| self.reach_reports.get(segment).and_then(|reports| reports.get(&node));
-        let is_old = |report: &ReachReport| report.at.saturating_add(PROBE_INTERVAL) <= self.time;
+        let report = |node| self.reach_report(segment, node);
+        let is_old = |report: ReachReport| report.at.saturating_add(PROBE_INTERVAL) <= self.time;
         match (report(owner).filter(|report| report.is_poor()), report(node)) {
             (Some(owner_report), own_report) => own_report.is_none_or(|own_report| own_report.at < owner_report.at || is_old(own_report)),
             (None, Some(own_report)) => is_home && own_report.is_poor() && is_old(own_report),

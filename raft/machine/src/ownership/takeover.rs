@@ -6,10 +6,10 @@
 //!
 //! The takeover of the devices themselves is done elsewhere.
 
-use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy};
+use crate::{FeatureLevel, Machine};
 use labkeeper_model::{Epoch, NodeId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +42,27 @@ impl Machine {
         }
     }
 
+    /// Returns the recorded takeovers of a segment, newest first.
+    pub(crate) fn takeovers_of(&self, segment: &str) -> impl Iterator<Item = &TakeoverRecord> {
+        self.takeovers.iter().rev().map(|record| &**record).filter(move |record| record.segment == segment)
+    }
+
+    /// Returns the takeovers of a segment since an owner last gained control of it, newest first.
+    pub fn takeovers_without_control(&self, segment: &str) -> impl Iterator<Item = &TakeoverRecord> {
+        self.takeovers_of(segment).take_while(move |record| !self.has_gained_control(record))
+    }
+
+    /// A program starts on any node, so it does not show that the node controls the segment's instruments.
+    fn has_gained_control(&self, takeover: &TakeoverRecord) -> bool {
+        let devices = self.site.devices.iter().filter(|(_, device)| device.segment.as_str() == takeover.segment);
+        let programs = devices.filter(|(name, _)| crate::runs::is_program(&self.site, name)).count();
+        takeover.report.is_some_and(|report| {
+            report.devices_reached >= report.devices
+                || usize::try_from(report.devices_reached).is_ok_and(|reached| reached > programs)
+                || self.has_good_reach_since(&takeover.segment, takeover.to, takeover.assigned)
+        })
+    }
+
     pub(crate) fn report_takeover(
         &mut self,
         node: NodeId,
@@ -62,7 +83,10 @@ impl Machine {
         self.audit_takeover(&takeover);
         effects.push(Effect::TakenOver { segment: segment.to_owned() });
         self.end_takeover_grace(segment, effects);
-        if takeover.report.is_some_and(|report| u64::from(report.devices_reached) * 2 >= u64::from(report.devices)) {
+        // These counts include programs. From feature level 4 on, every owner corrects its own report, and counts only instruments.
+        if self.feature_level() < FeatureLevel::Four
+            && takeover.report.is_some_and(|report| u64::from(report.devices_reached) * 2 >= u64::from(report.devices))
+        {
             self.correct_reach_report(&takeover, effects);
         }
         Ok(Reply::Done)

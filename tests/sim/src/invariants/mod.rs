@@ -3,6 +3,7 @@
 
 mod accepted_once;
 mod expiry_in_time;
+mod field_paths;
 mod healthy_keep_sessions;
 mod i1_fencing;
 mod i2_one_owner;
@@ -60,6 +61,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(settled::Settled),
         Box::new(healthy_keep_sessions::HealthyKeepSessions),
         Box::new(expiry_in_time::ExpiryInTime::default()),
+        Box::new(field_paths::FieldPaths::default()),
     ]
 }
 

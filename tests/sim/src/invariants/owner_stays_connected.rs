@@ -1,7 +1,6 @@
 //! Only the owner connects to a device that serves just its newest connection. Any other connection would drop the owner's.
 //!
-//! Rationale: a node without a session keeps polling read-only, and a node may be asked to probe a device. Both can happen while another
-//! node controls the device.
+//! Rationale: a node without a session keeps polling read-only, possibly while another node controls the device.
 
 use super::{Invariant, ensure};
 use crate::observation::Observation;

@@ -87,7 +87,7 @@ impl Node {
     pub(crate) fn handle_device_response(&mut self, env: &mut Env, request: &DeviceRequest, response: DeviceResponse) {
         let DeviceOp { segment, instance, device, purpose, .. } = &request.op;
         match purpose {
-            Purpose::Probe => return self.handle_probe_response(*segment, *device, &response),
+            Purpose::Probe => return self.handle_probe_response(&request.op, &response),
             Purpose::ReadOnlyPoll => {
                 return env.after(POLL, Event::Node(self.index, self.incarnation, NodeEvent::RunDeviceOp(request.op.clone())));
             }

@@ -13,6 +13,7 @@ mod device_io;
 mod jobs;
 mod outbox;
 mod process;
+mod reach;
 mod read_only;
 mod segment;
 mod storage;
@@ -222,7 +223,6 @@ impl Node {
                     }
                     Effect::OwnershipChanged { .. } | Effect::SiteChanged => self.process.hints.assignments = true,
                     Effect::CommandChanged { .. } | Effect::TagChanged { .. } => self.process.hints.jobs = true,
-                    Effect::ReachChanged { .. } => self.process.hints.probes = true,
                     _ => {}
                 }
             }

@@ -9,10 +9,10 @@ use crate::health::HealthChecks;
 use crate::lease::SimLease;
 use crate::mutation::Mutation;
 use crate::node::outbox::{Outbox, ProposalKind};
+use crate::node::reach::Paths;
 use crate::timers::ExpiryTimers;
 use labkeeper_model::{Epoch, NodeId};
 use labkeeper_ownership::lease::{Lease, LeaseAction};
-use labkeeper_ownership::reach::{Probe, ProbeSchedule};
 use labkeeper_ownership::read_only::ReadOnlyPolling;
 use labkeeper_ownership::{Moment, assignment};
 use std::collections::BTreeMap;
@@ -30,8 +30,9 @@ pub(crate) struct Process {
     /// The segments that it polls read-only, with their epochs.
     pub(crate) read_only_segments: BTreeMap<usize, Epoch>,
     pub(crate) read_only: ReadOnlyPolling,
-    pub(crate) probes: ProbeSchedule,
-    pub(crate) probing: BTreeMap<usize, Probe>,
+    pub(crate) paths: BTreeMap<usize, Paths>,
+    /// When to update `paths` next.
+    pub(crate) reach_at: Moment,
     pub(crate) outbox: Outbox,
     /// The newest term that it knows.
     pub(crate) term: u64,
@@ -59,12 +60,10 @@ pub(crate) struct Process {
 pub(crate) struct Hints {
     pub(crate) assignments: bool,
     pub(crate) jobs: bool,
-    pub(crate) probes: bool,
-    pub(crate) reach: bool,
 }
 
 impl Hints {
-    const ALL: Self = Self { assignments: true, jobs: true, probes: true, reach: true };
+    const ALL: Self = Self { assignments: true, jobs: true };
 }
 
 /// How often the process checks all components without a hint, as the product does.
@@ -83,8 +82,8 @@ impl Process {
             owned: BTreeMap::new(),
             read_only_segments: BTreeMap::new(),
             read_only: ReadOnlyPolling::new(config.terms, now),
-            probes: ProbeSchedule::new(),
-            probing: BTreeMap::new(),
+            paths: BTreeMap::new(),
+            reach_at: now,
             outbox: Outbox::default(),
             term: 0,
             leader_hint: None,
@@ -205,10 +204,9 @@ impl Node {
 
     fn schedule_wake(&mut self, env: &mut Env) {
         let process = &self.process;
-        let timeouts = [process.lease.poll_timeout(), process.timers.poll_timeout(), process.probes.poll_timeout().map(|due| due.0)];
+        let timeouts = [process.lease.poll_timeout(), process.timers.poll_timeout(), Some(process.reach_at)];
         let segments = process.owned.values().filter_map(OwnedSegment::poll_timeout);
-        let probing = process.probing.values().filter_map(|probe| probe.poll_timeout()).map(|due| due.0);
-        let due = timeouts.into_iter().flatten().chain(segments).chain(probing).chain([process.review_at]).min();
+        let due = timeouts.into_iter().flatten().chain(segments).chain([process.review_at]).min();
         let Some(due) = due.map(|due| self.clock.true_time_of(due)).into_iter().chain(process.orphaned_writes_until).min() else { return };
         self.process.due_at = due;
         let due = due.max(env.now);

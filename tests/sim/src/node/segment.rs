@@ -11,7 +11,6 @@ use crate::plant::POLL;
 use labkeeper_machine::{LogCommand, TakeoverReport};
 use labkeeper_model::{CommandId, Epoch, LogIndex, SessionId};
 use labkeeper_ownership::Moment;
-use labkeeper_ownership::reach::{ReachCount, ReachMonitor};
 use labkeeper_ownership::reconcile::reconcile_device;
 use labkeeper_ownership::takeover::{self, Takeover};
 use std::collections::BTreeMap;
@@ -29,7 +28,6 @@ pub(crate) struct OwnedSegment {
     /// The replica's applied index when the takeover began. Commands up to this index are inherited.
     pub(crate) since: LogIndex,
     pub(crate) takeover: Takeover,
-    pub(crate) reach: ReachMonitor,
     /// Whether each device responded to its latest poll.
     pub(crate) responds: BTreeMap<usize, bool>,
     pub(crate) jobs: BTreeMap<CommandId, RunningJob>,
@@ -41,8 +39,7 @@ pub(crate) struct OwnedSegment {
 
 impl OwnedSegment {
     pub(crate) fn poll_timeout(&self) -> Option<Moment> {
-        let due = self.takeover.poll_timeout().into_iter().chain(self.reach.poll_timeout());
-        due.map(|due| due.0).min()
+        self.takeover.poll_timeout().map(|due| due.0)
     }
 }
 
@@ -61,7 +58,6 @@ impl Node {
             session,
             since: self.replica.applied(),
             takeover,
-            reach: ReachMonitor::new(),
             responds: BTreeMap::new(),
             jobs: BTreeMap::new(),
             in_flight: 0,
@@ -206,16 +202,8 @@ impl Node {
     /// Handles the response to a poll, and schedules the next poll.
     pub(crate) fn handle_poll_response(&mut self, env: &mut Env, request: &DeviceRequest, response: &DeviceResponse) {
         let DeviceOp { segment, device, .. } = request.op;
-        let now = self.boot(env);
-        let device_count = self.plant.devices_of(segment).count();
         let Some(owned) = self.process.owned.get_mut(&segment) else { return };
         owned.responds.insert(device, matches!(response, DeviceResponse::Done));
-        if owned.responds.len() == device_count {
-            let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-            let reached = owned.responds.values().filter(|responds| **responds).count();
-            owned.reach.handle_count(ReachCount { reached: count(reached), total: count(device_count) }, now);
-            self.process.hints.reach |= owned.reach.poll_timeout().is_some();
-        }
         env.after(POLL, Event::Node(self.index, self.incarnation, NodeEvent::RunDeviceOp(request.op.clone())));
     }
 }

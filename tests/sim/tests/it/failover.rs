@@ -11,11 +11,18 @@ use std::time::Duration;
 const SCENARIO_SEEDS: u64 = 100;
 /// The seeds for the fast preset under random faults. Each has about twenty faults, and four times the renewals of the default timing.
 const RANDOM_SEEDS: u64 = 100;
+/// The seeds for each field outage. They include both sizes of a site and both feature levels, with and without device addresses.
+const FIELD_SEEDS: u64 = 30;
 
-fn assert_no_violation(seeds: u64, options: RunOptions) {
+fn run_without_violation(seeds: u64, options: RunOptions) -> runner::Summary {
     let summary = runner::run(0..seeds, options, 1);
     let explained: Vec<String> = summary.failed.iter().map(|(seed, violation)| runner::explain(*seed, options, violation)).collect();
     assert!(explained.is_empty(), "{}", explained.join("\n"));
+    summary
+}
+
+fn assert_no_violation(seeds: u64, options: RunOptions) {
+    let summary = run_without_violation(seeds, options);
     assert!(summary.counts.elections > seeds, "no run had a change of leader: {:?}", summary.counts);
 }
 
@@ -49,4 +56,24 @@ fn simulation_allows_the_fast_preset_less_than_a_second_for_an_expiry() {
 #[test]
 fn fast_preset_is_safe_under_random_faults() {
     assert_no_violation(RANDOM_SEEDS, RunOptions { is_fast: true, ..RunOptions::default() });
+}
+
+#[test]
+fn lost_field_path_moves_the_segment_before_an_interlock_trips() {
+    run_without_violation(FIELD_SEEDS, RunOptions { scenario: Some(Scenario::OwnerPathLost), ..RunOptions::default() });
+}
+
+#[test]
+fn standbys_without_a_field_path_raise_no_failover() {
+    run_without_violation(FIELD_SEEDS, RunOptions { scenario: Some(Scenario::StandbyPathsLost), ..RunOptions::default() });
+}
+
+#[test]
+fn drain_to_nodes_without_a_field_path_is_undone() {
+    run_without_violation(FIELD_SEEDS, RunOptions { scenario: Some(Scenario::DrainWithoutPath), ..RunOptions::default() });
+}
+
+#[test]
+fn field_devices_that_are_switched_off_do_not_keep_their_segment_moving() {
+    run_without_violation(FIELD_SEEDS, RunOptions { scenario: Some(Scenario::DevicesOff), ..RunOptions::default() });
 }

@@ -127,3 +127,14 @@ fn detects_half_alive_leader_that_keeps_leading() {
 fn detects_uncontrolled_segment_without_an_alarm() {
     assert_detected(Mutation::NoHealthAlarms, 400, &["liveness"]);
 }
+
+#[test]
+fn detects_field_paths_that_are_not_checked() {
+    assert_detected_in(Some(Scenario::OwnerPathLost), Mutation::NoPathChecks, 30, &["field_paths"]);
+    assert_detected_in(Some(Scenario::StandbyPathsLost), Mutation::NoPathChecks, 30, &["field_paths"]);
+}
+
+#[test]
+fn detects_node_that_forgets_its_field_failure() {
+    assert_detected_in(Some(Scenario::DevicesOff), Mutation::ForgetFailure, 30, &["field_paths"]);
+}

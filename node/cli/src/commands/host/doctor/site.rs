@@ -60,7 +60,11 @@ pub(super) fn findings(status: &Status, now_ms: i64) -> Vec<Finding> {
             format!("{VERSION}, feature level {}", status.level),
         ),
         ("backups", for_each_node(&|node| backup(node, now_ms)), "no backup is overdue".to_owned()),
-        ("devices", status.segments.iter().filter_map(devices).collect(), "all devices respond to their owners".to_owned()),
+        (
+            "devices",
+            status.segments.iter().flat_map(|segment| [devices(segment), failover(segment)]).flatten().collect(),
+            "all devices respond to their owners".to_owned(),
+        ),
     ];
     checks
         .into_iter()
@@ -199,6 +203,11 @@ fn devices(segment: &v1::SegmentStatus) -> Option<Finding> {
     }
     let text = format!("{devices_online} of {devices} devices in {name} respond to {owner}");
     (devices_online < devices).then(|| Finding::warning("devices", text, format!("`labkeeper get '{name}/**'` shows why")))
+}
+
+fn failover(segment: &v1::SegmentStatus) -> Option<Finding> {
+    let (cause, remedy) = segment.no_failover.rsplit_once("; ")?;
+    Some(Finding::warning("devices", format!("{} has no failover: {cause}", segment.name), remedy))
 }
 
 #[cfg(test)]
