@@ -1,24 +1,25 @@
 //! Planned maintenance of ownership: draining and undraining a node, and confirming write holds on tags.
 //!
 //! ```text
-//!   requested --another node can take each segment--> committed to the log --segments move--> done, or timed out
+//!   requested --another node can take each segment--> committed to the log --segments move--> controlled, undone, or timed out
 //!     \__ unknown node, or no other owner for a segment: rejected, and nothing changes
 //! ```
 //!
 //! The state machine picks the new owners, and each owner releases its segments itself. This module only requests the drain and reports its
 //! progress.
 
-use super::commit::{Proposals, commit, with_request_id};
+use super::commit::{Proposals, commit_and_wait, with_request_id};
 use super::request::tag;
 use super::status::takeovers;
 use super::tags::Tags;
 use crate::error::ApiError;
-use labkeeper_machine::{Machine, Operation, PlacementReason, RequestOrigin};
+use crate::timeouts::COMMIT_TIMEOUT;
+use labkeeper_machine::{Machine, Operation, PlacementReason, RequestOrigin, TakeoverRecord};
 use labkeeper_model::{ErrorCode, LogIndex, NodeId, TagPath, Value};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
-use labkeeper_raft::Cluster;
+use labkeeper_raft::{Cluster, ReadKind};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -28,9 +29,6 @@ use tonic::Status;
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);
 /// The longest wait that a client may request.
 const WAIT_MAX: Duration = Duration::from_secs(600);
-/// How long to wait for the new owners' takeover reports after all segments are handed over. Connecting to and reading an unresponsive
-/// device takes about a second, and is tried three times.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a node that has not applied the drain checks whether it has stopped following the log.
 const BLOCKED_CHECK_EVERY: Duration = Duration::from_millis(250);
 
@@ -60,9 +58,14 @@ impl Drain {
             let node = cluster.read(|machine| id_of(machine, &request.node))?;
             return Ok(Self { cluster: Cluster::clone(cluster), node, since: request.follow_entry, until });
         }
-        // Skip the check on a node that has stopped following the log, because its state is out of date. The drain's progress then reports
-        // the segments that cannot move.
-        let skips_check = request.partly || cluster.blocked().is_some();
+        // Skip the check on a node that cannot catch up, because its state is out of date. The drain's progress then reports the segments
+        // that cannot move.
+        let skips_check = request.partly
+            || cluster.blocked().is_some()
+            || match cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + COMMIT_TIMEOUT).await {
+                Err(error) if cluster.blocked().is_none() => return Err(super::wire::propose_error(error)),
+                caught_up => caught_up.is_err(),
+            };
         let node = cluster.read(|machine| {
             let node = id_of(machine, &request.node)?;
             if skips_check { Ok(node) } else { check_replaceable(machine, node, &request.node).map(|()| node) }
@@ -72,7 +75,7 @@ impl Drain {
         Ok(Self { cluster: Cluster::clone(cluster), node, since, until })
     }
 
-    /// Streams progress until the drain is done, the wait times out, or the client disconnects.
+    /// Streams progress until the drain is done or undone, the wait times out, or the client disconnects.
     pub async fn follow(self, out: mpsc::Sender<Result<v1::DrainNodeResponse, Status>>) {
         let mut applied = self.cluster.applied();
         // This node may not have applied the drain yet. The older state would be mistaken for the outcome.
@@ -86,14 +89,11 @@ impl Drain {
             }
         }
         let mut last_sent = None;
-        let mut released_at = None;
         loop {
-            let mut progress = self.cluster.read(|machine| progress(machine, self.node, self.since));
-            if progress.left.is_empty() {
-                let waited = released_at.get_or_insert_with(Instant::now).elapsed();
-                progress.done |= waited >= REPORT_TIMEOUT;
-            }
-            let is_last = progress.done;
+            let (progress, is_draining) =
+                self.cluster.read(|machine| (progress(machine, self.node, self.since), machine.draining(self.node)));
+            // A drain that was undone ends once the node has a segment again, so that clients of every version report a failure.
+            let is_last = progress.done || !(is_draining || progress.left.is_empty());
             if last_sent.as_ref() != Some(&progress) && out.send(Ok(progress.clone())).await.is_err() {
                 return;
             }
@@ -101,9 +101,7 @@ impl Drain {
             if is_last || Instant::now() >= self.until {
                 return;
             }
-            // A missing report causes no state change, so check again after a timeout.
-            let next_check = self.until.min(Instant::now() + REPORT_TIMEOUT);
-            if matches!(timeout_at(next_check, applied.changed()).await, Ok(Err(_))) {
+            if matches!(timeout_at(self.until, applied.changed()).await, Ok(Err(_))) {
                 return;
             }
         }
@@ -139,7 +137,7 @@ impl Drain {
 pub async fn undrain(cluster: &Proposals, request: v1::UndrainNodeRequest) -> Result<(), ApiError> {
     let node = cluster.read(|machine| id_of(machine, &request.node))?;
     let command = Operation::SetDraining { node, draining: false }.into_command(RequestOrigin::new(request.actor, request.reason));
-    commit(cluster, with_request_id(&request.id, command)?).await.map(drop)
+    commit_and_wait(cluster, with_request_id(&request.id, command)?).await.map(drop)
 }
 
 /// Releases the write hold on a tag, so that it can be written again.
@@ -150,7 +148,7 @@ pub async fn confirm_hold(cluster: &Proposals, tags: &Tags, request: v1::Confirm
     let tag = tag(&request.tag)?;
     let adopt = request.adopt.then(|| good_reading(tags, &tag)).transpose()?;
     let command = Operation::ReleaseHold { tag, adopt }.into_command(RequestOrigin::new(request.actor, request.reason));
-    commit(cluster, with_request_id(&request.id, command)?).await.map(drop)
+    commit_and_wait(cluster, with_request_id(&request.id, command)?).await.map(drop)
 }
 
 fn good_reading(tags: &Tags, tag: &TagPath) -> Result<Value, ApiError> {
@@ -195,9 +193,19 @@ fn stuck_reason(machine: &Machine, node: NodeId, segment: &str) -> Option<String
 fn progress(machine: &Machine, node: NodeId, since: LogIndex) -> v1::DrainNodeResponse {
     let owned = machine.ownerships().filter(|(_, ownership)| ownership.owner == Some(node));
     let still_owned: Vec<String> = owned.map(|(segment, _)| segment.to_owned()).collect();
-    let handed_over = machine.takeovers().filter(|record| record.from == Some(node) && record.log_index >= since);
-    let handed_over: Vec<v1::TakeoverStatus> = handed_over.map(|record| takeovers::status(machine, record)).collect();
-    let done = still_owned.is_empty() && handed_over.iter().all(|takeover| takeover.enabled_ms.is_some());
+    let mut handed_over: Vec<&TakeoverRecord> =
+        machine.takeovers().map(|record| &**record).filter(|record| record.from == Some(node) && record.log_index >= since).collect();
+    let mut done = still_owned.is_empty();
+    for (segment, ownership) in machine.ownerships() {
+        // This includes the handovers of an earlier request, so that repeating a failed drain does not succeed.
+        let unfinished = machine.takeovers_without_control(segment).find(|record| record.from == Some(node));
+        handed_over.extend(unfinished.filter(|record| record.log_index < since));
+        let was_owned =
+            ownership.vacancy.is_some_and(|vacancy| vacancy.from == node) || handed_over.iter().any(|record| record.segment == segment);
+        done &= unfinished.is_none() && (ownership.owner.is_some() || !was_owned);
+    }
+    handed_over.sort_by_key(|record| record.log_index);
+    let handed_over = handed_over.into_iter().map(|record| takeovers::status(machine, record)).collect();
     v1::DrainNodeResponse { left: still_owned, handed_over, done }
 }
 

@@ -16,9 +16,13 @@ const SITE_TOML: &str = "[site]\nname=\"x\"\n[segments.cryo]\nhome=\"lab-a\"\n[s
 
 impl Site {
     fn new() -> Self {
+        Self::at_level(FeatureLevel::One)
+    }
+
+    fn at_level(level: FeatureLevel) -> Self {
         let mut site = Self { machine: Machine::new(), index: 0, nodes: [NodeId(1), NodeId(0)] };
-        site.apply(LogCommand::InitializeSite { level: FeatureLevel::One, site_id: [7; 16], node: node("lab-a") });
-        site.nodes[1] = NodeId(site.apply(LogCommand::AdmitNode { level: FeatureLevel::One, node: node("lab-b") }));
+        site.apply(LogCommand::InitializeSite { level, site_id: [7; 16], node: node("lab-a") });
+        site.nodes[1] = NodeId(site.apply(LogCommand::AdmitNode { level, node: node("lab-b") }));
         let config = SiteFile::parse(SITE_TOML, "site.toml").expect("a site").site;
         site.apply(Operation::ApplySite { site: config, expected_version: None }.into_command(RequestOrigin::new("", "")));
         site
@@ -44,6 +48,12 @@ impl Site {
         let session = self.machine.session(self.nodes[node]).expect("a session").id;
         let epoch = self.machine.ownership(segment).epoch;
         self.apply(LogCommand::ReleaseSegment { node: self.nodes[node], session, segment: segment.into(), epoch });
+    }
+
+    fn report_reach(&mut self, node: usize, reached: u32) {
+        let node = self.nodes[node];
+        let session = self.machine.session(node).expect("a session").id;
+        self.apply(LogCommand::ReportReach { node, session, segment: "cryo".into(), epoch: None, reached, total: 1 });
     }
 
     fn report(&mut self, node: usize, segment: &str) {
@@ -118,4 +128,28 @@ fn draining_the_last_possible_owner_is_rejected_with_reasons() {
 fn draining_an_unknown_node_is_rejected() {
     let refused = id_of(&Site::new().machine, "lab-z").expect_err("a refusal");
     assert_eq!((refused.code, refused.message.as_str()), (ErrorCode::UnknownNode, "the site has no node \"lab-z\""));
+}
+
+#[test]
+fn drain_to_a_node_without_a_path_is_never_done_and_is_undone_from_level_four() {
+    for (level, stays_drained) in [(FeatureLevel::Three, true), (FeatureLevel::Four, false)] {
+        let mut site = Site::at_level(level);
+        site.open_session(0);
+        site.open_session(1);
+        let lab_a = site.nodes[0];
+        let since = site.drain(0);
+        for segment in progress(&site.machine, lab_a, since).left {
+            site.release(0, &segment);
+        }
+        site.report(1, "vacuum");
+        let since_repeat = site.drain(0);
+        let repeated = progress(&site.machine, lab_a, since_repeat);
+        assert_eq!((repeated.done, repeated.left.len(), repeated.handed_over.len()), (false, 0, 1), "{repeated:?}");
+
+        site.report_reach(1, 0);
+        site.report_reach(0, 1);
+        assert!(!progress(&site.machine, lab_a, since).done);
+        assert_eq!(site.machine.draining(lab_a), stays_drained);
+        assert_eq!(site.machine.ownership("cryo").successor, (!stays_drained).then_some(lab_a));
+    }
 }

@@ -88,14 +88,28 @@ impl DrainProgress {
         completed
     }
 
-    /// Returns the error to report if the node still owns segments, or `None` if all were handed over.
+    /// Returns the error to report unless other nodes control all of the node's segments.
     fn timeout_error(&self, node: &str, max_wait: Duration) -> Option<CliError> {
         if !self.is_known {
             let message = format!("no node has reported the progress of the drain; {node} may still own segments");
             return Some(CliError::failed_with(ErrorCode::WaitTimedOut, message, "check with `labkeeper cluster status`"));
         }
-        if self.remaining.is_empty() {
+        if self.done {
             return None;
+        }
+        let remedy = "`labkeeper cluster status --why` shows which nodes reach the devices";
+        if let Some(returned) = self.moved.values().find(|takeover| self.remaining.contains(&takeover.segment)) {
+            let message = format!("the drain was undone: {} has returned from {} to {node}", returned.segment, returned.to);
+            return Some(CliError::failed_with(ErrorCode::NoOtherOwner, message, remedy));
+        }
+        if self.remaining.is_empty() {
+            let unfinished =
+                self.moved.values().filter(|takeover| takeover.enabled_ms.is_none() || takeover.devices_reached < takeover.devices);
+            let segments: Vec<&str> = unfinished.map(|takeover| takeover.segment.as_str()).collect();
+            let segments = if segments.is_empty() { "a segment".to_owned() } else { segments.join(", ") };
+            let message = format!("{node} has given up {segments}, but no other node has gained control within {max_wait:?}");
+            let remedy = format!("run `labkeeper cluster undrain {node}`; {remedy}");
+            return Some(CliError::failed_with(ErrorCode::WaitTimedOut, message, &remedy));
         }
         let message = format!("{node} still owns {} after {max_wait:?}; it stays drained", self.remaining.join(", "));
         Some(CliError::failed_with(ErrorCode::WaitTimedOut, message, "`labkeeper cluster status --why` shows why they have not moved"))
@@ -105,7 +119,7 @@ impl DrainProgress {
 /// Runs `drain`.
 ///
 /// # Errors
-/// Fails if the cluster rejects the request, no node responds, or the node still owns segments when the timeout expires.
+/// Fails if the cluster rejects the request, no node responds, or other nodes do not control all segments when the timeout expires.
 pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
     let output = Output { json: args.client.json };
     let max_wait = args.client.timeout.min(WAIT_MAX);
@@ -231,6 +245,19 @@ mod tests {
             error,
             "LAB3018 wait_timed_out: lab-a still owns cryo, vacuum after 30s; it stays drained; `labkeeper cluster status --why` shows why they have not moved"
         );
+    }
+
+    #[test]
+    fn segment_that_is_not_controlled_or_has_returned_is_a_failure() {
+        let assigned = v1::TakeoverStatus { segment: "cryo".into(), enabled_ms: None, ..takeover() };
+        for (left, text) in
+            [(&[][..], "lab-a has given up cryo, but no other node"), (&["cryo"][..], "the drain was undone: cryo has returned")]
+        {
+            let mut progress = DrainProgress::default();
+            progress.update(message(left, vec![assigned.clone()], false));
+            let error = progress.timeout_error("lab-a", Duration::from_secs(30)).expect("a failure").to_string();
+            assert!(error.contains(text), "{error}");
+        }
     }
 
     #[test]
