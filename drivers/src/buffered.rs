@@ -46,6 +46,11 @@ impl BufferedStream {
         transfer.await.map_err(|error| DriverError::unreachable(format!("the connection was lost: {error}")))
     }
 
+    /// Closes the connection in order.
+    pub(crate) async fn shut_down(&mut self) {
+        socket::shut_down(&mut self.stream).await;
+    }
+
     /// Sends the queued bytes, and then a frame if its permit allows that. The caller must apply a timeout.
     pub(crate) async fn send_guarded(&mut self, frame: &[u8], permit: &SendPermit) -> Result<(), WriteError> {
         while !self.output.is_empty() {

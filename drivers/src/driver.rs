@@ -12,6 +12,7 @@
 //! | fenced | release the device; an owner with a newer epoch has claimed it |
 
 use crate::array::Array;
+use crate::bus::UnchangedDevices;
 use crate::send_permit::SendPermit;
 use labkeeper_model::{BadReason, Epoch, ErrorCode, Quality, Timestamp, Value};
 use std::future::{Future, pending};
@@ -147,6 +148,12 @@ pub trait Driver: Send {
     /// Takes the description of a fault that needs a restart, if one has occurred. The bus task then ends with that message.
     fn take_fault(&mut self) -> Option<String> {
         None
+    }
+
+    /// Takes over the connection of the driver that this one replaces after a configuration change, and the state of the unchanged devices.
+    /// They get no new handshake or claim, and the bus keeps their values. If the driver stays disconnected, the bus connects as usual.
+    fn inherit(&mut self, _old: &mut Self, _unchanged: &UnchangedDevices) -> impl Future<Output = Result<(), DriverError>> + Send {
+        async { Ok(()) }
     }
 
     /// Ends the connection in the way that the protocol expects, so that the device frees its resources. The bus calls this between two

@@ -1,7 +1,7 @@
 //! A node's settings for individual protocols. A bus passes them to its driver without reading them.
 
 use crate::computed::Calculator;
-use crate::mqtt::{BrokerAccess, KeptConnections};
+use crate::mqtt::BrokerAccess;
 use crate::python::PythonAccess;
 use std::sync::Arc;
 
@@ -10,8 +10,6 @@ use std::sync::Arc;
 pub struct ProtocolSettings {
     /// The settings for connecting to MQTT brokers.
     pub mqtt: BrokerAccess,
-    /// The broker connections that outlive a configuration change.
-    pub kept_connections: KeptConnections,
     /// The settings for running Python drivers.
     pub python: PythonAccess,
     /// Evaluates the computed tags of the segment.

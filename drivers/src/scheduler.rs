@@ -168,6 +168,24 @@ impl Scheduler {
         Self { can_idle: !keep_alive, ..self }
     }
 
+    /// Takes over the health and the schedules of the device `from` of a replaced bus. Returns the old and new index of each of its groups.
+    pub(crate) fn inherit(&mut self, old: &mut Self, from: usize, to: usize) -> Vec<(usize, usize)> {
+        self.devices[to].health = old.devices[from].health.clone();
+        self.retry_not_before = old.retry_not_before;
+        let groups: Vec<_> = old.devices[from].groups.clone().zip(self.devices[to].groups.clone()).collect();
+        for &(old_group, group) in &groups {
+            std::mem::swap(&mut self.groups[group], &mut old.groups[old_group]);
+            self.groups[group].device = to;
+        }
+        groups
+    }
+
+    /// Takes over the open connection of a replaced bus.
+    pub(crate) const fn inherit_link(&mut self, old: &mut Self) {
+        std::mem::swap(&mut self.link, &mut old.link);
+        std::mem::swap(&mut self.link_health, &mut old.link_health);
+    }
+
     /// Returns what the bus should do at `now`.
     pub(crate) fn next(&self, now: Instant) -> BusAction {
         let is_ready = |group: &usize| self.ready_at(*group).is_some_and(|at| at <= now);

@@ -20,7 +20,13 @@ use std::future::poll_fn;
 use std::io;
 use std::os::fd::AsFd;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+
+/// How long a device may take to close its side of a connection. It needs one round trip, but some devices never do it, and a handover
+/// waits meanwhile.
+const PEER_CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A socket whose write readiness can be polled separately from sending.
 pub trait Socket {
@@ -82,4 +88,14 @@ pub(crate) fn poll_send(socket: &impl Socket, cx: &mut Context<'_>, frame: &[u8]
 /// Returns whether the peer has closed the connection or sent unsolicited data. Consumes no data and does not block.
 pub fn is_closed_or_readable(socket: impl AsFd) -> bool {
     recv(socket, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT).err() != Some(Errno::AGAIN)
+}
+
+/// Closes a connection in order: sends FIN, and waits briefly for the peer's. If that does not come, dropping the socket still resets the
+/// connection and discards unsent data.
+pub(crate) async fn shut_down(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+    let close = async {
+        stream.shutdown().await?;
+        tokio::io::copy(stream, &mut tokio::io::sink()).await
+    };
+    let _ = tokio::time::timeout(PEER_CLOSE_TIMEOUT, close).await;
 }

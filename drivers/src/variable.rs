@@ -3,7 +3,7 @@
 //! A value that does not fit its tag's type gives a bad reading or an unsent write. It is never cut or wrapped.
 
 use crate::array::Array;
-use crate::bus::BusSpec;
+use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{Change, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError};
 use crate::link::Link;
 use crate::scale::Scale;
@@ -90,6 +90,15 @@ impl BusTags {
 
     pub(crate) fn position(&self, device: usize, tag: usize) -> usize {
         self.starts[device] + tag
+    }
+
+    /// Maps the positions of the unchanged devices' tags on a replaced bus to their positions on this one.
+    pub(crate) fn kept_positions(&self, old: &Self, unchanged: &UnchangedDevices) -> BTreeMap<usize, usize> {
+        let keep = |position| {
+            let (device, tag) = old.locate(position);
+            Some((position, self.position(*unchanged.get(&device)?, tag)))
+        };
+        (0..old.all.len()).filter_map(keep).collect()
     }
 
     /// Plans a poll: the scalar tags in batches, and each array by itself.

@@ -119,7 +119,7 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         node.worker("reporter", |node, ctx| reporter::run(node.cluster.clone(), node.node_id(), node.reports, ctx)),
         node.worker("session", |node, ctx| session::run(node.session(), ctx)),
         ChildSpec::supervisor(manager::SEGMENTS, one_for_one(vec![])),
-        node.worker("keeper", |node, ctx| manager::run(node.owner(), ctx)),
+        ChildSpec { shutdown: manager::SHUTDOWN_TIMEOUT, ..node.worker("keeper", |node, ctx| manager::run(node.owner(), ctx)) },
         node.worker("probes", |node, ctx| probes::run(node.probes(), ctx)),
         node.worker("code", |node, ctx| crate::python::report_installed_code(node.owner(), ctx)),
         node.worker("own-alarms", |node, ctx| node_alarms::run(node.own_alarms(), ctx)),

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Uri;
 
-/// The time limit for a graceful shutdown: 1 s for work in flight, 1 s to end the session, 2 s to transfer leadership and 5 s for open
-/// connections.
+/// The time limit for a graceful shutdown: 5 s for the devices, 1 s to end the session and 2 s to transfer leadership. Open client
+/// connections get the rest.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one attempt to confirm membership with a quorum. It covers several elections.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,10 +9,10 @@
 //! Counters, milestones, last values, the write trace and the handles survive a restart. The driver, the connection and the health of the
 //! devices do not, so the state that caused the failure is discarded.
 
-use super::BusSpec;
 use super::handle::BusShared;
 use super::options::ProgressCallback;
 use super::task::BusLoop;
+use super::{BusSpec, KeptBus};
 use crate::driver::Driver;
 use crate::link::CONNECT_TIMEOUT;
 use futures::future::BoxFuture;
@@ -28,7 +28,7 @@ const PRIORITY_RUN_PAUSE: Duration = Duration::from_secs(2);
 
 /// The work of one run of a bus.
 enum RunKind {
-    Full { generation: u64, progress: ProgressCallback },
+    Full { generation: u64, progress: ProgressCallback, kept: Option<KeptBus> },
     PriorityOnly { step_max: Duration },
 }
 
@@ -60,6 +60,7 @@ struct OpenQueues {
 impl Drop for OpenQueues {
     fn drop(&mut self) {
         self.shared.queues.close(self.generation);
+        self.shared.ending.drop_request();
     }
 }
 
@@ -73,7 +74,7 @@ impl BusFactory {
             let driver = first.lock().take().unwrap_or_else(|| driver(&shared.spec));
             let bus = BusLoop::new(driver, shared, phase);
             match kind {
-                RunKind::Full { generation, progress } => Box::pin(bus.run(generation, progress)),
+                RunKind::Full { generation, progress, kept } => Box::pin(bus.run(generation, progress, kept)),
                 RunKind::PriorityOnly { step_max } => Box::pin(bus.run_priority_jobs(step_max)),
             }
         };
@@ -92,23 +93,30 @@ impl BusFactory {
     /// command. `progress` is called at each step; see [`Self::longest_step`].
     #[must_use]
     pub fn task(&self, progress: ProgressCallback) -> BusTask {
+        self.task_after(None, progress)
+    }
+
+    /// Like [`Self::task`]. If `kept` is from a bus that this one replaces, the task continues on its connection.
+    #[must_use]
+    pub fn task_after(&self, kept: Option<KeptBus>, progress: ProgressCallback) -> BusTask {
         let generation = self.shared.queues.open();
         let _open = OpenQueues { shared: Arc::clone(&self.shared), generation };
-        BusTask { future: (self.run)(Arc::clone(&self.shared), self.phase, RunKind::Full { generation, progress }), _open }
+        BusTask { future: (self.run)(Arc::clone(&self.shared), self.phase, RunKind::Full { generation, progress, kept }), _open }
     }
 
     /// Returns a run that serves only the priority lane, if a job waits there while the bus is restarting or quarantined. The run has a new
     /// driver and polls nothing, so a poll that crashes the driver cannot prevent a safe value. It ends by itself.
     #[must_use]
     pub fn priority_run(&self) -> Option<BoxFuture<'static, ()>> {
-        if !self.shared.priority.has_job() || self.shared.queues.is_open() {
+        if !self.shared.priority.has_job() || self.shared.queues.is_open() || self.shared.ending.begun.is_cancelled() {
             return None;
         }
         let lock = Arc::clone(&self.shared.priority.run_lock).try_lock_owned().ok()?;
         let factory = self.clone();
         Some(Box::pin(async move {
             let kind = RunKind::PriorityOnly { step_max: factory.longest_step() };
-            if let Some(fault) = (factory.run)(Arc::clone(&factory.shared), None, kind).await {
+            let run = (factory.run)(Arc::clone(&factory.shared), None, kind);
+            if let Some(Some(fault)) = factory.shared.ending.begun.run_until_cancelled(run).await {
                 tracing::debug!(address = factory.shared.spec.address, fault, "a driver failed during a priority job");
                 tokio::time::sleep(PRIORITY_RUN_PAUSE).await;
             }

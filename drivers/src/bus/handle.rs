@@ -3,6 +3,7 @@
 //! A command that cannot be queued is refused immediately. A command whose caller has stopped waiting is not executed. A handle outlives
 //! the bus task: commands are refused during a restart, and accepted again after it.
 
+use super::ending::Ending;
 use super::factory::BusFactory;
 use super::last_values::{LastValues, ValueStatus};
 use super::measure::{MeasureJob, Measured};
@@ -47,6 +48,7 @@ pub(super) struct BusShared {
     pub(super) queues: CommandQueues,
     turns: BTreeMap<Name, Arc<Semaphore>>,
     pub(super) priority: PriorityLane,
+    pub(super) ending: Ending,
     pub(super) last_values: Mutex<LastValues>,
     pub(super) stats: Mutex<BusStats>,
     pub(super) milestones: MilestoneTracker,
@@ -83,7 +85,7 @@ impl BusShared {
 /// A handle to a bus. Cheap to clone. The bus keeps running when all handles are dropped.
 #[derive(Clone)]
 pub struct BusHandle {
-    shared: Arc<BusShared>,
+    pub(super) shared: Arc<BusShared>,
     deadline: Option<Timestamp>,
 }
 
@@ -123,6 +125,7 @@ impl BusHandle {
             queues: CommandQueues::new(spec.devices.len()),
             turns: spec.devices.keys().map(|name| (name.clone(), Arc::new(Semaphore::new(TURNS_MAX)))).collect(),
             priority: PriorityLane::default(),
+            ending: Ending::default(),
             last_values: Mutex::new(LastValues::new(&spec, sink, Arc::clone(&clock))),
             stats: Mutex::new(BusStats { devices, ..BusStats::default() }),
             milestones: MilestoneTracker::new(spec.devices.keys().cloned()),
@@ -190,10 +193,11 @@ impl BusHandle {
         step: Option<ActionStep>,
         guard: impl Fn() -> Result<(), String> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
-        let (job, response, abandon_on_drop) = self.write_job(device, tag, value, step, Box::new(guard))?;
-        match self.shared.queues.push_write(job) {
+        let bus = self.serving(device.as_str());
+        let (job, response, abandon_on_drop) = bus.write_job(device, tag, value, step, Box::new(guard))?;
+        match bus.shared.queues.push_write(job) {
             Err(EnqueueError::Full) => {
-                self.update_queue_stats(device, |queues| queues.writes_refused += 1);
+                bus.update_queue_stats(device, |queues| queues.writes_refused += 1);
                 return Err(WriteError::NotSent(NotSentReason::Busy));
             }
             Err(EnqueueError::Closed) => return Err(WriteError::NotSent(NotSentReason::Stopped)),
@@ -215,8 +219,9 @@ impl BusHandle {
         step: Option<ActionStep>,
         guard: impl Fn() -> Result<(), String> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
-        let (job, response, abandon_on_drop) = self.write_job(device, tag, value, step, Box::new(guard))?;
-        self.run_priority_job(PriorityJob::Write(job), response).await.unwrap_or_else(|| Err(abandon_on_drop.stopped_error()))
+        let bus = self.serving(device.as_str());
+        let (job, response, abandon_on_drop) = bus.write_job(device, tag, value, step, Box::new(guard))?;
+        bus.run_priority_job(PriorityJob::Write(job), response).await.unwrap_or_else(|| Err(abandon_on_drop.stopped_error()))
     }
 
     /// Like [`Self::read`], but in the priority lane.
@@ -224,10 +229,11 @@ impl BusHandle {
     /// # Errors
     /// Returns a [`DriverError`]. If a request was sent, the sink has already received the failure.
     pub async fn read_priority(&self, device: &Name, tag: &Name) -> Result<Sample, DriverError> {
-        let found = self.find_readable(device.as_str(), tag.as_str());
+        let bus = self.serving(device.as_str());
+        let found = bus.find_readable(device.as_str(), tag.as_str());
         let (device, tag) = found.ok_or_else(|| DriverError::permanent(format!("{device} has no readable tag {tag}")))?;
         let (reply, response) = oneshot::channel();
-        self.run_priority_job(PriorityJob::Read(ReadJob { device, tag, reply, shortfall: None }), response)
+        bus.run_priority_job(PriorityJob::Read(ReadJob { device, tag, reply, shortfall: None }), response)
             .await
             .unwrap_or_else(|| Err(stopped_error()))
     }
@@ -235,9 +241,11 @@ impl BusHandle {
     /// Returns `None` if the run that took the job has ended, or if nothing serves the lane.
     async fn run_priority_job<T>(&self, job: PriorityJob, response: oneshot::Receiver<T>) -> Option<T> {
         let mut caller = self.shared.priority.push(job, response);
+        self.shared.forward_priority_jobs();
         loop {
             match tokio::time::timeout(UNSERVED_MAX, &mut caller.response).await {
                 Ok(response) => return response.ok(),
+                Err(_) if self.shared.ending.is_replaced() => {}
                 Err(_) if !self.shared.queues.is_open() && self.shared.priority.run_lock.try_lock().is_ok() => return None,
                 Err(_) => {}
             }
@@ -269,14 +277,15 @@ impl BusHandle {
     /// # Errors
     /// Returns a [`DriverError`]. If a request was sent, the sink has already received the failure.
     pub async fn read(&self, device: &Name, tag: &Name) -> Result<Sample, DriverError> {
-        let (device_index, tag_index, spec) = self.find_tag(device, tag)?;
+        let bus = self.serving(device.as_str());
+        let (device_index, tag_index, spec) = bus.find_tag(device, tag)?;
         if !spec.access.is_readable() {
             return Err(DriverError::permanent(format!("{device}/{tag} is write-only")));
         }
         let (reply, response) = oneshot::channel();
-        match self.shared.queues.push_read(ReadJob { device: device_index, tag: tag_index, reply, shortfall: None }) {
+        match bus.shared.queues.push_read(ReadJob { device: device_index, tag: tag_index, reply, shortfall: None }) {
             Err(EnqueueError::Full) => {
-                self.update_queue_stats(device, |queues| queues.reads_refused += 1);
+                bus.update_queue_stats(device, |queues| queues.reads_refused += 1);
                 return Err(DriverError::Transient {
                     cause: TransientCause::Busy,
                     message: format!("too many reads are waiting for {device}"),
@@ -298,9 +307,11 @@ impl BusHandle {
     /// Like [`Self::read`], for a command. It waits for its turn, and a full queue only delays it.
     pub async fn read_back(&self, device: &Name, tag: &Name) -> (Result<Sample, DriverError>, Option<Shortfall>) {
         let _turn = self.turn(device).await;
-        while let Some((device, tag)) = self.find_readable(device.as_str(), tag.as_str()) {
+        while let bus = self.serving(device.as_str())
+            && let Some((device, tag)) = bus.find_readable(device.as_str(), tag.as_str())
+        {
             let ((reply, response), (sender, mut shortfall)) = (oneshot::channel(), oneshot::channel());
-            if self.shared.queues.push_read(ReadJob { device, tag, reply, shortfall: Some(sender) }) != Err(EnqueueError::Full) {
+            if bus.shared.queues.push_read(ReadJob { device, tag, reply, shortfall: Some(sender) }) != Err(EnqueueError::Full) {
                 return (response.await.unwrap_or_else(|_| Err(stopped_error())), shortfall.try_recv().ok());
             }
             tokio::time::sleep(QUEUE_RETRY_DELAY).await;
@@ -314,16 +325,17 @@ impl BusHandle {
     /// # Errors
     /// Returns a [`DriverError`] if the bus is stopped, full, fenced or still connecting, or if it has no such readable tag.
     pub async fn measure(&self, device: &str, tags: &[&str]) -> Result<Vec<Measured>, DriverError> {
+        let bus = self.serving(device);
         let (reply, response) = oneshot::channel();
         let mut job = MeasureJob { device: 0, tags: vec![], reply };
         for tag in tags {
-            let Some((device_index, tag_index)) = self.find_readable(device, tag) else {
+            let Some((device_index, tag_index)) = bus.find_readable(device, tag) else {
                 return Err(DriverError::permanent(format!("{device} has no readable tag {tag}")));
             };
             job.device = device_index;
             job.tags.push(tag_index);
         }
-        match self.shared.queues.push_measure_job(job) {
+        match bus.shared.queues.push_measure_job(job) {
             Err(EnqueueError::Full) => {
                 Err(DriverError::Transient { cause: TransientCause::Busy, message: "too many measurements are waiting".into() })
             }
@@ -335,8 +347,9 @@ impl BusHandle {
     /// Returns the last sample of a readable tag, and whether the tag or a tag that it verifies has been written since.
     #[must_use]
     pub fn last_reading(&self, device: &str, tag: &str) -> Option<(Measured, bool)> {
-        let (device, tag) = self.find_readable(device, tag)?;
-        let last_values = self.shared.last_values.lock();
+        let bus = self.serving(device);
+        let (device, tag) = bus.find_readable(device, tag)?;
+        let last_values = bus.shared.last_values.lock();
         Some((last_values.measured(device, tag), last_values.is_outdated(device, tag)))
     }
 

@@ -8,16 +8,18 @@
 //!
 //! This module does not depend on requests.
 
+use super::current_sink::CurrentSink;
 use super::liveness::{Liveness, Unchanged, Verdict};
 use super::measure::Measured;
 use super::overtaken::RecentPolls;
 use super::timer;
-use super::{BusSpec, SampleSink};
+use super::{BusSpec, SampleSink, UnchangedDevices};
 use crate::clock::Clock;
 use crate::driver::{Change, DriverError, Reading};
 use crate::health::OFFLINE_AFTER;
 use labkeeper_model::site::{DeviceSpec, Limits, TagSpec};
 use labkeeper_model::{BadReason, Name, Quality, Sample, Timestamp, UncertainReason, Value};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -38,6 +40,7 @@ pub enum ValueStatus {
     Unusable(String),
 }
 
+#[derive(Clone)]
 struct DeviceValues {
     name: Name,
     max_age: Duration,
@@ -49,6 +52,7 @@ struct DeviceValues {
     dropped_at: Option<Instant>,
 }
 
+#[derive(Clone)]
 struct TagState {
     name: Name,
     is_readable: bool,
@@ -82,7 +86,7 @@ struct TagState {
 
 /// The last values of one bus, and the sink that they are reported to.
 pub(super) struct LastValues {
-    sink: Arc<dyn SampleSink>,
+    sink: Box<CurrentSink>,
     clock: Arc<dyn Clock>,
     devices: Vec<DeviceValues>,
 }
@@ -120,7 +124,27 @@ impl LastValues {
             unmonitored: None,
             dropped_at: None,
         };
-        Self { sink, clock, devices: spec.devices.iter().map(device).collect() }
+        Self { sink: Box::new(CurrentSink { sink, retired: BTreeSet::new() }), clock, devices: spec.devices.iter().map(device).collect() }
+    }
+
+    /// Stops passing a device's samples to the sink.
+    pub(super) fn retire(&mut self, device: usize) {
+        self.sink.retired.insert(self.devices[device].name.clone());
+    }
+
+    pub(super) fn is_retired(&self, device: usize) -> bool {
+        self.sink.retired.contains(&self.devices[device].name)
+    }
+
+    /// Copies the values of the unchanged devices from the bus that this one replaces.
+    pub(super) fn copy(&mut self, old: &Self, unchanged: &UnchangedDevices) {
+        for (&from, &to) in unchanged {
+            let device = &old.devices[from];
+            for tag in &device.tags {
+                self.sink.set_quality_message(&device.name, &tag.name, tag.quality_message.as_deref());
+            }
+            self.devices[to] = device.clone();
+        }
     }
 
     /// Returns the last sample of a tag.

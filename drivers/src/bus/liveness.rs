@@ -23,13 +23,14 @@ pub(super) enum Verdict {
     Stopped(String),
 }
 
+#[derive(Clone)]
 enum Condition {
     Equals(Value),
     ChangesWithin(Duration),
 }
 
 /// Measures how long a value has stayed the same.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Unchanged {
     last: Option<(Value, Instant)>,
     has_changed: bool,
@@ -44,6 +45,7 @@ impl Unchanged {
 }
 
 /// The liveness of one device.
+#[derive(Clone)]
 pub(super) struct Liveness {
     /// The index of the `alive` tag.
     pub(super) tag: usize,

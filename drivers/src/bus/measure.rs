@@ -35,7 +35,7 @@ pub(super) struct MeasureJob {
 /// A measurement in progress.
 pub(super) struct Measurement<Q> {
     device: usize,
-    jobs: Vec<MeasureJob>,
+    pub(super) jobs: Vec<MeasureJob>,
     /// The requests that have not been sent yet.
     requests: VecDeque<ReadRequest<Q>>,
     pushed_tags: Vec<usize>,

@@ -48,6 +48,12 @@ impl MilestoneTracker {
         });
     }
 
+    /// Copies a device's milestones from the bus that this one replaces.
+    pub(super) fn copy(&self, old: &Self, device: &Name) {
+        let reached = old.0.borrow().get(device).copied();
+        self.0.send_modify(|by_device| by_device.extend(reached.map(|reached| (device.clone(), reached))));
+    }
+
     /// Returns whether the device has had its first reading.
     pub(super) fn has_first_reading(&self, device: &Name) -> bool {
         self.0.borrow().get(device).is_some_and(|reached| reached.first_reading_at.is_some())

@@ -22,6 +22,8 @@
 
 mod commands;
 mod confirmation;
+mod current_sink;
+mod ending;
 mod factory;
 mod guard;
 mod handle;
@@ -41,6 +43,7 @@ mod task;
 mod timer;
 mod write_trace;
 
+pub use ending::{KeptBus, UnchangedDevices};
 pub use factory::{BusFactory, BusTask};
 pub use guard::{NoRules, Restriction, WriteRules};
 pub use handle::BusHandle;

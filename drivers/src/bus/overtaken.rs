@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 const POLLS_MAX: usize = 16;
 
 /// The recent polls of one monitored tag. All times are the source's own.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct RecentPolls {
     /// Oldest first.
     polls: VecDeque<(Value, Timestamp)>,

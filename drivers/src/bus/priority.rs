@@ -10,6 +10,7 @@
 //!
 //! The lease check, the handshake, the claim and the write's guard apply to both.
 
+use super::UnchangedDevices;
 use super::queues::{ReadJob, WriteJob};
 use super::task::BusLoop;
 use super::timer::now;
@@ -77,6 +78,25 @@ impl PriorityLane {
         self.jobs.lock().push_back(job);
         self.added.notify_waiters();
         WaitingCaller { lane: self, response }
+    }
+
+    /// Moves the jobs of the unchanged devices to the lane of the replacing bus. The other jobs fail.
+    pub(super) fn move_jobs(&self, next: &Self, unchanged: &UnchangedDevices) {
+        let jobs = std::mem::take(&mut *self.jobs.lock());
+        for mut job in jobs {
+            let Some(&device) = unchanged.get(&job.device()) else { continue };
+            match &mut job {
+                PriorityJob::Write(job) => job.request.device = device,
+                PriorityJob::Read(job) => job.device = device,
+            }
+            next.jobs.lock().push_back(job);
+        }
+        next.added.notify_waiters();
+    }
+
+    /// Fails all jobs.
+    pub(super) fn clear(&self) {
+        self.jobs.lock().clear();
     }
 
     pub(super) fn has_job(&self) -> bool {

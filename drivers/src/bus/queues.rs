@@ -12,6 +12,7 @@
 //!
 //! This module does not depend on any driver.
 
+use super::UnchangedDevices;
 use super::measure::MeasureJob;
 use crate::driver::{Delivery, DriverError, Shortfall, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
@@ -134,6 +135,40 @@ impl CommandQueues {
         drop(inner);
         // Drop them outside the lock, because this wakes the waiting callers.
         drop((waiting, measure_jobs));
+    }
+
+    /// Closes the queues, and makes their task leave its loop. Returns whether there was a task.
+    pub(super) fn dismiss_task(&self) -> bool {
+        let mut inner = self.inner.lock();
+        let has_task = inner.open && inner.generation > 0;
+        inner.generation += 1;
+        let generation = inner.generation;
+        drop(inner);
+        self.close(generation);
+        self.filled.notify_one();
+        has_task
+    }
+
+    /// Moves the commands of the unchanged devices to the empty queues of a bus that has not started.
+    pub(super) fn move_jobs(&self, next: &Self, unchanged: &UnchangedDevices) {
+        let mut inner = self.inner.lock();
+        for (&from, &to) in unchanged {
+            let mut queue = std::mem::take(&mut inner.devices[from]);
+            queue.writes.iter_mut().for_each(|job| job.request.device = to);
+            for job in &mut queue.reads {
+                if let Job::Read(job) = job {
+                    job.device = to;
+                }
+            }
+            next.inner.lock().devices[to] = queue;
+        }
+        next.adopt_measure_jobs(std::mem::take(&mut inner.measure_jobs), unchanged);
+    }
+
+    /// Queues those measurements of a replaced bus that are for unchanged devices.
+    pub(super) fn adopt_measure_jobs(&self, jobs: Vec<MeasureJob>, unchanged: &UnchangedDevices) {
+        let adopted = jobs.into_iter().filter_map(|job| Some(MeasureJob { device: *unchanged.get(&job.device)?, ..job }));
+        self.inner.lock().measure_jobs.extend(adopted);
     }
 
     /// Queues a write.

@@ -4,6 +4,7 @@
 //! `commands.rs`.
 
 use super::confirmation::HeldResponse;
+use super::ending::KeptBus;
 use super::factory::PROGRESS_EVERY;
 use super::handle::BusShared;
 use super::heartbeat::Heartbeat;
@@ -109,10 +110,16 @@ impl<D: Driver> BusLoop<D> {
 
     /// Runs until a newer generation supersedes this one, or until the driver reports a fault, which is returned. The future may be dropped
     /// at any point to stop the bus.
-    pub(super) async fn run(mut self, generation: u64, progress: ProgressCallback) -> Option<String> {
+    pub(super) async fn run(mut self, generation: u64, progress: ProgressCallback, kept: Option<KeptBus>) -> Option<String>
+    where
+        D: 'static,
+    {
         let timer = Timer::new(self.is_fast);
         drop(self.shared.priority.run_lock.lock().await);
-        while self.shared.queues.is_newest(generation) {
+        if let Some(kept) = kept {
+            self.inherit(kept).await;
+        }
+        while self.shared.queues.is_newest(generation) && !self.shared.ending.begun.is_cancelled() {
             for heartbeat in 0..self.heartbeats.len() {
                 if self.heartbeats[heartbeat].due <= now() {
                     progress();
@@ -161,6 +168,7 @@ impl<D: Driver> BusLoop<D> {
                 return Some(fault);
             }
         }
+        self.finish().await;
         None
     }
 
@@ -251,10 +259,16 @@ impl<D: Driver> BusLoop<D> {
     fn on_connected(&mut self) {
         self.scheduler.record_connect(now());
         self.shared.stats.lock().link = self.scheduler.link_health();
-        let (at, has_gate) = (self.shared.clock.now(), self.shared.spec.gate().is_some());
         for (i, device) in self.devices.iter_mut().enumerate() {
             (device.is_handshake_done, device.is_fence_claimed, device.offline) = (false, false, None);
             self.shared.last_values.lock().mark_pushed_stale(i);
+        }
+        self.mark_connected();
+    }
+
+    pub(super) fn mark_connected(&self) {
+        let (at, has_gate) = (self.shared.clock.now(), self.shared.spec.gate().is_some());
+        for device in &self.devices {
             self.shared.milestones.mark_reached(&device.name, |m| &mut m.connected_at, at);
             if has_gate {
                 self.shared.milestones.mark_reached(&device.name, |m| &mut m.claimed_at, at);

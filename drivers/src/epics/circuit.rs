@@ -1,6 +1,6 @@
 //! The connection to one Channel Access server, with one channel for each PV name.
 //!
-//! A channel's id is its position among the names, plus their number for each earlier attempt. caproto refuses an id that has failed once.
+//! Each request for a channel has a new id, which its monitor also uses. caproto refuses an id that has failed once.
 
 use super::locate::Searcher;
 use crate::buffered::BufferedStream;
@@ -91,8 +91,9 @@ pub(super) struct Circuit {
     version: Option<u32>,
     pending_channels: usize,
     next_request: u32,
-    /// The number of times that channels were requested.
-    attempts: u32,
+    /// The position of each pending or connected channel, by its id.
+    positions: BTreeMap<u32, usize>,
+    next_id: u32,
     retry_at: Instant,
     retry_pause: Duration,
 }
@@ -122,32 +123,67 @@ impl Circuit {
             version: None,
             pending_channels: 0,
             next_request: 0,
-            attempts: 0,
+            positions: BTreeMap::new(),
+            next_id: 0,
             retry_at,
             retry_pause: RETRY_PAUSE_MIN,
         };
-        circuit.request_missing_channels();
+        circuit.create_channels(wait).await?;
+        Ok(circuit)
+    }
+
+    /// Requests the missing channels, and waits for the server's answers.
+    pub(super) async fn create_channels(&mut self, wait: Duration) -> Result<(), DriverError> {
+        let requested_earlier = self.pending_channels;
+        self.request_missing_channels();
         let until = Instant::now() + wait;
-        while circuit.pending_channels > 0 || circuit.version.is_none() {
-            match timeout_at(until, circuit.step()).await {
+        while self.pending_channels > requested_earlier || self.version.is_none() {
+            match timeout_at(until, self.step()).await {
                 Ok(step) => drop(step?),
                 // A gateway delays its answer for a PV that it has not found.
-                Err(_) if circuit.version.is_some() => break,
+                Err(_) if self.version.is_some() => break,
                 Err(_) => return Err(no_response(wait)),
             }
         }
-        Ok(circuit)
+        Ok(())
+    }
+
+    /// Changes to a new list of channels. `kept` has the old and the new position of those that stay. The others are cleared.
+    pub(super) fn replace_channels(&mut self, channels: Vec<Channel>, kept: &BTreeMap<usize, usize>) {
+        let mut old = std::mem::replace(&mut self.channels, channels);
+        for (id, from) in std::mem::take(&mut self.positions) {
+            if let Some(&to) = kept.get(&from) {
+                std::mem::swap(&mut self.channels[to], &mut old[from]);
+                self.positions.insert(id, to);
+            } else if let Some(connected) = old[from].connected {
+                if old[from].monitor && !self.refused_monitors.contains_key(&from) {
+                    self.request(command::EVENT_CANCEL, connected, Form::Time, id).put(&mut self.stream.output);
+                }
+                Header::new(command::CLEAR_CHANNEL, connected.server_id, id).put(&mut self.stream.output);
+            }
+        }
+        self.pending_channels = self.channels.iter().filter(|channel| channel.is_pending).count();
+        self.events = self.events.drain(..).filter_map(|(from, event)| Some((*kept.get(&from)?, event))).collect();
+        self.refused_monitors =
+            self.refused_monitors.iter().filter_map(|(from, reason)| Some((*kept.get(from)?, reason.clone()))).collect();
+        self.retry_pause = RETRY_PAUSE_MIN;
+    }
+
+    /// Closes the connection in order. The server then frees all channels.
+    pub(super) async fn shut_down(&mut self) {
+        self.stream.shut_down().await;
     }
 
     fn request_missing_channels(&mut self) {
         self.retry_at = Instant::now() + self.retry_pause;
         let is_complete = self.channels.iter().all(|channel| channel.connected.is_some());
         self.retry_pause = if is_complete { RETRY_PAUSE_MIN } else { RETRY_PAUSE_MAX.min(2 * self.retry_pause) };
-        let count = self.channels.len().max(1) as u32;
-        let first_id = self.attempts % (u32::MAX / count) * count;
-        self.attempts = self.attempts.wrapping_add((!is_complete).into());
-        for (id, channel) in (first_id..).zip(&mut self.channels).filter(|(_, channel)| channel.connected.is_none() && !channel.is_pending)
+        for (position, channel) in
+            self.channels.iter_mut().enumerate().filter(|(_, channel)| channel.connected.is_none() && !channel.is_pending)
         {
+            let id = self.next_id;
+            self.next_id = id.wrapping_add(1);
+            self.positions.insert(id, position);
             Header::new(command::CREATE_CHANNEL, id, MINOR_VERSION.into()).put_text(&channel.name, &mut self.stream.output);
             channel.is_pending = true;
             self.pending_channels += 1;
@@ -257,7 +293,7 @@ impl Circuit {
         match header.command {
             command::VERSION => self.version = Some(header.count),
             command::READ_NOTIFY => return Ok(Some(Answer::Read(header.second, value()))),
-            command::EVENT_ADD => self.queue_event(header.second as usize, value()),
+            command::EVENT_ADD => self.queue_event(header.second, value()),
             command::ERROR => {
                 let (request, text) = Message { header, payload: &payload, length }.error().ok_or_else(|| invalid("an error is cut"))?;
                 return self.handle_error(request, header.second, &text);
@@ -265,14 +301,19 @@ impl Circuit {
             command::ACCESS_RIGHTS | command::CREATE_CHANNEL | command::CREATE_CHANNEL_FAILED | command::SERVER_DISCONNECT => {
                 self.update_channel(header).ok_or_else(|| invalid("it names an unknown type"))?;
             }
-            command::ECHO => {}
+            command::ECHO | command::EVENT_CANCEL | command::CLEAR_CHANNEL => {}
             _ => return Err(invalid("a message has an unknown command")),
         }
         Ok(None)
     }
 
-    fn queue_event(&mut self, channel: usize, response: Response) {
-        if self.channels.get(channel).is_some_and(|channel| channel.monitor) {
+    /// Returns the position of the channel with this monitor.
+    fn monitored(&self, id: u32) -> Option<usize> {
+        self.positions.get(&id).copied().filter(|position| self.channels[*position].monitor)
+    }
+
+    fn queue_event(&mut self, id: u32, response: Response) {
+        if let Some(channel) = self.monitored(id) {
             self.have_refusals_changed |= self.refused_monitors.remove(&channel).is_some();
             self.has_dropped_events |= self.events.len() >= EVENTS_MAX;
             self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX - 1));
@@ -287,19 +328,20 @@ impl Circuit {
             command::WRITE => Ok(Some(Answer::WriteRefused(failure(status, text).1))),
             command::HOST_NAME if text == OWN_SITE => Err(DriverError::permanent(format!("{OWN_SITE}; use the published tag itself"))),
             command::EVENT_ADD => {
-                let channel = request.second as usize;
-                if self.channels.get(channel).is_some_and(|channel| channel.monitor) {
+                if let Some(channel) = self.monitored(request.second) {
                     self.refused_monitors.insert(channel, failure(status, text).1);
                     self.have_refusals_changed = true;
                 }
                 Ok(None)
             }
+            command::EVENT_CANCEL | command::CLEAR_CHANNEL => Ok(None),
             _ => Err(DriverError::protocol(failure(status, text).1)),
         }
     }
 
     fn update_channel(&mut self, header: Header) -> Option<()> {
-        let position = (header.first as usize).checked_rem(self.channels.len())?;
+        // The channel may have been removed from the configuration.
+        let Some(&position) = self.positions.get(&header.first) else { return Some(()) };
         let channel = &mut self.channels[position];
         if header.command == command::ACCESS_RIGHTS {
             channel.rights = header.second;
@@ -311,12 +353,14 @@ impl Circuit {
             let connected = Connected { server_id: header.second, native: Dbr::from_number(header.data_type)?.native, count: header.count };
             channel.connected = Some(connected);
             if channel.monitor {
-                let subscribe = self.request(command::EVENT_ADD, connected, Form::Time, position as u32);
+                let subscribe = self.request(command::EVENT_ADD, connected, Form::Time, header.first);
                 subscribe.put_with(16, &mut self.stream.output, |out| {
                     // Three unused numbers come before the mask.
                     out.extend([0; 12].into_iter().chain((mask::VALUE | mask::ALARM).to_be_bytes()));
                 });
             }
+        } else {
+            self.positions.remove(&header.first);
         }
         Some(())
     }

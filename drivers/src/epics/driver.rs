@@ -3,7 +3,7 @@
 use super::circuit::{Channel, Circuit, Response};
 use super::locate::LOCATE_TIME_MAX;
 use super::value;
-use crate::bus::BusSpec;
+use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
@@ -28,6 +28,10 @@ impl EpicsDriver {
         let tags = BusTags::of(spec);
         Self { link, site, tags, circuit: None }
     }
+
+    fn channels(&self) -> Vec<Channel> {
+        self.tags.all.iter().map(|(_, source)| Channel::new(source.name().to_owned(), source.monitor)).collect()
+    }
 }
 
 impl Driver for EpicsDriver {
@@ -44,8 +48,7 @@ impl Driver for EpicsDriver {
 
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
-        let channels = self.tags.all.iter().map(|(_, source)| Channel::new(source.name().to_owned(), source.monitor)).collect();
-        self.circuit = Some(Circuit::open(&self.link, self.site, channels, self.tags.timeout_max()).await?);
+        self.circuit = Some(Circuit::open(&self.link, self.site, self.channels(), self.tags.timeout_max()).await?);
         Ok(())
     }
 
@@ -108,6 +111,20 @@ impl Driver for EpicsDriver {
             updates.extend(self.tags.unmonitored(&circuit.refused_monitors));
         }
         Ok(updates)
+    }
+
+    async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+        let Some(mut circuit) = old.circuit.take() else { return Ok(()) };
+        circuit.replace_channels(self.channels(), &self.tags.kept_positions(&old.tags, unchanged));
+        circuit.create_channels(self.tags.timeout_max()).await?;
+        self.circuit = Some(circuit);
+        Ok(())
+    }
+
+    async fn shut_down(&mut self, _: &Arc<SendPermit>) {
+        if let Some(mut circuit) = self.circuit.take() {
+            circuit.shut_down().await;
+        }
     }
 
     fn close(&mut self) {

@@ -55,6 +55,11 @@ impl LineConnection {
         socket::is_closed_or_readable(&self.stream)
     }
 
+    /// Closes the connection in order.
+    pub(super) async fn shut_down(&mut self) {
+        socket::shut_down(&mut self.stream).await;
+    }
+
     /// Sends a query, and returns its response without surrounding whitespace.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use super::failed_queries::{FailedQueries, QueryFailure, cause};
 use super::query::{clears_on_read, is_read_only};
 use super::session::{ERRORS_MAX, LineSession, refusal};
 use super::{array, quoted};
-use crate::bus::BusSpec;
+use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
@@ -306,6 +306,20 @@ impl Driver for LineDriver {
         // The response to an arbitrary query may have several lines.
         session.is_in_sync = false;
         response.inspect_err(|error| self.on_error(error))
+    }
+
+    async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+        (self.session, self.is_response_outstanding) = (old.session.take(), old.is_response_outstanding);
+        for (&from, &to) in unchanged {
+            self.states[to] = std::mem::take(&mut old.states[from]);
+        }
+        Ok(())
+    }
+
+    async fn shut_down(&mut self, _: &Arc<SendPermit>) {
+        if let Some(mut session) = self.session.take() {
+            session.connection.shut_down().await;
+        }
     }
 
     fn close(&mut self) {

@@ -108,6 +108,18 @@ impl ModbusClient {
         self.connection.as_ref().is_some_and(|connection| connection.socket.is_closed_or_readable())
     }
 
+    /// Takes over the connection of another client with the same address and framing.
+    pub(super) fn inherit(&mut self, old: &mut Self) {
+        (self.connection, self.quiet_until, self.echo) = (old.connection.take(), old.quiet_until, std::mem::take(&mut old.echo));
+    }
+
+    /// Closes the connection in order.
+    pub(super) async fn shut_down(&mut self) {
+        if let Some(mut connection) = self.connection.take() {
+            crate::socket::shut_down(&mut connection.socket).await;
+        }
+    }
+
     /// Drops the connection, and discards any data that has not reached the device yet.
     pub fn close(&mut self) {
         self.connection = None;

@@ -3,7 +3,7 @@
 use super::codec::{EncodedWrite, TagCodec};
 use super::write::{FunctionChoice, Writer};
 use super::{Framing, LinkOptions, ModbusClient, Span, UnitTarget, fence, plan};
-use crate::bus::BusSpec;
+use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
@@ -174,6 +174,19 @@ impl Driver for ModbusDriver {
         let span = span.ok_or_else(|| DriverError::permanent(format!("{query:?} is not a range for one request, such as holding:0+20")))?;
         let data = self.client.read(UnitTarget { unit_id, timeout: self.timeout }, span).await?;
         Ok(serde_json::to_string(&data).expect("a list of numbers or booleans always serializes"))
+    }
+
+    async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+        self.client.inherit(&mut old.client);
+        self.initial_wait = old.initial_wait;
+        for (&from, &to) in unchanged {
+            std::mem::swap(&mut self.devices[to], &mut old.devices[from]);
+        }
+        Ok(())
+    }
+
+    async fn shut_down(&mut self, _: &Arc<SendPermit>) {
+        self.client.shut_down().await;
     }
 
     fn close(&mut self) {

@@ -16,7 +16,7 @@ use super::packet::{self, MessageLifetime};
 use super::session::{BrokerSession, SILENCE_MAX};
 use super::topics::TopicRouter;
 use super::value::Message;
-use crate::bus::{BusOptions, BusSpec, LeaseCheck};
+use crate::bus::{BusOptions, BusSpec, LeaseCheck, UnchangedDevices};
 use crate::clock::Clock;
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
@@ -45,7 +45,7 @@ pub struct MqttDriver {
     has_connected: bool,
 }
 
-pub(super) struct Connection {
+struct Connection {
     session: BrokerSession,
     topics: TopicRouter,
     clock: Arc<dyn Clock>,
@@ -85,13 +85,35 @@ impl MqttDriver {
             .await?;
         Ok((session, is_read_only))
     }
-}
 
-impl Drop for MqttDriver {
-    fn drop(&mut self) {
-        if let Some(connection) = self.connection.take() {
-            self.options.protocols.kept_connections.store(&self.link.address, connection);
+    /// Subscribes to the devices' topics, on the connection of a replaced driver or on a new one.
+    async fn subscribe(&mut self, kept: Option<Connection>, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+        let mut topics = TopicRouter::new(&self.devices);
+        let (mut session, is_read_only, obsolete) = if let Some(kept) = kept {
+            (kept.session, kept.is_read_only, topics.for_changed(unchanged, |topics| topics.inherit(&kept.topics)))
+        } else {
+            let (session, is_read_only) = self.log_in().await?;
+            (session, is_read_only, vec![])
+        };
+        for batch in obsolete.chunks(SUBSCRIBE_TOPICS_MAX) {
+            let frame = packet::unsubscribe(session.next_id(), batch);
+            session.send(&frame).await?;
         }
+        let clock = Arc::clone(&self.clock);
+        for batch in topics.subscriptions().chunks(SUBSCRIBE_TOPICS_MAX) {
+            for (topic, reason) in session.subscribe(batch, |packet| topics.handle_message(&message(&packet), clock.now())).await? {
+                topics.handle_refusal(&topic, &reason);
+            }
+        }
+        // After a reconnect, the bus still has the earlier values, and shows them as stale.
+        if !self.has_connected {
+            topics.for_changed(unchanged, TopicRouter::report_missing);
+        }
+        let mut connection = Connection { session, topics, clock, is_read_only };
+        connection.request_state(&self.options.lease_check).await?;
+        self.connection = Some(connection);
+        self.has_connected = true;
+        Ok(())
     }
 }
 
@@ -111,32 +133,7 @@ impl Driver for MqttDriver {
 
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
-        let mut topics = TopicRouter::new(&self.devices);
-        let (mut session, is_read_only, obsolete) = if let Some(kept) = self.options.protocols.kept_connections.take(&self.link.address) {
-            (kept.session, kept.is_read_only, topics.inherit(&kept.topics))
-        } else {
-            let (session, is_read_only) = self.log_in().await?;
-            (session, is_read_only, vec![])
-        };
-        for batch in obsolete.chunks(SUBSCRIBE_TOPICS_MAX) {
-            let frame = packet::unsubscribe(session.next_id(), batch);
-            session.send(&frame).await?;
-        }
-        let clock = Arc::clone(&self.clock);
-        for batch in topics.subscriptions().chunks(SUBSCRIBE_TOPICS_MAX) {
-            for (topic, reason) in session.subscribe(batch, |packet| topics.handle_message(&message(&packet), clock.now())).await? {
-                topics.handle_refusal(&topic, &reason);
-            }
-        }
-        // After a reconnect, the bus still has the earlier values, and shows them as stale.
-        if !self.has_connected {
-            topics.report_missing();
-        }
-        let mut connection = Connection { session, topics, clock, is_read_only };
-        connection.request_state(&self.options.lease_check).await?;
-        self.connection = Some(connection);
-        self.has_connected = true;
-        Ok(())
+        self.subscribe(None, &UnchangedDevices::new()).await
     }
 
     /// A read-only connection counts as closed once the node may control the segment, so that it reconnects with the segment's client id.
@@ -199,6 +196,17 @@ impl Driver for MqttDriver {
             if let Packet::Publish(packet) = connection.session.next().await? {
                 connection.topics.handle_message(&message(&packet), connection.clock.now());
             }
+        }
+    }
+
+    async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+        let Some(kept) = old.connection.take() else { return Ok(()) };
+        self.subscribe(Some(kept), unchanged).await
+    }
+
+    async fn shut_down(&mut self, _: &Arc<SendPermit>) {
+        if let Some(mut connection) = self.connection.take() {
+            connection.session.shut_down().await;
         }
     }
 

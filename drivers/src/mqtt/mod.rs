@@ -17,7 +17,6 @@ mod access;
 mod command;
 pub(crate) mod descriptor;
 mod driver;
-mod kept;
 mod listen;
 mod packet;
 mod publisher;
@@ -28,7 +27,6 @@ mod value;
 
 pub use access::{BrokerAccess, PasswordSource};
 pub use driver::MqttDriver;
-pub use kept::KeptConnections;
 pub use labkeeper_model::site::BrokerLogin;
 pub use listen::listen;
 pub use publisher::RetainedPublisher;

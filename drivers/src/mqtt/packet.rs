@@ -11,6 +11,8 @@ use std::time::Duration;
 /// The maximum size of an incoming packet. It is announced to the broker, which drops larger ones. A state message with 10,000 values of
 /// 100 bytes fits.
 const PACKET_BYTES_MAX: u32 = 1 << 20;
+/// A DISCONNECT without a reason code, which means a normal disconnection.
+pub(super) const DISCONNECT: [u8; 2] = [0xE0, 0];
 /// The keep-alive in seconds. After 1.5 times this, the broker disconnects a silent client and publishes its last will.
 pub(super) const KEEP_ALIVE_S: u16 = 4;
 /// PINGREQ.

@@ -225,6 +225,13 @@ impl BrokerSession {
         self.stream.flush().await
     }
 
+    /// Closes the connection in order.
+    pub(super) async fn shut_down(&mut self) {
+        if self.send(&packet::DISCONNECT).await.is_ok() {
+            crate::socket::shut_down(&mut self.stream).await;
+        }
+    }
+
     /// Returns the next packet id. Ids run from 1 to 65,535 and then wrap around.
     pub(super) const fn next_id(&mut self) -> u16 {
         self.last_id = self.last_id % u16::MAX + 1;

@@ -4,6 +4,7 @@
 //! to the next router when the connection outlives a configuration change.
 
 use super::value::{Message, quoted};
+use crate::bus::UnchangedDevices;
 use crate::driver::{DriverError, Pushed, Reading, WriteRequest};
 use labkeeper_model::site::{DeviceSpec, MqttRequest, TagSpec, has_same_reading};
 use labkeeper_model::{BadReason, Name, Timestamp};
@@ -122,6 +123,19 @@ impl TopicRouter {
             }
         }
         previous.listeners.keys().filter(|topic| !self.listeners.contains_key(*topic)).cloned().collect()
+    }
+
+    /// Runs `report`, and discards the updates that it makes for unchanged devices. The bus has kept their values and ages.
+    pub(super) fn for_changed<T>(&mut self, unchanged: &UnchangedDevices, report: impl FnOnce(&mut Self) -> T) -> T {
+        let known = self.updates.len();
+        let result = report(self);
+        let mut added = self.updates.split_off(known);
+        added.retain(|update| match update {
+            Pushed::Reading { device, .. } | Pushed::Offline { device, .. } => !unchanged.values().any(|index| index == device),
+            _ => true,
+        });
+        self.updates.append(&mut added);
+        result
     }
 
     /// Handles an incoming message. A retained message never replaces received state, which may be newer.

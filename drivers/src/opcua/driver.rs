@@ -6,7 +6,7 @@ use super::outputs;
 use super::subscription::Subscription;
 use super::value::{self, Builtin};
 use crate::ProtocolSettings;
-use crate::bus::BusSpec;
+use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
@@ -233,6 +233,18 @@ impl Driver for OpcUaDriver {
         let mut updates = subscription.take_reports(&self.tags);
         updates.push(Pushed::Changes(changes.into_iter().map(change).collect()));
         Ok(updates)
+    }
+
+    async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+        let Some(mut session) = old.session.take() else { return Ok(()) };
+        session.connection.wait = self.tags.timeout_max();
+        session.write_types.clear();
+        session.output_names.clear();
+        session.resolve_nodes(&self.tags);
+        session.subscription.replace_tags(&mut session.connection, &self.tags, &self.tags.kept_positions(&old.tags, unchanged)).await?;
+        session.read_values(vec![]).await?;
+        self.session = Some(session);
+        Ok(())
     }
 
     async fn shut_down(&mut self, _: &Arc<SendPermit>) {

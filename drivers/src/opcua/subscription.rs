@@ -42,6 +42,9 @@ impl OnSubscriptionNotificationCore for Inbox {
 struct Active {
     id: u32,
     messages: mpsc::Receiver<NotificationMessage>,
+    /// For each client handle, the tag's position and the server's id of its monitor.
+    monitors: BTreeMap<u32, (usize, u32)>,
+    last_handle: u32,
     next_number: Option<u32>,
     received_at: Instant,
     silence_max: Duration,
@@ -74,6 +77,32 @@ impl Subscription {
         }
     }
 
+    /// Changes to the tags of a new bus. `kept` has the old and the new position of those that keep their monitors. The others are deleted.
+    pub(super) async fn replace_tags(
+        &mut self,
+        connection: &mut Connection,
+        tags: &BusTags,
+        kept: &BTreeMap<usize, usize>,
+    ) -> Result<(), DriverError> {
+        *self = Self { active: self.active.take(), abandoned: self.abandoned, ..Self::new(tags) };
+        let Some(active) = &mut self.active else { return Ok(()) };
+        let mut obsolete = vec![];
+        for (handle, (from, id)) in std::mem::take(&mut active.monitors) {
+            if let Some(to) = kept.get(&from) {
+                active.monitors.insert(handle, (*to, id));
+                self.missing.remove(to);
+            } else {
+                obsolete.push(id);
+            }
+        }
+        let session = Arc::clone(&connection.session);
+        for batch in obsolete.chunks(connection.nodes_per_request) {
+            // Ignore a refusal: the changes of an unknown handle are discarded.
+            let _ = connection.request(session.delete_monitored_items(active.id, batch)).await?;
+        }
+        Ok(())
+    }
+
     /// Requests the missing monitors, if that is due.
     pub(super) async fn complete(&mut self, connection: &mut Connection, nodes: &[Result<NodeId, String>]) -> Result<(), DriverError> {
         let session = Arc::clone(&connection.session);
@@ -88,24 +117,31 @@ impl Subscription {
         if self.active.is_none() {
             self.create(connection).await?;
         }
-        let Some(id) = self.active.as_ref().map(|active| active.id) else { return Ok(()) };
+        let Some(active) = &mut self.active else { return Ok(()) };
         let mut wanted = vec![];
         for (position, cause) in &mut self.missing {
             match &nodes[*position] {
-                Ok(node) => wanted.push((*position, node)),
+                Ok(node) => {
+                    // The library replaces a handle of 0.
+                    active.last_handle = active.last_handle % u32::MAX + 1;
+                    wanted.push((*position, active.last_handle, node));
+                }
                 Err(reason) => cause.clone_from(reason),
             }
         }
         for batch in wanted.chunks(connection.nodes_per_request) {
-            let items = batch.iter().map(|(position, node)| item(*position, node)).collect();
-            let created = connection.request(session.create_monitored_items(id, TimestampsToReturn::Source, items)).await?;
-            let statuses =
-                created.map_or_else(|status| vec![status; batch.len()], |items| items.iter().map(|item| item.result.status_code).collect());
-            for ((position, _), status) in batch.iter().zip(statuses) {
+            let items = batch.iter().map(|(_, handle, node)| item(*handle, node)).collect();
+            let created = connection.request(session.create_monitored_items(active.id, TimestampsToReturn::Source, items)).await?;
+            let statuses = created.map_or_else(
+                |status| vec![(status, 0); batch.len()],
+                |items| items.iter().map(|item| (item.result.status_code, item.result.monitored_item_id)).collect(),
+            );
+            for ((position, handle, _), (status, id)) in batch.iter().zip(statuses) {
                 if status.is_bad() {
                     self.missing.insert(*position, format!("the server refused the monitor with {}", status.sub_code()));
                 } else {
                     self.missing.remove(position);
+                    active.monitors.insert(*handle, (*position, id));
                 }
             }
         }
@@ -121,7 +157,15 @@ impl Subscription {
                 let state = session.subscription_state().lock();
                 let granted = state.get(id).map(|granted| granted.publishing_interval().saturating_mul(granted.max_keep_alive_count()));
                 let silence_max = 3 * granted.unwrap_or_default().clamp(PUBLISH_INTERVAL * KEEP_ALIVE_INTERVALS, SILENCE_MAX / 3);
-                self.active = Some(Active { id, messages, next_number: None, received_at: Instant::now(), silence_max });
+                self.active = Some(Active {
+                    id,
+                    messages,
+                    monitors: BTreeMap::new(),
+                    last_handle: 0,
+                    next_number: None,
+                    received_at: Instant::now(),
+                    silence_max,
+                });
             }
             Err(status) => self.fail(&format!("the server refused the subscription with {}", status.sub_code())),
         }
@@ -159,8 +203,7 @@ impl Subscription {
             self.dropped.clone_from(&self.monitored);
         }
         let items = notifications.into_iter().filter_map(|data| data.into_inner_as::<DataChangeNotification>()?.monitored_items).flatten();
-        let changes = items.map(|item| ((item.client_handle as usize).wrapping_sub(1), item.value));
-        let changes: Vec<_> = changes.filter(|(position, _)| self.monitored.contains(position)).collect();
+        let changes: Vec<_> = items.filter_map(|item| Some((active.monitors.get(&item.client_handle)?.0, item.value))).collect();
         self.dropped.extend(changes.iter().filter(|(_, value)| value.status().overflow()).map(|(position, _)| *position));
         Ok(changes)
     }
@@ -175,10 +218,9 @@ impl Subscription {
     }
 }
 
-fn item(position: usize, node: &NodeId) -> MonitoredItemCreateRequest {
+fn item(client_handle: u32, node: &NodeId) -> MonitoredItemCreateRequest {
     let parameters = MonitoringParameters {
-        // The library replaces a handle of 0.
-        client_handle: position as u32 + 1,
+        client_handle,
         sampling_interval: SAMPLING_INTERVAL_MS,
         queue_size: SERVER_QUEUE_LEN,
         discard_oldest: true,

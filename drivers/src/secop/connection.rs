@@ -38,6 +38,11 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Closes the connection in order.
+    pub(super) async fn shut_down(&mut self) {
+        self.stream.shut_down().await;
+    }
+
     async fn handshake(&mut self, equipment_id: Option<&str>) -> Result<(), DriverError> {
         self.stream.output.extend_from_slice(b"*IDN?\n");
         let identity = self.next().await?.action;

@@ -1,7 +1,7 @@
 //! The SECoP driver, for the devices of one segment at one address.
 
 use super::connection::{Connection, HANDSHAKE_TIMEOUT};
-use crate::bus::BusSpec;
+use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{
     Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, Shortfall, TransientCause, WriteError, WriteRequest,
 };
@@ -160,6 +160,23 @@ impl Driver for SecopDriver {
             Some(Pushed::Reading { device, tag, reading: connection.parameters.reading(&self.tags.all[*position].0)? })
         };
         Ok(positions.filter_map(push).collect())
+    }
+
+    async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+        self.connection = old.connection.take();
+        if let Some(connection) = &mut self.connection {
+            // The connection knows all parameters, so the changed devices get their first readings from it.
+            let is_changed = |position: &usize| !unchanged.values().any(|device| *device == self.tags.locate(*position).0);
+            let needed = self.readers.iter().filter(|(_, positions)| positions.iter().any(is_changed));
+            connection.reported.extend(needed.map(|(parameter, _)| parameter.clone()));
+        }
+        Ok(())
+    }
+
+    async fn shut_down(&mut self, _: &Arc<SendPermit>) {
+        if let Some(mut connection) = self.connection.take() {
+            connection.shut_down().await;
+        }
     }
 
     fn close(&mut self) {

@@ -31,8 +31,12 @@ fn weather(broker: &Broker) -> DeviceSpec {
     DeviceSpec { driver: DriverKind::Mqtt, ..device(&broker.address(), 1, "", &tags) }
 }
 
+fn bus_of(device: DeviceSpec) -> labkeeper_drivers::bus::BusSpec {
+    buses([(name("weather"), device)].into_iter()).remove(0)
+}
+
 fn start(device: DeviceSpec, options: BusOptions) -> Bus {
-    Bus::start(buses([(name("weather"), device)].into_iter()).remove(0), options)
+    Bus::start(bus_of(device), options)
 }
 
 async fn start_and_wait_for_reading(device: DeviceSpec, options: BusOptions) -> Bus {
@@ -149,23 +153,17 @@ async fn kept_connection_keeps_its_values_and_misses_no_message() {
     }
     let broker = Broker::start_anonymous().await;
     let options = BusOptions::default();
-    let keep = || options.protocols.kept_connections.keep(&[broker.address()].into());
     let mut bus = start_and_wait_for_reading(weather(&broker), options.clone()).await;
     broker.publish_retained("vent", "1").await;
     bus.readings.wait_good("vent").await;
 
-    keep();
-    bus.stop().await;
     let mut changed = weather(&broker);
     changed.tags.remove("wind");
-    let mut bus = start(changed.clone(), options.clone());
+    let mut bus = bus.replace(bus_of(changed.clone()), async |_| ()).await;
     let first = bus.readings.wait("vent", |_| true).await;
     assert_eq!((first.value, first.quality), (Some(Value::U64(1)), Quality::Good));
 
-    keep();
-    bus.stop().await;
-    broker.publish("vent", "2").await;
-    let mut bus = start(changed.clone(), options.clone());
+    let mut bus = bus.replace(bus_of(changed.clone()), async |_| broker.publish("vent", "2").await).await;
     assert_eq!(bus.readings.wait("vent", has_value(2)).await.quality, Quality::Good);
 
     bus.stop().await;
@@ -184,10 +182,7 @@ async fn reset_closes_a_kept_connection_that_no_bus_has_taken() {
     broker.publish_retained("vent", "1").await;
     bus.readings.wait_good("vent").await;
 
-    options.protocols.kept_connections.keep(&[broker.address()].into());
-    bus.stop().await;
-    options.protocols.kept_connections.reset();
-    let first = start(weather(&broker), options).readings.wait("vent", |_| true).await;
+    let first = bus.replace(bus_of(weather(&broker)), async |kept| *kept = None).await.readings.wait("vent", |_| true).await;
     assert_eq!((first.value, first.quality), (Some(Value::U64(1)), STALE), "a new connection has only the retained message");
 }
 

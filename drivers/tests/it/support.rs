@@ -153,6 +153,19 @@ impl Bus {
         assert!(reached.is_ok(), "the milestone was not reached: {:?} {:?}", self.bus.milestones(), self.bus.stats());
     }
 
+    /// Replaces the bus as an owner does after a configuration change. `meanwhile` runs while no bus has the connection.
+    pub(crate) async fn replace(self, spec: BusSpec, meanwhile: impl AsyncFnOnce(&mut Option<labkeeper_drivers::bus::KeptBus>)) -> Self {
+        let (sink, readings) = Readings::new();
+        for (name, _) in self.bus.spec().devices.iter().filter(|(name, device)| spec.devices.get(*name) != Some(*device)) {
+            self.bus.retire(name);
+        }
+        let (bus, factory) = BusHandle::open(spec, BusOptions::default(), sink, Arc::new(SystemClock));
+        let mut kept = self.bus.replace_with(&bus).await;
+        meanwhile(&mut kept).await;
+        let run = factory.task_after(kept, Arc::new(|| ())).run(self.cancel.clone());
+        Self { bus, readings, cancel: self.cancel, task: tokio::spawn(async { drop(run.await) }) }
+    }
+
     pub(crate) async fn stop(self) {
         self.cancel.cancel();
         self.task.await.unwrap();

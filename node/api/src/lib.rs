@@ -29,6 +29,7 @@ pub mod grpc;
 pub mod history;
 pub mod http;
 pub mod interlocks;
+mod interruptions;
 mod keys;
 mod logbook;
 mod measure;

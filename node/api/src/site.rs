@@ -7,6 +7,7 @@ use super::{pagination, wire};
 use crate::auth::caller;
 use crate::commit::Proposals;
 use crate::error::ApiError;
+use crate::interruptions::SiteEdit;
 use crate::tags::Tags;
 use crate::trip_warnings::SiteChange;
 use labkeeper_machine::reply::Reply;
@@ -81,8 +82,10 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
                 Some((sample, age))
             })
         };
-        let old = cluster.read(|machine| machine.site().clone());
-        let trips = SiteChange { old: &old, new: &site, sample: &sample }.trip_warnings();
+        let (old, moves) = cluster.read(|machine| (machine.site().clone(), machine.moves_that_raise_epochs(&site)));
+        let edit = SiteEdit::new(&old, &site, &moves);
+        let interruptions = cluster.read(|machine| edit.interruptions(machine));
+        let trips = SiteChange { old: &old, new: &site, sample: &sample }.trip_warnings(&edit);
         let broken = crate::documents::broken_by(&cluster.read(|machine| machine.documents().clone()), &old, &site);
         Ok(cluster.read(|machine| {
             let mut plan = machine.plan_site(&site);
@@ -94,7 +97,7 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
                 plan.problems.extend((!machine.site().routes.is_empty()).then(redaction_warning));
             }
             let problems = plan.problems.iter().map(Into::into).collect();
-            v1::PlanSiteResponse { base_version: machine.site_version(), changes: plan.changes, problems, interruptions: vec![] }
+            v1::PlanSiteResponse { base_version: machine.site_version(), changes: plan.changes, problems, interruptions }
         }))
     })
 }

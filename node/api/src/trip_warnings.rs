@@ -3,11 +3,10 @@
 //! There are two causes: the change discards the value of a pushed input, or a new requirement does not hold for the current readings. The
 //! result depends on readings, so it is not part of the state machine.
 
+use crate::interruptions::SiteEdit;
 use labkeeper_expression::{Expression, Input, Inputs};
-use labkeeper_field::segment::reconfigure::{has_same_control_config, kept_brokers};
 use labkeeper_model::site::{Problem, Severity, SiteSpec, has_same_reading};
 use labkeeper_model::{Name, Sample, TagPath};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A change of the site configuration, and the readings before it.
@@ -18,18 +17,14 @@ pub(crate) struct SiteChange<'a> {
     pub(crate) sample: &'a dyn Fn(&TagPath) -> Option<(Sample, Duration)>,
 }
 
-/// For each segment, the brokers whose connections are kept. `None` if the segment is not reopened.
-type Reopened = BTreeMap<Name, Option<BTreeSet<String>>>;
-
 impl SiteChange<'_> {
     /// Returns one warning for each interlock that the change will trip.
-    pub(crate) fn trip_warnings(&self) -> Vec<Problem> {
-        let mut reopened = Reopened::new();
+    pub(crate) fn trip_warnings(&self, edit: &SiteEdit<'_>) -> Vec<Problem> {
         let mut warnings = vec![];
         for (name, interlock) in &self.new.interlocks {
             let Ok(requirement) = Expression::condition(&interlock.require, self.new) else { continue };
             let inputs = requirement.tags();
-            let (message, remedy) = if let Some(tag) = inputs.iter().find(|tag| self.loses_value(tag, &mut reopened)) {
+            let (message, remedy) = if let Some(tag) = inputs.iter().find(|tag| self.loses_value(tag, edit)) {
                 (
                     format!(
                         "will trip unless the device sends {tag} within {:?}, because that value is unknown after this change",
@@ -64,16 +59,12 @@ impl SiteChange<'_> {
     }
 
     /// Returns whether the tag has no value after the change until its device pushes one.
-    fn loses_value(&self, path: &TagPath, reopened: &mut Reopened) -> bool {
+    fn loses_value(&self, path: &TagPath, edit: &SiteEdit<'_>) -> bool {
         let Some((device, tag)) = self.new.tag(path) else { return false };
         if !labkeeper_field::descriptor(device).waits_for_push(device, tag) {
             return false;
         }
-        let kept = reopened.entry(device.segment.clone()).or_insert_with(|| {
-            let segment = device.segment.as_str();
-            (!has_same_control_config(self.old, self.new, segment)).then(|| kept_brokers(self.old, self.new, segment))
-        });
-        kept.as_ref().is_some_and(|brokers| !(brokers.contains(&device.address) && self.keeps_reading(path)))
+        !(edit.keeps_connection(device) && self.keeps_reading(path))
     }
 }
 
@@ -118,7 +109,7 @@ tags = ["a/heater/power"]
         let closed = Sample { time: Timestamp(0), value: Some(Value::Bool(true)), quality: Quality::Good };
         let change = SiteChange { old: &old, new: &new, sample: &|_| Some((closed.clone(), Duration::ZERO)) };
         change
-            .trip_warnings()
+            .trip_warnings(&SiteEdit::new(&old, &new, &Default::default()))
             .iter()
             .map(|warning| format!("{}: {}", warning.path.join("."), warning.message))
             .collect::<Vec<_>>()

@@ -8,7 +8,8 @@ use crate::condition::RecordedCondition;
 use crate::detector::Detector;
 use crate::inputs::{Inputs, Now};
 use crate::replay::{Replay, ReplayedInputs, other_inputs};
-use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
+use labkeeper_expression::Expression;
+use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, SiteSpec, TagSpec};
 use labkeeper_model::{AlarmId, Name, Sample, TagPath, Timestamp, Value};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -74,6 +75,22 @@ impl SegmentDetectors {
             }
         }
         detectors
+    }
+
+    /// Takes over the detectors that a change from the configuration `old` to `new` does not affect, with their timers, rate windows and
+    /// pending reports. `continues` returns whether a device keeps running.
+    pub fn inherit(&mut self, mut previous: Self, old: &SiteSpec, new: &SiteSpec, continues: impl Fn(&Name) -> bool) {
+        for (name, device) in new.devices.iter().filter(|(name, device)| device.segment == self.segment && continues(name)) {
+            self.faults.extend(previous.faults.remove_entry(&AlarmId::comm_fault(&self.segment, name)));
+            for (tag, alarm) in device.tags.iter().flat_map(|(tag, spec)| spec.alarms.iter().map(move |alarm| (tag, alarm))) {
+                let path = TagPath::new(&self.segment, name, tag);
+                if old.tag(&path).is_some_and(|(_, spec)| spec.alarms.contains(alarm)) && conditions(alarm, old) == conditions(alarm, new) {
+                    self.detectors.extend(previous.detectors.remove_entry(&AlarmId::for_tag(&path, &alarm.name)));
+                }
+            }
+        }
+        self.with_pending = previous.with_pending;
+        self.prune_with_pending();
     }
 
     /// Returns the tags whose readings the detectors need.
@@ -184,6 +201,12 @@ impl SegmentDetectors {
         with_pending.retain(|id| self.queue(id).is_some_and(|reports| !reports.is_empty()));
         self.with_pending = with_pending;
     }
+}
+
+/// Returns an alarm's expressions, with the site's named conditions expanded.
+fn conditions(alarm: &AlarmSpec, site: &SiteSpec) -> [Option<Expression>; 2] {
+    let source = if let AlarmKind::Expression { source } = &alarm.kind { Some(source.as_str()) } else { None };
+    [source, alarm.suppress_when.as_deref()].map(|text| Expression::condition(text?, site).ok())
 }
 
 #[cfg(test)]

@@ -235,7 +235,7 @@ impl ActionJob {
     /// write, the action fails. An action in doubt is left for the successor to resolve.
     pub fn handle_withdrawn(&mut self, now: Timestamp) {
         if self.has_reported_intent && matches!(self.phase, Phase::CommittingIntent | Phase::Writing) {
-            let message = "not executed: the segment was handed over before anything was sent".to_owned();
+            let message = "not executed: the device was reconfigured or handed over before anything was sent".to_owned();
             let _ = self.end(CommandState::Failed, now, Some((ErrorCode::WriteFailed, message)));
         }
     }

@@ -82,6 +82,25 @@ impl Interlock {
         Self { stage: spec.stage, grace_until, verdict: Verdict::Unknown, steady_since: None }
     }
 
+    /// Applies a changed configuration that has the same requirement.
+    pub const fn reconfigure(&mut self, spec: &InterlockSpec) {
+        self.stage = spec.stage;
+    }
+
+    /// Returns when the grace period ends.
+    #[must_use]
+    pub const fn grace_until(&self) -> Moment {
+        self.grace_until
+    }
+
+    /// Records that an input is missing because its device is restarting. As after a takeover, a healthy interlock is then unknown until
+    /// `grace_until`. A tripped or latched one keeps forcing its tags.
+    pub fn await_inputs(&mut self, grace_until: Moment, record: RecordedInterlock) {
+        if self.verdict == Verdict::Healthy && !record.is_latched {
+            (self.verdict, self.grace_until) = (Verdict::Unknown, grace_until);
+        }
+    }
+
     /// Updates the verdict with a new evaluation of the requirement.
     pub fn handle(&mut self, requirement: Requirement, record: RecordedInterlock, now: Moment) {
         match requirement {

@@ -114,6 +114,19 @@ impl Takeover {
         takeover
     }
 
+    /// Changes to the devices of `next`, which is a new takeover for a new configuration. A device that `continues` keeps its stage, so its
+    /// takeover policy is not applied again. The takeover is still reported only once.
+    pub fn reconfigure(&mut self, mut next: Self, continues: impl Fn(&Name) -> bool) {
+        self.devices.retain(|name, _| continues(name));
+        next.devices.append(&mut self.devices);
+        self.devices = next.devices;
+        (self.connected, self.read, self.enabled) =
+            (self.connected.or(next.connected), self.read.or(next.read), self.enabled.or(next.enabled));
+        if self.devices.values().all(|device| device.stage == Stage::Enabled) {
+            self.report();
+        }
+    }
+
     /// Returns a device's stage, or `None` if the device does not belong to the segment.
     #[must_use]
     pub fn stage(&self, device: &str) -> Option<Stage> {

@@ -117,15 +117,21 @@ pub(super) struct Evaluator {
 
 impl Evaluator {
     pub(super) fn new(site: &SiteSpec, segment: &str) -> Self {
+        let mut evaluator = Self { tags: vec![], windows: BTreeMap::new() };
+        evaluator.set_tags(site, segment);
+        evaluator
+    }
+
+    /// Replaces the tags with those of a configuration. Unchanged windows are kept.
+    pub(super) fn set_tags(&mut self, site: &SiteSpec, segment: &str) {
         let tags = site.computed_tags().filter(|(path, ..)| path.segment() == segment).map(|(path, device, spec)| ComputedTag {
             path,
             spec: spec.clone(),
             poll: device.poll_interval(spec),
             compiled: Err(String::new()),
         });
-        let mut evaluator = Self { tags: tags.collect(), windows: BTreeMap::new() };
-        evaluator.compile(site);
-        evaluator
+        self.tags = tags.collect();
+        self.compile(site);
     }
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &TagPath> {

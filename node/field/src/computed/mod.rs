@@ -46,24 +46,32 @@ pub(crate) struct SegmentCalculator {
     cluster: Cluster,
     recorder: Arc<Recorder>,
     inputs: TagInputs,
-    /// The index of each device's first tag in the evaluator.
-    first_tags: BTreeMap<String, usize>,
-    /// The raw readings of each computed tag.
-    raw_readings: Vec<Option<SharedReadings>>,
-    /// The evaluator, and the site configuration in which its expressions were resolved.
-    state: Mutex<(Evaluator, Arc<SiteSpec>)>,
+    state: Mutex<State>,
+}
+
+struct State {
+    evaluator: Evaluator,
+    /// The site configuration in which the expressions were resolved.
+    compiled_in: Arc<SiteSpec>,
+    /// For the tags of each device: the index in the evaluator, and the raw readings.
+    devices: BTreeMap<String, Vec<(usize, Option<SharedReadings>)>>,
+}
+
+impl State {
+    fn index_tags(&mut self, raw_readings: &RawReadings) {
+        self.devices.clear();
+        for (index, path) in self.evaluator.paths().enumerate() {
+            self.devices.entry(path.device().to_owned()).or_default().push((index, raw_readings.tag(path)));
+        }
+    }
 }
 
 impl SegmentCalculator {
     /// Creates the calculator of a segment whose buses store their readings in `raw_readings`.
-    pub(crate) fn new(context: &OwnerContext, site: &Arc<SiteSpec>, segment: &str, raw_readings: &Arc<RawReadings>) -> Self {
-        let evaluator = Evaluator::new(site, segment);
-        let mut first_tags = BTreeMap::new();
-        for (index, path) in evaluator.paths().enumerate() {
-            first_tags.entry(path.device().to_owned()).or_insert(index);
-        }
-        let own_readings = evaluator.paths().map(|path| raw_readings.tag(path).cloned()).collect();
-        Self {
+    pub(crate) fn new(context: &OwnerContext, site: &Arc<SiteSpec>, segment: &str, raw_readings: &Arc<RawReadings>) -> Arc<Self> {
+        let mut state = State { evaluator: Evaluator::new(site, segment), compiled_in: Arc::clone(site), devices: BTreeMap::new() };
+        state.index_tags(raw_readings);
+        Arc::new(Self {
             cluster: context.cluster.clone(),
             recorder: Arc::clone(&context.recorder),
             inputs: TagInputs::new(
@@ -73,10 +81,16 @@ impl SegmentCalculator {
                 context.peers.clone(),
                 Arc::clone(raw_readings),
             ),
-            first_tags,
-            raw_readings: own_readings,
-            state: Mutex::new((evaluator, Arc::clone(site))),
-        }
+            state: Mutex::new(state),
+        })
+    }
+
+    /// Changes to the computed tags of a new configuration, which `raw_readings` must already have.
+    pub(crate) fn reconfigure(&self, site: &Arc<SiteSpec>, segment: &str, raw_readings: &RawReadings) {
+        let mut state = self.state.lock();
+        state.evaluator.set_tags(site, segment);
+        state.compiled_in = Arc::clone(site);
+        state.index_tags(raw_readings);
     }
 
     /// Refills windows in the background. It skips those that have been dropped in the meantime.
@@ -133,17 +147,18 @@ impl Calculator for SegmentCalculator {
     fn evaluate(&self, device: &Name, tags: &[usize]) -> Vec<Reading> {
         let site = self.cluster.read(|machine| Arc::clone(machine.site()));
         let mut state = self.state.lock();
-        let (evaluator, compiled_in) = &mut *state;
+        let State { evaluator, compiled_in, devices } = &mut *state;
         if !Arc::ptr_eq(&site, compiled_in) {
             evaluator.compile(&site);
             *compiled_in = site;
         }
-        let Some(first) = self.first_tags.get(device.as_str()) else { return vec![] };
+        let Some(device_tags) = devices.get(device.as_str()) else { return vec![] };
         let mut round = Round::new(&self.inputs, clock::now());
         let mut readings = Vec::with_capacity(tags.len());
-        for index in tags.iter().map(|tag| first + tag) {
-            let outcome = evaluator.evaluate(index, &mut round);
-            if let Some(raw) = &self.raw_readings[index] {
+        // The bus of a changed device may ask once more for its old tags. It discards the results.
+        for (index, raw) in tags.iter().map_while(|tag| device_tags.get(*tag)) {
+            let outcome = evaluator.evaluate(*index, &mut round);
+            if let Some(raw) = raw {
                 raw.lock().readings.set_input_age(outcome.input_age);
             }
             readings.push(to_reading(outcome));

@@ -9,7 +9,8 @@
 //! and the bus polls the device between the steps. Only the owner that started an action resumes it, so no step is ever repeated.
 
 use super::action_runner::has_committed_intent;
-use super::runner::{Runner, failure_event, may_execute};
+use super::runner::{Runner, failure_event};
+use crate::segment::reconfigure::is_unchanged;
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{ActionReply, ActionStep, Delivery, NotSentReason, WriteError};
 use labkeeper_host::clock;
@@ -94,7 +95,12 @@ impl Runner {
         if elapsed >= timeout {
             return Some(CallEnd::Interrupted(format!("it was stopped after its timeout of {timeout:?}")));
         }
-        (!self.should_continue()).then(|| CallEnd::Interrupted("it was stopped because its segment was handed over".to_owned()))
+        (!self.should_continue()).then(|| {
+            let is_changed =
+                self.segment.context.cluster.read(|machine| !is_unchanged(&self.segment.site, machine.site(), self.device.as_str()));
+            let cause = if is_changed { "its device was reconfigured" } else { "its segment was handed over" };
+            CallEnd::Interrupted(format!("it was stopped because {cause}"))
+        })
     }
 
     pub(super) fn stop_requested_by(&self) -> Option<String> {
@@ -160,8 +166,8 @@ impl Runner {
                 Err("a user has stopped it".to_owned())
             }
             (ActionStep::Start(_), _) | (ActionStep::Resume, false) => full_guard(),
-            _ if may_execute(&segment, &record, |_, record| has_committed_intent(record, epoch)) => Ok(()),
-            _ => Err("this node is not allowed to execute the command".to_owned()),
+            // A new configuration may have ended the command or the epoch. The device is released only after its bus has ended (A15).
+            (ActionStep::Stop | ActionStep::Resume, _) => Ok(()),
         })
     }
 }

@@ -57,8 +57,8 @@ impl PolicyRamp {
     pub async fn run(mut self) -> Result<(), String> {
         while !self.ramp.is_at_target(self.ramp.written()) {
             sleep_unless_zero(self.ramp.time_to_next_step(clock::boot())).await;
-            if self.segment.handover.is_cancelled() {
-                return Err("the segment is being handed over".into());
+            if self.segment.is_stopping(&self.device) {
+                return Err("the device is being reconfigured or handed over".into());
             }
             if let Some(step) = self.ramp.step(clock::boot()) {
                 let value = as_value(step, &self.target);

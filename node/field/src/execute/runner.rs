@@ -35,17 +35,20 @@ pub struct Runner {
     pub(super) handle: BusHandle,
     pub(super) device: Name,
     pub(super) tag: Name,
+    /// Makes a planned stop of the device wait for this command.
+    _job: tokio::sync::watch::Receiver<bool>,
     is_stop: bool,
 }
 
 impl Runner {
-    /// Creates a runner. Returns `None` if the command's device has no bus in this segment.
+    /// Creates a runner. Returns `None` if the command's device has no bus in this segment, or is stopping.
     #[must_use]
     pub fn new(segment: Arc<Segment>, record: Arc<TagCommand>) -> Option<Self> {
         let (device, tag) = (Name::new(record.tag.device()).ok()?, Name::new(record.tag.tag()).ok()?);
         let handle = segment.bus_of(&device)?.clone();
         let is_stop = segment.context.cluster.read(|machine| machine.is_stop(&record));
-        Some(Self { segment, record, handle, device, tag, is_stop })
+        let _job = segment.register_job(&device).filter(|_| !segment.is_stopping(&device))?;
+        Some(Self { segment, record, handle, device, tag, _job, is_stop })
     }
 
     /// Runs a setpoint's job until it ends, or until this node may not execute the command any more.
@@ -179,9 +182,9 @@ impl Runner {
         Some(if blocked.is_known { Event::Refused(ErrorCode::InterlockTripped, blocked.reason) } else { Event::NotSent(blocked.reason) })
     }
 
-    /// Returns whether this node should continue the command. It should if it still owns the command and no handover has begun.
+    /// Returns whether this node should continue the command. It should if it still owns the command and its device is not stopping.
     pub(crate) fn should_continue(&self) -> bool {
-        !self.segment.handover.is_cancelled() && self.is_owned()
+        !self.segment.is_stopping(&self.device) && self.is_owned()
     }
 
     /// Returns whether the command is still open and this node owns its segment, even if a handover has begun.

@@ -43,6 +43,8 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     let mut applied = control.segment.context.cluster.applied();
     let mut expiry_warnings = control.segment.context.lease_handle.expiry_warnings();
     let mut milestones = milestone_changes(&control.segment);
+    let mut edits = control.segment.newest.subscribe();
+    edits.mark_changed();
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ctx.ready();
@@ -57,7 +59,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             biased;
             () = ctx.cancelled() => return Ok(()),
             () = control.segment.handover.cancelled() => break,
-            Ok(()) = expiry_warnings.changed() => super::lease_loss::write_safe_values(&control.segment.current()),
+            Ok(()) = expiry_warnings.changed() => super::lease_loss::write_safe_values(&control.segment),
             Ok(()) = edits.changed() => {
                 control.follow_edit();
                 milestones = milestone_changes(&control.segment);
@@ -106,6 +108,8 @@ struct Control {
     started: BTreeMap<CommandId, Option<Id>>,
     /// The log index from which commands may still need a job. Each periodic check resets it.
     cursor: LogIndex,
+    /// The commands in `started` whose device has restarted. Each gets a new job when its old one has ended.
+    interrupted: BTreeSet<CommandId>,
     /// The writes for takeover policies: at most one per tag.
     writes: JoinSet<(Name, TagPath, bool)>,
     /// The ramps for takeover policies: at most one per tag.
@@ -118,7 +122,29 @@ impl Control {
         let takeover =
             Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
         let (jobs, writes, policy_ramps) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
-        Self { segment, inherited_until, takeover, jobs, started: BTreeMap::new(), cursor: 0, writes, policy_ramps }
+        Self {
+            segment,
+            inherited_until,
+            takeover,
+            jobs,
+            started: BTreeMap::new(),
+            interrupted: BTreeSet::new(),
+            cursor: 0,
+            writes,
+            policy_ramps,
+        }
+    }
+
+    /// Changes to the newest snapshot. Only the devices that have restarted are taken over again.
+    fn follow_edit(&mut self) {
+        let segment = self.segment.current();
+        let old = std::mem::replace(&mut self.segment, Arc::clone(&segment));
+        let next = Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
+        self.takeover.reconfigure(next, |device| segment.continues(&old, device));
+        segment.context.cluster.read(|machine| {
+            let has_restarted = |tag: &TagPath| Name::new(tag.device()).is_ok_and(|device| !segment.continues(&old, &device));
+            self.interrupted.extend(self.started.keys().filter(|id| machine.command(id).is_some_and(|record| has_restarted(&record.tag))));
+        });
     }
 
     /// Passes each device's milestones (connected, claimed and first read) from the buses to the takeover.
@@ -126,7 +152,8 @@ impl Control {
         let now = clock::now();
         for (_, handle) in self.segment.buses() {
             for (device, milestones) in handle.milestones() {
-                if self.takeover.stage(device.as_str()).is_none_or(|stage| stage >= Stage::Reconciling) {
+                if self.takeover.stage(device.as_str()).is_none_or(|stage| stage >= Stage::Reconciling) || self.segment.is_stopping(&device)
+                {
                     continue;
                 }
                 if milestones.connected_at.is_some() {
@@ -182,8 +209,13 @@ impl Control {
         let segment = Arc::clone(&self.segment);
         let Some(ramp) = PolicyRamp::new(&segment, &device, &tag, &value) else { return self.write(device, tag, value) };
         self.takeover.handle_written(&device, &tag, true, clock::now());
+        let job = segment.register_job(&device);
         self.policy_ramps.spawn(async move {
-            if let Err(error) = ramp.run().await {
+            let _job = job;
+            // A device that has restarted is reconciled again.
+            if let Err(error) = ramp.run().await
+                && segment.current().continues(&segment, &device)
+            {
                 tracing::warn!(%tag, %error, "a takeover ramp ended before reaching its target");
                 let actual = Name::new(tag.tag()).ok().and_then(|name| segment.readings(&device).remove(&name)?.value);
                 let outcome = actual.map_or(ReconcileOutcome::Unreadable, |actual| ReconcileOutcome::Adopted { actual });
@@ -199,7 +231,9 @@ impl Control {
     fn write(&mut self, device: Name, tag: TagPath, value: Value) {
         let Some(handle) = self.segment.bus_of(&device).cloned() else { return };
         let guard = self.segment.write_guard(tag.clone(), value.clone());
+        let job = self.segment.register_job(&device);
         self.writes.spawn(async move {
+            let _job = job;
             let Ok(name) = Name::new(tag.tag()) else { return (device, tag, false) };
             let written = handle.write(&device, &name, value, guard).await;
             if let Err(error) = &written {
@@ -221,20 +255,27 @@ impl Control {
         let outstanding: BTreeSet<CommandId> =
             segment.context.cluster.read(|machine| machine.outstanding(&segment.name).map(|record| record.id).collect());
         self.started.retain(|id, running| running.is_some() || outstanding.contains(id));
+        self.interrupted.retain(|id| self.started.contains_key(id));
         self.cursor = 0;
     }
 
     /// Starts a job for each executable command that has none.
     fn start_jobs(&mut self) {
         let segment = Arc::clone(&self.segment);
-        let executable =
-            segment.context.cluster.read(|machine| assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor));
+        let executable = segment.context.cluster.read(|machine| {
+            // A command that was accepted under a newer configuration must not be sent with this one.
+            if !Arc::ptr_eq(machine.site(), &segment.site) {
+                return vec![];
+            }
+            assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor)
+        });
         for (record, verification) in executable {
-            if self.started.contains_key(&record.id) {
+            if self.started.get(&record.id).is_some_and(|running| running.is_some() || !self.interrupted.contains(&record.id)) {
                 continue;
             }
             let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record)) else { continue };
-            let Some(execution) = Execution::for_command(&segment, &record, verification, record.log_index <= self.inherited_until) else {
+            let is_inherited = self.interrupted.remove(&record.id) || record.log_index <= self.inherited_until;
+            let Some(execution) = Execution::for_command(&segment, &record, verification, is_inherited) else {
                 continue;
             };
             let running = self.jobs.spawn(async move { execution.run(&runner).await });

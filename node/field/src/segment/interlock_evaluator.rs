@@ -12,6 +12,7 @@
 //!
 //! This module does not depend on buses.
 
+use super::reconfigure::ChangedInputs;
 use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::monitor::{Monitor, Violation};
 use labkeeper_drivers::bus::Restriction;
@@ -19,11 +20,11 @@ use labkeeper_expression::{Expression, Input, Inputs};
 use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::interlocks::Verdict as ReportedVerdict;
-use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{Epoch, Name, TagPath, Value};
+use labkeeper_model::site::{InterlockSpec, SiteSpec};
+use labkeeper_model::{Epoch, Moment, Name, TagPath, Value};
 use labkeeper_ownership::interlock::{Interlock, RecordedInterlock, Requirement, Verdict, block_reason, of_segment, safe_values};
 use labkeeper_raft::Cluster;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,8 +36,15 @@ const NOT_MET: &str = "its requirement is not met";
 pub struct InterlockEvaluator {
     cluster: Cluster,
     epoch: Epoch,
-    interlocks: Vec<InterlockEntry>,
     inputs: TagInputs,
+    config: RwLock<Arc<Config>>,
+}
+
+/// The interlocks of one site configuration.
+#[derive(Default)]
+struct Config {
+    site: Arc<SiteSpec>,
+    interlocks: Vec<InterlockEntry>,
     /// The safe values of all guarded tags. Interlocks never block these values.
     safe: BTreeMap<TagPath, Value>,
 }
@@ -59,10 +67,22 @@ struct InterlockEntry {
     max_age: Duration,
     /// `None` if the requirement cannot be evaluated.
     monitor: Option<Arc<Monitor>>,
-    state: Mutex<Interlock>,
+    /// It outlives a configuration change that keeps the requirement.
+    state: Arc<Mutex<Interlock>>,
+    /// The inputs whose devices have restarted and not delivered them yet, each with the time of the restart and the end of its grace.
+    awaited: Mutex<BTreeMap<TagPath, (Moment, Moment)>>,
 }
 
 impl InterlockEntry {
+    /// Keeps an indeterminate requirement from tripping the interlock while the device of an input restarts.
+    fn excuse(&self, requirement: &Requirement, state: &mut Interlock, record: RecordedInterlock) {
+        if matches!(requirement, Requirement::Indeterminate(_))
+            && let Some(until) = self.awaited.lock().values().map(|(_, until)| *until).max()
+        {
+            state.await_inputs(until, record);
+        }
+    }
+
     /// Trips the interlock if a reading since the last call violated the requirement.
     fn handle_violation(&self, record: RecordedInterlock) {
         let mut state = self.state.lock();
@@ -71,6 +91,7 @@ impl InterlockEntry {
             Some(Violation::Undecidable(reason)) => Requirement::Indeterminate(reason),
             None => return,
         };
+        self.excuse(&requirement, &mut state, record);
         state.handle(requirement, record, clock::boot());
     }
 }
@@ -89,47 +110,105 @@ pub struct InterlockEvaluation {
 impl InterlockEvaluator {
     /// Creates the evaluator for a segment at the start of an epoch.
     #[must_use]
-    pub fn new(cluster: Cluster, site: &SiteSpec, segment: &str, epoch: Epoch, inputs: TagInputs) -> Self {
-        let now = clock::boot();
-        let interlocks: Vec<InterlockEntry> = of_segment(site, segment)
-            .map(|(name, spec)| {
-                let require = Expression::condition(&spec.require, site).map_err(|error| error.to_string());
-                let monitor = require.clone().ok().map(|requirement| Monitor::new(requirement, spec.max_age, site));
-                InterlockEntry {
-                    name: name.clone(),
-                    tags: spec.tags.iter().cloned().collect(),
-                    safe_values: safe_values(site, name),
-                    require,
-                    max_age: spec.max_age,
-                    monitor: monitor.inspect(|monitor| inputs.connect(monitor)),
-                    state: Mutex::new(Interlock::new(spec, now)),
-                }
-            })
-            .collect();
+    pub fn new(cluster: Cluster, site: &Arc<SiteSpec>, segment: &str, epoch: Epoch, inputs: TagInputs) -> Self {
+        let evaluator = Self { cluster, epoch, inputs, config: RwLock::default() };
+        evaluator.reconfigure(site, segment);
+        evaluator
+    }
+
+    /// Changes to the interlocks of a new configuration. An interlock with the same requirement keeps its verdict. A new one is evaluated at
+    /// once, so that it interrupts no command if it holds.
+    pub fn reconfigure(&self, site: &Arc<SiteSpec>, segment: &str) {
+        let old = self.config();
+        let mut changed = ChangedInputs::new(&old.site, site);
+        let mut interlocks = vec![];
+        for (name, spec) in of_segment(site, segment) {
+            let mut entry = InterlockEntry {
+                name: name.clone(),
+                tags: spec.tags.iter().cloned().collect(),
+                safe_values: safe_values(site, name),
+                require: Expression::condition(&spec.require, site.as_ref()).map_err(|error| error.to_string()),
+                max_age: spec.max_age,
+                monitor: None,
+                state: Arc::new(Mutex::new(Interlock::new(spec, clock::boot()))),
+                awaited: Mutex::default(),
+            };
+            let times = (clock::boot(), entry.state.lock().grace_until());
+            let restarted = entry.require.iter().flat_map(Expression::tags).filter(|tag| changed.contains(tag));
+            entry.awaited = Mutex::new(restarted.map(|tag| (tag, times)).collect());
+            self.start(&mut entry, spec, site, old.interlocks.iter().find(|old| old.name == *name));
+            interlocks.push(entry);
+        }
         let guarded = interlocks.iter().flat_map(|interlock| &interlock.tags);
         let safe = guarded.filter_map(|tag| Some((tag.clone(), site.tag(tag)?.1.safe.clone()?))).collect();
-        Self { cluster, epoch, interlocks, inputs, safe }
+        *self.config.write() = Arc::new(Config { site: Arc::clone(site), interlocks, safe });
+    }
+
+    /// Gives a new entry its monitor, and either the state of the `previous` entry or its first verdict.
+    fn start(&self, entry: &mut InterlockEntry, spec: &InterlockSpec, site: &SiteSpec, previous: Option<&InterlockEntry>) {
+        let record = self.recorded(&entry.name);
+        let previous = previous.filter(|previous| previous.require == entry.require);
+        entry.monitor = match previous {
+            Some(previous) if previous.max_age == entry.max_age && entry.awaited.get_mut().is_empty() => previous.monitor.clone(),
+            _ => entry
+                .require
+                .clone()
+                .ok()
+                .map(|requirement| Monitor::new(requirement, spec.max_age, site))
+                .inspect(|monitor| self.inputs.connect(monitor)),
+        };
+        if let Some(previous) = previous {
+            previous.monitor.as_ref().inspect(|monitor| monitor.flush(clock::boot()));
+            previous.handle_violation(record);
+            for (tag, times) in previous.awaited.lock().iter() {
+                entry.awaited.get_mut().entry(tag.clone()).or_insert(*times);
+            }
+            entry.state = Arc::clone(&previous.state);
+            entry.state.lock().reconfigure(spec);
+        } else {
+            let requirement = self.evaluate(entry);
+            entry.state.lock().handle(requirement, record, clock::boot());
+        }
+    }
+
+    fn config(&self) -> Arc<Config> {
+        Arc::clone(&self.config.read())
+    }
+
+    /// Ends the grace of the inputs that have had a good reading since their restart.
+    fn update_awaited(&self, interlock: &InterlockEntry) {
+        interlock.awaited.lock().retain(|tag, (since, until)| {
+            let now = clock::boot();
+            now < *until && self.inputs.last_good(tag).is_none_or(|(_, age)| age >= now.saturating_since(*since))
+        });
     }
 
     /// Returns whether the segment has no interlocks.
     #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.interlocks.is_empty()
+    pub fn is_empty(&self) -> bool {
+        self.config().interlocks.is_empty()
     }
 
     /// Evaluates every interlock.
     #[must_use]
     pub fn evaluate_all(&self) -> InterlockEvaluation {
         let mut evaluation = InterlockEvaluation::default();
-        for interlock in &self.interlocks {
+        let config = self.config();
+        for interlock in &config.interlocks {
             let requirement = self.evaluate(interlock);
             let record = self.recorded(&interlock.name);
             if let Some(monitor) = &interlock.monitor {
                 monitor.flush(clock::boot());
             }
             interlock.handle_violation(record);
+            // A newer configuration may have renamed an input. The next evaluation uses that configuration.
+            let is_outdated = matches!(requirement, Requirement::Indeterminate(_))
+                && !self.cluster.read(|machine| Arc::ptr_eq(machine.site(), &config.site));
             let mut state = interlock.state.lock();
-            state.handle(requirement, record, clock::boot());
+            if !is_outdated {
+                interlock.excuse(&requirement, &mut state, record);
+                state.handle(requirement, record, clock::boot());
+            }
             if state.differs_from(record)
                 && let Some(verdict) = to_reported_verdict(state.verdict())
             {
@@ -142,6 +221,8 @@ impl InterlockEvaluator {
                 let forced = interlock.safe_values.iter().map(|(tag, value)| (tag.clone(), (value.clone(), interlock.name.clone())));
                 evaluation.forced.extend(forced);
             }
+            drop(state);
+            self.update_awaited(interlock);
         }
         evaluation
     }
@@ -150,17 +231,19 @@ impl InterlockEvaluator {
     /// blocked.
     #[must_use]
     pub fn check_write(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
-        if self.safe.get(tag).is_some_and(|safe| safe.within(value, 0.0)) {
+        let config = self.config();
+        if config.safe.get(tag).is_some_and(|safe| safe.within(value, 0.0)) {
             return None;
         }
-        self.interlocks.iter().filter(|interlock| interlock.tags.contains(tag)).find_map(|interlock| {
+        config.interlocks.iter().filter(|interlock| interlock.tags.contains(tag)).find_map(|interlock| {
             if self.cluster.read(|machine| machine.accept_as_stop(tag, Some(value), "").is_some()) {
                 return None;
             }
             let record = self.recorded(&interlock.name);
             let requirement = self.evaluate(interlock);
             interlock.handle_violation(record);
-            let state = interlock.state.lock();
+            let mut state = interlock.state.lock();
+            interlock.excuse(&requirement, &mut state, record);
             let reason = block_reason(state.verdict(), &requirement, record)?;
             Some(Blocked { reason: format!("interlock {}: {reason}", interlock.name), is_known: *state.verdict() != Verdict::Unknown })
         })
@@ -169,7 +252,7 @@ impl InterlockEvaluator {
     /// Returns whether an interlock forces a tag of the device, or has no verdict yet.
     pub(super) fn restriction(&self, device: &Name) -> Option<Restriction> {
         let mut restriction = None;
-        for interlock in &self.interlocks {
+        for interlock in &self.config().interlocks {
             let Some(tag) = interlock.tags.iter().find(|tag| tag.device() == device.as_str()) else { continue };
             let record = self.recorded(&interlock.name);
             interlock.handle_violation(record);

@@ -42,6 +42,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
         if task.segment.handover.is_cancelled() {
             return Ok(());
         }
+        task.follow_edit();
         task.evaluate();
         task.serve_stopped_buses();
         task.check_timing();
@@ -70,6 +71,15 @@ struct InterlockTask {
 }
 
 impl InterlockTask {
+    /// Changes to the newest snapshot.
+    fn follow_edit(&mut self) {
+        let segment = self.segment.current();
+        if !Arc::ptr_eq(&segment, &self.segment) {
+            self.safe_outputs.retain(|tag| Name::new(tag.device()).is_ok_and(|device| segment.continues(&self.segment, &device)));
+            self.segment = segment;
+        }
+    }
+
     fn evaluate(&mut self) {
         let evaluation = self.segment.interlocks.evaluate_all();
         let mut outputs = self.safe_outputs.update(&self.segment, &evaluation);

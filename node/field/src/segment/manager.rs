@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   session held, granted ----------> take over: start the segment's subtree
-//!   successor named ----------------> finish the commands in flight, stop the subtree, commit the release
-//!   control settings changed -------> reopen: stop the subtree and start a new one, keeping the broker connections
+//!   successor named ----------------> finish the commands in flight, close the buses in order, commit the release
+//!   configuration changed ----------> replace the buses of the changed devices
 //!   not granted, or no session -----> stop the subtree immediately, which resets the connections
 //!   no session for some seconds ----> poll read-only until there is a session again
 //! ```
@@ -16,31 +16,31 @@ use super::bus_registry::BusKey;
 use super::context::OwnerContext;
 use super::quarantine;
 use super::read_only::ReadOnlySegment;
-use super::reconfigure::{has_same_control_config, kept_brokers};
+use super::running::{Phase, RunningSegment, STOP_TIME_MAX};
 use super::setpoint_history;
 use super::subtree::{read_only_subtree, subtree};
 use super::{Buses, Segment};
-use labkeeper_drivers::mqtt::KeptConnections;
 use labkeeper_host::clock;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Epoch, SessionId};
-use labkeeper_ownership::assignment::{self, Step};
+use labkeeper_ownership::assignment::{self, AssignmentMode, Step};
 use labkeeper_ownership::read_only::ReadOnlyPolling;
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Children, CommandError, Context, State, System};
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// The id of the supervisor that contains the segments' subtrees.
 pub const SEGMENTS: &str = "segments";
 /// How often the assignments are checked when no change is signalled.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a segment may take to finish its commands in flight. It is the usual device timeout of 1 s, plus 50 %. A slower command is
-/// aborted. The successor determines that command's outcome, because it reads before it writes.
-const FINISH_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// How long the manager may take to stop: the time for the devices, and a second for the subtrees.
+pub const SHUTDOWN_TIMEOUT: Duration = STOP_TIME_MAX.saturating_add(Duration::from_secs(1));
 /// The delay before a release is proposed again if the replicated state does not show it. A commit takes milliseconds, and an election a
 /// third of a second.
 const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -61,9 +61,8 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         children: system.children(&segments_path),
         system,
         controlled: BTreeMap::new(),
-        reopening: BTreeMap::new(),
         read_only: BTreeMap::new(),
-        release_proposed_at: BTreeMap::new(),
+        release_due_at: BTreeMap::new(),
         confirmation_started_at: None,
         retries: quarantine::Retries::default(),
     };
@@ -83,16 +82,19 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         manager.start_read_only(wanted).await;
         manager.retry_quarantined().await;
         manager.report_quarantines();
+        let next_check = manager.release_due_at.values().copied().fold(Instant::now() + CHECK_INTERVAL, Instant::min);
         tokio::select! {
             biased;
             () = ctx.cancelled() => break,
             changed = session.changed() => if changed.is_err() { break },
+            ended = manager.progress() => ended?,
             changed = state_watch.changed() => if changed.is_err() { break },
             changed = tree.changed() => if changed.is_err() { break },
-            () = sleep(CHECK_INTERVAL) => {}
+            () = sleep_until(next_check) => {}
         }
     }
     manager.stop_read_only(&BTreeMap::new()).await?;
+    manager.stop_in_order().await?;
     manager.reconcile(None).await?;
     Ok(())
 }
@@ -101,14 +103,12 @@ struct SegmentManager {
     context: OwnerContext,
     system: System,
     children: Children,
-    controlled: BTreeMap<String, Arc<Segment>>,
-    /// The segments that `reconcile` is about to reopen, each with its session and the broker connections that stay open meanwhile.
-    reopening: BTreeMap<String, (SessionId, KeptConnections)>,
+    controlled: BTreeMap<String, RunningSegment>,
     /// The segments that are polled read-only. `read_only_policy` decides when that starts.
     read_only: BTreeMap<String, ReadOnlySegment>,
     read_only_policy: ReadOnlyPolling,
-    /// When the release of each segment and epoch was last proposed.
-    release_proposed_at: BTreeMap<(String, Epoch), Instant>,
+    /// When the release of each segment and epoch is proposed next.
+    release_due_at: BTreeMap<(String, Epoch), Instant>,
     /// When this node last started to confirm its site configuration version.
     confirmation_started_at: Option<Instant>,
     /// The quarantined buses that are being retried.
@@ -136,57 +136,88 @@ impl SegmentManager {
             .context
             .cluster
             .read(|machine| (assignment::assignments(machine, me, session), machine.site().clone(), machine.site_version()));
-        // A segment is stopped and taken over again if its configuration has changed or it belongs to another session.
-        let is_current = |controlled: &Segment| {
-            Some(controlled.session) == session
-                && (Arc::ptr_eq(&controlled.site, &site) || has_same_control_config(&controlled.site, &site, &controlled.name))
+        // A segment is stopped and taken over again if it belongs to another session, or if it has stopped and its successor is withdrawn.
+        let is_current = |name: &String, running: &RunningSegment| {
+            let is_handed_over = assignments.get(name).is_some_and(|assigned| assigned.mode == AssignmentMode::HandOver);
+            Some(running.segment.session) == session && (running.phase() == Phase::Running || is_handed_over)
         };
         let epochs = self
             .controlled
             .iter()
-            .map(|(name, controlled)| (name.clone(), if is_current(controlled) { controlled.epoch } else { Epoch(0) }))
+            .map(|(name, running)| (name.clone(), if is_current(name, running) { running.segment.epoch } else { Epoch(0) }))
             .collect();
-        let was_released = |segment: &str, epoch: Epoch| self.release_proposed_at.contains_key(&(segment.to_owned(), epoch));
+        let was_released = |segment: &str, epoch: Epoch| self.release_due_at.contains_key(&(segment.to_owned(), epoch));
         let steps = assignment::steps(&assignments, &epochs, was_released);
-        self.reopening = self.keep_connections(&steps, session, &site);
         for step in steps {
             match step {
-                Step::Disconnect { segment, .. } => self.disconnect(&segment).await?,
+                Step::Disconnect { segment, .. } => {
+                    // While the same session keeps the segment, no other node is waiting for it.
+                    let running = self.controlled.get(&segment);
+                    let is_planned = assignments.contains_key(&segment) && running.map(|running| running.segment.session) == session;
+                    if !is_planned || self.stop(&segment).is_some() {
+                        self.disconnect(&segment).await?;
+                    }
+                }
                 Step::Release { segment, epoch } => self.release(session, segment, epoch).await?,
                 Step::TakeOver { segment, epoch } => {
-                    let Some(session) = session else { continue };
-                    let connections = self.reopening.remove(&segment).map(|(_, kept)| kept).unwrap_or_default();
-                    self.take_over(Segment::open(self.context.clone(), segment, session, epoch, site.clone(), connections)).await;
+                    let Some(session) = session.filter(|_| !self.controlled.contains_key(&segment)) else { continue };
+                    self.take_over(Segment::open(self.context.clone(), segment, session, epoch, site.clone())).await;
                 }
             }
         }
-        for controlled in self.controlled.values() {
-            controlled.recording.apply_config(&site);
-            setpoint_history::record(controlled);
+        self.release_due_at.retain(|(segment, epoch), _| assignments.get(segment).is_some_and(|assigned| assigned.epoch == *epoch));
+        if self.update_buses(&site).await {
+            self.confirm_site(session, version);
         }
-        self.release_proposed_at.retain(|(segment, epoch), _| assignments.get(segment).is_some_and(|assigned| assigned.epoch == *epoch));
-        self.confirm_site(session, version);
         Ok(())
     }
 
-    /// Keeps the broker connections of the segments that `steps` reopen under the same session and epoch. Returns them by segment.
-    fn keep_connections(
-        &self,
-        steps: &[Step],
-        session: Option<SessionId>,
-        site: &SiteSpec,
-    ) -> BTreeMap<String, (SessionId, KeptConnections)> {
-        let mut kept = BTreeMap::new();
-        for step in steps {
-            if let Step::TakeOver { segment, epoch } = step
-                && let Some(running) = self.controlled.get(segment)
-                && (Some(running.session), running.epoch) == (session, *epoch)
-            {
-                running.kept_connections.keep(&kept_brokers(&running.site, site, segment));
-                kept.insert(segment.clone(), (running.session, running.kept_connections.clone()));
+    /// Applies the configuration to the controlled segments, and starts their buses. Returns whether all outdated buses have ended.
+    async fn update_buses(&mut self, site: &Arc<SiteSpec>) -> bool {
+        for (name, running) in &mut self.controlled {
+            if running.apply_config(site) {
+                register_buses(&self.context, name, running.segment.factories());
+            }
+            setpoint_history::record(&running.segment);
+        }
+        let closing: Vec<_> = self.controlled.values().flat_map(RunningSegment::closing_buses).cloned().collect();
+        let tree = self.system.tree().into_iter().map(|child| child.path).collect();
+        for running in self.controlled.values_mut() {
+            running.start_buses(&tree, &closing).await;
+        }
+        closing.is_empty()
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
+        self.controlled.values().map(|running| &running.segment)
+    }
+
+    /// Waits until a closing bus or a stopping segment has ended. Cancel safe.
+    async fn progress(&mut self) -> Result<(), ChildError> {
+        poll_fn(|cx| self.controlled.values_mut().map(|running| running.poll_progress(cx)).find(Poll::is_ready).unwrap_or(Poll::Pending))
+            .await
+    }
+
+    /// Continues the planned stop of a segment. Once it has stopped, returns whether all of its writes have taken effect.
+    fn stop(&mut self, segment: &str) -> Option<bool> {
+        let Some(running) = self.controlled.get_mut(segment) else { return Some(false) };
+        running.stop();
+        if let Phase::Stopped { is_settled } = running.phase() { Some(is_settled) } else { None }
+    }
+
+    /// Stops all segments in order, for as long as the lease lasts.
+    async fn stop_in_order(&mut self) -> Result<(), ChildError> {
+        self.controlled.values_mut().for_each(RunningSegment::stop);
+        let mut session = self.context.lease_handle.session();
+        while self.controlled.values().any(|running| running.phase() == Phase::Stopping) {
+            let Some(remaining) = self.context.lease_handle.remaining().filter(|remaining| !remaining.is_zero()) else { break };
+            tokio::select! {
+                _ = session.changed() => break,
+                ended = self.progress() => ended?,
+                () = sleep(remaining) => {}
             }
         }
-        kept
+        Ok(())
     }
 
     async fn take_over(&mut self, segment: Arc<Segment>) {
@@ -197,18 +228,12 @@ impl SegmentManager {
         tracing::info!(segment = name, epoch = epoch.0, "taking a segment over");
         if let Err(error) = self.children.start_child(subtree(&segment)).await {
             tracing::error!(segment = name, epoch = epoch.0, %error, "failed to start a segment's tasks");
-            segment.kept_connections.reset();
             self.publish_controlling_session();
             return;
         }
-        self.register_buses(&name, segment.factories());
-        self.controlled.insert(name, segment);
-    }
-
-    /// Adds a segment's buses to the bus registry.
-    fn register_buses(&self, segment: &str, buses: &Buses) {
-        let key = |address: &String| BusKey { segment: segment.to_owned(), address: address.clone() };
-        self.context.bus_registry.lock().extend(buses.iter().map(|(address, (handle, _))| (key(address), handle.clone())));
+        register_buses(&self.context, &name, segment.factories());
+        let children = self.system.children(&format!("{}/{name}", self.children.path()));
+        self.controlled.insert(name, RunningSegment::new(segment, children));
     }
 
     /// Returns the segments that should be polled read-only.
@@ -245,19 +270,16 @@ impl SegmentManager {
                 continue;
             }
             tracing::warn!(segment = name, epoch = epoch.0, "the site has no quorum: polling a segment read-only");
-            self.register_buses(&name, &polled.buses);
+            register_buses(&self.context, &name, &polled.buses);
             self.read_only.insert(name, polled);
         }
     }
 
-    /// Stops controlling a segment immediately. Its connections are reset, except for those that are kept for its reopening.
+    /// Stops controlling a segment immediately. Its remaining connections are reset.
     async fn disconnect(&mut self, name: &str) -> Result<(), CommandError> {
-        if let Some(kept) = self.controlled.remove(name).map(|segment| segment.kept_connections.clone()) {
-            if !self.reopening.contains_key(name) {
-                // A connection from an earlier reopening is still stored if its new bus has not connected yet.
-                kept.reset();
-            }
+        if let Some(running) = self.controlled.remove(name) {
             self.stop_subtree(name).await?;
+            running.abort().await;
             tracing::info!(segment = name, "stopped controlling a segment");
         }
         self.publish_controlling_session();
@@ -278,26 +300,17 @@ impl SegmentManager {
         Ok(())
     }
 
-    /// Hands a segment over: waits for its commands in flight, stops it, and proposes the release.
+    /// Hands a segment over: stops it in order, and then proposes the release.
     async fn release(&mut self, session: Option<SessionId>, segment: String, epoch: Epoch) -> Result<(), CommandError> {
         let Some(session) = session else { return Ok(()) };
-        let has_finished = match self.controlled.get(&segment) {
-            None => false,
-            Some(controlled) => {
-                controlled.handover.cancel();
-                let control = format!("{}/{segment}/control", self.children.path());
-                timeout(FINISH_TIMEOUT, self.wait_for_exit(&control)).await.is_ok()
-            }
-        };
+        let Some(is_settled) = self.stop(&segment) else { return Ok(()) };
         self.disconnect(&segment).await?;
-        if !has_finished && !self.release_proposed_at.contains_key(&(segment.clone(), epoch)) {
-            // A frame that was sent just before its connection was reset can still take effect. Wait that long, because the successor
-            // starts as soon as the release is committed.
-            sleep(self.context.max_write_effect()).await;
-        }
-        let should_propose = self.release_proposed_at.get(&(segment.clone(), epoch)).is_none_or(|at| at.elapsed() >= RELEASE_RETRY_DELAY);
-        if should_propose {
-            self.release_proposed_at.insert((segment.clone(), epoch), Instant::now());
+        // A frame that was sent just before its connection was closed can still take effect. Wait that long, because the successor starts as
+        // soon as the release is committed.
+        let delay = if is_settled { Duration::ZERO } else { self.context.max_write_effect() };
+        let due_at = self.release_due_at.entry((segment.clone(), epoch)).or_insert(Instant::now() + delay);
+        if *due_at <= Instant::now() {
+            *due_at = Instant::now() + RELEASE_RETRY_DELAY;
             self.propose(LogCommand::ReleaseSegment { node: self.context.me, session, segment, epoch });
         }
         Ok(())
@@ -314,6 +327,8 @@ impl SegmentManager {
         }
         self.confirmation_started_at = Some(Instant::now());
         let (cluster, me, max_write_effect) = (self.context.cluster.clone(), self.context.me, self.context.max_write_effect());
+        // A connection that stays open for other devices may retransmit a frame for twice the write timeout.
+        let max_write_effect = max_write_effect.max(self.context.write_timeout * 2);
         tokio::spawn(async move {
             // A frame that was sent just before its connection was reset can still take effect. Wait that long, because the next owner
             // starts as soon as this entry is committed.
@@ -322,17 +337,8 @@ impl SegmentManager {
         });
     }
 
-    /// Waits until the worker at `path` has finished, is quarantined, or has been removed.
-    async fn wait_for_exit(&self, path: &str) {
-        let mut changes = self.system.changes();
-        let has_ended = || self.system.find(path).is_none_or(|child| matches!(child.state, State::Stopped | State::Quarantined { .. }));
-        let _ = changes.wait_for(|_| has_ended()).await;
-    }
-
-    /// A segment that is being reopened counts as controlled, because no new session may be opened while its broker connections are open.
     fn publish_controlling_session(&self) {
-        let reopening = self.reopening.values().map(|(session, _)| *session);
-        self.context.lease_handle.set_controlling(self.controlled.values().map(|segment| segment.session).chain(reopening).max());
+        self.context.lease_handle.set_controlling(self.segments().map(|segment| segment.session).max());
     }
 
     /// Restarts the buses that have been in quarantine for long enough, because the cause of their failures may be gone.
@@ -340,7 +346,7 @@ impl SegmentManager {
         let due = {
             let (tree, now) = (self.system.tree(), Instant::now().into_std());
             let buses: Vec<_> =
-                self.controlled.values().flat_map(|segment| quarantine::bus_states(segment, self.children.path(), &tree, now)).collect();
+                self.segments().flat_map(|segment| quarantine::bus_states(segment, self.children.path(), &tree, now)).collect();
             self.retries.update(buses.into_iter())
         };
         for path in due {
@@ -356,7 +362,7 @@ impl SegmentManager {
     fn report_quarantines(&self) {
         let tree = self.system.tree();
         let mut states = vec![];
-        for segment in self.controlled.values() {
+        for segment in self.segments() {
             let device_states = quarantine::states(segment, self.children.path(), &tree, &self.retries);
             device_states
                 .iter()
@@ -378,6 +384,14 @@ impl SegmentManager {
         let cluster = self.context.cluster.clone();
         tokio::spawn(async move { propose(&cluster, command).await });
     }
+}
+
+/// Sets a segment's entries in the bus registry.
+fn register_buses(context: &OwnerContext, segment: &str, buses: &Buses) {
+    let key = |address: &String| BusKey { segment: segment.to_owned(), address: address.clone() };
+    let mut registry = context.bus_registry.lock();
+    registry.retain(|key, _| key.segment != segment);
+    registry.extend(buses.iter().map(|(address, (handle, _))| (key(address), handle.clone())));
 }
 
 async fn propose(cluster: &Cluster, command: LogCommand) {

@@ -2,13 +2,14 @@
 //!
 //! Opening a segment starts nothing. Its subtree starts the tasks.
 //!
-//! Two checks that fence writes are built here: the lease check of each bus in [`Segment::open`], and [`Segment::write_guard`] for writes
+//! Two checks that fence writes are built here: the lease check of each bus in `Segment::open_devices`, and [`Segment::write_guard`] for writes
 //! that have no command.
 
 pub mod alarms;
 pub mod bus_registry;
 pub mod context;
 pub mod control;
+mod edit;
 pub mod interlock_evaluator;
 pub mod interlocks;
 mod lease_loss;
@@ -20,6 +21,7 @@ pub mod probes;
 pub mod quarantine;
 pub mod read_only;
 pub mod reconfigure;
+mod running;
 mod safe_outputs;
 pub(crate) mod setpoint_history;
 pub mod subtree;
@@ -27,6 +29,7 @@ mod write_rules;
 
 use crate::computed::SegmentCalculator;
 use crate::segment::context::OwnerContext;
+use crate::segment::edit::DeviceRun;
 use crate::segment::interlock_evaluator::InterlockEvaluator;
 use crate::segment::node_clock::NodeClock;
 use crate::telemetry::alarm_feed::AlarmFeed;
@@ -35,7 +38,6 @@ use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::{BusSink, Listeners};
 use labkeeper_drivers::bus::{BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses};
 use labkeeper_drivers::computed::Calculator;
-use labkeeper_drivers::mqtt::KeptConnections;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::{DeviceSpec, OnLeaseLoss, SiteSpec};
@@ -43,15 +45,17 @@ use labkeeper_model::{Epoch, Name, Sample, SessionId, TagPath, Value};
 use labkeeper_ownership::effect;
 use labkeeper_recorder::Recording;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The timeout of a report. It covers an election and a commit. A lost report is sent again by the next owner, or shown as missing.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One segment, owned under one session and epoch.
+/// One segment, owned under one session and epoch. It is a snapshot for one site configuration; see [`Segment::current`].
+#[derive(Clone)]
 pub struct Segment {
     /// The node's resources.
     pub context: OwnerContext,
@@ -60,12 +64,12 @@ pub struct Segment {
     pub session: SessionId,
     /// The fencing token of the grant.
     pub epoch: Epoch,
-    /// The site configuration with which the segment was opened.
+    /// The site configuration of this snapshot.
     pub site: Arc<SiteSpec>,
-    /// Cancelled when a successor is waiting. Requests in flight may complete, but no new step is started.
+    /// Cancelled at a planned stop, once the commands have ended and the buses are about to close.
     pub handover: CancellationToken,
     /// Passes readings to the segment's alarms.
-    pub alarm_feed: AlarmFeed,
+    pub alarm_feed: Arc<AlarmFeed>,
     /// Decides whether an interlock blocks a write.
     pub interlocks: Arc<InterlockEvaluator>,
     /// Keeps earlier work from undoing a safe value.
@@ -73,11 +77,13 @@ pub struct Segment {
     /// The system alarms about the segment's devices.
     pub owner_alarms: Arc<owner_alarms::OwnerAlarms>,
     /// Records the readings in the history.
-    pub recording: Recording,
+    pub recording: Arc<Recording>,
     raw_readings: Arc<RawReadings>,
     buses: Buses,
-    /// The broker connections that are passed on when the segment is reopened after a configuration change.
-    kept_connections: KeptConnections,
+    calculator: Arc<SegmentCalculator>,
+    runs: BTreeMap<Name, DeviceRun>,
+    /// The newest snapshot. The segment manager keeps it alive.
+    newest: watch::Sender<Weak<Segment>>,
 }
 
 /// Buses by address, each with the factory for its task.
@@ -89,23 +95,17 @@ pub(crate) fn open_buses(
     (epoch, session): (Epoch, SessionId),
     devices: Vec<(Name, DeviceSpec)>,
     listeners: Listeners<'_>,
-    kept_connections: &KeptConnections,
-    calculator: SegmentCalculator,
+    calculator: Arc<SegmentCalculator>,
     (lease_check, rules): (impl Fn(&BusSpec) -> LeaseCheck, Arc<dyn WriteRules>),
 ) -> Buses {
-    let calculator: Option<Arc<dyn Calculator>> = Some(Arc::new(calculator));
+    let calculator: Option<Arc<dyn Calculator>> = Some(calculator);
     let open = |spec: BusSpec| {
         let OwnerContext { source, write_timeout, .. } = *context;
         let (node, mqtt) = (context.name.to_string(), context.mqtt.clone());
         let (mut python, lease_handle) = (context.python.clone(), context.lease_handle.clone());
         python.lease_remaining = Arc::new(move || lease_handle.remaining_of(session));
         let rules = Arc::clone(&rules);
-        let protocols = labkeeper_drivers::ProtocolSettings {
-            mqtt,
-            kept_connections: kept_connections.clone(),
-            python,
-            calculator: calculator.clone(),
-        };
+        let protocols = labkeeper_drivers::ProtocolSettings { mqtt, python, calculator: calculator.clone() };
         let options = BusOptions { node, protocols, epoch, session, source, write_timeout, rules, lease_check: lease_check(&spec) };
         let sink = BusSink::new(&spec, context.latest.clone(), listeners, context.me, context.readings_taken.clone());
         (spec.address.clone(), BusHandle::open(spec, options, Arc::new(sink), Arc::new(NodeClock)))
@@ -115,23 +115,44 @@ pub(crate) fn open_buses(
 
 impl Segment {
     /// Opens the segment's buses. They do nothing until the segment's subtree is started.
+    #[must_use]
+    pub fn open(context: OwnerContext, name: String, session: SessionId, epoch: Epoch, site: Arc<SiteSpec>) -> Arc<Self> {
+        let raw_readings = Arc::new(RawReadings::new(&site, &name));
+        let inputs =
+            TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), raw_readings.clone());
+        let mut segment = Self {
+            interlocks: Arc::new(InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs)),
+            owner_alarms: Arc::default(),
+            overrides: Arc::default(),
+            recording: Arc::new(context.start_recording(&name, epoch, describe_grant(&context, &name, epoch), &site)),
+            alarm_feed: Arc::new(AlarmFeed::new(raw_readings.tags().into_iter())),
+            calculator: SegmentCalculator::new(&context, &site, &name, &raw_readings),
+            context,
+            name,
+            session,
+            epoch,
+            site,
+            handover: CancellationToken::new(),
+            raw_readings,
+            buses: Buses::new(),
+            runs: BTreeMap::new(),
+            newest: watch::Sender::new(Weak::new()),
+        };
+        segment.open_devices();
+        segment.publish()
+    }
+
+    /// Opens a bus for each address that has none.
     ///
     /// Each bus gets a lease check that fences its writes. The check fails if the lease does not outlast the write (A12), or if another
     /// session may still control the bus's address (A15).
-    #[must_use]
-    pub fn open(
-        context: OwnerContext,
-        name: String,
-        session: SessionId,
-        epoch: Epoch,
-        site: Arc<SiteSpec>,
-        kept_connections: KeptConnections,
-    ) -> Arc<Self> {
-        let devices = site.devices.iter().filter(|(_, device)| device.segment.as_str() == name);
-        let devices = devices.map(|(name, device)| (name.clone(), device.clone())).collect();
-        let raw_readings = Arc::new(RawReadings::new(&site, &name));
-        let alarm_feed = AlarmFeed::new(raw_readings.tags().cloned());
-        let recording = context.start_recording(&name, epoch, describe_grant(&context, &name, epoch), &site);
+    fn open_devices(&mut self) {
+        let (context, session) = (&self.context, self.session);
+        let devices = reconfigure::devices_of(&self.site, &self.name).filter(|(_, device)| !self.buses.contains_key(&device.address));
+        let devices: Vec<_> = devices.map(|(name, device)| (name.clone(), device.clone())).collect();
+        for (name, _) in &devices {
+            self.runs.entry(name.clone()).or_default();
+        }
         let lease_check = |bus: &BusSpec| -> LeaseCheck {
             let effect = effect::longest(bus.devices.values());
             let lease_handle = context.lease_handle.clone();
@@ -143,38 +164,18 @@ impl Segment {
                 if is_move_pending { Err("the device's previous owner has not released it yet".into()) } else { Ok(()) }
             })
         };
-        let listeners = Listeners { raw_readings: &raw_readings, alarm_feed: &alarm_feed, recording: &recording };
-        let calculator = SegmentCalculator::new(&context, &site, &name, &raw_readings);
-        let inputs =
-            TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), raw_readings.clone());
-        let interlocks = Arc::new(InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs));
-        let overrides = Arc::default();
+        let listeners = Listeners { raw_readings: &self.raw_readings, alarm_feed: &self.alarm_feed, recording: &self.recording };
         let rules: Arc<dyn WriteRules> = Arc::new(write_rules::SegmentRules {
             cluster: context.cluster.clone(),
             me: context.me,
             session,
-            segment: name.clone(),
-            epoch,
-            interlocks: Arc::clone(&interlocks),
-            overrides: Arc::clone(&overrides),
+            segment: self.name.clone(),
+            epoch: self.epoch,
+            interlocks: Arc::clone(&self.interlocks),
+            overrides: Arc::clone(&self.overrides),
         });
-        let buses = open_buses(&context, (epoch, session), devices, listeners, &kept_connections, calculator, (lease_check, rules));
-        Arc::new(Self {
-            interlocks,
-            owner_alarms: Arc::default(),
-            overrides,
-            recording,
-            context,
-            name,
-            session,
-            epoch,
-            site,
-            handover: CancellationToken::new(),
-            alarm_feed,
-            raw_readings,
-            buses,
-            kept_connections,
-        })
+        let buses = open_buses(context, (self.epoch, session), devices, listeners, Arc::clone(&self.calculator), (lease_check, rules));
+        self.buses.extend(buses);
     }
 
     /// Returns the bus handles by address.

@@ -12,7 +12,6 @@ use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::Listeners;
 use labkeeper_drivers::bus::{BusSpec, LeaseCheck, NoRules};
 use labkeeper_drivers::capabilities;
-use labkeeper_drivers::mqtt::KeptConnections;
 use labkeeper_history::record::READ_ONLY_CAUSE;
 use labkeeper_model::site::{DeviceSpec, Fencing, LineOptions, SiteSpec};
 use labkeeper_model::{Epoch, Name, SessionId};
@@ -45,7 +44,6 @@ impl ReadOnlySegment {
             (epoch, SessionId(0)),
             pollable_devices(&site, name),
             listeners,
-            &KeptConnections::default(),
             SegmentCalculator::new(context, &site, name, &raw_readings),
             (reject_writes, Arc::new(NoRules)),
         );

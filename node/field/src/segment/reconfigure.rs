@@ -1,34 +1,94 @@
 //! Decides how a change of the site configuration affects a running segment. Does no I/O.
 //!
-//! A segment is reopened if its control settings change. That resets its connections, except for those to MQTT brokers that can be kept.
+//! | devices at one address | bus | connection |
+//! |---|---|---|
+//! | all unchanged | keeps running | stays open |
+//! | some unchanged, or behind a broker with the same login | replaced | passed to the new bus |
+//! | all changed or removed | closed, and opened again if needed | closed in order |
 
 use labkeeper_drivers::descriptor;
-use labkeeper_expression::Expression;
-use labkeeper_model::Name;
-use labkeeper_model::site::{DeviceSpec, Fencing, InterlockSpec, Priority, SiteSpec, TagDisplay};
-use labkeeper_ownership::interlock::of_segment;
+use labkeeper_model::site::{DeviceSpec, Fencing, Priority, SiteSpec, TagDisplay, has_same_reading};
+use labkeeper_model::{Name, TagPath};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns whether the control settings of a segment's devices and interlocks are the same in both configurations.
-///
-/// Descriptions and the settings for display, alarms and recording are ignored. The alarm task and the recorder apply changes themselves,
-/// so changing an alarm limit closes no connection.
-#[must_use]
-pub fn has_same_control_config(old: &SiteSpec, new: &SiteSpec, segment: &str) -> bool {
-    // Compare each requirement with its named conditions expanded. A change to any other condition then closes no connection.
-    let interlocks = |site: &SiteSpec| -> Vec<_> {
-        let expanded = |(name, spec): (&Name, &InterlockSpec)| {
-            (name.clone(), InterlockSpec { description: String::new(), ..spec.clone() }, Expression::condition(&spec.require, site).ok())
-        };
-        of_segment(site, segment).map(expanded).collect()
-    };
-    control_configs(new, segment).eq(control_configs(old, segment)) && interlocks(new) == interlocks(old)
+/// The effect of a new configuration on the devices of one segment.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct SegmentEdit {
+    /// The devices that are added, changed or removed.
+    pub changed: BTreeSet<Name>,
+    /// Their old and new addresses, each with whether its connection stays open.
+    pub addresses: BTreeMap<String, bool>,
 }
 
-/// Iterates over the control settings of a segment's devices. Each item copies the tags of one device, so they are not collected.
-fn control_configs<'s>(site: &'s SiteSpec, segment: &'s str) -> impl Iterator<Item = (&'s Name, DeviceSpec)> {
-    let segment_devices = site.devices.iter().filter(move |(_, device)| device.segment.as_str() == segment);
-    segment_devices.map(|(name, device)| (name, control_config(device.clone())))
+impl SegmentEdit {
+    #[must_use]
+    pub fn new(old: &SiteSpec, new: &SiteSpec, segment: &str) -> Self {
+        let mut edit = Self::default();
+        for (name, device) in devices_of(old, segment).chain(devices_of(new, segment)) {
+            if edit.changed.contains(name) || !is_unchanged(old, new, name.as_str()) {
+                edit.changed.insert(name.clone());
+                edit.addresses.insert(device.address.clone(), false);
+            }
+        }
+        // Validation ensures that the devices at one address agree on the settings of their connection.
+        let before: BTreeMap<_, _> = devices_of(old, segment).map(|(_, device)| (&device.address, device)).collect();
+        for (name, device) in devices_of(new, segment) {
+            if let (Some(is_kept), Some(previous)) = (edit.addresses.get_mut(&device.address), before.get(&device.address)) {
+                *is_kept |= !edit.changed.contains(name)
+                    || (descriptor(previous).can_keep_connection(previous, device) && gate(previous) == gate(device));
+            }
+        }
+        edit
+    }
+
+    /// Returns whether the connection to an address stays open.
+    #[must_use]
+    pub fn keeps_connection(&self, address: &str) -> bool {
+        self.addresses.get(address).is_none_or(|is_kept| *is_kept)
+    }
+}
+
+/// Iterates over the devices of a segment.
+pub(crate) fn devices_of<'s>(site: &'s SiteSpec, segment: &'s str) -> impl Iterator<Item = (&'s Name, &'s DeviceSpec)> {
+    site.devices.iter().filter(move |(_, device)| device.segment.as_str() == segment)
+}
+
+/// Returns whether a device has the same control settings in both configurations.
+pub(crate) fn is_unchanged(old: &SiteSpec, new: &SiteSpec, device: &str) -> bool {
+    let specs = old.devices.get(device).zip(new.devices.get(device));
+    specs.is_some_and(|(old, new)| old == new || control_config(old.clone()) == control_config(new.clone()))
+}
+
+/// Returns whether a reading of a tag from before a change is still valid after it.
+pub(crate) fn keeps_reading(old: &SiteSpec, new: &SiteSpec, tag: &TagPath) -> bool {
+    let specs = old.tag(tag).zip(new.tag(tag));
+    specs.is_some_and(|(old, new)| has_same_reading(old, new) && (&old.1.unit, old.1.valid) == (&new.1.unit, new.1.valid))
+}
+
+/// Finds the tags whose readings pause at a change, because their device or the device of one of their inputs restarts.
+pub(super) struct ChangedInputs<'s> {
+    old: &'s SiteSpec,
+    new: &'s SiteSpec,
+    /// Whether each device that has been compared restarts.
+    devices: BTreeMap<String, bool>,
+}
+
+impl<'s> ChangedInputs<'s> {
+    pub(super) const fn new(old: &'s SiteSpec, new: &'s SiteSpec) -> Self {
+        Self { old, new, devices: BTreeMap::new() }
+    }
+
+    pub(super) fn contains(&mut self, tag: &TagPath) -> bool {
+        let (mut open, mut seen) = (vec![tag.clone()], BTreeSet::new());
+        while let Some(tag) = open.pop() {
+            let restarts = || self.old.devices.contains_key(tag.device()) && !is_unchanged(self.old, self.new, tag.device());
+            if *self.devices.entry(tag.device().to_owned()).or_insert_with(restarts) {
+                return true;
+            }
+            open.extend(crate::computed::inputs_of(self.new, &tag).into_iter().filter(|input| seen.insert(input.clone())));
+        }
+        false
+    }
 }
 
 /// Removes the settings that do not affect control: descriptions, display settings, alarms, recording and former tag names.
@@ -44,28 +104,6 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
     DeviceSpec { description: String::new(), comm_priority: Priority::default(), setpoint_alarm: true, ..device }
 }
 
-/// Returns the addresses of the MQTT brokers whose connections stay open when the segment is reopened.
-///
-/// A connection is reset if its login or gate changes. It is also reset if a writable device leaves it, because the reset discards commands
-/// that have not been delivered before another owner writes to that device (A15).
-#[must_use]
-pub fn kept_brokers(old: &SiteSpec, new: &SiteSpec, segment: &str) -> BTreeSet<String> {
-    let is_candidate = |device: &&DeviceSpec| descriptor(device).can_keep_connection(device, device) && device.segment.as_str() == segment;
-    let mut kept: BTreeMap<&String, &DeviceSpec> =
-        new.devices.values().filter(is_candidate).map(|device| (&device.address, device)).collect();
-    for (name, device) in old.devices.iter().filter(|(_, device)| is_candidate(device)) {
-        let keeps_broker = new.devices.get(name).filter(is_candidate).is_some_and(|next| next.address == device.address);
-        let is_writable = device.tags.values().any(|tag| tag.access.is_writable());
-        let has_same_login_and_gate = kept
-            .get(&device.address)
-            .is_some_and(|next| descriptor(device).can_keep_connection(device, next) && gate(next) == gate(device));
-        if !has_same_login_and_gate || (is_writable && !keeps_broker) {
-            kept.remove(&device.address);
-        }
-    }
-    kept.into_keys().cloned().collect()
-}
-
 fn gate(device: &DeviceSpec) -> Option<&str> {
     if let Fencing::Gate { address } = &device.fencing { Some(address.as_str()) } else { None }
 }
@@ -75,19 +113,35 @@ mod tests {
     use super::*;
     use labkeeper_model::site::{Access, DriverKind, TagSpec};
 
-    /// Returns whether the segment keeps running, and whether it keeps its broker connection, when one of its two devices is changed.
-    fn effect_of(change: fn(&mut DeviceSpec)) -> (bool, bool) {
+    /// Returns whether all devices keep running, and whether the connection stays open, when one device is changed.
+    fn effect_at(driver: DriverKind, has_neighbour: bool, change: fn(&mut DeviceSpec)) -> (bool, bool) {
         let name = |text: &str| Name::new(text).unwrap();
-        let door = DeviceSpec { segment: name("a"), driver: DriverKind::Mqtt, address: "broker:1883".into(), ..DeviceSpec::default() };
+        let door = DeviceSpec { segment: name("a"), driver, address: "shared:1".into(), ..DeviceSpec::default() };
         let plug = DeviceSpec { tags: [(name("on"), TagSpec { access: Access::ReadWrite, ..TagSpec::default() })].into(), ..door.clone() };
+        let door = if has_neighbour { door } else { DeviceSpec { address: "other:1".into(), ..door } };
         let old = SiteSpec { devices: [(name("door"), door), (name("plug"), plug)].into(), ..SiteSpec::default() };
         let mut new = old.clone();
         change(new.devices.get_mut("plug").unwrap());
-        (has_same_control_config(&old, &new, "a"), kept_brokers(&old, &new, "a").contains("broker:1883"))
+        let edit = SegmentEdit::new(&old, &new, "a");
+        assert!(!edit.changed.contains("door") && !edit.addresses.contains_key("other:1"), "{edit:?}");
+        (edit.changed.is_empty(), edit.keeps_connection("shared:1"))
+    }
+
+    fn effect_of(change: fn(&mut DeviceSpec)) -> (bool, bool) {
+        effect_at(DriverKind::Mqtt, false, change)
     }
 
     #[test]
-    fn display_settings_do_not_reopen_the_segment() {
+    fn unchanged_device_keeps_a_shared_connection_open() {
+        for driver in [DriverKind::Mqtt, DriverKind::ModbusRtu] {
+            assert_eq!(effect_at(driver, true, |plug| plug.timeout *= 2), (false, true));
+            assert_eq!(effect_at(driver, true, |plug| plug.segment = Name::new("b").unwrap()), (false, true));
+        }
+        assert_eq!(effect_at(DriverKind::ModbusRtu, false, |plug| plug.timeout *= 2), (false, false));
+    }
+
+    #[test]
+    fn display_settings_do_not_restart_the_device() {
         let change = |plug: &mut DeviceSpec| {
             let bool_labels = Some(["closed".into(), "open".into()]);
             plug.tags.get_mut("on").unwrap().display =
@@ -97,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn broker_connection_is_kept_unless_its_login_changes_or_a_writable_device_leaves() {
+    fn broker_connection_is_kept_unless_its_login_changes_or_its_last_device_leaves() {
         assert_eq!(effect_of(|plug| plug.description = "Relay".into()), (true, true));
         assert_eq!(effect_of(|plug| plug.timeout *= 2), (false, true));
         assert_eq!(effect_of(|plug| plug.mqtt.login.tls = true), (false, false));

@@ -84,6 +84,11 @@ impl SafeOutputs {
         outputs.into_iter().map(|(tag, (safe, interlock))| (tag.clone(), self.force(segment, tag, safe, interlock))).collect()
     }
 
+    /// Starts a new forcing for all other tags. A reconfigured tag may be a different output.
+    pub(super) fn retain(&mut self, is_unchanged: impl Fn(&TagPath) -> bool) {
+        self.forced.retain(|tag, _| is_unchanged(tag));
+    }
+
     fn force(&mut self, segment: &Arc<Segment>, tag: &TagPath, safe: &Value, interlock: &Name) -> Safety {
         let now = clock::boot();
         let (_, forced) = self.forced.entry(tag.clone()).or_insert_with(|| {

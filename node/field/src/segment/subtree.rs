@@ -2,22 +2,22 @@
 //!
 //! ```text
 //!   cryo
-//!   ├── 10.1.0.40:502    one bus per connection; a bus that fails too often is quarantined by itself
-//!   ├── 10.1.0.41:502
 //!   ├── control          takeover, commands
 //!   ├── interlocks       evaluates the requirements, and writes safe values when one is violated
-//!   └── alarms           evaluates the alarm conditions
+//!   ├── alarms           evaluates the alarm conditions
+//!   ├── 10.1.0.40:502    one bus per connection; a bus that fails too often is quarantined by itself
+//!   └── 10.1.0.41:502
 //! ```
 //!
-//! The subtree is stopped without a grace period. A dropped bus resets its connection, unless that is a broker connection
-//! that is kept for a configuration change.
+//! The buses change with the configuration, so `running.rs` adds and removes them. A child is stopped without a grace period, and a dropped
+//! bus resets its connection. At a planned stop, the bus has shut down before that.
 
 use super::alarms;
 use super::control;
 use super::interlocks;
 use super::read_only::ReadOnlySegment;
 use super::{Buses, Segment};
-use labkeeper_drivers::bus::{BusFactory, BusHandle};
+use labkeeper_drivers::bus::{BusFactory, BusHandle, KeptBus};
 use labkeeper_supervision::{Backoff, ChildError, ChildSpec, Context, MailboxStats, OnGiveUp, Restart, Strategy, SupervisorSpec};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,25 +38,23 @@ const BACKOFF_RESET_AFTER: Duration = PERIOD;
 /// Returns the subtree of a controlled segment.
 #[must_use]
 pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
-    let mut children = bus_children(segment.factories());
-    let shared = Arc::clone(segment);
+    let mut children = vec![];
     let name = segment.name.as_str();
-    let control = ChildSpec::worker("control", move |ctx| control::run(Arc::clone(&shared), ctx));
+    let control = task("control", segment, control::run);
     // The task is transient because it finishes normally at a handover.
     let restart = Restart::Transient;
     let shutdown = Duration::ZERO;
     let hang_after = Some(control::HANG_AFTER);
     children.push(ChildSpec { restart, shutdown, hang_after, ..control });
-    let shared = Arc::clone(segment);
-    let interlock_task = ChildSpec::worker("interlocks", move |ctx| interlocks::run(Arc::clone(&shared), ctx));
+    let interlock_task = task("interlocks", segment, interlocks::run);
     // If this task exceeds the restart limit, the whole segment fails, because safe values would not be enforced.
     let backoff = Some(Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, stable: BACKOFF_RESET_AFTER });
     let hang_after = Some(interlocks::HANG_AFTER);
     children.push(ChildSpec { restart: Restart::Transient, shutdown: Duration::ZERO, backoff, hang_after, ..interlock_task });
-    let shared = Arc::clone(segment);
-    let detectors = ChildSpec::worker("alarms", move |ctx| alarms::run(Arc::clone(&shared), ctx));
+    let detectors = task("alarms", segment, alarms::run);
     // If the alarm task exceeds the restart limit, only that task is quarantined, so that control continues without alarms.
     children.push(ChildSpec {
+        restart: Restart::Transient,
         shutdown: Duration::ZERO,
         backoff: Some(Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, stable: BACKOFF_RESET_AFTER }),
         hang_after: Some(alarms::HANG_AFTER),
@@ -64,6 +62,18 @@ pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
         ..detectors
     });
     segment_supervisor(name, children)
+}
+
+/// Returns a task that starts with the newest snapshot. It keeps no old snapshot alive.
+fn task<F>(id: &str, segment: &Segment, run: fn(Arc<Segment>, Context) -> F) -> ChildSpec
+where
+    F: Future<Output = Result<(), ChildError>> + Send + 'static,
+{
+    let newest = segment.newest.subscribe();
+    ChildSpec::worker(id, move |ctx| {
+        let running = newest.borrow().upgrade().map(|segment| run(segment, ctx));
+        async { running.ok_or("the segment manager has ended")?.await }
+    })
 }
 
 /// Returns the subtree of a segment that is polled read-only.
@@ -79,14 +89,15 @@ fn segment_supervisor(name: &str, children: Vec<ChildSpec>) -> ChildSpec {
 }
 
 fn bus_children(buses: &Buses) -> Vec<ChildSpec> {
-    buses.iter().map(|(address, bus)| bus_child(address, bus.clone())).collect()
+    buses.iter().map(|(address, bus)| bus_child(address, bus.clone(), None)).collect()
 }
 
 /// Returns the supervised child for a bus. A panic or hang restarts only this bus.
-fn bus_child(address: &str, (handle, factory): (BusHandle, BusFactory)) -> ChildSpec {
+pub(super) fn bus_child(address: &str, (handle, factory): (BusHandle, BusFactory), kept: Option<KeptBus>) -> ChildSpec {
+    let kept = parking_lot::Mutex::new(kept);
     let hang_after = factory.longest_step() * 2;
     let run = move |ctx: Context| {
-        let (handle, factory) = (handle.clone(), factory.clone());
+        let (handle, factory, kept) = (handle.clone(), factory.clone(), kept.lock().take());
         async move {
             ctx.mailbox(move || {
                 let (depth, capacity, dropped) = handle.mailbox();
@@ -94,11 +105,13 @@ fn bus_child(address: &str, (handle, factory): (BusHandle, BusFactory)) -> Child
             });
             ctx.ready();
             let (progress, token) = (ctx.clone(), ctx.token().clone());
-            let fault = factory.task(Arc::new(move || progress.progress())).run(token).await;
+            let fault = factory.task_after(kept, Arc::new(move || progress.progress())).run(token).await;
             fault.map_or(Ok(()), |fault| Err(ChildError::from(fault)))
         }
     };
     ChildSpec {
+        // A bus finishes normally when it is shut down or replaced.
+        restart: Restart::Transient,
         shutdown: Duration::ZERO,
         backoff: Some(Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, stable: BACKOFF_RESET_AFTER }),
         hang_after: Some(hang_after),

@@ -18,7 +18,7 @@ pub type QueuedReading = (Arc<TagPath>, Sample);
 /// Both ends of the queue. It survives a restart of the detectors.
 pub struct AlarmFeed {
     /// For each tag, whether an alarm uses it.
-    wanted: BTreeMap<TagPath, Arc<AtomicBool>>,
+    wanted: parking_lot::Mutex<BTreeMap<TagPath, Arc<AtomicBool>>>,
     sender: mpsc::Sender<QueuedReading>,
     queue: Arc<Mutex<mpsc::Receiver<QueuedReading>>>,
     dropped: Arc<AtomicU64>,
@@ -38,17 +38,28 @@ impl AlarmFeed {
     #[must_use]
     pub fn new(tags: impl Iterator<Item = TagPath>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
-        let wanted = tags.map(|tag| (tag, Arc::default())).collect();
+        let wanted = parking_lot::Mutex::new(tags.map(|tag| (tag, Arc::default())).collect());
         Self { wanted, sender, queue: Arc::new(Mutex::new(queue)), dropped: Arc::default() }
+    }
+
+    /// Changes to the tags of a new configuration. All are enabled until the new detectors have chosen theirs, so that none misses a reading.
+    pub fn set_tags(&self, tags: Vec<TagPath>) {
+        let mut wanted = self.wanted.lock();
+        let mut old = std::mem::take(&mut *wanted);
+        for tag in tags {
+            let is_wanted = old.remove(&tag).unwrap_or_default();
+            is_wanted.store(true, Ordering::Relaxed);
+            wanted.insert(tag, is_wanted);
+        }
     }
 
     /// Returns the sending end for a tag, or `None` if the tag was not passed to `new`.
     #[must_use]
     pub fn input(&self, tag: &TagPath) -> Option<TagInput> {
-        let (tag, is_wanted) = self.wanted.get_key_value(tag)?;
+        let is_wanted = self.wanted.lock().get(tag)?.clone();
         let sender = self.sender.clone();
         let dropped = self.dropped.clone();
-        Some(TagInput { tag: Arc::new(tag.clone()), is_wanted: is_wanted.clone(), sender, dropped })
+        Some(TagInput { tag: Arc::new(tag.clone()), is_wanted, sender, dropped })
     }
 
     /// Returns an enabled sending end for a tag of another segment.
@@ -60,7 +71,7 @@ impl AlarmFeed {
 
     /// Enables the feed for these tags, and disables it for all others.
     pub fn set_wanted(&self, tags: &BTreeSet<&TagPath>) {
-        for (tag, is_wanted) in &self.wanted {
+        for (tag, is_wanted) in self.wanted.lock().iter() {
             is_wanted.store(tags.contains(tag), Ordering::Relaxed);
         }
     }

@@ -34,11 +34,11 @@ impl TagInputs {
         Self { me, cluster, latest, peers, raw_readings }
     }
 
-    /// Connects a monitor to the readings of its tags. Call it before the segment's buses start.
+    /// Connects a monitor to the readings of its tags.
     pub fn connect(&self, monitor: &Arc<Monitor>) {
         for input in monitor.inputs() {
             match self.raw_readings.tag(input.tag()) {
-                Some(shared) => shared.lock().monitors.push(input),
+                Some(shared) => shared.lock().connect(input, clock::boot()),
                 None => self.latest.connect(input),
             }
         }

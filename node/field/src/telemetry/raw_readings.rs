@@ -5,7 +5,7 @@
 use super::monitor::MonitorInput;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Moment, Quality, Sample, TagPath};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,28 +82,54 @@ pub struct MonitoredReadings {
     pub monitors: Vec<MonitorInput>,
 }
 
+impl MonitoredReadings {
+    /// Adds a monitor, and gives it the current readings.
+    pub fn connect(&mut self, monitor: MonitorInput, now: Moment) {
+        for reading in self.readings.good.iter().chain(&self.readings.last) {
+            monitor.put(&reading.sample, reading.at, now);
+        }
+        self.monitors.retain(MonitorInput::is_open);
+        self.monitors.push(monitor);
+    }
+}
+
 /// The latest readings of one segment since its buses were opened.
 #[derive(Debug, Default)]
 pub struct RawReadings {
-    tags: BTreeMap<TagPath, SharedReadings>,
+    tags: RwLock<BTreeMap<TagPath, SharedReadings>>,
 }
 
 impl RawReadings {
     /// Creates a table for the readable tags of a segment.
     #[must_use]
     pub fn new(site: &SiteSpec, segment: &str) -> Self {
-        let readable_tags = site.tags().filter(|(path, _, tag)| path.segment() == segment && tag.access.is_readable());
-        Self { tags: readable_tags.map(|(path, ..)| (path, SharedReadings::default())).collect() }
+        let readings = Self::default();
+        readings.reconfigure(site, segment, |_| false);
+        readings
     }
 
-    pub fn tags(&self) -> impl Iterator<Item = &TagPath> {
-        self.tags.keys()
+    /// Changes to the tags of a new configuration. A remaining tag keeps its entry, and also its readings if they are still valid.
+    pub fn reconfigure(&self, site: &SiteSpec, segment: &str, is_valid: impl Fn(&TagPath) -> bool) {
+        let mut tags = BTreeMap::new();
+        for (path, ..) in site.tags().filter(|(path, _, tag)| path.segment() == segment && tag.access.is_readable()) {
+            let shared = self.tag(&path).unwrap_or_default();
+            if !is_valid(&path) {
+                shared.lock().readings = TagReadings::default();
+            }
+            tags.insert(path, shared);
+        }
+        *self.tags.write() = tags;
+    }
+
+    #[must_use]
+    pub fn tags(&self) -> Vec<TagPath> {
+        self.tags.read().keys().cloned().collect()
     }
 
     /// Returns the readings of a tag, or `None` if the tag is in another segment or is not readable.
     #[must_use]
-    pub fn tag(&self, path: &TagPath) -> Option<&SharedReadings> {
-        self.tags.get(path)
+    pub fn tag(&self, path: &TagPath) -> Option<SharedReadings> {
+        self.tags.read().get(path).cloned()
     }
 }
 

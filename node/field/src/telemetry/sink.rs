@@ -58,10 +58,12 @@ impl BusSink {
             let tags = device.tags.iter().map(|(tag, spec)| {
                 let path = TagPath::new(&device.segment, name, tag);
                 let id = latest.id(&path);
-                let raw_readings = raw_readings.tag(&path).cloned();
+                let raw_readings = raw_readings.tag(&path);
                 let alarms = alarm_feed.input(&path);
                 let recorded = recording.input(&path).cloned();
-                let (deadband, quality_message, array) = Default::default();
+                let (deadband, quality_message) = Default::default();
+                // The array from a replaced bus belongs to the latest sample, so it stays until the next reading.
+                let array = Mutex::new(spec.array.as_ref().and_then(|_| latest.arrays.get(&path)));
                 (
                     tag.clone(),
                     TagSink { id, deadband_width: spec.deadband, deadband, quality_message, array, raw_readings, alarms, recorded },

@@ -32,10 +32,10 @@ pub struct Recording {
 /// Receives the readings of one tag.
 #[derive(Debug)]
 pub struct TagInput {
-    number: u32,
     /// `None` if the tag is not recorded.
     filter: Mutex<Option<RecordingFilter>>,
-    buffer: Arc<StreamBuffer>,
+    /// The buffer of the current recording, and the tag's number in it.
+    target: Mutex<(Arc<StreamBuffer>, u32)>,
 }
 
 /// The unwritten data of one stream.
@@ -75,16 +75,39 @@ impl Recording {
         opened: Moment,
         total_buffered: Arc<AtomicUsize>,
     ) -> Self {
-        let segment = stream.segment.clone();
         let header = ChunkHeader { node: node.to_owned(), cause: cause.to_owned(), tags: vec![] };
+        Self::with_inputs(stream, header, site, opened, total_buffered, &|_| None)
+    }
+
+    /// Returns the recording that continues this one with the tags of `site`. The inputs of the remaining tags feed it from now on.
+    pub(crate) fn successor(&self, site: &Arc<SiteSpec>, now: Moment) -> Self {
+        self.update_filters(&self.site.lock(), site);
+        let header = self.buffer.header.lock().clone();
+        let total_buffered = self.buffer.total_buffered.clone();
+        Self::with_inputs(self.stream().clone(), header, site.clone(), now, total_buffered, &|path| self.input(path).cloned())
+    }
+
+    fn with_inputs(
+        stream: StreamId,
+        header: ChunkHeader,
+        site: Arc<SiteSpec>,
+        opened: Moment,
+        total_buffered: Arc<AtomicUsize>,
+        existing: &dyn Fn(&TagPath) -> Option<Arc<TagInput>>,
+    ) -> Self {
+        let segment = stream.segment.clone();
         let pending = Mutex::new(PendingSamples { has_new_header: true, ..PendingSamples::default() });
         let (header, setpoints) = (Mutex::new(header), Mutex::default());
         let buffer = Arc::new(StreamBuffer { stream, opened, inputs: OnceLock::new(), header, setpoints, pending, total_buffered });
         let mut numbers = 0..;
         let segment_tags = || site.tags().filter(|(path, ..)| path.segment() == segment);
         let input = |(number, (path, device, tag)): (u32, (TagPath, &DeviceSpec, &TagSpec))| {
-            let filter = Mutex::new(new_filter(device, tag));
-            (path, Arc::new(TagInput { number, filter, buffer: buffer.clone() }))
+            let target = (buffer.clone(), number);
+            let Some(input) = existing(&path) else {
+                return (path, Arc::new(TagInput { filter: Mutex::new(new_filter(device, tag)), target: Mutex::new(target) }));
+            };
+            *input.target.lock() = target;
+            (path, input)
         };
         let inputs = Arc::new(numbers.by_ref().zip(segment_tags().filter(|(.., tag)| tag.access.is_readable())).map(input).collect());
         // Setting it cannot fail, because the buffer is new.
@@ -112,14 +135,20 @@ impl Recording {
         if Arc::ptr_eq(&current, site) {
             return;
         }
-        let record = |site: &SiteSpec, path: &TagPath| {
-            site.tag(path).and_then(|(device, tag)| Some((tag.record?, device.poll_interval(tag), tag.on_request)))
-        };
-        for (path, input) in self.inputs.iter().filter(|(path, _)| record(&current, path) != record(site, path)) {
-            *input.filter.lock() = site.tag(path).and_then(|(device, tag)| new_filter(device, tag));
-        }
+        self.update_filters(&current, site);
         self.update_header(site);
         *current = site.clone();
+    }
+
+    /// Replaces the filters whose settings have changed. A filter holds the last value, which must not be recorded with a new unit or type.
+    fn update_filters(&self, old: &SiteSpec, new: &SiteSpec) {
+        let settings = |site: &SiteSpec, path: &TagPath| {
+            let (device, tag) = site.tag(path)?;
+            Some((tag.record?, device.poll_interval(tag), tag.on_request, tag.unit.clone(), tag.value_type))
+        };
+        for (path, input) in self.inputs.iter().filter(|(path, _)| settings(old, path) != settings(new, path)) {
+            *input.filter.lock() = new.tag(path).and_then(|(device, tag)| new_filter(device, tag));
+        }
     }
 
     /// Marks all tags of a quarantined device as bad, because it is not polled and its last values do not hold. Idempotent.
@@ -140,7 +169,7 @@ impl Recording {
             let every_ms = if series.is_setpoint || tag.on_request { 0 } else { u32::try_from(every).unwrap_or(u32::MAX) };
             Some(TagHeader { number, tag: series.name(), unit: tag.unit.clone(), kind: tag.value_type.to_string(), every_ms })
         };
-        let readings = self.inputs.iter().map(|(path, input)| tag_header(input.number, Series::readings(path.clone())));
+        let readings = self.inputs.iter().map(|(path, input)| tag_header(input.target.lock().1, Series::readings(path.clone())));
         let setpoints = self.setpoints.iter().map(|(path, number)| tag_header(*number, Series::setpoints(path.clone())));
         let tags: Vec<TagHeader> = readings.chain(setpoints).flatten().collect();
         if self.buffer.header.lock().tags != tags {
@@ -188,7 +217,8 @@ impl TagInput {
     }
 
     fn record(&self, reading: &Reading) {
-        self.buffer.push(self.number, reading.at, StoredValue::new(reading.value.as_ref(), reading.quality).without_bad_value());
+        let (buffer, number) = &*self.target.lock();
+        buffer.push(*number, reading.at, StoredValue::new(reading.value.as_ref(), reading.quality).without_bad_value());
     }
 }
 
@@ -288,5 +318,11 @@ mod tests {
         assert_eq!(offer(3.0), (0, true, 0));
         recording.apply_config(&site(None));
         assert_eq!(offer(4.0), (0, false, 0), "the same configuration starts no chunk");
+
+        let input = recording.input(&path).expect("a tag input");
+        let next = recording.successor(&site(Some(Default::default())), Moment(1));
+        input.offer(&Sample { time: Timestamp(0), value: Some(Value::F64(5.0)), quality: Quality::Good }, Moment(1));
+        let counts = [&recording, &next].map(|recording| recording.buffer().drain().samples.len());
+        assert_eq!(counts, [0, 1], "a running bus feeds the successor");
     }
 }

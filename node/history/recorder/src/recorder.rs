@@ -66,7 +66,16 @@ impl Recorder {
     #[must_use]
     pub fn record(&self, stream: StreamId, node: &str, cause: &str, site: &Arc<SiteSpec>, now: Moment) -> Recording {
         self.node_name.get_or_init(|| node.to_owned());
-        let recording = Recording::new(stream, node, cause, site.clone(), now, self.total_buffered.clone());
+        self.register(Recording::new(stream, node, cause, site.clone(), now, self.total_buffered.clone()))
+    }
+
+    /// Continues a recording without a gap after the segment's tags have changed. The inputs of the remaining tags stay valid.
+    #[must_use]
+    pub fn continue_recording(&self, previous: &Recording, site: &Arc<SiteSpec>, now: Moment) -> Recording {
+        self.register(previous.successor(site, now))
+    }
+
+    fn register(&self, recording: Recording) -> Recording {
         let mut buffers = self.buffers.lock();
         // End any earlier recording under the same epoch, because the tags may now have different numbers.
         buffers.iter().filter(|buffer| buffer.stream == recording.buffer().stream).for_each(|buffer| buffer.end());

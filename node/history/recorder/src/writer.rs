@@ -29,8 +29,8 @@ const CHUNK_SAMPLES_MAX: usize = WEIGHT_MAX / 16;
 /// A chunk is not full until it has this many samples per tag. A file lists every tag in about 50 bytes, so the amount written would
 /// otherwise grow with the square of the tag count.
 const CHUNK_SAMPLES_PER_TAG_MIN: usize = 60;
-/// A pause of at least this length is recorded as a gap. Restarting a segment for a new configuration interrupts polling for less than
-/// this.
+/// A pause of at least this length is recorded as a gap. It is two rounds, so the change of recordings at a new
+/// configuration leaves none.
 const PAUSE_MS_MIN: i64 = 2_000;
 /// The usual interval between two rounds.
 const ROUND_MS: i64 = 1_000;
@@ -157,6 +157,10 @@ impl JournalWriter {
             }
             // A hung disk delays this round. A stream that has ended meanwhile must not cover the time of the takeover.
             let until_ms = if pending.has_ended { until_ms.min(due_ms) } else { until_ms };
+            // The next recording of the stream already has the samples since it was opened.
+            let next = buffers.iter().find(|next| next.stream == buffer.stream && next.opened > buffer.opened);
+            let recorded_ms = self.streams.get(&buffer.stream).map_or(i64::MIN, |local| local.recorded_until_ms);
+            let until_ms = next.map_or(until_ms, |next| until_ms.min(clock.time(next.opened).as_millis().max(recorded_ms)));
             // The buffer may hold samples that arrived after the round began. A record must not contain samples later than its own time.
             let until_ms = pending.samples.iter().map(|(_, at, _)| clock.time(*at).as_millis()).fold(until_ms, i64::max);
             if pending.has_ended {

@@ -24,7 +24,6 @@ use labkeeper_drivers::health::HealthState;
 use labkeeper_machine::alarms::AlarmCommand;
 use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{LogCommand, Reply};
-use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{LogIndex, Name, TagPath};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
@@ -62,6 +61,8 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     let mut task = AlarmTask::new(segment, name);
     let mut ticks = interval(TICK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut edits = task.segment.newest.subscribe();
+    edits.mark_changed();
     let mut batch = Vec::new();
     ctx.ready();
     loop {
@@ -70,6 +71,8 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
+            () = task.segment.handover.cancelled() => return Ok(()),
+            Ok(()) = edits.changed() => task.follow_edit(),
             Some(delivered) = task.reports.join_next() => task.handle_result(delivered.ok().flatten()),
             _ = ticks.tick() => task.tick(),
             count = readings.recv_many(&mut batch, BATCH_MAX) => {
@@ -91,8 +94,6 @@ type ProposalResult = Option<(LogIndex, Vec<PendingReport>)>;
 struct AlarmTask {
     segment: Arc<Segment>,
     name: Name,
-    /// The site configuration from which the detectors were built.
-    site: Arc<SiteSpec>,
     detectors: SegmentDetectors,
     inputs: DetectorInputs,
     device_alarms: DeviceAlarms,
@@ -110,12 +111,11 @@ struct AlarmTask {
 impl AlarmTask {
     fn new(segment: Arc<Segment>, name: Name) -> Self {
         let inputs = DetectorInputs { tags: segment.inputs(), cluster: segment.context.cluster.clone() };
-        let (site, detectors) = build_detectors(&segment, &name);
+        let detectors = build_detectors(&segment, &name);
         let remote_inputs = connect_remote_inputs(&segment, &detectors);
         Self {
             segment,
             name,
-            site,
             detectors,
             inputs,
             remote_inputs,
@@ -160,25 +160,33 @@ impl AlarmTask {
         self.detectors.handle_time(now, &self.inputs);
         if self.checked_at.elapsed() >= RECONCILE_INTERVAL {
             self.checked_at = Instant::now();
-            self.device_alarms.update(&self.segment, &self.site, &self.detectors, now);
+            self.device_alarms.update(&self.segment, &self.segment.site, &self.detectors, now);
         }
     }
 
-    /// Reconciles the detectors with the replicated state, unless this node has not applied its latest report yet. If the site
-    /// configuration has changed, rebuilds the detectors from the replicated state.
+    /// Reconciles the detectors with the replicated state, unless this node has not applied its latest report yet.
     fn reconcile(&mut self) {
         self.reconciled_at = Instant::now();
         let cluster = self.segment.context.cluster.clone();
-        let (applied, site) = cluster.read(|machine| (machine.applied(), machine.site().clone()));
-        if applied < self.last_report_index {
+        cluster.read(|machine| {
+            if machine.applied() >= self.last_report_index {
+                self.detectors.reconcile(&|alarm| recorded(machine, alarm));
+            }
+        });
+    }
+
+    /// Changes to the newest snapshot. Only the detectors of changed alarms and restarted devices start again.
+    fn follow_edit(&mut self) {
+        let segment = self.segment.current();
+        if Arc::ptr_eq(&segment, &self.segment) {
             return;
         }
-        if Arc::ptr_eq(&site, &self.site) {
-            cluster.read(|machine| self.detectors.reconcile(&|alarm| recorded(machine, alarm)));
-        } else {
-            (self.site, self.detectors) = build_detectors(&self.segment, &self.name);
-            self.remote_inputs = connect_remote_inputs(&self.segment, &self.detectors);
-        }
+        // This evaluates the changes that are waiting for the end of their poll.
+        self.detectors.handle_time(now(), &self.inputs);
+        let previous = std::mem::replace(&mut self.detectors, build_detectors(&segment, &self.name));
+        self.detectors.inherit(previous, &self.segment.site, &segment.site, |device| segment.continues(&self.segment, device));
+        self.remote_inputs = connect_remote_inputs(&segment, &self.detectors);
+        self.segment = segment;
     }
 
     /// Proposes the pending reports, unless a proposal is in flight.
@@ -210,7 +218,7 @@ impl AlarmTask {
 impl Drop for AlarmTask {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            device_alarms::announce_crash(&self.segment, &self.site);
+            device_alarms::announce_crash(&self.segment, &self.segment.site);
         }
     }
 }
@@ -222,12 +230,11 @@ fn summary(items: &[String]) -> String {
 }
 
 /// Builds the segment's detectors from the current site configuration, starting from the conditions in the replicated state.
-fn build_detectors(segment: &Segment, name: &Name) -> (Arc<SiteSpec>, SegmentDetectors) {
-    let (site, mut detectors) = segment.context.cluster.read(|machine| {
-        let site = machine.site().clone();
-        let detectors = SegmentDetectors::new(&site, name, &|alarm| recorded(machine, alarm), same_poll_window, now());
-        (site, detectors)
-    });
+fn build_detectors(segment: &Segment, name: &Name) -> SegmentDetectors {
+    let mut detectors = segment
+        .context
+        .cluster
+        .read(|machine| SegmentDetectors::new(&segment.site, name, &|alarm| recorded(machine, alarm), same_poll_window, now()));
     let sources: Vec<TagPath> = detectors.sources().cloned().collect();
     for tag in &sources {
         if let Some(value) = segment.context.latest.get(tag).and_then(|measured| measured.sample.value) {
@@ -235,7 +242,7 @@ fn build_detectors(segment: &Segment, name: &Name) -> (Arc<SiteSpec>, SegmentDet
         }
     }
     segment.alarm_feed.set_wanted(&sources.iter().collect());
-    (site, detectors)
+    detectors
 }
 
 /// Adds the readings of the other segments' tags that the detectors need to the feed, until the result is dropped.

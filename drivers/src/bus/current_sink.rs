@@ -1,0 +1,41 @@
+//! Discards the samples of devices whose configuration is out of date. They could appear under a tag that now has another unit or source.
+
+use super::SampleSink;
+use crate::array::Array;
+use labkeeper_model::{Name, Sample, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Passes on the samples of all devices that are not retired.
+pub(super) struct CurrentSink {
+    pub(super) sink: Arc<dyn SampleSink>,
+    pub(super) retired: BTreeSet<Name>,
+}
+
+// A method with a default must be passed on too.
+#[warn(clippy::missing_trait_methods)]
+impl SampleSink for CurrentSink {
+    fn sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample) {
+        if !self.retired.contains(device) {
+            self.sink.sample(device, tag, index, sample);
+        }
+    }
+
+    fn array(&self, device: &Name, tag: &Name, array: Arc<Array>, time: Timestamp) {
+        if !self.retired.contains(device) {
+            self.sink.array(device, tag, array, time);
+        }
+    }
+
+    fn mark_unreliable(&self, device: &Name, tag: &Name) {
+        if !self.retired.contains(device) {
+            self.sink.mark_unreliable(device, tag);
+        }
+    }
+
+    fn set_quality_message(&self, device: &Name, tag: &Name, message: Option<&str>) {
+        if !self.retired.contains(device) {
+            self.sink.set_quality_message(device, tag, message);
+        }
+    }
+}

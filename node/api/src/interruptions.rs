@@ -1,0 +1,76 @@
+//! Describes how a new site configuration interrupts devices, for `site plan`. It uses the same decision as the owners. Does no I/O.
+
+use labkeeper_field::capabilities;
+use labkeeper_field::segment::reconfigure::SegmentEdit;
+use labkeeper_machine::{CommandKind, Machine, TagCommand};
+use labkeeper_model::site::{DeviceSpec, SiteSpec, Takeover};
+use labkeeper_model::{CommandState, Name, TagPath};
+use labkeeper_proto::v1;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The effect of a new configuration on all segments.
+pub(crate) struct SiteEdit<'a> {
+    old: &'a SiteSpec,
+    new: &'a SiteSpec,
+    /// The segments that keep their epoch. The others are taken over again.
+    segments: BTreeMap<&'a Name, SegmentEdit>,
+}
+
+impl<'a> SiteEdit<'a> {
+    /// `moves` is the result of [`Machine::moves_that_raise_epochs`].
+    pub(crate) fn new(old: &'a SiteSpec, new: &'a SiteSpec, moves: &BTreeSet<(Name, Name)>) -> Self {
+        let segments = old.segments.keys().filter(|segment| !moves.iter().any(|(_, to)| to == *segment));
+        Self { old, new, segments: segments.map(|segment| (segment, SegmentEdit::new(old, new, segment.as_str()))).collect() }
+    }
+
+    /// Returns whether the connection to a device's address stays open.
+    pub(crate) fn keeps_connection(&self, device: &DeviceSpec) -> bool {
+        self.segments.get(&device.segment).is_some_and(|edit| edit.keeps_connection(&device.address))
+    }
+
+    /// Returns one entry for each device that stops or restarts.
+    pub(crate) fn interruptions(&self, machine: &Machine) -> Vec<v1::Interruption> {
+        let mut commands: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for command in self.old.segments.keys().flat_map(|segment| machine.outstanding(segment.as_str())) {
+            commands.entry(command.tag.device()).or_default().extend(self.effect_on_command(command));
+        }
+        let describe = |(name, device): (&Name, &DeviceSpec)| {
+            let mut effects = vec![self.effect_on_device(name, device)?];
+            effects.extend(commands.remove(name.as_str()).unwrap_or_default());
+            effects.extend(self.policies(machine, name));
+            Some(v1::Interruption { device: name.to_string(), description: effects.join("; ") })
+        };
+        self.old.devices.iter().filter_map(describe).collect()
+    }
+
+    fn effect_on_device(&self, name: &Name, old: &DeviceSpec) -> Option<String> {
+        let Some(new) = self.new.devices.get(name) else { return Some("it is removed".into()) };
+        if new.segment != old.segment {
+            return Some(format!("it restarts in the segment {}", new.segment));
+        }
+        let Some(edit) = self.segments.get(&old.segment) else {
+            return Some("it restarts, because its segment needs a new epoch for a device that moves there".into());
+        };
+        let reconnects = capabilities(old).has_instrument && !edit.keeps_connection(&old.address);
+        edit.changed.contains(name).then(|| if reconnects { "its driver restarts and reconnects" } else { "its driver restarts" }.into())
+    }
+
+    fn effect_on_command(&self, command: &TagCommand) -> Option<String> {
+        let tag = command.tag.tag();
+        match command.kind {
+            CommandKind::Action if command.state() == CommandState::Dispatched => Some(format!("the running action {tag} is interrupted")),
+            _ if self.new.tag(&command.tag).is_none() => Some(format!("the command for {tag} is cancelled")),
+            CommandKind::Setpoint => Some(format!("the command for {tag} pauses")),
+            CommandKind::Action => None,
+        }
+    }
+
+    /// Names the setpoints whose takeover policy may write or hold them.
+    fn policies(&self, machine: &Machine, name: &Name) -> Option<String> {
+        let device = self.new.devices.get(name)?;
+        let has_setpoint = |tag: &Name| machine.setpoint(&TagPath::new(&device.segment, name, tag)).is_some();
+        let tags = device.tags.iter().filter(|(tag, spec)| spec.takeover != Takeover::Adopt && has_setpoint(tag));
+        let tags: Vec<&str> = tags.map(|(tag, _)| tag.as_str()).collect();
+        (!tags.is_empty()).then(|| format!("the takeover policy applies to {}", tags.join(", ")))
+    }
+}
