@@ -29,6 +29,7 @@ pub mod arrival;
 pub mod assignment;
 pub mod effect;
 pub mod expiry;
+pub mod forced_stop;
 pub mod health;
 pub mod interlock;
 pub mod job;

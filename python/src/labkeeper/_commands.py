@@ -37,7 +37,7 @@ _ERRORS: dict[str, type[LabError]] = {
     "unknown": errors.OutcomeUnknown,
 }
 _EXPIRED, UNKNOWN_COMMAND = "LAB3008", "LAB3014"
-_BAD_REQUEST = "LAB5001"
+_BAD_REQUEST, _NOT_STOPPED = "LAB5001", "LAB3032"
 _WITHOUT_CONTROL = ("LAB3040", "LAB3041")
 
 
@@ -151,8 +151,32 @@ def cancel(session: Session, id: str, *, reason: str = "") -> Plan[Outcome]:
 def steer(session: Session, tag: str, how: str, reason: str) -> Plan[Outcome]:
     if how == "RESUME":
         yield from _control.check_lock(session, tag)
-    response = yield from session.mutate("CommandService/SteerRamp", tag=tag, how=f"RAMP_STEER_{how}", reason=reason, wait_ms_max=WAIT_MS)
-    return _outcome(session, response.command)
+    return _outcome(session, (yield from _steer(session, tag, how, reason, None)))
+
+
+def stop(session: Session, tag: str, *, reason: str = "", timeout: Duration | None = None) -> Plan[None]:
+    """Stops a tag's move, ramp or long action, and waits until the device is at rest. No control lock, hold or interlock blocks it.
+
+    Raises `NotStopped` if the device cannot be stopped, or is not at rest within `timeout` (default: the lab's timeout).
+    """
+    yield from _steer(session, tag, "HALT", reason, timeout)
+
+
+def _steer(session: Session, tag: str, how: str, reason: str, timeout: Duration | None) -> Plan[Message]:
+    """Sends a request, and repeats it for as long as the node reports an unconfirmed stop."""
+    fields = {"id": make_id(None), "actor": session.actor, "tag": tag, "how": f"RAMP_STEER_{how}", "reason": reason, "wait_ms_max": WAIT_MS}
+    until, waits = session.until(timeout), WAIT_MS / 1e3
+    while True:
+        try:
+            response = yield from session.nodes.call("CommandService/SteerRamp", fields, session.until(), waits=waits, is_write=True)
+        except Rejected as error:
+            if error.code == _NOT_STOPPED:
+                raise errors.NotStopped(error.message, error.code, error.remedy) from None
+            raise
+        if not response.unconfirmed:
+            return response.command
+        if session.nodes.clock.monotonic() >= until:
+            raise errors.NotStopped(response.unconfirmed, _NOT_STOPPED, "Assume that it is still moving, and stop it at the device.")
 
 
 def _submit(

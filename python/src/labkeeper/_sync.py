@@ -138,6 +138,7 @@ class Lab(Shell[_Connection]):
     select = _call(_commands.select)
     command = _call(_commands.command)
     cancel = _call(_commands.cancel)
+    stop = _call(_commands.stop)
     alarms = _call(_alarms.alarms)
     holders = _call(_control.holders)
     ask_for_control = _call(_control.ask_for_control)

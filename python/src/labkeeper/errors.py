@@ -78,6 +78,10 @@ class StillGoing(LabError):
     command: Outcome
 
 
+class NotStopped(LabError):
+    """The device could not be stopped, or has not shown that it is at rest. Assume that it is still moving."""
+
+
 class InDoubt(LabError):
     """The request was sent, but no node responded in time. Call `lab.command(error.command.id)` later for the outcome."""
 

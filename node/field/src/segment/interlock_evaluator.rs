@@ -103,6 +103,8 @@ pub struct InterlockEvaluation {
     pub changes: Vec<(Name, ReportedVerdict)>,
     /// The tags that must be forced, each with its safe value and the interlock that requires it.
     pub forced: BTreeMap<TagPath, (Value, Name)>,
+    /// All tags of the interlocks that force, each with one of these interlocks.
+    pub tripped: BTreeMap<TagPath, Name>,
     /// The tags of the interlocks that have no verdict yet.
     pub undecided: BTreeSet<TagPath>,
 }
@@ -220,6 +222,7 @@ impl InterlockEvaluator {
             if state.forces(record) {
                 let forced = interlock.safe_values.iter().map(|(tag, value)| (tag.clone(), (value.clone(), interlock.name.clone())));
                 evaluation.forced.extend(forced);
+                evaluation.tripped.extend(interlock.tags.iter().map(|tag| (tag.clone(), interlock.name.clone())));
             }
             drop(state);
             self.update_awaited(interlock);

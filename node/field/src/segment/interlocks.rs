@@ -8,6 +8,7 @@
 //! The interlock state machines make all decisions. The task keeps running while there is no leader.
 
 use super::Segment;
+use super::forced_stops::ForcedStops;
 use super::safe_outputs::{SafeOutputs, update_alarms};
 use labkeeper_host::clock;
 use labkeeper_machine::alarms::OwnerAlarm;
@@ -34,8 +35,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> {
-    let (reports, alarm_reports, safe_outputs, priority_runs) = Default::default();
-    let mut task = InterlockTask { segment, reports, alarm_reports, safe_outputs, priority_runs };
+    let (reports, alarm_reports, safe_outputs, forced_stops, priority_runs) = Default::default();
+    let mut task = InterlockTask { segment, reports, alarm_reports, safe_outputs, forced_stops, priority_runs };
     ctx.ready();
     loop {
         ctx.progress();
@@ -66,6 +67,7 @@ struct InterlockTask {
     /// At most one report of the owner's alarms is in flight.
     alarm_reports: JoinSet<()>,
     safe_outputs: SafeOutputs,
+    forced_stops: ForcedStops,
     /// The runs that serve the priority lanes of restarting and quarantined buses. There is at most one for each bus.
     priority_runs: JoinSet<()>,
 }
@@ -83,6 +85,7 @@ impl InterlockTask {
     fn evaluate(&mut self) {
         let evaluation = self.segment.interlocks.evaluate_all();
         let mut outputs = self.safe_outputs.update(&self.segment, &evaluation);
+        outputs.extend(self.forced_stops.update(&self.segment, &evaluation.tripped, &mut self.safe_outputs.unreported));
         outputs.extend(evaluation.undecided.into_iter().map(|tag| (tag, Safety::Pending)));
         update_alarms(&self.segment, &outputs);
         if self.reports.is_empty() && !(evaluation.changes.is_empty() && self.safe_outputs.unreported.is_empty()) {

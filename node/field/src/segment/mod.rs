@@ -10,6 +10,7 @@ pub mod bus_registry;
 pub mod context;
 pub mod control;
 mod edit;
+mod forced_stops;
 pub mod interlock_evaluator;
 pub mod interlocks;
 mod lease_loss;

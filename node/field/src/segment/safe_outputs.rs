@@ -6,9 +6,11 @@
 //! ```
 
 use super::Segment;
+use super::forced_stops::send_stop;
 use super::interlock_evaluator::InterlockEvaluation;
 use super::overrides::Override;
 use futures::FutureExt as _;
+use futures::future::OptionFuture;
 use labkeeper_drivers::bus::BusHandle;
 use labkeeper_drivers::driver::{Delivery, WriteError};
 use labkeeper_drivers::health::HealthState;
@@ -110,8 +112,14 @@ impl SafeOutputs {
             if !matches!(forced.last_write, Some(Err(_))) {
                 tracing::warn!(%tag, value = %safe, %interlock, "an interlock has tripped: writing the safe value");
             }
+            // A moving device may refuse a new target. A move to the safe value is not interrupted.
+            let is_bound_for_safe =
+                output.state.output.as_ref().and_then(|sample| sample.value.as_ref()).is_some_and(|own| own.within(safe, output.tolerance));
+            let has_stop = segment.site.tag(&tag).is_some_and(|(_, spec)| spec.stop.is_some());
+            let needs_stop = has_stop && !is_bound_for_safe && !matches!(forced.last_write, Some(Ok(_)));
+            let stop = OptionFuture::from(needs_stop.then(|| send_stop(Arc::clone(segment), tag.clone())));
             let write = output.write(Arc::clone(segment), tag.clone(), safe.clone(), interlock.clone());
-            forced.request = Some(self.requests.spawn(write.map(|response| (tag, response))).id());
+            forced.request = Some(self.requests.spawn(stop.then(|_| write).map(|response| (tag, response))).id());
         } else if forced.needs_read || (!output.handle.is_running() && now >= forced.next_read) {
             forced.request = Some(self.requests.spawn(output.read().map(|response| (tag, response))).id());
         }

@@ -95,8 +95,9 @@ def _check_setter(bench: Bench, name: str) -> str:
         codes = [] if kind is bool else list(keys.get("labels", ()))
         others = codes or list(keys.get("limits", {}).values()) or [not current if kind is bool else current + 1]
         values[:0] = [other for other in map(kind, others) if other != current][:1]
-    tolerance = keys.get("verify", {}).get("tolerance", 0)
+    verify = keys.get("verify", {})
     for value in values:
+        tolerance = max(verify.get("tolerance", 0), 0 if isinstance(value, str) else verify.get("relative", 0) * abs(value))
         bench.write(name, value)
         deadline = time.monotonic() + VERIFY_S
         while (got := bench.read(name)) != value and not (isinstance(got, int | float) and math.isclose(got, value, abs_tol=tolerance)):

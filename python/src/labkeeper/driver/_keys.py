@@ -10,7 +10,7 @@ Range = Sequence[float] | Mapping[str, float]
 
 
 class TagKeys(TypedDict, total=False):
-    """A tag's keys in site.toml. `tolerance` is short for a `verify` table with the tag itself as the readback."""
+    """A tag's keys in site.toml. The two tolerances are short for a `verify` table with the tag itself as the readback."""
 
     type: str
     title: str
@@ -27,7 +27,10 @@ class TagKeys(TypedDict, total=False):
     alarms: Sequence[Mapping[str, Any]]
     limits: Range
     tolerance: float
+    relative_tolerance: float
     verify: Mapping[str, Any]
+    stop: str
+    done: str | Mapping[str, Any]
     ramp: float
     safe: bool | int | float | str
     takeover: str

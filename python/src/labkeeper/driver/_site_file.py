@@ -37,6 +37,8 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
                 keys[key] = dict(zip(("min", "max"), keys[key], strict=True))
         if "tolerance" in keys:
             keys["verify"] = {"readback": name, "tolerance": keys.pop("tolerance")}
+        if "relative_tolerance" in keys:
+            keys["verify"] = {"readback": name, "tolerance": 0, **keys.get("verify", {}), "relative": keys.pop("relative_tolerance")}
         if isinstance(member, Action):
             action_keys: Keys = {key: keys.pop(key) for key in ("probe", "within", "timeout") if key in keys}
             # A selection and a safe value cover only the tag's value, and a node cannot map a named argument to a bool value.

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from datetime import datetime
 
 from ..aio import Lab
-from ..errors import Cancelled, LabError, Rejected, StillGoing
+from ..errors import Cancelled, LabError, NotStopped, Rejected, StillGoing
 from ..types import Outcome, Value
 
 # The signal's own timeout ends a wait, so the client's timeout must not.
 UNLIMITED = "7d"
 REASON = "stopped by Bluesky"
 _PENDING = ("committed", "dispatched")
-_NO_RAMP, _UNKNOWN_COMMAND = "LAB3026", "LAB3014"
+# After these outcomes, the device may still be moving.
+_UNVERIFIED = ("verify_failed", "unknown")
+_NO_RAMP, _UNKNOWN_COMMAND, _BAD_REQUEST = "LAB3026", "LAB3014", "LAB5001"
+# How long a setpoint that cannot be stopped may take to arrive instead. It is the default verify timeout.
+_ARRIVAL_S = 2.0
 _TOO_LATE_TO_CANCEL = ("LAB3019", "LAB3024")
 
 
@@ -37,21 +42,21 @@ class Move:
                 "The RunEngine stops the ramp when the plan ends. Outside a plan, await the signal's `stop()`.",
             ]
             raise
-        self.has_ended = outcome.state not in (*_PENDING, "in_doubt")
+        self.has_ended = outcome.state not in (*_PENDING, *_UNVERIFIED, "in_doubt")
         if self._is_stop_planned and isinstance(outcome.error, Cancelled):
             # An error would fail a paused plan when it resumes. The RunEngine repeats the move from its last checkpoint.
             return None
         return outcome.check().steps[outcome.state]
 
     async def stop(self, is_planned: bool) -> None:
-        """Stops the ramp, or cancels a setpoint that has not been written. It does nothing once another command has replaced this one."""
+        """Stops the move or the ramp, and cancels its setpoint. It does nothing once another command has replaced this one."""
         if self.has_ended:
             return
         self._is_stop_planned = is_planned
         try:
             await self._stop_command(await asyncio.shield(self._commit))
         except LabError as error:
-            error.add_note(f"{self._tag} may still be moving. Stop it with `labkeeper ramp stop {self._tag}`.")
+            error.add_note(f"{self._tag} may still be moving. Stop it with `labkeeper stop {self._tag}`.")
             raise
         self.has_ended = True
 
@@ -59,22 +64,45 @@ class Move:
         if committed.state in ("rejected", "unsent"):
             return
         try:
-            if (await self._lab.command(committed.id)).state not in _PENDING:
-                return
+            state = (await self._lab.command(committed.id)).state
         except Rejected as error:
             if error.code == _UNKNOWN_COMMAND:
                 return
             raise
+        if state not in _PENDING:
+            await self._stop_device(committed)
+            return
         try:
             await self._lab.ramp(self._tag).stop(REASON)
         except Rejected as error:
             if error.code != _NO_RAMP:
                 raise
             await self._cancel(committed)
+            await self._stop_device(committed)
         # The owner may be writing one more step.
         outcome = await self._lab.command(committed.id, wait="written")
         if isinstance(outcome.error, StillGoing):
             raise outcome.error
+
+    async def _stop_device(self, committed: Outcome) -> None:
+        """Stops a device that moves by itself."""
+        outcome = await self._lab.command(committed.id)
+        if outcome.state not in (*_PENDING, "written", *_UNVERIFIED):
+            return
+        setpoint = (await self._lab.read(self._tag)).setpoint
+        if setpoint and setpoint.revision > outcome.revision:
+            return
+        try:
+            await self._lab.stop(self._tag, reason=REASON)
+        except (NotStopped, Rejected) as error:
+            # A node before version 0.4 rejects the request as malformed.
+            if isinstance(error, Rejected) and error.code != _BAD_REQUEST:
+                raise
+            if outcome.state in _UNVERIFIED:
+                # The plan has already failed with this outcome.
+                logging.getLogger(__package__).warning("%s", error)
+            elif not await outcome.wait(_ARRIVAL_S, check=False):
+                raise
 
     async def _cancel(self, committed: Outcome) -> None:
         try:

@@ -8,6 +8,7 @@
 <script lang="ts">
   import { isPending } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
+  import { stopName } from '../../command/stop';
   import type { AppState } from '../../state/page.svelte';
   import Empty from '../parts/Empty.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
@@ -15,6 +16,7 @@
   import Panel from '../parts/Panel.svelte';
   import Path from '../parts/Path.svelte';
   import RampProgress from '../setpoint/RampProgress.svelte';
+  import StopButton from '../setpoint/StopButton.svelte';
   import CommandRow from './CommandRow.svelte';
   import Batch from './Batch.svelte';
 
@@ -23,7 +25,12 @@
   // A ramp may have started long before the recent commands, so it can be found only through its tag.
   $effect(() => (page.replayMs === undefined ? page.tags.subscribe() : undefined));
 
-  const ramps = $derived((page.tags.snapshots >= 0 ? page.tags.store.readings : []).filter(({ ramp }) => isRampActive(ramp)));
+  // A ramp stays in the list until its device is confirmed at rest.
+  const ramps = $derived(
+    (page.tags.snapshots >= 0 ? page.tags.store.readings : []).filter(
+      ({ ramp, tag }) => isRampActive(ramp) || (ramp && page.operations.all.has(stopName(tag))),
+    ),
+  );
   const pending = $derived(page.commands.latest.filter(isPending));
   const ended = $derived(page.commands.latest.filter((command) => !isPending(command)));
 </script>
@@ -36,7 +43,7 @@
         {#each ramps as reading (reading.tag)}
           <div>
             <Link {page} to={{ page: 'devices', subject: reading.tag }}><Path path={reading.tag} /></Link>
-            <RampProgress {page} {reading} />
+            {#if isRampActive(reading.ramp)}<RampProgress {page} {reading} />{:else}<StopButton {page} tag={reading.tag} />{/if}
           </div>
         {/each}
       </div>

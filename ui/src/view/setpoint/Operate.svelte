@@ -19,6 +19,7 @@
   import Review from './Review.svelte';
   import SetpointForm from './SetpointForm.svelte';
   import SetpointProgress from './SetpointProgress.svelte';
+  import StopButton from './StopButton.svelte';
 
   interface Props {
     page: AppState;
@@ -47,6 +48,7 @@
   const flow = $derived(page.commands.flows.get(tag));
   const isOperable = $derived(reading !== undefined && isWritable(reading) && canOperate(page));
   const isRamping = $derived(isRampActive(reading?.ramp));
+  const isStoppable = $derived(!!config?.stop || !!config?.action?.timeoutMs);
   const hasDraft = $derived(flow?.stage === 'editing' || flow?.stage === 'review');
   /** Whether the device no longer has the value of this tab's command, whose steps end with "Verified". */
   const isLost = $derived(flow?.stage === 'sent' && reading?.setpoint?.lost && reading.setpoint.commandId === flow.request.id);
@@ -190,6 +192,7 @@
       {#if flow && !isRamping && !isLost}<SetpointProgress {flow} labels={reading?.labels} hasInternals={page.operator.hasInternals} />{/if}
       {#if !isRamping && (!flow || flow.finished)}{@render choices()}{/if}
     {/if}
+    {#if isStoppable && !isRamping}<div class="buttons"><StopButton {page} {tag} /></div>{/if}
     {#if twoPersonSelection}<Countersign {page} {reading} selection={twoPersonSelection} ondone={explanation.start} />{/if}
   {:else if reading && isWritable(reading) && phone.current && page.isOperable}
     {#if isRamping}<RampProgress {page} {reading} />{/if}

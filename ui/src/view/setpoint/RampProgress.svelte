@@ -4,6 +4,7 @@
   import { ANYWHERE } from '../../access/permissions';
   import { formatSetpoint, formatMeasured } from '../../command/entry';
   import { formatRate, rampProgress, rampControls } from '../../command/ramp';
+  import { STEER_WAIT_MS, stopName, untilConfirmed } from '../../command/stop';
   import { formatUnit } from '../../format/number';
   import { formatAge, formatClock } from '../../format/time';
   import { RampState, RampSteer } from '../../gen/labkeeper/v1/command_pb.js';
@@ -31,6 +32,11 @@
     if (isStalled) return 'Stalled';
     return Number.isNaN(leftMs) ? 'Starting' : `${formatAge(leftMs)} left`;
   });
+
+  function steer(id: string, how: RampSteer) {
+    const request = { id, tag, how, actor: page.operator.actor, waitMsMax: STEER_WAIT_MS };
+    return untilConfirmed(() => page.client.operations.steer(request));
+  }
 </script>
 
 {#if ramp}
@@ -58,10 +64,9 @@
             {page}
             call="SteerRamp"
             on={how === RampSteer.RESUME ? tag : ANYWHERE}
-            name="{text} {tag}"
+            name={how === RampSteer.STOP ? stopName(tag) : `${text} ${tag}`}
             disabled={!isEnabled}
-            send={(id) => page.client.operations.steer({ id, tag, how, actor: page.operator.actor, waitMsMax: 1_000 })}
-            >{text}</OperationButton
+            send={(id) => steer(id, how)}>{text}</OperationButton
           >
         {/each}
         <span class="beside">{@render beside?.()}</span>

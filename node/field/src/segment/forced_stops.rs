@@ -1,0 +1,103 @@
+//! Stops the tags of tripped interlocks that have a stop action and no safe value.
+
+use super::Segment;
+use super::overrides::Override;
+use futures::FutureExt as _;
+use labkeeper_drivers::driver::Delivery;
+use labkeeper_host::clock;
+use labkeeper_machine::Machine;
+use labkeeper_model::{ErrorCode, Moment, Name, Sample, TagPath, Value};
+use labkeeper_ownership::arrival::Motion;
+use labkeeper_ownership::forced_stop::ForcedStop;
+use labkeeper_ownership::job::current_value;
+use labkeeper_ownership::safe_check::{SafeCheck, Safety};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+#[derive(Default)]
+struct StoppedTag {
+    stop: ForcedStop,
+    check: SafeCheck,
+    /// The stop in flight. It is also completed after a short trip.
+    request: JoinSet<(Name, Result<(), String>)>,
+    is_reported: bool,
+}
+
+/// The stopped tags of one segment.
+#[derive(Default)]
+pub(super) struct ForcedStops(BTreeMap<TagPath, StoppedTag>);
+
+impl ForcedStops {
+    /// Sends the stops that are due, and returns the state of each stopped tag. `tripped` has the interlock of each tag of a tripped
+    /// interlock. A tag is added to `unreported` when its device has accepted a stop.
+    pub(super) fn update(
+        &mut self,
+        segment: &Arc<Segment>,
+        tripped: &BTreeMap<TagPath, Name>,
+        unreported: &mut BTreeSet<(Name, TagPath)>,
+    ) -> Vec<(TagPath, Safety)> {
+        self.0.retain(|tag, stopped| {
+            if let Some(Ok((interlock, outcome))) = stopped.request.try_join_next() {
+                if outcome.is_ok() && !std::mem::replace(&mut stopped.is_reported, true) {
+                    unreported.insert((interlock, tag.clone()));
+                }
+                stopped.stop.handle_outcome(outcome);
+            }
+            tripped.contains_key(tag) || !stopped.request.is_empty()
+        });
+        let is_stopped = |tag: &TagPath| segment.site.tag(tag).is_some_and(|(_, spec)| spec.stop.is_some() && spec.safe.is_none());
+        tripped
+            .iter()
+            .filter(|(tag, _)| is_stopped(tag))
+            .map(|(tag, interlock)| (tag.clone(), self.force(segment, tag, interlock)))
+            .collect()
+    }
+
+    fn force(&mut self, segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Safety {
+        let now = clock::boot();
+        let stopped = self.0.entry(tag.clone()).or_insert_with(|| {
+            tracing::warn!(%tag, %interlock, "an interlock has tripped: stopping the tag");
+            let applied = segment.context.cluster.read(Machine::applied);
+            let (code, reason) = (ErrorCode::InterlockTripped, format!("interlock {interlock}: it tripped after the command was accepted"));
+            // No value equals NaN, so no earlier command is exempt.
+            segment.overrides.insert(tag.clone(), Override { safe: Value::F64(f64::NAN), applied, blocks_until: now, code, reason });
+            StoppedTag::default()
+        });
+        let motion = motion(segment, tag, &mut stopped.stop, now).unwrap_or_default();
+        let doubt = stopped.stop.doubt(motion);
+        if doubt.is_some() && stopped.request.is_empty() && stopped.stop.is_due(now) {
+            let interlock = interlock.clone();
+            stopped.request.spawn(send_stop(Arc::clone(segment), tag.clone()).map(|outcome| (interlock, outcome)));
+        }
+        stopped.check.handle(doubt, now)
+    }
+}
+
+/// Returns what the latest readings show about a tag's move, or `None` if it has neither `done` nor a readback.
+fn motion(segment: &Segment, tag: &TagPath, stop: &mut ForcedStop, now: Moment) -> Option<Motion> {
+    let (device, spec) = segment.site.tag(tag)?;
+    let sample = |name: &Name| {
+        let (input, time) = segment.inputs().timed_input(&tag.sibling(name)?)?;
+        Some(Sample { time, value: input.value, quality: input.quality })
+    };
+    if let Some(done) = &spec.done {
+        return Some(Motion::of_done(done, device, sample(&done.tag).ok_or_else(|| "it has no reading".to_owned())));
+    }
+    let name = Name::new(tag.tag()).ok()?;
+    let readback = sample(spec.verify.as_ref().map(|verify| &verify.readback).or(spec.access.is_readable().then_some(&name))?);
+    let value = readback.as_ref().and_then(current_value);
+    Some(stop.motion_of_readback(value.and_then(|value| Some((value, spec.verification(&name, value)?.tolerance))), now))
+}
+
+/// Sends the stop action that a tag names, in the priority lane.
+pub(super) async fn send_stop(segment: Arc<Segment>, tag: TagPath) -> Result<(), String> {
+    let find = || {
+        let (device, (device_spec, spec)) = (Name::new(tag.device()).ok()?, segment.site.tag(&tag)?);
+        let action = spec.stop.clone()?;
+        Some((segment.bus_of(&device)?.clone(), device, device_spec.tags.get(&action)?.stop_value()?, action))
+    };
+    let (handle, device, value, action) = find().ok_or("not sent: its device has no bus")?;
+    let receipt = handle.write_priority(&device, &action, value, None, || Ok(())).await.map_err(|error| error.to_string())?;
+    if receipt.delivery == Delivery::Forwarded { Err("not confirmed by the device".into()) } else { Ok(()) }
+}

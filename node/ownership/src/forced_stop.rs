@@ -1,0 +1,85 @@
+//! Decides when a tripped interlock sends a tag's stop action. The module does no I/O, and the caller supplies the time.
+//!
+//! The stop is sent at the trip, because a move may be about to start. It is repeated for as long as the device is not confirmed at rest.
+//! A stop wears no memory in the device, so the attempts do not back off.
+
+use crate::Moment;
+use crate::arrival::Motion;
+use labkeeper_model::Value;
+use std::time::Duration;
+
+/// The time between two stops. It allows for two polls at the default interval.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a readback must keep its value to count as still. It equals four default poll intervals.
+const STILL_AFTER: Duration = Duration::from_secs(2);
+
+/// The stops of one tag during one trip.
+#[derive(Debug, Default)]
+pub struct ForcedStop {
+    last_attempt: Option<Moment>,
+    last_outcome: Option<Result<(), String>>,
+    /// The readback after its last change by more than the tolerance.
+    position: Option<Value>,
+    moved_at: Option<Moment>,
+}
+
+impl ForcedStop {
+    /// Derives the motion of a device without a `done` tag from its readback, which is `None` if it cannot be read.
+    pub fn motion_of_readback(&mut self, readback: Option<(&Value, f64)>, now: Moment) -> Motion {
+        let Some((value, tolerance)) = readback else { return Motion::Unreadable("its readback is not good".into()) };
+        if self.position.as_ref().is_none_or(|position| !position.within(value, tolerance)) {
+            self.moved_at = self.position.replace(value.clone()).map(|_| now);
+        }
+        let is_moving = self.moved_at.is_some_and(|at| now.saturating_since(at) < STILL_AFTER);
+        if is_moving { Motion::Moving("its readback is changing".into()) } else { Motion::Unreported }
+    }
+
+    /// Returns why the device is not confirmed at rest.
+    #[must_use]
+    pub fn doubt(&self, motion: Motion) -> Option<String> {
+        match (motion, &self.last_outcome) {
+            (_, None) => Some("its stop has not been sent".into()),
+            (Motion::AtRest | Motion::Short(_), _) | (Motion::Unreported, Some(Ok(()))) => None,
+            (_, Some(Err(error))) => Some(format!("its stop was {error}")),
+            (Motion::Unreadable(reason) | Motion::Moving(reason) | Motion::Faulty(reason), _) => Some(format!("after its stop, {reason}")),
+        }
+    }
+
+    /// Returns whether to send the stop of a device in doubt now. If so, pass the result to [`Self::handle_outcome`].
+    #[must_use]
+    pub fn is_due(&mut self, now: Moment) -> bool {
+        let is_due = self.last_attempt.is_none_or(|last| now.saturating_since(last) >= RETRY_DELAY);
+        if is_due {
+            self.last_attempt = Some(now);
+        }
+        is_due
+    }
+
+    pub fn handle_outcome(&mut self, outcome: Result<(), String>) {
+        self.last_outcome = Some(outcome);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> Moment {
+        Moment::default().saturating_add(Duration::from_millis(ms))
+    }
+
+    #[test]
+    fn stop_is_sent_at_the_trip_and_while_the_device_moves() {
+        let mut stop = ForcedStop::default();
+        assert!(stop.doubt(Motion::AtRest).is_some());
+        assert_eq!([0, 999, 1_000].map(|ms| stop.is_due(at(ms))), [true, false, true]);
+        stop.handle_outcome(Err("refused".into()));
+        assert!(stop.doubt(Motion::Unreported).is_some() && stop.doubt(Motion::AtRest).is_none());
+        stop.handle_outcome(Ok(()));
+        let doubts = [(0, 1.0), (1, 1.4), (2, 1.8), (2_001, 1.8), (2_002, 1.8)].map(|(ms, value)| {
+            let motion = stop.motion_of_readback(Some((&Value::F64(value), 0.5)), at(ms));
+            stop.doubt(motion).is_some()
+        });
+        assert_eq!(doubts, [false, false, true, true, false]);
+    }
+}
