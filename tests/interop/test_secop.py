@@ -53,9 +53,33 @@ def test_target_is_verified_only_when_the_module_has_stopped_being_busy(site):
 def test_stopped_drive_fails_at_once(site):
     assert "e+308" not in site.text and "1797693" not in site.text
     command = site.lab.set(tag("magnet_target"), 2, wait="written")
-    site.lab.run(tag("magnet_stop"))
-    until(lambda: site.lab.command(command.id).state == "verify_failed", "the command has failed")
+    with socket.create_connection(("127.0.0.1", site.peer.port)) as other_client:
+        other_client.sendall(b"do magnet:stop\n")
+        until(lambda: site.lab.command(command.id).state == "verify_failed", "the command has failed")
     assert tomllib.loads(site.text)["devices"]["dev"]["tags"]["cryo_target"]["verify"].get("tolerance", 0) == 0
+
+
+def test_stop_cancels_a_target_that_is_being_retried(site):
+    target = tomllib.loads(site.text)["devices"]["dev"]["tags"]["magnet_target"]
+    assert (target["stop"], target["done"]) == ("magnet_stop", {"tag": "magnet_status", "equals": [100, 200]})
+    site.lab.set(tag("magnet_target"), 2, wait="written")
+    command = site.lab.set(tag("magnet_target"), 3, expires="1h")
+    reading(site.lab, tag("magnet_was_busy"), value=True)
+    site.lab.run(tag("magnet_stop"))
+    assert site.lab.command(command.id).state == "cancelled"
+    reading(site.lab, tag("magnet_target"), value=0)
+
+
+def test_module_gets_go_and_must_reach_its_target(site):
+    site.lab.set(tag("stage_target"), 4, wait="verified")
+    assert site.lab.measure(tag("stage_value")).value == 4
+    with pytest.raises(labkeeper.VerifyFailed, match="at rest with the value 5"):
+        site.lab.set(tag("stage_target"), 8, wait="verified")
+    with pytest.raises(labkeeper.DeviceFailed, match="returned false"):
+        site.lab.run(tag("stage_home"))
+    assert "disabled" in reading(site.lab, tag("stage_value"), "uncertain:source").why
+    with pytest.raises(labkeeper.VerifyFailed, match="status 0"):
+        site.lab.set(tag("stage_target"), 5, wait="verified")
 
 
 def test_busy_module_takes_the_next_target_when_it_is_idle(site):

@@ -182,8 +182,11 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
         commands(machine, "cryo", takeover).into_iter().map(|(record, _)| record.id.0[0]).collect()
     };
     assert_eq!(executable(&machine, &takeover), [0; 0], "the chiller was not read");
+    let mut cursor = 0;
+    assert!(commands_from(&machine, "cryo", &takeover, &mut cursor).is_empty());
     takeover.handle_read(&name("chiller"), vec![], Timestamp::default());
     assert_eq!(executable(&machine, &takeover), [1, 3]);
+    assert_eq!([(); 2].map(|()| commands_from(&machine, "cryo", &takeover, &mut cursor).len()), [2, 0], "a cursor returns each once");
 
     let owner = machine.ownership("cryo").owner.expect("an owner");
     open_session(&mut machine, owner);

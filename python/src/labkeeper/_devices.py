@@ -91,6 +91,7 @@ class Tag(TagName):
 
     set = _blocking(_commands.set)
     run = _blocking(_commands.run)
+    stop = _blocking(_commands.stop)
     select = _blocking(_commands.select)
     until = _blocking(_until.until)
     history = _blocking(_history.history)
@@ -113,6 +114,7 @@ class AsyncTag(TagName):
 
     set = _awaitable(_commands.set)
     run = _awaitable(_commands.run)
+    stop = _awaitable(_commands.stop)
     select = _awaitable(_commands.select)
     until = _awaitable(_until.until)
     history = _awaitable(_history.history)

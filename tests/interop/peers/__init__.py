@@ -104,6 +104,14 @@ class CaprotoIoc(Ioc):
         self.arguments = [HERE / "caproto_ioc.py"]
 
 
+class MotorIoc(Ioc):
+    """The simulated motor records of caproto. `sim:mtr1` moves between 0 and 10."""
+
+    def __init__(self, directory):
+        super().__init__(directory)
+        self.arguments = ["-m", "caproto.ioc_examples.fake_motor_record", "--interfaces", "127.0.0.1"]
+
+
 class OpcUa(Peer):
     """A server that advertises an unknown host, refuses times in a write, and trusts only the certificate in its directory."""
 
@@ -181,6 +189,7 @@ class Frappy(Peer):
             f"Node('cryo.lab', 'A test node', 'tcp://{self.port}')\n"
             "Mod('t', 'frappy_modules.Variables', 'Variables of all types')\n"
             "Mod('magnet', 'frappy_modules.Magnet', 'A magnet')\n"
+            "Mod('stage', 'frappy_modules.Stage', 'A stage')\n"
             "Mod('cryo', 'frappy_demo.cryo.Cryostat', 'A cryostat', T_start=10, target=10, looptime=0.1, maxpower=20, heater=4)\n"
         )
         self.env |= {f"FRAPPY_{name}DIR": str(directory) for name in ("CONF", "LOG", "PID")} | {"PYTHONPATH": str(HERE)}

@@ -1,7 +1,7 @@
 """The modules of a SECoP node of frappy."""
 
-from frappy.core import BUSY, ERROR, IDLE, Command, Drivable, Parameter, Readable
-from frappy.datatypes import ArrayOf, BoolType, EnumType, FloatRange, IntRange, ScaledInteger, StringType
+from frappy.core import BUSY, DISABLED, ERROR, IDLE, Command, Drivable, Parameter, Readable
+from frappy.datatypes import ArrayOf, BoolType, EnumType, FloatRange, IntRange, ScaledInteger, StatusType, StringType
 from frappy.errors import HardwareError, IsBusyError
 
 
@@ -55,3 +55,22 @@ class Magnet(Drivable):
     def stop(self):
         """Stays at the present field"""
         self.target, self.status = self.value, (IDLE, "")
+
+
+class Stage(Drivable):
+    """It moves only at `go`, and an obstacle stops it at 5."""
+
+    value = Parameter("Position", FloatRange(), default=0)
+    target = Parameter("Target position", FloatRange(0, 10), default=0)
+    status = Parameter(datatype=StatusType(Drivable, "DISABLED"))
+
+    @Command()
+    def go(self):
+        """Starts the move"""
+        self.value = min(self.target, 5)
+
+    @Command(result=BoolType())
+    def home(self):
+        """Fails, and switches the drive off"""
+        self.status = DISABLED, "no reference mark"
+        return False

@@ -391,3 +391,58 @@ fn the_audit_records_each_unsuccessful_outcome_from_level_three_on() {
     assert!(failed.detail.starts_with(&format!("failed: setpoint true by ann: {} ", ErrorCode::WriteFailed)), "{failed:?}");
     assert_eq!((failed.target.as_str(), failed.reason.as_str(), failed.refused), ("hall/plc-1/valve", "pump down", None));
 }
+
+impl Lab {
+    /// Creates a lab in which `halt` stops the valve.
+    fn with_stop_action() -> Self {
+        let (mut lab, mut site) = (Self::new(), site());
+        lab.raise_level(FeatureLevel::Four);
+        let tags = &mut site.devices.get_mut("plc-1").expect("the device").tags;
+        let halt = TagSpec { source: Register { table: Table::Coil, address: 2 }.into(), ..tags["start"].clone() };
+        let valve = TagSpec { stop: Some(name("halt")), ..tags["valve"].clone() };
+        tags.insert(name("halt"), halt);
+        tags.insert(name("valve"), valve);
+        lab.apply_site(site);
+        lab.open_session();
+        lab
+    }
+}
+
+#[test]
+fn stop_passes_a_full_queue_and_cancels_only_earlier_commands() {
+    let mut lab = Lab::with_stop_action();
+    for id in (1..).take(ACTIONS_MAX) {
+        lab.run(id, "start").expect("stored");
+    }
+    lab.report(1, CommandState::Dispatched, None);
+    lab.submit(100, "valve", Value::Bool(true));
+    assert_eq!(lab.run(101, "halt").expect("stored").state(), CommandState::Committed);
+    assert_eq!([2, 100].map(|id| lab.record(id).state()), [CommandState::Cancelled; 2]);
+    assert_eq!(lab.record(1).call.stop_requested_by.as_deref(), Some("ann"));
+    lab.submit(102, "valve", Value::Bool(true));
+    lab.run(101, "halt").expect("a retry");
+    assert_eq!(lab.record(102).state(), CommandState::Committed);
+    assert!(lab.machine.accept_as_stop(&path("halt"), Some(&Value::Bool(false)), "").is_none());
+}
+
+#[test]
+fn stop_withdraws_a_setpoint_that_only_its_echo_has_verified() {
+    let mut lab = Lab::with_stop_action();
+    lab.submit(1, "valve", Value::Bool(true));
+    lab.report(1, CommandState::Verified, None);
+    lab.run(2, "halt").expect("stored");
+    assert_eq!(lab.machine.setpoint(&path("valve")).map(|setpoint| setpoint.state), Some(CommandState::Cancelled));
+}
+
+#[test]
+fn halt_without_a_stop_action_cancels_only_unwritten_commands() {
+    let mut lab = Lab::new();
+    lab.raise_level(FeatureLevel::Four);
+    lab.open_session();
+    for (id, before, after) in [(1, CommandState::Dispatched, CommandState::Cancelled), (2, CommandState::Written, CommandState::Written)] {
+        lab.submit(id, "valve", Value::Bool(true));
+        lab.report(id, before, None);
+        lab.apply(Operation::Ramp { tag: path("valve"), op: RampOp::Halt }.into_command(RequestOrigin::new("bob", ""))).expect("halted");
+        assert_eq!(lab.record(id).state(), after);
+    }
+}

@@ -74,7 +74,7 @@ type = "f32"
 access = "rw"
 unit = "degC"
 limits = { min = 5.0, max = 40.0 }
-verify = { readback = "temperature_setpoint", tolerance = 0.05, timeout = "2s" }
+verify = { readback = "temperature_setpoint", tolerance = 0.05, relative = 0.01, timeout = "2s" }
 takeover = "reassert"
 safe = 20.0
 dangerous = true

@@ -57,9 +57,9 @@ def _tag_keys(quantity: Quantity, labels: str) -> list[str]:
         keys.append(f"labels=dict(enumerate({labels}))")
     if quantity.is_writable and quantity.limits:
         keys.append(f"limits={literal(quantity.limits)}")
-        if quantity.kind is float and not quantity.choices and not quantity.effect:
-            # Most classes send six significant digits.
-            keys.append(f"tolerance={1e-5 * max(map(abs, quantity.limits)):.1g}")
+    if quantity.is_writable and quantity.kind is float and not quantity.choices and not quantity.effect:
+        # Most classes send six significant digits. A fraction of the range would verify a small value that the instrument has ignored.
+        keys.append("relative_tolerance=1e-05")
     if quantity.effect:
         keys += ['access="w"', "poll=None"] if quantity.is_writable else ["poll=None"]
     elif quantity.has_setter and not quantity.is_writable:
