@@ -28,7 +28,8 @@ class Axis(Driver):
     def target(self) -> float:
         return self._target
 
-    def set_target(self, value: float) -> None:
+    @target.write
+    def write_target(self, value: float) -> None:
         self._target, self._state = value, "moving"
 
     @tag()
@@ -52,7 +53,8 @@ class Axis(Driver):
             raise DeviceError("no response")
         return self._level
 
-    def set_level(self, value: float) -> None:
+    @level.write
+    def write_level(self, value: float) -> None:
         self._level = value
 
 class Crate(Driver):
@@ -63,7 +65,8 @@ CHANNEL = """
     def cN(self) -> int:
         return self._values.get(N, 0)
 
-    def set_cN(self, value: int):
+    @cN.write
+    def write_cN(self, value: int):
         time.sleep(0.03)
         self._values[N] = value
 """
@@ -109,7 +112,7 @@ def test_keys_survive_the_site_file_and_a_csv_file(hall, tmp_path):
     site, csv, shown = tmp_path / "site.toml", tmp_path / "tags.csv", hall.cli("site", "show")
     keys = ['stop = "halt"', 'done = { tag = "state", equals = "idle" }']
     site.write_text(shown)
-    csv.write_text(hall.cli("site", "export", site, "--tags"))
+    hall.cli("site", "export", site, "--tags", csv)
     site.write_text(shown.replace(keys[0], "").replace(keys[1], ""))
     hall.cli("site", "import", site, "--tags", csv)
     assert all(key in site.read_text() for key in keys)

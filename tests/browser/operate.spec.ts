@@ -96,6 +96,29 @@ test('a ramp shows its progress, and can be held, resumed and stopped', async ({
   await expect(runningRamps).toHaveCount(0);
 });
 
+test('Stop runs the stop action, and reports a device that does not come to rest', async ({ lab }) => {
+  test.skip(isMock, 'the mock has one site configuration');
+  const flag = { type: 'bool', scale: 1, access: 'ACCESS_READ_WRITE' };
+  const axis = {
+    lift: { ...flag, register: 'coil:10', stop: 'halt', done: { tag: 'idle' } },
+    halt: { ...flag, register: 'coil:11', action: {} },
+    idle: { ...flag, register: 'coil:12' },
+  };
+  await withSite(
+    (site) => Object.assign(site.devices['stand-1']?.tags ?? {}, axis),
+    async () => {
+      const card = await openControl(lab, 'stand-1', 'Lift');
+      const stop = card.getByRole('button', { name: 'Stop', exact: true });
+      await stop.click();
+      await expect(card.getByRole('alert')).toContainText('may still be moving: idle is false', { timeout: 60_000 });
+      await post('commands', { id: crypto.randomUUID(), tag: 'vacuum/stand-1/idle', value: { boolean: true } });
+      await stop.click();
+      await expect(stop).toBeEnabled();
+      await expect(card.getByRole('alert')).toHaveCount(0);
+    },
+  );
+});
+
 test('an interlock refuses a typed value, and then blocks before the user types', async ({ lab }) => {
   const card = await openControl(lab, 'laser-1', 'Power');
   const { keyboard } = lab.page;
