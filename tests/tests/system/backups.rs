@@ -158,6 +158,7 @@ async fn restored_site_writes_to_no_device_until_confirmed() -> anyhow::Result<(
     run_script(&mut cluster, "restore").await?;
     cluster.wait_settled().await?;
     wait_for_transition(&clients[0], "interlock/limit/tripped", "RAISED").await?;
+    wait_for_transition(&clients[0], "system/not-safe/bank-cryo", "RAISED").await?;
     assert_ne!(clients[0].status().await?.site_id, old_site_id);
     let (_, screen) = clients[0].get("/api/v1/screens/get?name=stand").await?;
     assert!(screen.contains("In the backup"), "{screen}");
@@ -178,6 +179,7 @@ async fn restored_site_writes_to_no_device_until_confirmed() -> anyhow::Result<(
     run_script(&mut cluster, "confirm").await?;
     wait_for_value(&clients[0], FURNACE, 7).await?;
     wait_for_value(&clients[0], "cryo/bank-cryo/s01", 0).await?;
+    wait_for_transition(&clients[0], "system/not-safe/bank-cryo", "CLEARED").await?;
     let adopted = wait_for_value(&clients[0], CRYO, 500).await?;
     assert_eq!((adopted.hold, adopted.drift, adopted.setpoint.and_then(|set| set.value?.kind)), (None, None, Some(Kind::Unsigned(500))));
     let written = async |address| {

@@ -5,7 +5,7 @@ use super::actor;
 use super::ownership::CURRENT;
 use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::{AlarmCommand, AlarmOp, ConditionReport, LogCommand, Machine, NotificationCommand, Operation, RequestOrigin};
-use labkeeper_model::{AlarmId, Epoch, Name, NodeId, SessionId, Timestamp};
+use labkeeper_model::{AlarmId, Epoch, Name, NodeId, SessionId, TagPath, Timestamp};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -24,7 +24,15 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
         let reports = vec![(AlarmId::parse(&format!("system/{alarm}")).expect("an alarm"), active, text)];
         LogCommand::Alarm(AlarmCommand::ReportSystem { node: NodeId(1), session: SessionId(CURRENT), reports })
     });
-    prop_oneof![20 => report, 2 => node_report, 3 => health, 12 => alarm_op()].boxed()
+    let of_owner = (epoch(), 0..3u8, any::<bool>(), reason()).prop_map(|(epoch, device, active, text)| {
+        let reports = vec![(AlarmId::parse(&format!("system/not-safe/d{device}")).expect("an alarm"), active, text)];
+        LogCommand::Alarm(AlarmCommand::ReportOwner { node: NodeId(1), segment: "cryo".into(), epoch: Epoch(epoch), reports })
+    });
+    let tags = || vec((0..3u8).prop_map(|device| TagPath::parse(&format!("cryo/d{device}/t0")).expect("a path")), 0..3);
+    let lease_loss = (any::<i64>(), tags(), tags()).prop_map(|(at, written, unconfirmed)| {
+        LogCommand::Alarm(AlarmCommand::ReportLeaseLoss { node: NodeId(1), at: Timestamp(at), written, unconfirmed })
+    });
+    prop_oneof![20 => report, 2 => node_report, 2 => of_owner, 1 => lease_loss, 3 => health, 12 => alarm_op()].boxed()
 }
 
 /// Generates the leader's delivery reports, mostly for pending notifications, and route tests.

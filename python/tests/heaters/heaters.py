@@ -1,0 +1,46 @@
+"""A heater whose state is a folder. The file `writes` lists its power settings, and other files switch faults on."""
+
+import os
+import time
+from pathlib import Path
+
+from labkeeper.driver import Driver, action, tag
+
+
+class Heater(Driver):
+    def __init__(self, folder: str = "") -> None:
+        self.folder = folder
+
+    def _has(self, name: str) -> bool:
+        return Path(self.folder, name).exists()
+
+    @tag()
+    def air(self) -> float:
+        """The first tag of a poll."""
+        if self._has("crashes"):
+            os._exit(1)
+        return 20.0
+
+    @tag(safe=0)
+    def power(self) -> float:
+        return float(Path(self.folder, "writes").read_text().split()[-1])
+
+    @power.write
+    def write_power(self, value: float) -> None:
+        if not self._has("stuck"):
+            with Path(self.folder, "writes").open("a") as writes:
+                writes.write(f"{value}\n")
+
+    @action(timeout="10m")
+    def bake(self) -> None:
+        Path(self.folder, "baking").touch()
+        time.sleep(500)
+
+
+class Door(Driver):
+    def __init__(self, folder: str = "") -> None:
+        self.folder = folder
+
+    @tag()
+    def closed(self) -> bool:
+        return not Path(self.folder, "open").exists()

@@ -1,0 +1,128 @@
+"""Safe values under real nodes. The heater's own state decides."""
+
+import contextlib
+import json
+import re
+from pathlib import Path
+
+import pytest
+from conftest import LONG_LEASE
+from harness import Site, until
+from rigging import HEAD, good, tool
+
+import labkeeper
+from labkeeper.driver._code import Code
+from labkeeper.driver._site_file import tags, update_site
+
+CODE = Code(Path(__file__).parent / "heaters")
+POWER = "hall/heater/power"
+INTERLOCK = f'[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/closed"\nmax_age = "5m"\ntags = ["{POWER}"]\n'
+
+
+@pytest.fixture(scope="module")
+def env(tmp_path_factory):
+    env = {"LABKEEPER_DRIVERS": str(tmp_path_factory.mktemp("drivers"))}
+    tool("install", CODE.folder, **env)
+    return env
+
+
+@pytest.fixture
+def start(tmp_path, env):
+    (tmp_path / "writes").write_text("50\n")
+    with contextlib.ExitStack() as stack:
+
+        def start(nodes=1, timing=LONG_LEASE, **heater_keys):
+            text = HEAD
+            keys = {"segment": "hall", "driver": "python", "code": CODE.title, "digest": CODE.digest(), "link": "own"}
+            keys |= {"poll": "200ms", "timeout": "20s", "settings": {"folder": str(tmp_path)}}
+            for cls, more in [("Door", {}), ("Heater", heater_keys)]:
+                text, _ = update_site(text, cls.lower(), keys | {"class": cls} | more, tags(CODE.load(cls)))
+            site = stack.enter_context(Site(tmp_path, text + INTERLOCK, nodes=nodes, env=env, node_toml=timing))
+            wait_until_healthy(site)
+            return site, stack.enter_context(labkeeper.Lab(site.endpoints, actor="ann", timeout=30))
+
+        yield start
+
+
+def wait_until_healthy(site):
+    until(lambda: json.loads(site.cli("interlocks", "ls", "--json"))["interlocks"][0]["state"] == "healthy", "the interlock is healthy")
+
+
+def power(folder):
+    return float((folder / "writes").read_text().split()[-1])
+
+
+def trip(folder):
+    (folder / "open").touch()
+    until(lambda: power(folder) == 0, "the heater is off")
+
+
+def active(lab, kind):
+    return next((alarm for alarm in lab.alarms() if alarm.name == f"system/{kind}/heater" and alarm.active), None)
+
+
+def test_driver_that_never_completes_a_reading_gets_its_safe_value(start, tmp_path):
+    (tmp_path / "crashes").touch()
+    start()
+    trip(tmp_path)
+
+
+def test_quarantined_output_is_alarmed_until_its_readback_is_safe(start, tmp_path):
+    site, lab = start()
+    good(lab, POWER)
+    bus = re.search(r'"path": "([^"]*heater[^"]*)"', site.cli("tree", "--json"))[1]
+    site.cli("tree", "quarantine", f"lab-a/{bus}")
+    until(lambda: active(lab, "quarantined"), "the driver is quarantined")
+    (tmp_path / "stuck").touch()
+    (tmp_path / "open").touch()
+    assert until(lambda: active(lab, "not-safe"), "the alarm is raised").priority == "high"
+    (tmp_path / "stuck").unlink()
+    until(lambda: not active(lab, "not-safe"), "the alarm is cleared")
+    assert power(tmp_path) == 0
+    assert active(lab, "quarantined")
+
+
+def test_safe_value_interrupts_an_action_that_blocks_the_driver(start, tmp_path):
+    _, lab = start()
+    good(lab, POWER)
+    baking = lab.run("hall/heater/bake", wait="committed")
+    until((tmp_path / "baking").exists, "the action runs")
+    trip(tmp_path)
+    with pytest.raises(labkeeper.OutcomeUnknown, match="blocked a safe value"):
+        baking.wait(30, until="written")
+
+
+def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, tmp_path):
+    site, lab = start()
+    good(lab, POWER)
+    ramp = lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
+    until(lambda: power(tmp_path) > 50, "the ramp runs")
+    site.cli("ramp", "hold", POWER)
+    trip(tmp_path)
+    (tmp_path / "open").unlink()
+    wait_until_healthy(site)
+    site.cli("ramp", "resume", POWER)
+    until(lambda: lab.command(ramp.id).state == "failed" or power(tmp_path), "the ramp fails or continues")
+    assert power(tmp_path) == 0
+
+
+def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path):
+    site, lab = start(nodes=3, timing='[timing]\nlease = "9s"\nwrite_timeout = "2s"\nguard = "3s"', on_lease_loss="safe")
+    good(lab, POWER)
+    lab.set(POWER, 70, wait="verified")
+    owner = site.owner("hall")
+    others = [node for node in site.nodes.values() if node is not owner]
+    for other in others:
+        other.freeze()
+    until(lambda: power(tmp_path) == 0, "the heater is off")
+    for other in others:
+        other.thaw()
+    until(lambda: active(lab, "lease-loss"), "the alarm is raised")
+    until(lambda: "could not renew its lease" in site.cli("audit", "ls"), "the write is audited")
+
+
+def test_effect_that_the_lease_cannot_cover_gets_a_warning_and_an_alarm(start, tmp_path):
+    site, lab = start(timing='[timing]\nlease = "6880ms"\nrenew = "3s"', effect="900ms")
+    (tmp_path / "new.toml").write_text(site.text.replace("900ms", "890ms"))
+    assert "the lease of lab-a allows 880ms" in site.cli("site", "apply", tmp_path / "new.toml", "--json")
+    until(lambda: active(lab, "not-writable"), "the alarm is raised")
