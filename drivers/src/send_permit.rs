@@ -86,12 +86,11 @@ impl SendPermit {
             .map_or(Duration::MAX, |deadline| Duration::from_nanos(deadline.0.saturating_sub(self.clock.now().0).try_into().unwrap_or(0)))
     }
 
-    /// The checks of the time come last, because the others may wait for a lock.
     fn decide(&self) -> Result<(), String> {
+        (self.guard.lock())()?;
         for conditions in [&self.each_send, &self.start] {
             conditions.lock().guard.as_ref().map_or(Ok(()), |guard| guard())?;
         }
-        (self.guard.lock())()?;
         if self.time_left().is_zero() { Err("the deadline has passed".to_owned()) } else { Ok(()) }
     }
 

@@ -1,6 +1,6 @@
 //! The write guard. The bus builds the permit of every write of a tag here, so no caller can leave out a check.
 //!
-//! | write | lease | epoch, holds, interlocks | deadline |
+//! | write | lease | epoch, holds, interlocks, the caller's condition | deadline |
 //! |---|---|---|---|
 //! | a command, a step of a ramp, a takeover write, a heartbeat, a safe value | each send | each send | each send, if it has one |
 //! | the first step of an action with its own timeout | each send | each send | its start |
@@ -80,13 +80,18 @@ impl BusShared {
     ) -> Arc<SendPermit> {
         let own_timeout = self.spec.devices.get(device).and_then(|spec| spec.tags.get(tag)?.action.as_ref()?.timeout);
         let (rules, device, tag, value) = (Arc::clone(&self.options.rules), device.clone(), tag.clone(), request.value.clone());
-        let rules: WriteGuard = Box::new(move || rules.check_owner().and_then(|()| rules.check_tag(&device, &tag, &value)));
+        let rules: WriteGuard = Box::new(move || {
+            rules.check_owner()?;
+            rules.check_tag(&device, &tag, &value)?;
+            condition()
+        });
         let lease_check = Arc::clone(&self.options.lease_check);
-        let permit = SendPermit::new(Box::new(move || lease_check().and_then(|()| condition())), Arc::clone(&self.clock));
+        let permit = SendPermit::new(Box::new(move || lease_check()), Arc::clone(&self.clock));
         Arc::new(match request.step {
             Some(ActionStep::Start(_)) if own_timeout.is_some() => permit.for_each_send(Some(rules), None).for_start(None, deadline),
             None | Some(ActionStep::Start(_)) => permit.for_each_send(Some(rules), deadline),
             Some(ActionStep::Resume) => permit.for_start(Some(rules), None),
+            // A new configuration may have ended the command or the epoch. The device is released only after its bus has ended (A15).
             Some(ActionStep::Stop) => permit,
         })
     }

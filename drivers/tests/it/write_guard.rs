@@ -1,11 +1,11 @@
 //! Tests the checks before a write is sent, and the connection reset that discards unsent data when a bus stops.
 
 use crate::support::{Bus, bank, device, loopback, name, plant, tag};
-use labkeeper_drivers::bus::WriteStatus;
+use labkeeper_drivers::bus::{WriteRules, WriteStatus};
 use labkeeper_drivers::sim::Fault;
 use labkeeper_drivers::{BusHandle, BusOptions, BusSpec, Clock, NotSentReason, SampleSink, SystemClock, WriteError, buses};
-use labkeeper_model::site::ValueType;
-use labkeeper_model::{Epoch, Name, Sample, SessionId, Value};
+use labkeeper_model::site::{Heartbeat, ValueType};
+use labkeeper_model::{Epoch, Name, Sample, SessionId, Timestamp, Value};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,6 +48,38 @@ async fn lease_is_checked_before_the_write_guard() {
     assert_eq!(refused, Err(WriteError::NotSent(NotSentReason::Guard("the lease has ended".into()))));
     assert_eq!(plant.writes().len(), 1);
     assert!(bus.bus.read(&name("bank"), &name("a")).await.is_ok(), "reads need no lease");
+    bus.stop().await;
+}
+
+/// Holds the tag `a`, and counts its refusals.
+struct Held(tokio::sync::watch::Sender<u32>);
+
+impl WriteRules for Held {
+    fn check_tag(&self, _: &Name, tag: &Name, _: &Value) -> Result<(), String> {
+        if tag.as_str() != "a" {
+            return Ok(());
+        }
+        self.0.send_modify(|count| *count += 1);
+        Err("held".into())
+    }
+}
+
+#[tokio::test]
+async fn rules_and_deadline_apply_to_commands_priority_writes_and_heartbeats() {
+    let mut spec = device("127.0.0.1:1", 1, "bank", &[("a", tag("holding:0", ValueType::U16)), ("b", tag("holding:1", ValueType::U16))]);
+    spec.heartbeat = Some(Heartbeat { tag: name("a"), every: Duration::from_millis(10) });
+    let (plant, spec) = plant(&[("bank", spec)], loopback()).await;
+    let (count, mut refusals) = tokio::sync::watch::channel(0);
+    let bus = Bus::start(spec, BusOptions { rules: Arc::new(Held(count)), ..BusOptions::default() });
+    bus.wait_for_milestone(|device| device.first_reading_at.is_some()).await;
+    let before = *refusals.borrow();
+    tokio::time::timeout(Duration::from_secs(60), refusals.wait_for(|count| *count > before + 1)).await.unwrap().map(drop).unwrap();
+    for (tag, deadline, reason) in [("a", None, "held"), ("b", Some(Timestamp(1)), "the deadline has passed")] {
+        let (handle, refused) = (bus.bus.with_deadline(deadline), Err(WriteError::NotSent(NotSentReason::Guard(reason.into()))));
+        assert_eq!(handle.write(&name("bank"), &name(tag), Value::U64(1), || Ok(())).await, refused);
+        assert_eq!(handle.write_priority(&name("bank"), &name(tag), Value::U64(1), None, || Ok(())).await, refused);
+    }
+    assert_eq!(plant.writes(), []);
     bus.stop().await;
 }
 

@@ -503,6 +503,9 @@ impl Driver for PythonDriver {
                 tracing::warn!(device = self.path, operation, %error, "a driver failed while it was stopped");
             }
         }
+        if let Some(stream) = &mut self.stream {
+            crate::socket::shut_down(stream).await;
+        }
     }
 
     fn close(&mut self) {

@@ -9,7 +9,7 @@
 //! and the bus polls the device between the steps. Only the owner that started an action resumes it, so no step is ever repeated.
 
 use super::action_runner::has_committed_intent;
-use super::runner::{Runner, failure_event};
+use super::runner::{Runner, failure_event, may_execute};
 use crate::segment::reconfigure::is_unchanged;
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{ActionReply, ActionStep, Delivery, NotSentReason, WriteError};
@@ -140,34 +140,21 @@ impl Runner {
     }
 
     async fn send_step(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
-        let guard = self.step_guard(value.clone(), &step);
-        let receipt = self.handle.write_step(&self.device, &self.tag, value.clone(), Some(step), guard).await?;
+        let (handle, condition) = (self.handle.with_deadline(Some(self.record.deadline)), self.step_condition(value.clone()));
+        let receipt = handle.write_step(&self.device, &self.tag, value.clone(), Some(step), condition).await?;
         // The runtime of version 0.2 only confirms an action.
         Ok(if let Delivery::Step(reply) = receipt.delivery { reply } else { ActionReply::Returned(String::new()) })
     }
 
-    /// Returns the write guard of a step. The bus calls it before the step, and before each send over the node's link.
-    ///
-    /// The command's deadline limits every send of the first step. If the action has its own timeout, the deadline limits only its start.
-    /// An interlock does not block the cleanup, which typically stops a motion. It blocks a later step only at its start, because a refused
-    /// send closes the link, and the cleanup could then send nothing.
-    fn step_guard(&self, value: Value, step: &ActionStep) -> Box<dyn Fn() -> Result<(), String> + Send> {
-        let (segment, record, epoch) = (Arc::clone(&self.segment), Arc::clone(&self.record), self.segment.epoch);
-        let own_timeout = segment.site.tag(&record.tag).and_then(|(_, tag)| tag.action.as_ref()?.timeout);
-        let deadline = (matches!(step, ActionStep::Start(_)) && own_timeout.is_none()).then_some(record.deadline);
-        let full_guard = self.write_guard(deadline, value, move |_, record| has_committed_intent(record, epoch));
-        let (step, has_started) = (step.clone(), AtomicBool::new(false));
-        Box::new(move || match (&step, has_started.swap(true, Ordering::Relaxed)) {
-            (ActionStep::Start(_), false) if clock::now() >= record.deadline => Err("the deadline has passed".to_owned()),
+    /// Returns the command's own condition for a step. The bus decides to which of the step's sends it applies.
+    fn step_condition(&self, value: Value) -> impl Fn() -> Result<(), String> + Send + 'static {
+        let (epoch, is_first_check) = (self.segment.epoch, AtomicBool::new(true));
+        let (segment, record) = (Arc::clone(&self.segment), Arc::clone(&self.record));
+        let is_open = self.write_condition(value, move |_, record| has_committed_intent(record, epoch));
+        move || {
             // A stop may have overtaken this step in the bus's queue.
-            (ActionStep::Start(_) | ActionStep::Resume, false)
-                if may_execute(&segment, &record, |_, record| record.call.stop_requested_by.is_some()) =>
-            {
-                Err("a user has stopped it".to_owned())
-            }
-            (ActionStep::Start(_), _) | (ActionStep::Resume, false) => full_guard(),
-            // A new configuration may have ended the command or the epoch. The device is released only after its bus has ended (A15).
-            (ActionStep::Stop | ActionStep::Resume, _) => Ok(()),
-        })
+            let is_stopped = || may_execute(&segment, &record, |_, record| record.call.stop_requested_by.is_some());
+            if is_first_check.swap(false, Ordering::Relaxed) && is_stopped() { Err("a user has stopped it".to_owned()) } else { is_open() }
+        }
     }
 }

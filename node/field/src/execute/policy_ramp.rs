@@ -62,23 +62,21 @@ impl PolicyRamp {
             }
             if let Some(step) = self.ramp.step(clock::boot()) {
                 let value = as_value(step, &self.target);
-                let guard = self.write_guard(&value);
-                self.handle.write(&self.device, &self.name, value, guard).await.map_err(|error| error.to_string())?;
+                let condition = self.write_condition(&value);
+                self.handle.write(&self.device, &self.name, value, condition).await.map_err(|error| error.to_string())?;
                 self.ramp.handle_written(step);
             }
         }
         Ok(())
     }
 
-    /// Returns the write guard for one step: the segment's guard, plus a check that there is no newer setpoint. The bus checks the lease.
-    fn write_guard(&self, value: &Value) -> impl Fn() -> Result<(), String> + Send + 'static {
-        let segment_guard = self.segment.write_guard(self.tag.clone(), value.clone());
+    /// Returns the ramp's own condition for one step: no newer setpoint and no safe value has replaced it.
+    fn write_condition(&self, value: &Value) -> impl Fn() -> Result<(), String> + Send + 'static {
         let segment = Arc::clone(&self.segment);
         let tag = self.tag.clone();
         let (value, began) = (value.clone(), self.began);
         let start_revision = self.revision;
         move || {
-            segment_guard()?;
             if let Some((_, reason)) = segment.overrides.refusal(&tag, &value, began) {
                 return Err(reason);
             }

@@ -5,8 +5,7 @@
 //!                   ^--------------- event ------------'  '------> reports
 //! ```
 //!
-//! The writes of commands are fenced here. The bus checks the lease, and [`Runner::write_guard`] checks all other conditions. Both run
-//! immediately before the frame is passed to the socket.
+//! The bus applies the write guard. A command adds its deadline and [`Runner::write_condition`].
 
 use crate::segment::Segment;
 use labkeeper_drivers::bus::BusHandle;
@@ -155,15 +154,15 @@ impl Runner {
         if let Some(blocked) = self.interlock_event(&value) {
             return Some(blocked);
         }
-        let guard = self.write_guard(deadline, value.clone(), precondition);
+        let (handle, condition) = (self.handle.with_deadline(deadline), self.write_condition(value.clone(), precondition));
         let outcome = if self.is_stop {
-            self.handle.write_priority(&self.device, &self.tag, value, None, guard).await
+            handle.write_priority(&self.device, &self.tag, value, None, condition).await
         } else {
             let _turn = self.handle.turn(&self.device).await;
             if !self.should_continue() {
                 return Some(Event::NotSent("this node has stopped executing the command".into()));
             }
-            self.handle.write(&self.device, &self.tag, value, guard).await
+            handle.write(&self.device, &self.tag, value, condition).await
         };
         Some(match outcome {
             Ok(written) if written.delivery == Delivery::Forwarded => return None,
@@ -192,25 +191,14 @@ impl Runner {
         may_execute(&self.segment, &self.record, |_, _| true)
     }
 
-    /// Returns the write guard that fences a command's write. The bus calls it after the lease check, immediately before sending.
-    ///
-    /// It checks that the deadline has not passed, that no interlock blocks the value, that the command is still open and satisfies
-    /// `precondition`, and that this node owns the segment under the same session and epoch.
-    pub(super) fn write_guard(
+    /// Returns the command's own condition for a write: it is still open, satisfies `precondition`, and no safe value has replaced it.
+    pub(super) fn write_condition(
         &self,
-        deadline: Option<Timestamp>,
         value: Value,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Send + 'static,
     ) -> impl Fn() -> Result<(), String> + Send + 'static {
         let (segment, record) = (Arc::clone(&self.segment), Arc::clone(&self.record));
         move || {
-            if deadline.is_some_and(|deadline| clock::now() >= deadline) {
-                return Err("the deadline has passed".into());
-            }
-            if let Some(blocked) = segment.interlocks.check_write(&record.tag, &value) {
-                return Err(blocked.reason);
-            }
-            segment.overrides.check_write(&record.tag, &value, clock::boot())?;
             if let Some((_, reason)) = segment.overrides.refusal(&record.tag, &value, record.log_index) {
                 return Err(reason);
             }

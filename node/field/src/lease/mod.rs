@@ -7,9 +7,8 @@
 //!
 //! 1. The lease check, built in [`crate::segment::Segment::open`], calls [`handle::LeaseHandle::check_write_fence`]. It also blocks a moved
 //!    device until its previous owner has released it (A15).
-//! 2. The write guard checks the session, the epoch and the interlocks. For a command it is `Runner::write_guard`, which also checks the
-//!    deadline and the command's state. For takeover writes and safe values it is [`crate::segment::Segment::write_guard`]. Handshakes, claims and
-//!    heartbeats, which the bus sends by itself, have no write guard, only the lease check.
+//! 2. The write rules (`segment/write_rules.rs`) check the session, the epoch, the holds and the interlocks. A command adds its deadline
+//!    and its state. Handshakes and claims write no tag, and have only the lease check.
 //!
 //! These checks cannot stop a process that freezes between the check and the send. Only fencing at the device or its gate stops that write.
 //! For this, the bus presents the epoch as a fencing token.

@@ -230,12 +230,11 @@ impl Control {
     /// Starts a single fenced write. Its result is only whether it succeeded.
     fn write(&mut self, device: Name, tag: TagPath, value: Value) {
         let Some(handle) = self.segment.bus_of(&device).cloned() else { return };
-        let guard = self.segment.write_guard(tag.clone(), value.clone());
         let job = self.segment.register_job(&device);
         self.writes.spawn(async move {
             let _job = job;
             let Ok(name) = Name::new(tag.tag()) else { return (device, tag, false) };
-            let written = handle.write(&device, &name, value, guard).await;
+            let written = handle.write(&device, &name, value, || Ok(())).await;
             if let Err(error) = &written {
                 tracing::warn!(%tag, %error, "a takeover write failed");
             }

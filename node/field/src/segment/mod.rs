@@ -2,8 +2,7 @@
 //!
 //! Opening a segment starts nothing. Its subtree starts the tasks.
 //!
-//! Two checks that fence writes are built here: the lease check of each bus in `Segment::open_devices`, and [`Segment::write_guard`] for writes
-//! that have no command.
+//! Each bus gets a lease check and the rules of `write_rules.rs`, and applies both to every write.
 
 pub mod alarms;
 pub mod bus_registry;
@@ -193,26 +192,6 @@ impl Segment {
     #[must_use]
     pub fn bus_of(&self, device: &Name) -> Option<&BusHandle> {
         self.buses.get(&self.site.devices.get(device)?.address).map(|(handle, _)| handle)
-    }
-
-    /// Returns the write guard that fences a write without a command, such as a takeover write or a safe value. The bus calls it after the
-    /// lease check, immediately before sending.
-    ///
-    /// The guard checks that this node owns the segment under the same session and epoch, that the tag is not under a write hold after a
-    /// restore, and that no interlock blocks the value.
-    pub fn write_guard(self: &Arc<Self>, tag: TagPath, value: Value) -> impl Fn() -> Result<(), String> + Send + 'static {
-        let segment = Arc::clone(self);
-        move || {
-            let (me, session, epoch) = (segment.context.me, segment.session, segment.epoch);
-            if !segment.context.cluster.read(|machine| machine.owns_segment(me, session, &segment.name, epoch)) {
-                return Err("this node does not own the segment any more".into());
-            }
-            if segment.context.cluster.read(|machine| machine.has_restore_hold(&tag)) {
-                return Err("the tag has been under a write hold since the site was restored".into());
-            }
-            segment.overrides.check_write(&tag, &value, labkeeper_host::clock::boot())?;
-            segment.interlocks.check_write(&tag, &value).map_or(Ok(()), |blocked| Err(blocked.reason))
-        }
     }
 
     /// Returns the inputs on which this segment's conditions are evaluated.

@@ -118,7 +118,7 @@ impl SafeOutputs {
             let has_stop = segment.site.tag(&tag).is_some_and(|(_, spec)| spec.stop.is_some());
             let needs_stop = has_stop && !is_bound_for_safe && !matches!(forced.last_write, Some(Ok(_)));
             let stop = OptionFuture::from(needs_stop.then(|| send_stop(Arc::clone(segment), tag.clone())));
-            let write = output.write(Arc::clone(segment), tag.clone(), safe.clone(), interlock.clone());
+            let write = output.write(safe.clone(), interlock.clone());
             forced.request = Some(self.requests.spawn(stop.then(|_| write).map(|response| (tag, response))).id());
         } else if forced.needs_read || (!output.handle.is_running() && now >= forced.next_read) {
             forced.request = Some(self.requests.spawn(output.read().map(|response| (tag, response))).id());
@@ -217,9 +217,8 @@ impl Output {
         self.handle.watch_milestones().borrow().get(&self.device).is_some_and(|reached| reached.first_reading_at.is_some())
     }
 
-    async fn write(self, segment: Arc<Segment>, tag: TagPath, safe: Value, interlock: Name) -> Response {
-        let guard = segment.write_guard(tag, safe.clone());
-        let result = self.handle.write_priority(&self.device, &self.name, safe, None, guard).await;
+    async fn write(self, safe: Value, interlock: Name) -> Response {
+        let result = self.handle.write_priority(&self.device, &self.name, safe, None, || Ok(())).await;
         Response::Write { interlock, result: result.map(|receipt| receipt.delivery) }
     }
 
