@@ -14,6 +14,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// The longest line. The description of a large node has a few hundred kilobytes, and an array of 200,000 numbers fits as well.
 const LINE_BYTES_MAX: usize = 4 << 20;
+/// The part of a longer update that is kept. It holds the action and two names of 63 characters.
+const UPDATE_START_BYTES: usize = 256;
 /// The time for the whole handshake, unless the device's timeout is longer. A node may read its hardware before it answers `activate`.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -88,6 +90,11 @@ impl Connection {
                 }
                 return Ok(message);
             }
+            if self.stream.input.len() > LINE_BYTES_MAX && self.stream.input.starts_with(b"update ") {
+                // JSON cannot contain a zero byte, so only this parameter becomes bad.
+                self.stream.input.truncate(UPDATE_START_BYTES);
+                self.stream.input.extend_from_slice(b"\0");
+            }
             self.scanned = self.stream.input.len();
             if self.scanned > LINE_BYTES_MAX {
                 return Err(DriverError::protocol(format!("a line is longer than {} MiB", LINE_BYTES_MAX >> 20)));
@@ -115,15 +122,20 @@ impl Connection {
     }
 
     /// Sends a `change` or a `do` under its permit. Returns the data of the reply, or the class and the text of the node's error.
+    /// `on_update` is called with each parameter that is updated in the meantime.
     pub(super) async fn write(
         &mut self,
         (action, line): (&str, &str),
         specifier: &str,
         permit: &SendPermit,
+        mut on_update: impl FnMut(&Parameters, &str),
     ) -> Result<Result<String, (String, String)>, WriteError> {
         self.stream.send_guarded(line.as_bytes(), permit).await?;
         loop {
             let reply = self.next().await.map_err(WriteError::MayHaveReached)?;
+            if reply.action.ends_with("update") {
+                on_update(&self.parameters, &reply.specifier);
+            }
             if reply.specifier == specifier && ["changed", "done"].contains(&reply.action.as_str()) {
                 return Ok(Ok(reply.data));
             }

@@ -1,6 +1,7 @@
 //! The SECoP driver, for the devices of one segment at one address.
 
 use super::connection::{Connection, HANDSHAKE_TIMEOUT};
+use super::parameters::Parameters;
 use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{
     Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, Shortfall, TransientCause, WriteError, WriteRequest,
@@ -9,7 +10,7 @@ use crate::link::Link;
 use crate::mqtt::parse_json;
 use crate::send_permit::SendPermit;
 use crate::variable::{BusTags, no_response};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,8 @@ use tokio::time::timeout;
 
 /// The longest interval between pings. A shorter poll interval applies instead, so that a dead node is noticed as fast as a polled one.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The most readings that are kept during a write. They cover 1,000 updates a second for the protocol's default timeout of 10 s.
+const BACKLOG_MAX: usize = 10_000;
 /// The error classes with which a node refuses a request before it acts. After any other, the hardware may have been changed.
 const REFUSALS: [&str; 12] = [
     "ProtocolError",
@@ -42,6 +45,10 @@ pub(crate) struct SecopDriver {
     /// The positions of the tags whose reading depends on each parameter.
     readers: BTreeMap<String, Vec<usize>>,
     connection: Option<Connection>,
+    /// The readings that arrived during a write. The connection keeps only the last value of each parameter.
+    backlog: Vec<Pushed>,
+    /// The positions of the tags whose readings did not fit into the backlog.
+    dropped: BTreeSet<usize>,
 }
 
 impl SecopDriver {
@@ -53,14 +60,24 @@ impl SecopDriver {
         }
         let equipment_id = spec.devices.values().find_map(|device| device.server.equipment_id.clone());
         let ping_interval = spec.devices.values().map(|device| device.poll).fold(PING_INTERVAL_MAX, Duration::min);
-        Self { link, equipment_id, ping_interval, tags, readers, connection: None }
+        Self { link, equipment_id, ping_interval, tags, readers, connection: None, backlog: vec![], dropped: BTreeSet::new() }
     }
 
     /// Sends a `change` or a `do`, and interprets the reply.
     async fn send(&mut self, device: usize, (action, line): (&str, &str), specifier: &str, permit: &SendPermit) -> Result<(), WriteError> {
         // Take the connection out, so that an error or a dropped future closes it.
         let (mut connection, wait) = (self.connection.take().ok_or_else(not_connected)?, self.tags.timeouts[device]);
-        let outcome = timeout(wait, connection.write((action, line), specifier, permit)).await;
+        let keep = |parameters: &Parameters, updated: &str| {
+            for &position in self.readers.get(updated).into_iter().flatten() {
+                let ((device, tag), (spec, _)) = (self.tags.locate(position), &self.tags.all[position]);
+                if self.backlog.len() >= BACKLOG_MAX {
+                    self.dropped.insert(position);
+                } else if spec.array.is_none() {
+                    self.backlog.extend(parameters.reading(spec).map(|reading| Pushed::Reading { device, tag, reading }));
+                }
+            }
+        };
+        let outcome = timeout(wait, connection.write((action, line), specifier, permit, keep)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
         self.connection = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(connection);
         let refusal = |message| DriverError::Refused { narrower_may_work: false, message };
@@ -159,7 +176,8 @@ impl Driver for SecopDriver {
             let (device, tag) = self.tags.locate(*position);
             Some(Pushed::Reading { device, tag, reading: connection.parameters.reading(&self.tags.all[*position].0)? })
         };
-        Ok(positions.filter_map(push).collect())
+        let dropped = self.tags.dropped(std::mem::take(&mut self.dropped));
+        Ok(self.backlog.drain(..).chain(positions.filter_map(push)).chain(dropped).collect())
     }
 
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
@@ -181,5 +199,6 @@ impl Driver for SecopDriver {
 
     fn close(&mut self) {
         self.connection = None;
+        self.backlog.clear();
     }
 }

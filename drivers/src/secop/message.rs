@@ -11,11 +11,13 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// Parses a line. Returns `None` if it is not text.
+    /// Parses a line. Returns `None` if it is not text. A node may pass on an instrument's text unchanged, so data that is not UTF-8 is
+    /// read as Latin-1.
     pub(super) fn parse(line: &[u8]) -> Option<Self> {
-        let mut parts = std::str::from_utf8(line).ok()?.trim_end_matches(['\r', '\n']).splitn(3, ' ');
+        let line = std::str::from_utf8(line).map_or_else(|_| line.iter().copied().map(char::from).collect(), str::to_owned);
+        let mut parts = line.trim_end_matches(['\r', '\n']).splitn(3, ' ');
         let [action, specifier, data] = [(); 3].map(|()| parts.next().unwrap_or_default().to_owned());
-        Some(Self { action, specifier, data })
+        action.is_ascii().then_some(Self { action, specifier, data })
     }
 }
 
@@ -41,6 +43,12 @@ mod tests {
     fn identity_of_both_versions_is_accepted() {
         let lines = ["ISSE&SINE2020,SECoP,V2019-09-16,v1.0", "ISSE,SECoP,,v2.0", "LSCI,MODEL336,1,1", "ISSE"];
         assert_eq!(lines.map(is_identity), [true, true, false, false]);
+    }
+
+    #[test]
+    fn data_may_be_in_latin_1() {
+        assert_eq!(Message::parse(b"update m:p [\"\xB0C\"]\n").unwrap().data, "[\"°C\"]");
+        assert_eq!(Message::parse(b"\xFF\xFE\n"), None);
     }
 
     proptest! {
