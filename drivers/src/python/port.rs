@@ -71,6 +71,8 @@ pub(super) struct Port {
     pub(super) array: Option<pb::from_driver::ArrayPart>,
     /// The number of pushed samples that were replaced by newer ones.
     pub(super) dropped: u64,
+    /// Whether that count has grown since the bus was last told.
+    pub(super) has_dropped: bool,
     /// Whether the process has a tag change to handle.
     pub(super) has_event: bool,
     /// Whether a response of the instrument may be outstanding.
@@ -99,6 +101,7 @@ impl Port {
             pushed: vec![],
             array: None,
             dropped: 0,
+            has_dropped: false,
             has_event: false,
             may_be_shifted: false,
             last_received_at: Instant::now(),
@@ -139,6 +142,7 @@ impl Port {
                 self.has_event |= push.has_event;
                 self.pushed.extend(push.samples);
                 self.dropped = self.dropped.saturating_add(push.dropped);
+                self.has_dropped |= push.dropped > 0;
                 Ok(None)
             }
             FromDriverKind::ArrayPart(part) => array::append(&mut self.array, part).map(|()| None).map_err(PortLost::Ended),

@@ -21,7 +21,7 @@
 use labkeeper_machine::interlocks::{InterlockView, Verdict};
 use labkeeper_machine::{Machine, ReconcileOutcome, Setpoint};
 use labkeeper_model::site::{TagSpec, Takeover};
-use labkeeper_model::{CommandState, Name, Quality, Sample, TagPath, Value};
+use labkeeper_model::{CommandState, Name, Quality, Sample, TagPath, UncertainReason, Value};
 use std::collections::BTreeMap;
 
 /// The decision for one setpoint.
@@ -98,11 +98,16 @@ pub fn reconcile(
     }
     let tolerance = verification.as_ref().map_or(0.0, |verify| verify.tolerance);
     let reading = verification.and_then(|verify| readings.get(&verify.readback));
-    let Some(actual) = reading.filter(|sample| sample.quality == Quality::Good).and_then(|sample| sample.value.clone()) else {
+    // A stopped PLC applies its outputs when it runs again, so they must still be made safe or held.
+    let is_protected_while_stopped = matches!(spec.takeover, Takeover::Safe | Takeover::Hold)
+        && reading.is_some_and(|sample| sample.quality == Quality::Uncertain(UncertainReason::Source));
+    let Some(actual) =
+        reading.filter(|sample| sample.quality == Quality::Good || is_protected_while_stopped).and_then(|sample| sample.value.clone())
+    else {
         // Report nothing for a forced tag, so that the replicated state keeps its record of the forcing.
         return (policy_override != PolicyOverride::Forced).then_some(Decision { outcome: ReconcileOutcome::Unreadable, write: None });
     };
-    let matches = |wanted: &Value| actual.within(wanted, tolerance);
+    let matches = |wanted: &Value| !is_protected_while_stopped && actual.within(wanted, tolerance);
     let report_only = |outcome| Some(Decision { outcome, write: None });
     match (spec.takeover, &spec.safe) {
         _ if policy_override == PolicyOverride::Forced => report_only(ReconcileOutcome::DrivenSafe { actual }),

@@ -10,6 +10,7 @@ from asyncua.common.utils import ServiceError
 from asyncua.crypto.permission_rules import User, UserRole
 from asyncua.crypto.uacrypto import der_from_x509
 from asyncua.server.internal_session import InternalSession
+from asyncua_faults import add_faults
 
 options = json.loads(sys.argv[1])
 Type = ua.VariantType
@@ -111,6 +112,8 @@ async def main():
         return await write(parameters, user)
 
     service.write = strict_write
+    if options.get("faults"):
+        await add_faults(server, plc, nodes)
     async with server:
         await asyncio.Future()
 

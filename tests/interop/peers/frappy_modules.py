@@ -31,6 +31,12 @@ class Variables(Readable):
         """Counts"""
         self.pulses += 1
 
+    @Command()
+    def glitch(self):
+        """Shows a fault code until it returns"""
+        count, self.count = self.count, 101
+        self.count = count
+
 
 class Magnet(Drivable):
     """It is busy from a new target until the command `finish`, and meanwhile refuses another one."""

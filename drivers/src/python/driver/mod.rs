@@ -438,6 +438,7 @@ impl Driver for PythonDriver {
                 self.dropped_warn_above = port.dropped.saturating_mul(2);
                 tracing::warn!(device = self.path, dropped = port.dropped, "a driver pushes samples too fast; older samples were dropped");
             }
+            let dropped = std::mem::take(&mut port.has_dropped).then_some(Pushed::Dropped { device: 0 });
             let updates = port.take_pushed().into_iter().filter_map(|sample| {
                 let tag = self.tags.binary_search_by(|(name, _)| name.as_str().cmp(&sample.tag)).ok()?;
                 Some(Pushed::Reading {
@@ -446,7 +447,7 @@ impl Driver for PythonDriver {
                     reading: wire::reading(sample.value.unwrap_or_default(), self.tags[tag].1.value_type),
                 })
             });
-            let updates: Vec<Pushed> = updates.chain(self.unsupported_pushed.drain(..)).collect();
+            let updates: Vec<Pushed> = updates.chain(self.unsupported_pushed.drain(..)).chain(dropped).collect();
             if !updates.is_empty() || port.has_event {
                 return Ok(updates);
             }

@@ -22,6 +22,9 @@ class TagKeys(TypedDict, total=False):
     unit: str
     deadband: float
     poll: str | None
+    max_age: str
+    alive: bool | Mapping[str, bool | int | float | str]
+    """Makes this tag the device's `alive` tag: True for a flag, or a condition such as `{"changes_within": "3s"}`."""
     valid: Range
     labels: Mapping[int, str] | Mapping[str, str]
     alarms: Sequence[Mapping[str, Any]]

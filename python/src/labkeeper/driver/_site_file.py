@@ -55,6 +55,18 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
     return tables
 
 
+def _alive(class_tags: dict[str, Keys]) -> str | Keys | None:
+    """Returns the device's `alive` key, which a class declares at one of its tags."""
+    declared = {tag: keys["alive"] for tag, keys in class_tags.items() if keys.get("alive")}
+    if len(declared) > 1:
+        raise ConfigError(f"{' and '.join(declared)} have the keyword alive; keep it at one tag")
+    for tag, condition in declared.items():
+        if condition is not True and not isinstance(condition, dict):
+            raise ConfigError(f'{tag}: alive is True, {{"equals": VALUE}} or {{"changes_within": "3s"}}, not {condition!r}')
+        return tag if condition is True else {"tag": tag, **condition}
+    return None
+
+
 def value_actions(cls: type[Driver]) -> list[str]:
     """Returns the actions whose only parameter is the value of their tag. They also work without the key `parameters`."""
     return [name for name, member in members(cls).items() if isinstance(member, Action) and member.takes_value]
@@ -122,6 +134,13 @@ def update_site(
                 del table[key]
 
     change(["devices", name], device)
+    if alive := _alive(class_tags):
+        in_site = intended["devices"][name].get("alive")
+        if overwrite or in_site is None:
+            change(["devices", name], {"alive": alive})
+        elif in_site != alive:
+            notes.append(f"warning: alive stays {_value(in_site)}; the class has {_value(alive)}, which --overwrite applies")
+    class_tags = {tag: {key: value for key, value in keys.items() if key != "alive"} for tag, keys in class_tags.items()}
     configured = dict(intended["devices"][name].get("tags", {}))
     for tag, keys in class_tags.items():
         old = configured.pop(tag, {})
