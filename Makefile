@@ -80,7 +80,7 @@ check: ## check a change in minutes: format, lints, the tests of what differs fr
 # A stage with a plus runs beside those that follow it. The browser must not overlap the system tests: they add network links to the host,
 # and Chromium then aborts its requests.
 test: ## run every check and test, as CI does, then list the failures and skipped tests
-	@scripts/steps.sh setup-system prepare +simulation lint rules unit raft system +python +interop-quick browser
+	@scripts/steps.sh setup-system prepare +simulation lint rules unit raft system conformance +python +interop-quick browser
 
 test-long: released ## run `make test` with the full numbers of seeds and rounds; required before a release
 	@LABKEEPER_FULL=1 $(MAKE) test
@@ -149,7 +149,7 @@ lint-python: python-package
 	@$(STEP) "Python: format" $(IN_PYTHON) -m ruff format --check
 	@$(STEP) "Python: ruff" $(IN_PYTHON) -m ruff check
 	@$(STEP) "Python: mypy" $(IN_PYTHON) -m mypy
-	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy ../tests/interop ../benches/measure ../benches/interop
+	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy ../tests/interop ../tests/conformance ../benches/measure ../benches/interop
 	@$(STEP) "Python: mypy on the packaging scripts" $(IN_PYTHON) -m mypy ../scripts/package/sbom.py ../scripts/package/node_wheel.py
 
 python: build python-package lint-python ## check the Python package: ruff, mypy, pytest against real nodes, the wheel, both Qt bindings, the examples in the docs
@@ -165,6 +165,19 @@ interop-quick: build python-package ## test the main cases of EPICS, OPC UA and 
 interop: build python-package ## test all cases of EPICS, OPC UA, SECoP and TANGO against all third-party peers (needs micromamba)
 	@$(STEP) "peers" scripts/setup-interop.sh full
 	@$(STEP) "EPICS, OPC UA, SECoP and TANGO" $(INTEROP) tests/interop
+
+.PHONY: conformance chaos-drivers
+CONFORMANCE := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/conformance/pytest.ini tests/conformance
+# The parts mostly wait for timeouts and alarm delays, so three run at a time, each in its own network namespace.
+CONFORMANCE_PARTS := conformance-one_node conformance-one_owner conformance-separate_owners conformance-rest
+conformance: build python-package ## test the same rules for every driver at its instrument, and one chaos scenario with every driver
+	@$(STEP) "peers" scripts/setup-interop.sh
+	@$(MAKE) --jobs 3 --keep-going --output-sync $(if $(ONLY),conformance-only,$(CONFORMANCE_PARTS))
+
+conformance-rest: SELECTED = not test_rules
+conformance-only: SELECTED = $(ONLY)
+conformance-%:
+	@$(STEP) "conformance: $*" $(CONFORMANCE) -k '$(or $(SELECTED),$*)'
 
 interop-bench: ui python-package ## compare the EPICS servers and the drivers with their peers: make interop-bench WRITE=docs/reference/benchmarks.md [LABKEEPER_BIN=PATH]
 	@$(STEP) "peers" scripts/setup-interop.sh full
@@ -239,6 +252,7 @@ timing: setup build ## check the tests' bounds on wall time, one test at a time,
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "bounds on wall time" env LABKEEPER_TIMED=1 LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(SUITE) default --test-threads 1 \
 		$(foreach module,$(TIMED_MODULES),-E 'kind(test) & test($(module)::)') $(foreach spec,$(TIMED_SPECS),-E 'test(=$(spec))')
+	@$(STEP) "pulled field cables" env LABKEEPER_FULL=1 LABKEEPER_TIMED=1 LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(CONFORMANCE) -k pulled_cable
 
 MINUTES ?= 10
 budgets: build browser-setup ## check the web UI's resource and latency budgets with 10,000 tags: make budgets MINUTES=60 WRITE=docs/reference/benchmarks.md
@@ -252,6 +266,7 @@ fix: ui $(TEST_MAINS) ## format Rust, Python and the web UI, apply clippy's sugg
 	scripts/setup-package.sh && $(IN_PYTHON) -m ruff format
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	UPDATE=1 $(TEST) --tests -- reference_tests::
+	scripts/setup-interop.sh && UPDATE=1 $(CONFORMANCE) -k manual_shows_the_table
 	UPDATE=1 $(TEST) --test rules
 
 deny: ## check the licences and sources of crates, and banned crates
@@ -277,9 +292,16 @@ soak: build ## repeat the failover tests for hours: make soak ROUNDS=1000
 
 # Samples per second of the whole lab. The optimised binary must sustain this rate through all faults, sharing two cores with the tests.
 RATE ?= 20000
-chaos: build ## run random fault scenarios at 20,000 samples a second: make chaos ROUNDS=200 WRITE=docs/reference/benchmarks.md
+chaos: build ## run random fault scenarios at 20,000 samples a second, then with every driver: make chaos ROUNDS=200 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "chaos, $(ROUNDS) scenarios" env $(NEW_SEED) LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_RATE=$(RATE) LABKEEPER_ROUNDS=$(ROUNDS) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- chaos::random_faults --nocapture
+	@$(MAKE) chaos-drivers LABKEEPER_BIN=$(OPTIMISED)
+
+chaos-drivers: ui python-package ## run random scenarios with every driver, pulled cables and edits: make chaos-drivers ROUNDS=50 [LABKEEPER_BIN=PATH]
+	@$(STEP) "peers" scripts/setup-interop.sh
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
+	@$(STEP) "chaos with every driver, $(ROUNDS) scenarios" env $(NEW_SEED) LABKEEPER_TIMED=1 LABKEEPER_ROUNDS=$(ROUNDS) \
+		LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(CONFORMANCE) --capture=no -k test_chaos
 
 chaos-liveness: build ## check liveness in random scenarios with long faults: make chaos-liveness ROUNDS=50
 	@$(STEP) "liveness, $(ROUNDS) scenarios" env $(NEW_SEED) LABKEEPER_ROUNDS=$(ROUNDS) $(TEST) --test system -- chaos::under_long_faults --nocapture

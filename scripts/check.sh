@@ -49,6 +49,7 @@ while IFS= read -r file; do
     tests/browser/*.spec.ts) select_spec "$(basename "$file" .spec.ts)" ;;
     tests/browser/* | tests/tests/browser/*) select_spec page ;;
     tests/interop/*) targets+=([lint-python]= [interop-quick]=) ;;
+    tests/conformance/*) targets+=([lint-python]= [conformance]=) ;;
     python/tests/test_*.py)
         targets[lint-python]=
         [ ! -e "$file" ] || python_tests[${file#python/}]=

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs a Python command in a network namespace of its own, because EPICS and SECoP peers broadcast. The namespace has only loopback.
+# Runs a Python command in a network namespace of its own, because EPICS and SECoP peers broadcast, and the conformance tests build a
+# network. The namespace starts with only loopback.
 # Usage: scripts/interop.sh ARGUMENTS_OF_PYTHON...
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -14,7 +15,7 @@ export PYTHONPATH=$PWD/tests/interop:$PWD/python/src:$PWD/python/tests
 unshare=(unshare --net --pid --fork --kill-child --mount-proc)
 [ "$(id -u)" -eq 0 ] || unshare+=(--map-root-user)
 if ! "${unshare[@]}" true 2>/dev/null; then
-    echo "SKIPPED (unsupported) the tests of EPICS, OPC UA and SECoP: this machine allows no network namespace"
+    echo "SKIPPED (unsupported) the interoperability and conformance tests: this machine allows no network namespace"
     exit 0
 fi
 exec "${unshare[@]}" sh -c 'ip link set lo up && python "$@"; exit $?' sh "$@"

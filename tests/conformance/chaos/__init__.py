@@ -1,0 +1,1 @@
+"""Random scenarios on the rig. `scenario` draws one, `runner` records its history, and `checker` judges that history."""

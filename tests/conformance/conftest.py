@@ -1,0 +1,16 @@
+"""Provides the plant, which changes the network and therefore refuses to run outside a private namespace."""
+
+from pathlib import Path
+
+import pytest
+
+pytest.register_assert_rewrite("rules")
+
+from rig.plant import Plant  # noqa: E402
+
+
+@pytest.fixture(scope="session")
+def plant(tmp_path_factory: pytest.TempPathFactory) -> Plant:
+    if len(Path("/proc/net/route").read_text().splitlines()) > 1:
+        pytest.exit("run these tests with `make conformance` or scripts/interop.sh", 2)
+    return Plant(tmp_path_factory.mktemp("plant"))

@@ -1,0 +1,59 @@
+"""The table of drivers. A new driver needs one row here, and an adapter in `servers`."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from enum import Enum
+from pathlib import Path
+
+from .instrument import Instrument
+from .servers import Keys, epics, modbus, mqtt, opcua, secop, text
+
+
+class Lacks(Enum):
+    """The reasons why a check cannot apply to a driver."""
+
+    CODE = "The driver runs no user code."
+    BUSY = 'The driver has no response that means "busy", so it does not retry a refused write.'
+    DISABLED = "The protocol cannot mark a value as disabled. An `alive` tag does that."
+    ADDRESS = "Only the driver knows how to reach the instrument, so a standby cannot check its path beforehand."
+
+
+@dataclass(frozen=True)
+class Driver:
+    """`kind` is the device's key `driver`, and `link` is the kind of a Python driver's link."""
+
+    title: str
+    kind: str
+    serve: Callable[[Instrument, int, Path], Awaitable[None]]
+    source: Callable[[str], Keys]
+    lacks: set[Lacks]
+    keys: Keys = field(default_factory=dict)
+    link: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"{self.kind}-{self.link}" if self.link else self.kind
+
+
+def _python(title: str, link: str, *lacks: Lacks) -> Driver:
+    return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, *lacks}, link=link)
+
+
+DRIVERS = [
+    Driver("Modbus TCP", "modbus-tcp", modbus.serve_tcp, modbus.source, {Lacks.CODE, Lacks.DISABLED}),
+    Driver("Modbus RTU", "modbus-rtu", modbus.serve_rtu, modbus.source, {Lacks.CODE, Lacks.DISABLED}),
+    Driver("SCPI", "scpi", text.serve_scpi, text.source, {Lacks.CODE, Lacks.BUSY, Lacks.DISABLED}, text.SCPI_KEYS),
+    Driver("Line", "line", text.serve_line, text.source, {Lacks.CODE, Lacks.BUSY, Lacks.DISABLED}, text.LINE_KEYS),
+    Driver("MQTT", "mqtt", mqtt.serve, mqtt.source, {Lacks.CODE, Lacks.BUSY}, mqtt.KEYS),
+    Driver("EPICS", "epics", epics.serve, epics.source, {Lacks.CODE, Lacks.BUSY}),
+    Driver("OPC UA", "opcua", opcua.serve, opcua.source, {Lacks.CODE, Lacks.BUSY}, opcua.KEYS),
+    Driver("SECoP", "secop", secop.serve, secop.source, {Lacks.CODE}, secop.KEYS),
+    _python("Python, node's link", "tcp"),
+    _python("Python, own link", "own", Lacks.ADDRESS),
+    _python("Python, driver host", "host"),
+]
+# The drivers to which no rule can apply.
+EXEMPT = {
+    "computed": "A computed device has no instrument and no writable tags.",
+    "python-none": "A Python program has no instrument. It writes to other devices with ordinary commands.",
+}

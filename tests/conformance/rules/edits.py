@@ -1,0 +1,66 @@
+"""An edit disturbs only the devices that it changes."""
+
+import time
+
+from rig.configuration import spare_device
+from rig.device import Device
+from rig.drivers import Lacks
+from rig.instrument import VARIABLES
+from rig.plant import TIMEOUT_S
+from rig.site import Site
+from rig.waiting import expect
+
+from .check import ONE_OWNER, SEPARATE_OWNERS, Steps, check
+
+
+def _interrupted(site: Site) -> list[str]:
+    return [entry["device"] for entry in site.plan().get("interruptions", ())]
+
+
+@check(SEPARATE_OWNERS)
+def other_device(device: Device) -> Steps:
+    """A device keeps its connection and its move when another device joins its segment"""
+    site, move = device.site, device.start_move()
+    connection = device.port.current()
+    site.draft["devices"][f"spare-{device.name}"] = spare_device(site.plant, device.name)
+    assert device.name not in (yield lambda: _interrupted(site))
+    yield site.apply
+    device.expect_reading(f"{device.name}/spare-{device.name}/sensor", VARIABLES["sensor"])
+    device.instrument.end_move()
+    move.expect("verified")
+    assert not connection.end, connection
+    assert device.instrument.written("target", move.sent) == [move.value]
+
+
+@check(SEPARATE_OWNERS)
+def changed_device(device: Device) -> Steps:
+    """`site plan` names a device that gets another address, and its connection is closed in order"""
+    device.set("trim")
+    connection, began = device.port.current(), time.time()
+    # Nothing listens at the new address.
+    unused = f"{device.port.address.partition(':')[0]}:{device.port.number + 200}"
+    device.keys.update({"link": f"tcp://{unused}", "settings": {}} if device.driver.link else {"address": unused})
+    assert device.name in (yield lambda: _interrupted(device.site))
+    yield device.site.apply
+    expect("the connection has ended", lambda: connection.end)
+    if device.driver.link:
+        device.expect_write("local", began)
+    else:
+        assert connection.end == "closed"
+
+
+@check(ONE_OWNER, unless=Lacks.CODE)
+def running_action(device: Device) -> Steps:
+    """A long action survives an edit of another device. An edit of its own device runs its cleanup, and then `close`"""
+    site, action = device.site, device.send("bake")
+    device.expect_write("heater", action.sent)
+    site.draft["devices"][f"spare-{device.name}"] = spare_device(site.plant, device.name)
+    yield site.apply
+    device.expect_reading(f"{device.name}/spare-{device.name}/sensor", VARIABLES["sensor"])
+    device.expect_write("heater", time.time())
+    assert action.refresh().is_open, action
+    device.keys["timeout"] = f"{TIMEOUT_S + 1}s"
+    yield site.apply
+    device.expect_write("local", action.sent)
+    assert [write.name for write in device.instrument.writes if write.time > action.sent and write.name != "heater"] == ["cleanup", "local"]
+    action.expect("cancelled", "unknown")
