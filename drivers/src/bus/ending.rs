@@ -142,6 +142,7 @@ impl BusShared {
             self.milestones.copy(&old.milestones, &name);
             stats.devices.insert(name, device);
         }
+        stats.is_connecting = false;
         *self.stats.lock() = stats;
         let old_values = old.last_values.lock();
         self.last_values.lock().copy(&old_values, unchanged);

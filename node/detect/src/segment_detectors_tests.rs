@@ -103,6 +103,18 @@ fn fail_all(detectors: &mut SegmentDetectors, ms: i64) {
 }
 
 #[test]
+fn new_configuration_keeps_the_detectors_of_running_devices() {
+    for (continues, raised) in [(true, ALARMS), (false, 0)] {
+        let mut machine = FakeMachine::default();
+        let (mut previous, mut next) = (machine.owner(0), machine.owner(200));
+        read_all(&mut previous, 100, 35.0);
+        next.inherit(previous, &site(), &site(), |_| continues);
+        machine.deliver(&mut next);
+        assert_eq!(machine.raised, raised);
+    }
+}
+
+#[test]
 fn segment_has_its_tag_alarms_and_one_comm_fault_per_device() {
     let detectors = FakeMachine::default().owner(0);
     assert_eq!(detectors.alarms().count(), ALARMS + 1);

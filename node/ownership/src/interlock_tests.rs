@@ -27,6 +27,18 @@ fn tripped(interlock: &Interlock) -> bool {
 }
 
 #[test]
+fn restart_of_an_input_gets_one_grace_period_and_ends_no_trip() {
+    let mut interlock = interlock(InterlockStage::Interlock);
+    interlock.handle(Requirement::Holds, UNREPORTED, ms(0));
+    let forces = [10_000, 14_999, 15_000, 15_001].map(|at| {
+        interlock.await_inputs(ms(at + 5_000), HEALTHY);
+        interlock.handle(indeterminate(), HEALTHY, ms(at));
+        interlock.forces(HEALTHY)
+    });
+    assert_eq!(forces, [false, false, true, true]);
+}
+
+#[test]
 fn takeover_does_not_trip_the_interlock() {
     let mut fresh = interlock(InterlockStage::Protect);
     fresh.handle(indeterminate(), UNREPORTED, ms(0));

@@ -54,6 +54,21 @@ fn decisions() -> Vec<(TagPath, Decision)> {
 }
 
 #[test]
+fn new_configuration_takes_over_only_the_restarted_devices() {
+    let mut running = takeover();
+    let read_all = |takeover: &mut Takeover| {
+        for device in ["a", "b", "plc"] {
+            takeover.handle_read(&name(device), vec![], at(1));
+        }
+        events(takeover)
+    };
+    read_all(&mut running);
+    running.reconfigure(takeover(), |device| device.as_str() != "b");
+    assert_eq!(["a", "b"].map(|device| running.is_enabled(device)), [true, false]);
+    assert_eq!(read_all(&mut running), [enabled("b")]);
+}
+
+#[test]
 fn segment_is_taken_over_device_by_device_and_reported_once() {
     let mut takeover = takeover();
     takeover.handle_connected(&name("a"), at(10));

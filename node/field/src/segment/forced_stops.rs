@@ -54,6 +54,11 @@ impl ForcedStops {
             .collect()
     }
 
+    /// Starts a new stop for all other tags. A reconfigured tag may be a different output.
+    pub(super) fn retain(&mut self, is_unchanged: impl Fn(&TagPath) -> bool) {
+        self.0.retain(|tag, _| is_unchanged(tag));
+    }
+
     fn force(&mut self, segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Safety {
         let now = clock::boot();
         let stopped = self.0.entry(tag.clone()).or_insert_with(|| {

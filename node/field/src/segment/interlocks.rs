@@ -77,7 +77,9 @@ impl InterlockTask {
     fn follow_edit(&mut self) {
         let segment = self.segment.current();
         if !Arc::ptr_eq(&segment, &self.segment) {
-            self.safe_outputs.retain(|tag| Name::new(tag.device()).is_ok_and(|device| segment.continues(&self.segment, &device)));
+            let continues = |tag: &TagPath| Name::new(tag.device()).is_ok_and(|device| segment.continues(&self.segment, &device));
+            self.safe_outputs.retain(continues);
+            self.forced_stops.retain(continues);
             self.segment = segment;
         }
     }

@@ -31,7 +31,8 @@ use tokio::time::timeout;
 const FINISH_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The same for a device whose actions run in steps. It covers the current step and the cleanup.
 const FINISH_STEPS_TIMEOUT: Duration = FINISH_TIMEOUT.saturating_mul(2);
-/// How long a bus may take to shut down if none of its devices responds. It allows a round trip, and hardly delays a failover.
+/// How long a bus may take to shut down if its devices do not respond, or this node has lost its path to the segment. It allows a
+/// round trip, and hardly delays a failover.
 const FAILING_SHUT_DOWN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The longest time that a planned stop waits for devices. A shared connection is also reset if its request takes longer than this.
 pub(super) const STOP_TIME_MAX: Duration = FINISH_STEPS_TIMEOUT.saturating_add(SHUT_DOWN_TIMEOUT);
@@ -93,7 +94,7 @@ impl RunningSegment {
         for (address, bus) in old.buses().filter(|(address, _)| edit.addresses.contains_key(*address)) {
             let end = match next.buses.get(address).filter(|_| edit.keeps_connection(address)) {
                 Some((replacement, _)) => timeout(STOP_TIME_MAX, bus.replace_with(replacement)).map(|kept| kept.ok().flatten()).boxed(),
-                None if self.closing.contains_key(address) => shut_down(bus).map(|_| None).boxed(),
+                None if self.closing.contains_key(address) => shut_down(&old, bus).map(|_| None).boxed(),
                 None => close(Arc::clone(&old), bus.clone()).map(|()| None).boxed(),
             };
             self.stop_child_after(bus, end);
@@ -156,7 +157,7 @@ impl RunningSegment {
             let buses: Vec<&BusHandle> = segment.factories().values().map(|bus| &bus.0).collect();
             let finished = join_all(buses.iter().map(|bus| wait_for_jobs(&segment, bus))).await;
             segment.handover.cancel();
-            let written = join_all(buses.iter().map(|bus| shut_down(bus))).await;
+            let written = join_all(buses.iter().map(|bus| shut_down(&segment, bus))).await;
             Ok(Ended::Segment { is_settled: !(was_edited || finished.contains(&false) || written.contains(&true)) })
         });
     }
@@ -189,7 +190,7 @@ impl RunningSegment {
 
 async fn close(segment: Arc<Segment>, bus: BusHandle) {
     wait_for_jobs(&segment, &bus).await;
-    shut_down(&bus).await;
+    shut_down(&segment, &bus).await;
 }
 
 /// Returns whether the jobs of a bus's devices have ended in time.
@@ -200,7 +201,9 @@ async fn wait_for_jobs(segment: &Segment, bus: &BusHandle) -> bool {
     timeout(within, join_all(ends)).await.is_ok()
 }
 
-fn shut_down(bus: &BusHandle) -> impl Future<Output = bool> + use<> {
+fn shut_down(segment: &Segment, bus: &BusHandle) -> impl Future<Output = bool> + use<> {
     let is_failing = bus.stats().devices.values().all(|device| device.is_failing);
-    bus.shut_down(if is_failing { FAILING_SHUT_DOWN_TIMEOUT } else { SHUT_DOWN_TIMEOUT })
+    let reach = segment.context.cluster.read(|machine| machine.reach_view(segment.context.me, &segment.name));
+    let is_failing_over = segment.handover.is_cancelled() && reach.is_some_and(|reach| reach.is_owner_poor());
+    bus.shut_down(if is_failing || is_failing_over { FAILING_SHUT_DOWN_TIMEOUT } else { SHUT_DOWN_TIMEOUT })
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! failback off
 //! segment cryo home=cryo-a
-//! device chiller-1 cryo poll=100ms fence=single_connection exclusive=true
+//! device chiller-1 cryo unit=1 poll=100ms fence=single_connection exclusive=true
 //! group cryostat chiller-1 magnet
 //! interlock door protect tags=cryo/chiller-1/setpoint,cryo/chiller-1/pump require="hall/door/open == false"
 //! tag chiller-1/setpoint f32 rw unit=degC limits=5..40 takeover=hold dangerous=true
@@ -61,6 +61,7 @@ fn device(args: &ScriptArgs) -> Result<DeviceSpec, String> {
     Ok(DeviceSpec {
         segment: name(args.arg(2)?)?,
         address: args.key("address").map_or_else(|| format!("{}.lab:502", args.arg(1).unwrap_or("device")), Into::into),
+        unit_id: args.key("unit").map_or(Ok(DeviceSpec::default().unit_id), str::parse::<u8>).map_err(|error| error.to_string())?,
         poll: args.key("poll").map_or(Ok(DeviceSpec::POLL_DEFAULT), duration)?,
         fencing: args.key("fence").map_or(Some(Fencing::LeaseOnly), Fencing::parse).ok_or("no such fence")?,
         exclusive: args.key("exclusive") == Some("true"),
