@@ -167,10 +167,12 @@ impl Stop {
         if !self.open_commands().is_empty() {
             return Err(Pending("its setpoint is not verified yet".into()));
         }
-        if spec.done.is_some() {
-            return self.check_done(&self.tag).await;
-        }
         let setpoint = self.services.cluster.read(|machine| machine.setpoint(&self.tag).map(|set| (set.value.clone(), set.state)));
+        self.check_done(&self.tag).await?;
+        // A cancelled setpoint may have been in flight, and `done` may not show its move yet.
+        if spec.done.is_some() && !matches!(setpoint, Some((_, CommandState::Cancelled))) {
+            return Ok(());
+        }
         let Some(verify) = spec.verify.as_ref().filter(|verify| verify.readback.as_str() != self.tag.tag()) else {
             return match setpoint {
                 _ if capabilities(device).echoes_setpoints => Err(Pending("the tag has no readback that shows a move".into())),

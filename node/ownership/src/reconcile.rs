@@ -89,7 +89,9 @@ pub fn reconcile(
     readings: &BTreeMap<Name, Sample>,
 ) -> Option<Decision> {
     use CommandState::{Unknown, Verified, VerifyFailed, Written};
-    if !matches!(setpoint.state, Written | Verified | VerifyFailed | Unknown) {
+    // A stop leaves the device anywhere on its way.
+    let may_be_unsafe = setpoint.state == CommandState::Cancelled && spec.takeover == Takeover::Safe;
+    if !may_be_unsafe && !matches!(setpoint.state, Written | Verified | VerifyFailed | Unknown) {
         return None;
     }
     let verification = spec.verification(name, &setpoint.value);

@@ -139,3 +139,9 @@ fn a_tag_that_cannot_be_read_is_never_written_by_a_policy() {
     let decision = reconcile(&name(), &write_only, &setpoint(CommandState::Written), PolicyOverride::Free, &readings(12.0));
     assert_eq!(decision, Some(Decision { outcome: ReconcileOutcome::Unreadable, write: None }));
 }
+
+#[test]
+fn policy_safe_also_applies_after_a_stop() {
+    let decision = reconcile(&name(), &tag(Takeover::Safe), &setpoint(CommandState::Cancelled), PolicyOverride::Free, &readings(12.0));
+    assert_eq!(decision.and_then(|decision| decision.write), Some(Value::F64(SAFE)));
+}

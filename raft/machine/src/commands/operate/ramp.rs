@@ -150,7 +150,10 @@ impl Machine {
     pub fn stopped_ramp_setpoints(&self) -> impl Iterator<Item = (&TagPath, &Value, Timestamp)> {
         let stopped = self.operate.ramps.iter().filter(|(_, ramp)| ramp.state == RampState::Stopped);
         stopped.filter_map(|(tag, ramp)| {
-            let setpoint = self.setpoints.get(tag).filter(|setpoint| setpoint.revision > ramp.revision)?;
+            let setpoint = self
+                .setpoints
+                .get(tag)
+                .filter(|setpoint| setpoint.revision > ramp.revision && setpoint.state != CommandState::Cancelled)?;
             Some((tag, &setpoint.value, ramp.since))
         })
     }

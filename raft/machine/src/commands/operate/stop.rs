@@ -6,6 +6,7 @@ use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, TagCommand};
 use crate::{FeatureLevel, Machine};
+use labkeeper_model::site::Takeover;
 use labkeeper_model::{CommandState, ErrorCode, TagPath, Value};
 use std::sync::Arc;
 
@@ -52,6 +53,7 @@ impl Machine {
         if !has_evidence || self.drifts.contains_key(tag) || self.ramp(tag).is_some_and(|ramp| ramp.state == RampState::Stopped) {
             self.withdraw_setpoint(tag, effects);
         }
+        self.end_policy_ramp(tag, effects);
     }
 
     /// Ends Labkeeper's own writes to a tag that has no stop action. A written setpoint stays open, because the device continues.
@@ -59,7 +61,8 @@ impl Machine {
         match self.ramp_op(tag, RampOp::Stop, (actor, reason), effects) {
             Err(rejection) if rejection.code == ErrorCode::NoRamp => {}
             Err(rejection) => return Err(rejection),
-            Ok(_) => return Ok(Reply::Done),
+            Ok(_) if self.outstanding_setpoint_command(tag).is_some() => return Ok(Reply::Done),
+            Ok(_) => {}
         }
         let effects_before = effects.len();
         let is_unwritten = self.setpoints.get(tag).is_some_and(|setpoint| setpoint.state != CommandState::Written);
@@ -67,26 +70,35 @@ impl Machine {
             self.end_command(&id, CommandState::Cancelled, stopped_by(actor), effects);
         }
         self.cancel_actions(tag.segment(), |action| action == tag, actor, effects);
-        // A new owner may be ramping the tag without a command.
-        if self.drifts.contains_key(tag) && self.site.tag(tag).is_some_and(|(_, spec)| spec.ramp_per_s.is_some()) {
-            self.withdraw_setpoint(tag, effects);
-        }
+        self.end_policy_ramp(tag, effects);
         if effects.len() > effects_before {
             self.write_audit(AuditEvent { actor, action: "ramp", target: tag.as_str(), detail: "cancelled its writes".into(), reason });
         }
         Ok(Reply::Done)
     }
 
-    /// Marks a setpoint whose command has succeeded as cancelled. No takeover policy writes it again, and the new revision ends the ramp of
-    /// such a policy.
+    /// Marks a setpoint whose command has succeeded as cancelled. No takeover policy writes it again.
     fn withdraw_setpoint(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
-        let is_open = self.outstanding_setpoint_command(tag).is_some();
         if let Some(setpoint) = self.setpoints.get_mut(tag)
             && matches!(setpoint.state, CommandState::Written | CommandState::Verified)
-            && !is_open
         {
             let setpoint = Arc::make_mut(setpoint);
             (setpoint.state, setpoint.revision) = (CommandState::Cancelled, setpoint.revision.next());
+            effects.push(Effect::TagChanged { tag: tag.clone() });
+        }
+    }
+
+    /// Gives the setpoint a new revision if a new owner may be ramping the tag without a command. That ends such a ramp.
+    fn end_policy_ramp(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
+        let has_policy_ramp = self
+            .site
+            .tag(tag)
+            .is_some_and(|(_, spec)| spec.ramp_per_s.is_some() && matches!(spec.takeover, Takeover::Reassert | Takeover::Safe));
+        if has_policy_ramp
+            && self.outstanding_setpoint_command(tag).is_none()
+            && let Some(setpoint) = self.setpoints.get_mut(tag).map(Arc::make_mut)
+        {
+            setpoint.revision = setpoint.revision.next();
             effects.push(Effect::TagChanged { tag: tag.clone() });
         }
     }
