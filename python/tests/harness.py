@@ -4,6 +4,8 @@ import json
 import locale
 import os
 import re
+import socket
+import struct
 import tomllib
 from pathlib import Path
 
@@ -42,6 +44,14 @@ class Site(Cluster):
 
     def at(self, endpoint):
         return next(node for node in self.nodes.values() if node.advertised == endpoint)
+
+    def write_register(self, device, address, value):
+        """Changes a holding register of a simulated Modbus device, as another program or its front panel would."""
+        host, port = tomllib.loads(self.text)["devices"][device]["address"].split(":")
+        with socket.create_connection((host, int(port))) as connection:
+            request = struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, address, value)
+            connection.sendall(request)
+            assert connection.recv(len(request)) == request
 
     def steps(self, device):
         """Returns the step counter of a simulated PLC."""

@@ -1,7 +1,5 @@
 """Setpoints that somebody changes at the device after they were verified."""
 
-from contextlib import closing
-
 import pytest
 from conftest import LONG_LEASE, settled
 from harness import Site, on_free_ports, until
@@ -35,11 +33,7 @@ def hall(tmp_path):
 
 
 def change_at_device(site, device, tag, value):
-    host, port = tomllib.loads(site.text)["devices"][device]["address"].split(":")
-    with socket.create_connection((host, int(port))) as connection:
-        request = struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, REGISTERS[tag], value)
-        connection.sendall(request)
-        assert connection.recv(len(request)) == request
+    site.write_register(device, REGISTERS[tag], value)
 
 
 def active(lab):

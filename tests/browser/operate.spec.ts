@@ -134,6 +134,7 @@ test('an interlock refuses a typed value, and then blocks before the user types'
     await keyboard.press('Enter');
     await expect(card.getByLabel('New value')).toHaveCount(0);
     await expect(card.getByRole('button', { name: /^To the safe value, 0/ })).toBeEnabled();
+    if (!isMock) await expect(card).toContainText(/\(lost\).*the interlock laser_water wrote the safe value/s);
     await inject('mend', 'laser_water');
     await lab.page.getByTestId('interlock').getByRole('button', { name: 'Reset' }).click();
     await expect(card.getByRole('button', { name: /^Set/ })).toBeEnabled();

@@ -120,6 +120,15 @@ def test_refused_put_is_reported_and_marks_the_setpoint(site, client, name, valu
     assert (client.get(pv(f"{name}:SP"))["severity"], site.lab.measure(tag(name)).value) == (3, 0)
 
 
+def test_setpoint_that_the_device_no_longer_has_is_marked_as_lost(site):
+    with contextlib.closing(Libca()) as client:
+        site.lab.set(tag("mode"), 0, wait="verified")
+        for value, result, severity in [(2, "lost", 1), (0, "verified", 0)]:
+            site.write_register("rack", 9, value)
+            until(lambda result=result: client.get(pv("mode:RESULT"))["value"].startswith(result), f"the result is {result}")
+            assert client.get(pv("mode:SP"))["severity"] == severity
+
+
 def test_write_access_is_withdrawn_while_no_value_would_be_accepted(site):
     with contextlib.closing(Libca()) as client:
         assert [client.pv(pv(name)).write_access for name in ("level", "level:SP", "level:RESULT", "chosen:SP")] == [

@@ -66,8 +66,18 @@ impl<'a> VerifiedSetpoint<'a> {
         // A flag with a separate readback is often a command bit, which the device resets.
         let has_own_value = self.separate_readback.is_some() && !matches!(self.setpoint.value, Value::Bool(_));
         let own = if has_own_value { sample_of(self.path).filter(|sample| sample.quality == Quality::Good) } else { None };
-        let actual = own.and_then(contradiction).or_else(|| sample_of(self.readback()).and_then(contradiction))?;
+        let readback = sample_of(self.readback()).filter(|sample| sample.value.is_some());
+        let actual = own.and_then(contradiction).or_else(|| readback.map_or_else(|| self.recorded_difference(), contradiction))?;
         Some(SetpointLoss { cause: self.cause(&actual), actual })
+    }
+
+    /// Returns the other value that a takeover or an interlock has left. It is the best evidence while there is no reading.
+    fn recorded_difference(&self) -> Option<Value> {
+        let value = match &self.machine.drift(self.path)?.outcome {
+            ReconcileOutcome::DrivenSafe { .. } => self.spec.accept(self.spec.safe.as_ref()?).ok()?,
+            outcome => outcome.actual()?.clone(),
+        };
+        (!value.within(&self.setpoint.value, self.verify.tolerance)).then_some(value)
     }
 
     /// Returns whether an interlock has forced the tag to its safe value, and is still tripped or latched.

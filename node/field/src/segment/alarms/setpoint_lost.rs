@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// How long a device must differ. It is twice the duration of a takeover, whose policy may write the setpoint again.
 const RAISE_AFTER: Duration = Duration::from_secs(5);
+/// The longest time that a separate readback gets to return. It covers the overshoot of a temperature, whose verify timeout can be hours.
+const SETTLE_MAX: Duration = Duration::from_secs(300);
 
 /// The check of one device's verified setpoints.
 #[derive(Default)]
@@ -98,7 +100,7 @@ impl TagCheck {
             (!is_ramping_back && !verified.is_forced()).then_some(true)
         });
         // A separate readback may leave its tolerance for as long as it was given to arrive. Two polls ensure a second reading.
-        let settle = if verified.separate_readback.is_some() { verified.verify.timeout } else { Duration::ZERO };
+        let settle = if verified.separate_readback.is_some() { verified.verify.timeout.min(SETTLE_MAX) } else { Duration::ZERO };
         let poll = device.tags.get(&verified.verify.readback).map_or(device.poll, |readback| device.poll_interval(readback));
         self.debounce.update(differs, RAISE_AFTER.max(settle).max(poll.saturating_mul(2)), now)
     }
