@@ -16,6 +16,7 @@ class Lacks(Enum):
     BUSY = 'The driver has no response that means "busy", so it does not retry a refused write.'
     DISABLED = "The protocol cannot mark a value as disabled. An `alive` tag does that."
     ADDRESS = "Only the driver knows how to reach the instrument, so a standby cannot check its path beforehand."
+    SHARING = "A device of this driver never shares its connection."
 
 
 @dataclass(frozen=True)
@@ -36,7 +37,7 @@ class Driver:
 
 
 def _python(title: str, link: str, *lacks: Lacks) -> Driver:
-    return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, *lacks}, link=link)
+    return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, Lacks.SHARING, *lacks}, link=link)
 
 
 DRIVERS = [

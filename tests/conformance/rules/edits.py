@@ -32,6 +32,26 @@ def other_device(device: Device) -> Steps:
     assert device.instrument.written("target", move.sent) == [move.value]
 
 
+@check(ONE_OWNER, unless=Lacks.SHARING)
+def shared_connection(device: Device) -> Steps:
+    """A device keeps its connection and its move when another device joins and leaves that connection"""
+    site, move, connection = device.site, device.start_move(), device.port.current()
+    # This name comes first, so the device's index on its bus changes.
+    twin = f"a-{device.name}"
+    keys = {key: value for key, value in device.keys.items() if key != "alive"}
+    site.draft["devices"][twin] = keys | {"tags": {"sensor": device.keys["tags"]["sensor"]}}
+    yield site.apply
+    device.expect_reading(f"{device.name}/{twin}/sensor", VARIABLES["sensor"])
+    device.set("trim")
+    del site.draft["devices"][twin]
+    yield site.apply
+    device.set("trim")
+    device.instrument.end_move()
+    move.expect("verified")
+    assert not connection.end, connection
+    assert device.instrument.written("target", move.sent) == [move.value]
+
+
 @check(SEPARATE_OWNERS)
 def changed_device(device: Device) -> Steps:
     """`site plan` names a device that gets another address, and its connection is closed in order"""
