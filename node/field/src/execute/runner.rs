@@ -46,8 +46,8 @@ impl Runner {
         let (device, tag) = (Name::new(record.tag.device()).ok()?, Name::new(record.tag.tag()).ok()?);
         let handle = segment.bus_of(&device)?.clone();
         let is_stop = segment.context.cluster.read(|machine| machine.is_stop(&record));
-        let _job = segment.register_job(&device).filter(|_| !segment.is_stopping(&device))?;
-        Some(Self { segment, record, handle, device, tag, _job, is_stop })
+        let _job = segment.register_job(&device)?;
+        Some(Self { segment, record, handle, device, tag, _job, is_stop }).filter(|runner| !runner.must_end())
     }
 
     /// Runs a setpoint's job until it ends, or until this node may not execute the command any more.
@@ -137,6 +137,7 @@ impl Runner {
                 Ok(sample) if current_value(&sample).is_some_and(|actual| actual.within(value, verify.tolerance)) => {
                     return Some(sample.time);
                 }
+                Err(_) if self.must_end() => return None,
                 _ if Instant::now() >= until || !self.is_owned() => return None,
                 _ => sleep(CONFIRM_CHECK_INTERVAL).await,
             }
@@ -183,7 +184,13 @@ impl Runner {
 
     /// Returns whether this node should continue the command. It should if it still owns the command and its device is not stopping.
     pub(crate) fn should_continue(&self) -> bool {
-        !self.segment.is_stopping(&self.device) && self.is_owned()
+        !self.must_end() && self.is_owned()
+    }
+
+    /// Returns whether the device is stopping. A stop command is still sent while a handover waits for other jobs.
+    fn must_end(&self) -> bool {
+        let is_bus_open = || !self.segment.handover.is_cancelled() && self.segment.current().continues(&self.segment, &self.device);
+        self.segment.is_stopping(&self.device) && !(self.is_stop && is_bus_open())
     }
 
     /// Returns whether the command is still open and this node owns its segment, even if a handover has begun.
