@@ -5,11 +5,12 @@
 
 use super::ending::Ending;
 use super::factory::BusFactory;
-use super::last_values::{LastValues, ValueStatus};
+use super::last_values::LastValues;
 use super::measure::{MeasureJob, Measured};
 use super::milestones::{MilestoneTracker, Milestones};
 use super::options::BusOptions;
 use super::priority::{PriorityJob, PriorityLane};
+use super::quality::ValueStatus;
 use super::queues::{CommandQueues, EnqueueError, ProbeJob, QUEUE_LEN, ReadJob, WriteJob, WriteReceipt};
 use super::stats::{BusStats, DeviceStats, QueueStats};
 use super::write_trace::{WriteEntry, WriteTrace};
