@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The time between two stops. It allows for two polls at the default interval.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long a readback must keep its value to count as still. It equals four default poll intervals.
+/// How long a readback must keep its value to count as still, unless two of its polls take longer. It equals four default poll intervals.
 const STILL_AFTER: Duration = Duration::from_secs(2);
 
 /// The stops of one tag during one trip.
@@ -25,12 +25,12 @@ pub struct ForcedStop {
 
 impl ForcedStop {
     /// Derives the motion of a device without a `done` tag from its readback, which is `None` if it cannot be read.
-    pub fn motion_of_readback(&mut self, readback: Option<(&Value, f64)>, now: Moment) -> Motion {
+    pub fn motion_of_readback(&mut self, readback: Option<(&Value, f64)>, poll: Duration, now: Moment) -> Motion {
         let Some((value, tolerance)) = readback else { return Motion::Unreadable("its readback is not good".into()) };
         if self.position.as_ref().is_none_or(|position| !position.within(value, tolerance)) {
             self.moved_at = self.position.replace(value.clone()).map(|_| now);
         }
-        let is_moving = self.moved_at.is_some_and(|at| now.saturating_since(at) < STILL_AFTER);
+        let is_moving = self.moved_at.is_some_and(|at| now.saturating_since(at) < STILL_AFTER.max(2 * poll));
         if is_moving { Motion::Moving("its readback is changing".into()) } else { Motion::Unreported }
     }
 
@@ -77,7 +77,7 @@ mod tests {
         assert!(stop.doubt(Motion::Unreported).is_some() && stop.doubt(Motion::AtRest).is_none());
         stop.handle_outcome(Ok(()));
         let doubts = [(0, 1.0), (1, 1.4), (2, 1.8), (2_001, 1.8), (2_002, 1.8)].map(|(ms, value)| {
-            let motion = stop.motion_of_readback(Some((&Value::F64(value), 0.5)), at(ms));
+            let motion = stop.motion_of_readback(Some((&Value::F64(value), 0.5)), Duration::ZERO, at(ms));
             stop.doubt(motion).is_some()
         });
         assert_eq!(doubts, [false, false, true, true, false]);

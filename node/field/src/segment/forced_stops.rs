@@ -90,9 +90,10 @@ fn motion(segment: &Segment, tag: &TagPath, stop: &mut ForcedStop, now: Moment) 
         return Some(Motion::of_done(done, device, sample(&done.tag).ok_or_else(|| "it has no reading".to_owned())));
     }
     let name = Name::new(tag.tag()).ok()?;
-    let readback = sample(spec.verify.as_ref().map(|verify| &verify.readback).or(spec.access.is_readable().then_some(&name))?);
+    let readback = spec.verify.as_ref().map(|verify| &verify.readback).or(spec.access.is_readable().then_some(&name))?;
+    let (poll, readback) = (device.tags.get(readback)?.poll.unwrap_or(device.poll), sample(readback));
     let value = readback.as_ref().and_then(current_value);
-    Some(stop.motion_of_readback(value.and_then(|value| Some((value, spec.verification(&name, value)?.tolerance))), now))
+    Some(stop.motion_of_readback(value.and_then(|value| Some((value, spec.verification(&name, value)?.tolerance))), poll, now))
 }
 
 /// Sends the stop action that a tag names, in the priority lane.
