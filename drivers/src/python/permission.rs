@@ -18,8 +18,8 @@ pub(super) struct Permissions {
     pub(super) name: Name,
     pub(super) device: DeviceSpec,
     pub(super) options: BusOptions,
-    /// Whether the current request writes a safe value or is a stop.
-    pub(super) is_making_safe: bool,
+    /// The tag of the current request, if that writes a safe value or is a stop.
+    pub(super) making_safe: Option<Name>,
 }
 
 impl Permissions {
@@ -52,7 +52,7 @@ impl Permissions {
         if let Some(permit) = permit.filter(|_| !is_requested) {
             permit.mark_started();
         }
-        let is_safe = write.map_or(Ok(false), |write| self.check_tag(write, permit.is_some() && self.is_making_safe))?;
+        let is_safe = write.map_or(Ok(false), |write| self.check_tag(write, permit.and(self.making_safe.as_ref())))?;
         match permit {
             None => self.options.check_control()?,
             // A method can still switch its output off after its own command was refused.
@@ -70,10 +70,11 @@ impl Permissions {
     }
 
     /// Checks a write that the driver's own code makes. Returns whether its value is the tag's safe value.
-    fn check_tag(&self, write: pb::to_driver::Write, is_making_safe: bool) -> Result<bool, String> {
+    fn check_tag(&self, write: pb::to_driver::Write, making_safe: Option<&Name>) -> Result<bool, String> {
         let Some((tag, spec)) = self.device.tags.get_key_value(write.tag.as_str()) else { return Ok(false) };
         // A safe value or a stop may need other settings, such as a manual mode. It must not undo another safe value.
-        if is_making_safe && spec.safe.is_none() {
+        // A stop may also set its own setpoint to the current position.
+        if making_safe.is_some() && (spec.safe.is_none() || spec.stop.as_ref() == making_safe) {
             return Ok(false);
         }
         // NaN equals no safe value.

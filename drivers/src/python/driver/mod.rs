@@ -95,7 +95,7 @@ impl PythonDriver {
     #[must_use]
     pub fn new(spec: &BusSpec, link: Link, options: BusOptions, timeouts: Arc<AtomicU32>) -> Self {
         let (name, device) = spec.devices.first_key_value().expect("a bus is created only for the address of a device");
-        let permissions = Permissions { name: name.clone(), device: device.clone(), options: options.clone(), is_making_safe: false };
+        let permissions = Permissions { name: name.clone(), device: device.clone(), options: options.clone(), making_safe: None };
         let (path, mut device) = (format!("{}/{name}", device.segment), device.clone());
         let python = device.python.take().unwrap_or_default();
         let tags = std::mem::take(&mut device.tags).into_iter().collect();
@@ -255,7 +255,7 @@ impl PythonDriver {
         let port = self.port.as_mut().ok_or_else(not_running_error)?;
         let (permissions, deadline) = (&self.permissions, Instant::now() + timeout);
         let response = PendingCall { port, stream: &mut self.stream, permit, permissions, deadline }.response().await;
-        self.permissions.is_making_safe = false;
+        self.permissions.making_safe = None;
         let hung = || PortLost::TimedOut(format!("{operation} hung for {:?}; increase `timeout` if it needs that long", timeout + GRACE));
         let error = match response.unwrap_or_else(|| Err(hung())) {
             Ok(FromDriverKind::Failure(failure)) => failure.into(),
@@ -398,7 +398,7 @@ impl Driver for PythonDriver {
         port.send(message, begin_by);
         let is_stop =
             tag.stop_value().as_ref() == Some(&request.value) && self.tags.iter().any(|(_, tag)| tag.stop.as_ref() == Some(&name));
-        self.permissions.is_making_safe = is_stop || tag.is_safe(&request.value);
+        self.permissions.making_safe = (is_stop || tag.is_safe(&request.value)).then(|| name.clone());
         // A runtime that asks first changes nothing until it has its permission.
         let asks_first = self.class.is_guarded && self.python.link != PythonLink::Tcp;
         if self.python.link == PythonLink::Tcp {

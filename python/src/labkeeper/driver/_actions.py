@@ -35,7 +35,10 @@ class Actions:
     def start(self, action: Action, value: Any, arguments: str) -> Reply:
         """Calls the method. `arguments` is a JSON object, or empty if the caller has passed only the value."""
         bound = self._bind(action, value, arguments)
-        self.stop()
+        try:
+            self.stop()
+        except DeviceError as error:  # The new action may be a stop, which must still run.
+            print(f"the cleanup of the previous action has failed: {error}")
         self._has_started_one, self._progress = True, ""
         with refused_values(self._driver.link, is_action=True):
             result = getattr(self._driver, action.name)(*bound.args, **bound.kwargs)
@@ -46,7 +49,7 @@ class Actions:
 
     def resume(self) -> Reply:
         if not self._running:
-            return {"interrupted": "the connection to the instrument was opened again between two steps"}
+            return {"interrupted": "between two steps, a stop has ended it or the connection to the instrument was opened again"}
         (action, steps), self._running = self._running, None
         with refused_values(self._driver.link, is_action=True):
             try:
