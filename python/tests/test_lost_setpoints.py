@@ -62,7 +62,7 @@ def test_one_alarm_survives_a_takeover_and_ignores_noise_and_tags_that_opt_out(h
         change_at_device(hall, *change)
     [alarm] = until(lambda: active(lab), "the alarm is raised")
     assert (alarm.name, alarm.priority) == ("system/setpoint-lost/psu", "low")
-    assert "value of level;" in alarm.text
+    assert "value of hall/psu/level;" in alarm.text
     assert lab.read("hall/psu/knob").setpoint.lost and lab.read("hall/manual/level").setpoint.lost
 
     hall.cli("cluster", "drain", hall.owner("hall").name, "--reason", "maintenance")

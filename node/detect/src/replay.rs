@@ -4,7 +4,7 @@
 //! get their inputs from here, and a change that lasted for one reading is seen.
 //!
 //! The tags of one poll arrive one by one, and a half-updated set of values may never have existed at the device. An alarm with several
-//! inputs from one device is therefore evaluated just before its next unrelated change, or at the next periodic check.
+//! inputs from one device is therefore evaluated just before its next unrelated change, or at the first periodic check after the poll.
 
 use crate::inputs::{Inputs, LastWrite};
 use labkeeper_expression::{Expression, Input, Scope};
@@ -12,6 +12,9 @@ use labkeeper_model::site::{AlarmKind, AlarmSpec};
 use labkeeper_model::{AlarmId, BadReason, Moment, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// How long an alarm waits for the rest of a poll. It is the default timeout of a device, and half the time after which an alarm is stale.
+const POLL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the tags that an alarm names in its expression, as its reference, or in its suppression rule.
 #[must_use]
@@ -30,6 +33,8 @@ pub fn other_inputs(spec: &AlarmSpec, scope: &dyn Scope) -> Vec<TagPath> {
 #[derive(Default)]
 pub(crate) struct Replay {
     slots: BTreeMap<TagPath, Slot>,
+    /// The inputs of each alarm that has several.
+    inputs: BTreeMap<AlarmId, Vec<TagPath>>,
     /// For each alarm, the changes that it has not evaluated yet. At most one for each input.
     deferred: BTreeMap<AlarmId, Vec<(TagPath, Timestamp)>>,
 }
@@ -45,6 +50,9 @@ struct Slot {
 impl Replay {
     /// Adds an alarm with its inputs. Each input has the time within which the changes of its device belong to one poll.
     pub(crate) fn add(&mut self, alarm: &AlarmId, inputs: &BTreeMap<TagPath, Duration>) {
+        if inputs.len() > 1 {
+            self.inputs.insert(alarm.clone(), inputs.keys().cloned().collect());
+        }
         for (tag, window) in inputs {
             let slot = self.slots.entry(tag.clone()).or_default();
             slot.same_poll_window = *window;
@@ -83,9 +91,30 @@ impl Replay {
         }
     }
 
-    /// Records that all alarms have been evaluated.
-    pub(crate) fn clear_deferred(&mut self) {
-        self.deferred.clear();
+    /// Ends the deferral of all alarms, except those that still await an input from the poll that changed another one.
+    pub(crate) fn release_deferred(&mut self, now: Moment) {
+        let Self { slots, inputs, deferred } = self;
+        deferred.retain(|alarm, changes| {
+            let Some((tag, time)) = changes.first() else { return false };
+            let Some(Slot { last: Some((sample, at)), same_poll_window, .. }) = slots.get(tag) else { return false };
+            let is_awaited = |other: &TagPath| {
+                let last = slots.get(other).and_then(|slot| slot.last.as_ref());
+                other.device() == tag.device() && last.is_some_and(|(last, _)| time.saturating_since(last.time) >= *same_poll_window)
+            };
+            let is_recent = sample.time == *time && now.saturating_since(*at) < POLL_WAIT_MAX.min(*same_poll_window);
+            is_recent && inputs.get(alarm).is_some_and(|inputs| inputs.iter().any(is_awaited))
+        });
+    }
+
+    pub(crate) fn is_deferred(&self, alarm: &AlarmId) -> bool {
+        self.deferred.contains_key(alarm)
+    }
+
+    /// Takes over the last readings of the tags for which `is_kept` is true.
+    pub(crate) fn inherit(&mut self, mut previous: Self, is_kept: impl Fn(&TagPath) -> bool) {
+        for (tag, slot) in self.slots.iter_mut().filter(|(tag, _)| is_kept(tag)) {
+            slot.last = previous.slots.remove(tag).and_then(|slot| slot.last);
+        }
     }
 
     /// Returns the last reading of a tag, and when it was stored.

@@ -77,6 +77,7 @@ fn changes_of_one_poll_are_evaluated_together() {
     for kind in [expression("own/d/a != own/d/b"), AlarmKind::Deviation { from: Some(path(B)), limit: 5.0 }] {
         assert_eq!(occurrences(kind.clone(), &[(0, A, 0), (1, B, 0), (20, A, 9), (21, B, 9)]), 0);
         assert_eq!(occurrences(kind.clone(), &[(0, A, 0), (1, B, 0), (20, A, 9), (21, B, 0), (40, A, 9), (41, B, 9)]), 1);
+        assert_eq!(occurrences(kind.clone(), &[(228, A, 0), (229, B, 0), (248, A, 9)]), 0, "the periodic check waits for the poll");
         assert_eq!(occurrences(kind, &[(0, A, 0), (1, B, 0), (20, A, 9)]), 1, "the periodic check evaluates the last change");
     }
 }

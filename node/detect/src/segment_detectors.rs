@@ -89,6 +89,9 @@ impl SegmentDetectors {
                 }
             }
         }
+        self.replay.inherit(previous.replay, |tag| {
+            tag.segment() == self.segment.as_str() && Name::new(tag.device()).is_ok_and(|device| continues(&device))
+        });
         self.with_pending = previous.with_pending;
         self.prune_with_pending();
     }
@@ -148,9 +151,12 @@ impl SegmentDetectors {
 
     /// Updates the time-based state of all tag alarms. Call it periodically.
     pub fn handle_time(&mut self, now: Now, inputs: &dyn Inputs) {
-        self.replay.clear_deferred();
+        self.replay.release_deferred(now.moment);
         let inputs = ReplayedInputs { replay: &self.replay, current: inputs };
         for (id, detector) in &mut self.detectors {
+            if self.replay.is_deferred(id) {
+                continue;
+            }
             detector.handle_replayed(now, &inputs);
             if !detector.pending().is_empty() {
                 self.with_pending.insert(id.clone());

@@ -63,12 +63,20 @@ impl<'a> VerifiedSetpoint<'a> {
     #[must_use]
     pub fn loss(&self, sample_of: impl Fn(&TagPath) -> Option<Sample>) -> Option<SetpointLoss> {
         let contradiction = |Sample { value, time, .. }: Sample| value.filter(|value| self.is_contradicted_by(value, time));
-        // A flag with a separate readback is often a command bit, which the device resets.
-        let has_own_value = self.separate_readback.is_some() && !matches!(self.setpoint.value, Value::Bool(_));
-        let own = if has_own_value { sample_of(self.path).filter(|sample| sample.quality == Quality::Good) } else { None };
+        let own = self.own_contradiction(&sample_of);
         let readback = sample_of(self.readback()).filter(|sample| sample.value.is_some());
-        let actual = own.and_then(contradiction).or_else(|| readback.map_or_else(|| self.recorded_difference(), contradiction))?;
+        let actual = own.and_then(|sample| sample.value).or_else(|| readback.map_or_else(|| self.recorded_difference(), contradiction))?;
         Some(SetpointLoss { cause: self.cause(&actual), actual })
+    }
+
+    /// Returns the tag's own sample, if the tag has a separate readback and the sample contradicts the setpoint.
+    pub(crate) fn own_contradiction(&self, sample_of: impl Fn(&TagPath) -> Option<Sample>) -> Option<Sample> {
+        // A flag with a separate readback is often a command bit, which the device resets.
+        if self.separate_readback.is_none() || matches!(self.setpoint.value, Value::Bool(_)) {
+            return None;
+        }
+        let sample = sample_of(self.path).filter(|sample| sample.quality == Quality::Good)?;
+        self.is_contradicted_by(sample.value.as_ref()?, sample.time).then_some(sample)
     }
 
     /// Returns the other value that a takeover or an interlock has left. It is the best evidence while there is no reading.

@@ -74,7 +74,14 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             () = task.segment.handover.cancelled() => return Ok(()),
             Ok(()) = edits.changed() => task.follow_edit(),
             Some(delivered) = task.reports.join_next() => task.handle_result(delivered.ok().flatten()),
-            _ = ticks.tick() => task.tick(),
+            _ = ticks.tick() => {
+                // The check must not combine the current qualities with values that queued readings have replaced.
+                let now = now();
+                for (tag, sample) in (0..readings.len()).map_while(|_| readings.try_recv().ok()) {
+                    task.detectors.handle_sample(&tag, &sample, now, &task.inputs);
+                }
+                task.tick();
+            }
             count = readings.recv_many(&mut batch, BATCH_MAX) => {
                 if count == 0 {
                     return Ok(());

@@ -54,9 +54,12 @@ impl SetpointCheck {
             let check = previous.remove(&path).filter(|check| check.revision == revision);
             let mut check = check.unwrap_or_else(|| TagCheck { revision, is_inherited, ..TagCheck::default() });
             match check.update(readings, &verified, device, spec, now) {
-                Some(true) => lost.push(check.cause.as_ref().map_or_else(|| tag.to_string(), |cause| format!("{tag} ({cause})"))),
+                Some(true) => lost.push(check.cause.as_ref().map_or_else(|| path.to_string(), |cause| format!("{path} ({cause})"))),
                 Some(false) => {}
-                None => keeps_recorded |= check.is_inherited && recorded.is_some_and(|text| text.contains(tag.as_str())),
+                None => {
+                    keeps_recorded |=
+                        check.is_inherited && recorded.is_some_and(|text| text.contains(path.as_str()) || text.contains(" more;"))
+                }
             }
             self.tags.insert(path, check);
         }
@@ -83,7 +86,9 @@ impl TagCheck {
         spec: &TagSpec,
         now: Moment,
     ) -> Option<bool> {
-        let sample = readings.sample(verified.readback(), device);
+        let own = verified.own_contradiction(|tag| Some(readings.sample(tag, device)));
+        let may_settle = verified.separate_readback.is_some() && own.is_none();
+        let sample = own.unwrap_or_else(|| readings.sample(verified.readback(), device));
         let is_live = matches!(sample.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange));
         let differs = sample.value.filter(|_| is_live).and_then(|value| {
             let distance = value.as_f64().zip(verified.setpoint.value.as_f64()).map(|(actual, wanted)| (actual - wanted).abs());
@@ -100,7 +105,7 @@ impl TagCheck {
             (!is_ramping_back && !verified.is_forced()).then_some(true)
         });
         // A separate readback may leave its tolerance for as long as it was given to arrive. Two polls ensure a second reading.
-        let settle = if verified.separate_readback.is_some() { verified.verify.timeout.min(SETTLE_MAX) } else { Duration::ZERO };
+        let settle = if may_settle { verified.verify.timeout.min(SETTLE_MAX) } else { Duration::ZERO };
         let poll = device.tags.get(&verified.verify.readback).map_or(device.poll, |readback| device.poll_interval(readback));
         self.debounce.update(differs, RAISE_AFTER.max(settle).max(poll.saturating_mul(2)), now)
     }
