@@ -32,6 +32,8 @@ const DELAY_ALLOWED_MIN: Duration = Duration::from_millis(500);
 /// The time to compress, send, store and hash one byte of an entry. It corresponds to 20 MB a second, on a local network and an ordinary
 /// disk.
 const REPLICATION_PER_BYTE: Duration = Duration::from_nanos(50);
+/// How long the first configuration waits for a session. By default, a node tries to open one three times a second.
+const FIRST_SESSION_WAIT: Duration = Duration::from_secs(1);
 
 /// Plans are made one at a time, because each takes a thread of its own.
 static PLAN_LOCK: Mutex<()> = Mutex::const_new(());
@@ -71,6 +73,7 @@ pub(crate) fn capabilities(site: &SiteSpec) -> impl Iterator<Item = (String, v1:
 /// # Errors
 /// Fails if the message is malformed, or if other plans take too long.
 pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) -> Result<v1::PlanSiteResponse, ApiError> {
+    wait_for_lease_terms(cluster).await;
     let _guard = lock_with_timeout(&PLAN_LOCK).await?;
     let may_see_secrets = caller().has_permission(Permission::Configure);
     run_blocking(|| {
@@ -109,6 +112,7 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
 /// time.
 pub async fn apply(cluster: &Proposals, request: v1::ApplySiteRequest) -> Result<v1::ApplySiteResponse, ApiError> {
     let _slot = cluster.admit()?;
+    wait_for_lease_terms(cluster).await;
     let _guard = lock_with_timeout(&APPLY_LOCK).await?;
     let bytes = request.encoded_len();
     let replication = REPLICATION_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
@@ -142,6 +146,17 @@ pub async fn apply(cluster: &Proposals, request: v1::ApplySiteRequest) -> Result
             error: Some(ApiError::from(rejection).to_wire()),
         },
     })
+}
+
+/// Waits for the first session of a new site. Its lease terms are needed to check the timing of the first configuration.
+async fn wait_for_lease_terms(cluster: &Cluster) {
+    let is_starting = |machine: &Machine| {
+        machine.site_version() == 0 && !machine.nodes().is_empty() && machine.nodes().keys().all(|node| machine.session(*node).is_none())
+    };
+    let mut applied = cluster.applied();
+    let opened = async { while cluster.read(is_starting) && applied.changed().await.is_ok() {} };
+    // Without a session, only a warning is missing.
+    let _ = timeout(FIRST_SESSION_WAIT, opened).await;
 }
 
 async fn lock_with_timeout(lock: &Mutex<()>) -> Result<MutexGuard<'_, ()>, ApiError> {
