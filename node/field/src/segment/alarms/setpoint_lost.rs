@@ -29,6 +29,7 @@ struct TagCheck {
     /// Whether the setpoint is older than this check, so that an earlier owner may have found it lost.
     is_inherited: bool,
     debounce: Debounce,
+    is_lost: Option<bool>,
     /// The smallest distance from the setpoint so far, for a tag that a takeover ramps back to it.
     closest: Option<f64>,
     cause: Option<String>,
@@ -89,6 +90,10 @@ impl TagCheck {
         let own = verified.own_contradiction(|tag| Some(readings.sample(tag, device)));
         let may_settle = verified.separate_readback.is_some() && own.is_none();
         let sample = own.unwrap_or_else(|| readings.sample(verified.readback(), device));
+        // The samples of a slow bus are stale for a part of each poll, which must not restart the delay.
+        if sample.quality == Quality::Uncertain(UncertainReason::Stale) {
+            return self.is_lost;
+        }
         let is_live = matches!(sample.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange));
         let differs = sample.value.filter(|_| is_live).and_then(|value| {
             let distance = value.as_f64().zip(verified.setpoint.value.as_f64()).map(|(actual, wanted)| (actual - wanted).abs());
@@ -107,6 +112,7 @@ impl TagCheck {
         // A separate readback may leave its tolerance for as long as it was given to arrive. Two polls ensure a second reading.
         let settle = if may_settle { verified.verify.timeout.min(SETTLE_MAX) } else { Duration::ZERO };
         let poll = device.tags.get(&verified.verify.readback).map_or(device.poll, |readback| device.poll_interval(readback));
-        self.debounce.update(differs, RAISE_AFTER.max(settle).max(poll.saturating_mul(2)), now)
+        self.is_lost = self.debounce.update(differs, RAISE_AFTER.max(settle).max(poll.saturating_mul(2)), now);
+        self.is_lost
     }
 }
