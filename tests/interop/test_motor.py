@@ -44,7 +44,8 @@ def site(tmp_path, monkeypatch):
         site.file.write_text(ioc.site_toml('poll = "100ms"\ntimeout = "5s"', with_tags=False))
         names.write_text("sim:mtr1 sim:mtr1.RBV")
         site.cli("site", "import", site.file, "--epics", names, "--writable")
-        site.apply(site.file.read_text())
+        site.text = site.file.read_text()
+        site.apply(site.text)
         reading(site.lab, MOTOR)
         yield site
 
