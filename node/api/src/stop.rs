@@ -123,7 +123,7 @@ impl Stop {
     async fn check_stop_action(&self, id: &CommandId) -> Result<(), Unconfirmed> {
         let record = self.services.cluster.read(|machine| machine.command(id).cloned());
         let record = record.filter(|record| !matches!(record.state(), CommandState::Committed | CommandState::Dispatched));
-        let record = record.ok_or_else(|| Pending("the device has not accepted the stop yet".into()))?;
+        let record = record.ok_or_else(|| Pending("the device has not confirmed the stop yet".into()))?;
         for tag in if record.tag == self.tag { self.site.stopped_by(&self.tag) } else { vec![self.tag.clone()] } {
             let has_done = self.spec(&tag)?.1.done.is_some();
             // `done` also decides about a stop whose response was lost.
@@ -195,9 +195,12 @@ impl Stop {
     }
 
     async fn check_still(&self, tag: &TagPath) -> Result<(), Unconfirmed> {
-        let (_, spec) = self.spec(tag)?;
+        let (device, spec) = self.spec(tag)?;
         let own = Name::new(tag.tag()).ok().filter(|_| spec.access.is_readable());
         let Some(readback) = spec.verify.as_ref().map(|verify| verify.readback.clone()).or(own) else { return Ok(()) };
+        if readback.as_str() == tag.tag() && capabilities(device).echoes_setpoints {
+            return Err(Failed("the device has accepted the stop, but the tag has neither `done` nor a readback that shows a move".into()));
+        }
         let before = self.measure(tag, readback.as_str()).await?;
         sleep(STILL_FOR).await;
         self.check_readback(tag, &readback, &before, "after").await

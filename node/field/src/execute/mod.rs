@@ -7,6 +7,7 @@ pub mod policy_ramp;
 pub mod ramp_runner;
 pub mod reporter;
 pub mod runner;
+pub(crate) mod settling;
 
 use super::segment::Segment;
 use labkeeper_host::clock;

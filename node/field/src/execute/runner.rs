@@ -167,6 +167,7 @@ impl Runner {
         };
         Some(match outcome {
             Ok(written) if written.delivery == Delivery::Forwarded => return None,
+            Ok(written) if self.is_stop => self.settle_stop(written.at).await,
             Ok(written) => Event::Written(written.at),
             Err(error) => failure_event(error),
         })

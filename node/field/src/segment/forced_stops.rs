@@ -2,6 +2,7 @@
 
 use super::Segment;
 use super::overrides::Override;
+use crate::execute::settling::is_settling;
 use futures::FutureExt as _;
 use labkeeper_drivers::driver::Delivery;
 use labkeeper_host::clock;
@@ -105,5 +106,8 @@ pub(super) async fn send_stop(segment: Arc<Segment>, tag: TagPath) -> Result<(),
     };
     let (handle, device, value, action) = find().ok_or("not sent: its device has no bus")?;
     let receipt = handle.write_priority(&device, &action, value, None, || Ok(())).await.map_err(|error| error.to_string())?;
+    if is_settling(&segment, &tag).await {
+        return Err("accepted, but the device is not at rest".into());
+    }
     if receipt.delivery == Delivery::Forwarded { Err("not confirmed by the device".into()) } else { Ok(()) }
 }
