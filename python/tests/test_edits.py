@@ -164,6 +164,7 @@ def test_restarted_segment_has_the_edited_devices(hall: Hall) -> None:
 
 @pytest.mark.parametrize("hall", [2], indirect=True)
 def test_handover_and_clean_stop_close_the_connection_in_order(hall: Hall) -> None:
+    until(lambda: "opened a session" in (hall.nodes["lab-b"].dir / "log").read_text(), "the standby can own a segment")
     hall.cli("cluster", "drain", "lab-a")
     hall.cli("cluster", "undrain", "lab-a")
     hall.cli("cluster", "drain", "lab-b")

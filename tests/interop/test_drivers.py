@@ -15,6 +15,7 @@ from harness import Process, free_port, until
 from support import DelayingProxy, reading, running_site
 
 import labkeeper
+from labkeeper.driver._site_file import _value
 
 QUICK = [peers.BaseIoc, peers.Asyncua, peers.Frappy]
 OTHERS = [peers.CaprotoIoc, peers.NodeOpcua]
@@ -57,6 +58,22 @@ def test_action_runs_once(site):
         site.lab.run(tag("pulse"), key="once")
     reading(site.lab, tag("pulses"), value=before + 1)
     assert site.lab.measure(tag("pulses")).value == before + 1
+
+
+def test_monitor_survives_edits_of_other_devices_at_its_server(site):
+    device = tomllib.loads(site.text)["devices"]["dev"]
+    level = {key: value for key, value in device["tags"]["level"].items() if key not in ("access", "limits")}
+    level |= {} if isinstance(site.peer, peers.Frappy) else {"monitor": True}
+    keys = "".join(f"{key} = {_value(value)}\n" for key, value in (device | {"poll": "1h", "tags": {"level": level}}).items())
+    # The steps exceed the record's monitor deadband.
+    for value, names in [(60, ["b"]), (70, ["a", "b"]), (80, ["b", "c"])]:
+        site.apply(site.text + "".join(f"\n[devices.{name}]\n{keys}" for name in names))
+        for name in names:
+            reading(site.lab, f"hall/{name}/level")
+        site.lab.set(tag("level"), value, wait="verified")
+        for name in names:
+            reading(site.lab, f"hall/{name}/level", value=value)
+    site.apply(site.text)
 
 
 def test_array_and_one_element(site):
