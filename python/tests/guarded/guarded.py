@@ -48,12 +48,10 @@ class Connected(Driver):
         if self.cable:
             host, port = self.cable.split(":")
             self.socket = socket.create_connection((host, int(port)), 1)
-            self.lines = self.socket.makefile()
 
     def close(self) -> None:
         self.tell("LOCAL")
         if self.cable:
-            self.lines.close()
             self.socket.close()
 
     def tell(self, line: str) -> None:
@@ -66,7 +64,10 @@ class Connected(Driver):
         if not self.cable:
             return float(self.link.ask(f"{name}?"))
         self.tell(f"{name}?")
-        return float(self.lines.readline())
+        line = b""
+        while (byte := self.socket.recv(1)) not in (b"\n", b""):
+            line += byte
+        return float(line)
 
     @tag
     def pid(self) -> int:
