@@ -258,12 +258,15 @@ impl InterlockEvaluator {
         for interlock in &self.config().interlocks {
             let Some(tag) = interlock.tags.iter().find(|tag| tag.device() == device.as_str()) else { continue };
             let record = self.recorded(&interlock.name);
+            let holds = self.evaluate(interlock) == Requirement::Holds;
             interlock.handle_violation(record);
             let state = interlock.state.lock();
             if state.forces(record) {
                 return Some(Restriction::Protected(format!("the interlock {} forces {tag}", interlock.name)));
             }
-            if *state.verdict() == Verdict::Unknown && !record.is_defeated {
+            // The verdict follows a violated requirement only at the next evaluation.
+            let is_about_to_trip = *state.verdict() == Verdict::Healthy && !holds;
+            if (*state.verdict() == Verdict::Unknown || is_about_to_trip) && !record.is_defeated {
                 restriction = Some(Restriction::Undecided);
             }
         }
