@@ -14,7 +14,7 @@
 use crate::array::Array;
 use crate::bus::UnchangedDevices;
 use crate::send_permit::SendPermit;
-use labkeeper_model::{BadReason, Epoch, ErrorCode, Quality, Timestamp, Value};
+use labkeeper_model::{BadReason, Epoch, ErrorCode, Quality, Timestamp, UncertainReason, Value};
 use std::future::{Future, pending};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -176,6 +176,9 @@ pub struct ReadRequest<Q> {
     /// The tags whose values the response contains. Never empty.
     pub tags: Vec<usize>,
 }
+
+/// The quality of a value that its own device does not report as a live measurement.
+pub(crate) const NOT_LIVE: Quality = Quality::Uncertain(UncertainReason::Source);
 
 /// The result that a device reported for one tag.
 #[derive(Clone, Debug, PartialEq)]

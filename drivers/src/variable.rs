@@ -4,11 +4,11 @@
 
 use crate::array::Array;
 use crate::bus::{BusSpec, UnchangedDevices};
-use crate::driver::{Change, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError};
+use crate::driver::{Change, DriverError, NOT_LIVE, NotSentReason, Pushed, ReadRequest, Reading, WriteError};
 use crate::link::Link;
 use crate::scale::Scale;
 use labkeeper_model::site::{DriverKind, ElementType, Labels, Limits, ServerOptions, TagSpec, ValueType, VariableSource};
-use labkeeper_model::{BadReason, Quality, Timestamp, UncertainReason, Value};
+use labkeeper_model::{BadReason, Timestamp, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,6 +144,11 @@ impl BusTags {
     }
 }
 
+/// Returns whether the server is asked to report a tag's changes between polls.
+pub(crate) fn has_monitor(tag: &TagSpec) -> bool {
+    tag.source.variable().is_some_and(|source| source.monitor)
+}
+
 pub(crate) fn no_response(wait: Duration) -> DriverError {
     DriverError::timeout(format!("the server did not respond within {wait:?}; check the server, address and timeout"))
 }
@@ -238,7 +243,7 @@ pub(crate) fn uncertain(reading: Reading, message: String) -> Reading {
         Reading::Array(_) => return Reading::Bad(BadReason::DeviceError, message),
         other => return other,
     };
-    Reading::Degraded { value, quality: Quality::Uncertain(UncertainReason::Source), message, keeps_last_good: false }
+    Reading::Degraded { value, quality: NOT_LIVE, message, keeps_last_good: false }
 }
 
 /// Converts a setpoint to the raw value for a variable of the server's type.

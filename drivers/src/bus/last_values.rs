@@ -17,6 +17,7 @@ use super::timer;
 use super::{BusSpec, SampleSink, UnchangedDevices};
 use crate::clock::Clock;
 use crate::driver::{Change, DriverError, Reading};
+use crate::variable::has_monitor;
 use labkeeper_model::site::{DeviceSpec, TagSpec};
 use labkeeper_model::{BadReason, Name, Quality, Sample, Timestamp, Value};
 use std::collections::BTreeSet;
@@ -46,7 +47,7 @@ impl LastValues {
                 valid: tag.valid,
                 max_age: tag.max_age,
                 unchanged: tag.max_age.map(|_| Box::default()),
-                recent_polls: tag.source.variable().filter(|source| source.monitor).map(|_| Box::default()),
+                recent_polls: has_monitor(tag).then(Box::default),
                 awaits_liveness: false,
                 last,
                 quality_message: None,

@@ -3,14 +3,13 @@
 use super::liveness::{Liveness, Unchanged, Verdict};
 use super::overtaken::RecentPolls;
 use super::{SampleSink, timer};
-use crate::driver::Reading;
+use crate::driver::{NOT_LIVE, Reading};
 use crate::health::OFFLINE_AFTER;
 use labkeeper_model::site::Limits;
 use labkeeper_model::{BadReason, Name, Quality, Sample, Timestamp, UncertainReason, Value};
 use std::time::{Duration, Instant};
 
 pub(super) const STALE: Quality = Quality::Uncertain(UncertainReason::Stale);
-const NOT_LIVE: Quality = Quality::Uncertain(UncertainReason::Source);
 
 /// Whether a device delivers usable values. It is independent of the device's health, and affects neither writes nor ownership.
 #[derive(Clone, Debug, PartialEq, Eq)]
