@@ -1,5 +1,7 @@
 """Setpoints that somebody changes at the device after they were verified."""
 
+from contextlib import closing
+
 import pytest
 from conftest import LONG_LEASE, settled
 from harness import Site, on_free_ports, until

@@ -59,7 +59,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             biased;
             () = ctx.cancelled() => return Ok(()),
             () = control.segment.handover.cancelled() => break,
-            Ok(()) = expiry_warnings.changed() => super::lease_loss::write_safe_values(&control.segment),
+            Ok(()) = expiry_warnings.changed() => super::lease_loss::write_safe_values(&control.segment.current()),
             Ok(()) = edits.changed() => {
                 control.follow_edit();
                 milestones = milestone_changes(&control.segment);
