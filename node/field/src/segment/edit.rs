@@ -1,4 +1,4 @@
-//! Applies a new site configuration to a segment, by deriving the next snapshot from the current one (ADR 0062).
+//! Applies a new site configuration to a segment, by deriving the next snapshot from the current one (ADR 0059).
 //!
 //! The snapshots share the interlocks, the readings and everything that belongs to unchanged devices. The segment's tasks follow the newest
 //! snapshot. A job keeps the one with which it started, and stops if its own device changes.
