@@ -206,6 +206,17 @@ pub fn now_ms() -> anyhow::Result<i64> {
     i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis()).context("the time does not fit into an i64")
 }
 
+/// Checks that the output of an export names one file, or two if midnight UTC has passed since the site started at `started_ms`.
+///
+/// # Errors
+/// Fails with the output otherwise.
+pub fn ensure_one_file_per_day(output: &str, started_ms: i64) -> anyhow::Result<()> {
+    const DAY_MS: i64 = 86_400_000;
+    let days = usize::try_from(now_ms()? / DAY_MS - started_ms / DAY_MS + 1)?;
+    ensure!((1..=days).contains(&output.lines().count()), "{output}");
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

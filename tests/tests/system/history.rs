@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use labkeeper_proto::v1::{self, HistoryGapReason};
 use labkeeper_tests::chaos::outage::until_controlled;
-use labkeeper_tests::harness::history::{SampleHistory, now_ms, query_tags, wait_for_agreement};
+use labkeeper_tests::harness::history::{SampleHistory, ensure_one_file_per_day, now_ms, query_tags, wait_for_agreement};
 use labkeeper_tests::harness::site_config::reconfigure;
 use labkeeper_tests::harness::{cli, wait};
 use labkeeper_tests::repo::root;
@@ -246,6 +246,7 @@ async fn tag_keeps_its_history_after_changing_name_and_unit() -> anyhow::Result<
 
 #[tokio::test]
 async fn history_queries_work_in_every_format_and_reject_bad_input() -> anyhow::Result<()> {
+    let started_ms = now_ms()?;
     let cluster = Cluster::start(1).await?;
     let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
     set_values(&cluster.clients(), 1..4).await?;
@@ -267,7 +268,8 @@ async fn history_queries_work_in_every_format_and_reject_bad_input() -> anyhow::
     let (folder, out) = (cluster.dir().join("export"), cluster.dir().join("export").display().to_string());
     let export = ["export", "cryo/**", "--from", "-5m", "--out", &out];
     let files = cli::run(&endpoints, &export).await?.with_code(0)?.out;
-    ensure!(files.lines().count() == 1 && files.contains("/cryo.") && values_in_files(&folder).await?.last() == Some(&3.0), "{files}");
+    ensure_one_file_per_day(&files, started_ms)?;
+    ensure!(files.contains("/cryo.") && values_in_files(&folder).await?.last() == Some(&3.0), "{files}");
     let again = cli::run(&endpoints, &export).await?.with_code(2)?.err;
     ensure!(again.contains("already exists; remove it, or choose another directory"), "{again}");
 

@@ -5,7 +5,7 @@ use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::value::Kind;
 use labkeeper_tests::Cluster;
 use labkeeper_tests::harness::client::setpoint;
-use labkeeper_tests::harness::history::{SampleHistory, now_ms, wait_for_agreement};
+use labkeeper_tests::harness::history::{SampleHistory, ensure_one_file_per_day, now_ms, wait_for_agreement};
 use labkeeper_tests::harness::{cli, wait};
 use std::time::Duration;
 
@@ -55,6 +55,7 @@ async fn each_setpoint_is_recorded_once_even_without_an_owner() -> anyhow::Resul
 
 #[tokio::test]
 async fn setpoint_history_is_selected_by_suffix_in_every_format() -> anyhow::Result<()> {
+    let started_ms = now_ms()?;
     let cluster = Cluster::start(1).await?;
     let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
     commit_setpoints(&cluster, 0, 7..9).await?;
@@ -80,7 +81,7 @@ async fn setpoint_history_is_selected_by_suffix_in_every_format() -> anyhow::Res
     ensure!(status == 200 && json.contains(SETPOINT), "{status} {json}");
     let out = cluster.dir().join("export").display().to_string();
     let files = cli::run(&endpoints, &["export", TAG, SETPOINT, "--from", "-5m", "--out", &out]).await?.with_code(0)?.out;
-    ensure!(files.lines().count() == 1, "{files}");
+    ensure_one_file_per_day(&files, started_ms)?;
 
     let unknown_tag = cli::run(&endpoints, &["history", "cryo/bank-cryo/none@setpoint"]).await?.with_code(1)?.err;
     ensure!(unknown_tag.contains("LAB3001 unknown_tag"), "{unknown_tag}");
