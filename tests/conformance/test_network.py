@@ -1,11 +1,17 @@
 """Checks the rig's cables, because a fault without an effect would let every failover check pass."""
 
+import errno
 import socket
 
 import pytest
-from harness import DEADLINE_S
 from rig.network import SUBNETS, Switch
 from rig.plant import Plant
+from rig.waiting import expect
+
+
+def connect_error(address: tuple[str, int]) -> int:
+    with socket.socket() as client:
+        return client.connect_ex(address)
 
 
 @pytest.mark.parametrize("switch", SUBNETS)
@@ -16,5 +22,5 @@ def test_unplugged_machine_is_silent_until_the_repair(plant: Plant, switch: Swit
     with pytest.raises(OSError, match=r"timed out|No route to host"):
         socket.create_connection(closed_port, 0.3)
     machine.repair()
-    with pytest.raises(ConnectionRefusedError):
-        socket.create_connection(closed_port, DEADLINE_S)
+    # The address resolution that began without the cable can still fail.
+    expect("the machine responds", lambda: connect_error(closed_port), lambda error: error == errno.ECONNREFUSED)

@@ -1,4 +1,4 @@
-"""Runs each check in its placements. The checks of one placement share a site."""
+"""Runs each check in its placements. The checks of one placement share a site, and those that end it come last."""
 
 import contextlib
 from collections.abc import Iterator
@@ -13,9 +13,10 @@ from rules.check import Check, Placement, run
 CASES = [
     pytest.param(placement, check, id=f"{placement.name.lower()}-{rule.__name__.removeprefix('rules.')}-{check.body.__name__}")
     for placement in Placement
+    for ends_site in (False, True)
     for rule, checks in RULES.items()
     for check in checks
-    if placement in check.placements
+    if placement in check.placements and check.ends_site == ends_site
 ]
 
 
@@ -60,3 +61,5 @@ def test_rule(sites: Sites, placement: Placement, check: Check) -> None:
         # The remains of a failure must not fail the next check.
         sites.close()
         raise
+    if check.ends_site:
+        sites.close()

@@ -115,7 +115,7 @@ class Runner:
         began = time.time()
         while True:
             grants = dict(self._grants)
-            since = max(began, *(grant.time for grant in grants.values()))
+            since = max([began, *(grant.time for grant in grants.values())])
             if all(workload.has_recovered(since) for workload in self._workloads) or time.time() > began + 3 * LIMIT_S:
                 return grants
             time.sleep(0.05)

@@ -1,6 +1,7 @@
 """One driver's part of the site: its instrument, and the things that a user does with its device."""
 
 import itertools
+import re
 import time
 import uuid
 from typing import NamedTuple
@@ -101,12 +102,21 @@ class Device:
         return command
 
     def open_valve(self) -> None:
+        # The computed tag shows that the valve's owner has the current input.
+        self.expect_reading(f"plant/twice/{self.name}", 2 * VARIABLES["sensor"])
         self.site.expect_interlock(self.valve, "healthy")
         self.send(f"plant/plc/{self.valve}", new_value()).expect("verified")
 
     def trip(self) -> None:
         self.plc.set(**{self.door: 1})
         self.site.expect_interlock(self.door, "tripped")
+
+    def bus_task(self) -> str:
+        """Returns the path of the task that runs the driver on lab-a. It ends with a port, or else with the device's name."""
+        [path] = set(
+            re.findall(rf'"(ownership/segments/{self.name}/[^"]*(?::\d+|{self.name}))"', self.site.must("tree", "lab-a", "--json"))
+        )
+        return f"lab-a/{path}"
 
     def status(self, tag: str) -> Keys:
         selector = "plant/twice/*" if tag.startswith("plant/") else "*/*/" + tag.rpartition("/")[2]
@@ -134,6 +144,8 @@ class Device:
     def expect_ready(self) -> None:
         self.await_polls(1)
         self.expect_good()
+        # The owner executes this after all earlier edits and commands. A reading can still come from before them.
+        self.set("trim")
         self.site.expect_interlock(self.door, "healthy")
 
     def expect_state(self, **values: float) -> None:

@@ -13,7 +13,7 @@ class Lacks(Enum):
     """The reasons why a check cannot apply to a driver."""
 
     CODE = "The driver runs no user code."
-    BUSY = 'The driver has no response that means "busy", so it does not retry a refused write.'
+    BUSY = "The driver treats every refusal as final, so it does not retry a refused write."
     DISABLED = "The protocol cannot mark a value as disabled. An `alive` tag does that."
     ADDRESS = "Only the driver knows how to reach the instrument, so a standby cannot check its path beforehand."
     SHARING = "A device of this driver never shares its connection."

@@ -13,6 +13,11 @@ def _ip(*commands: str, prefix: tuple[str, ...] = ()) -> None:
     subprocess.run([*prefix, "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
 
 
+def is_supported() -> bool:
+    """Whether the kernel has bridges and virtual cables."""
+    return subprocess.run(["unshare", "--net", "sh", "-c", "ip link add type bridge && ip link add type veth"]).returncode == 0
+
+
 def create_switches() -> None:
     # A pulled cable is moved to this bridge, which stays down.
     _ip("link add name unplugged type bridge")

@@ -13,7 +13,7 @@ from .instrument import Instrument
 from .network import FIELD_HOST, Machine, create_switches
 from .port import Port
 from .servers import modbus
-from .waiting import IS_TIMED
+from .waiting import IS_TIMED, expect
 
 CODE = Code(Path(__file__).parent / "model_driver")
 HOST_ADDRESS = f"{FIELD_HOST}:7520"
@@ -62,6 +62,8 @@ class Plant:
         command += ["--set", f"address={self.ports['python-host'].address}", "--set", f"timeout={TIMEOUT_S * 0.8}"]
         with (directory / "host.log").open("w") as log:
             self._host = subprocess.Popen(command, stdout=log, stderr=log)
+        # Otherwise a standby could reach the host before the owner does, and take the segment.
+        expect("the driver host listens", (directory / "host.log").read_text, lambda text: "host://" in text)
 
     def repair(self) -> None:
         for machine in self.machines.values():

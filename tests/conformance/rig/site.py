@@ -29,7 +29,9 @@ class Node:
         keys: Keys = {"node": {"name": name, "data_dir": "data", "reach": ["*"]}, "listen": {"grpc": self.grpc, "http": self.http}}
         keys["drivers"] = {"dir": str(plant.installed)}
         if not IS_TIMED:
-            keys["timing"] = {"lease": f"{LEASE_S}s", "renew": "1s", "heartbeat": "250ms", "election_timeout": ["1s", "2s"]}
+            keys["timing"] = {"lease": f"{LEASE_S}s", "renew": "1s", "heartbeat": "250ms", "election_timeout": ["2s", "3s"]}
+            # The safe values before the end of a lease must start within one `write_timeout`.
+            keys["timing"] |= {"write_timeout": "2s", "guard": "2500ms"}
         self.dir.mkdir()
         (self.dir / "node.toml").write_text(to_toml(keys))
         self.start()
@@ -145,8 +147,8 @@ class Site:
         return self.row("alarms", "alarms", "alarm", name)
 
     def expect_alarm(self, name: str, *, active: bool = True) -> Keys:
-        # Earlier checks can have raised the alarm so often that it counts as chattering. It then stays active for longer.
-        state, extra_s = ("raised", 0) if active else ("cleared", 120)
+        # Earlier checks can have raised the alarm so often that its reports are delayed, or that it stays active as chattering.
+        state, extra_s = ("raised", 68) if active else ("cleared", 136)
         return expect(f"{name} is {state}", lambda: self.alarm(name), lambda alarm: alarm.get("active", False) == active, extra_s=extra_s)
 
     def expect_interlock(self, name: str, state: str) -> None:

@@ -12,6 +12,8 @@ T = TypeVar("T")
 IS_FULL = bool(os.environ.get("LABKEEPER_FULL"))
 # A timed run uses the default timing and checks bounds on wall time, so it needs an idle machine.
 IS_TIMED = bool(os.environ.get("LABKEEPER_TIMED"))
+# A timeout that a check waits out. A busy host still commits a command within it.
+COMMIT_S = 10
 
 
 def expect(description: str, observe: Callable[[], T], holds: Callable[[T], object] = bool, *, extra_s: float = 0) -> T:

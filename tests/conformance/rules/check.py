@@ -38,11 +38,15 @@ class Check:
     body: Body
     placements: tuple[Placement, ...]
     unless: Lacks | None
+    # Whether segments can still move after the check, so that no other check may use its site.
+    ends_site: bool
 
 
-def check(*quick: Placement, full: tuple[Placement, ...] = EVERYWHERE, unless: Lacks | None = None) -> Callable[[Body], Check]:
+def check(
+    *quick: Placement, full: tuple[Placement, ...] = EVERYWHERE, unless: Lacks | None = None, ends_site: bool = False
+) -> Callable[[Body], Check]:
     """Declares a check, with its placements in a quick run and in a full one. Its docstring is its row in the manual."""
-    return lambda body: Check(body, full if IS_FULL else quick, unless)
+    return lambda body: Check(body, full if IS_FULL else quick, unless, ends_site)
 
 
 def _steps(check: Check, device: Device) -> Steps:

@@ -52,7 +52,7 @@ def shared_connection(device: Device) -> Steps:
     assert device.instrument.written("target", move.sent) == [move.value]
 
 
-@check(SEPARATE_OWNERS)
+@check(SEPARATE_OWNERS, ends_site=True)
 def changed_device(device: Device) -> Steps:
     """`site plan` names a device that gets another address, and its connection is closed in order"""
     device.set("trim")

@@ -26,10 +26,13 @@ def other_segment(device: Device) -> None:
 
 @check(*EVERYWHERE)
 def single_reading(device: Device) -> None:
-    """A value in a single response or update trips such an interlock"""
+    """A value in a single response or update trips such an interlock, and raises such an alarm"""
+    site, alarm = device.site, f"plant/plc/{device.valve}/hot"
     device.open_valve()
+    before = site.expect_alarm(alarm, active=False).get("occurrence")
     device.instrument.glitch("sensor", SENSOR_LIMIT + 1.0)
     _expect_closed_valve(device)
+    expect("the alarm has been raised", lambda: site.alarm(alarm), lambda row: row.get("occurrence") != before)
 
 
 @check(SEPARATE_OWNERS, full=(SEPARATE_OWNERS,))

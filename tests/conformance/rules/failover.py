@@ -8,7 +8,7 @@ from rig.drivers import Lacks
 from .check import CLUSTERS, ONE_OWNER, SEPARATE_OWNERS, Steps, check
 
 
-@check(SEPARATE_OWNERS, full=CLUSTERS)
+@check(SEPARATE_OWNERS, full=CLUSTERS, ends_site=True)
 def pulled_cable(device: Device) -> Steps:
     """Another node takes control when the owner's field cable is pulled, before a neighbour's interlock trips"""
     device.open_valve()

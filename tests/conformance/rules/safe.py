@@ -64,6 +64,7 @@ def offline_device(device: Device) -> None:
 def queued_commands(device: Device) -> None:
     """It overtakes queued commands, and a queued unsafe value is not sent"""
     device.set("heater")
+    held = len(device.instrument.writes)
     device.port.holds_responses = True
     queued = [device.send("pulse") for _ in range(4)] + [device.send("heater", new_value())]
     device.trip()
@@ -72,10 +73,10 @@ def queued_commands(device: Device) -> None:
     device.expect_state(power=0)
     for command in queued:
         command.outcome()
-    writes = [(write.name, write.value) for write in device.instrument.writes[released:]]
-    before = writes[: writes.index(("heater", 0))] if ("heater", 0) in writes else []
-    assert before.count(("pulse", 1)) <= 1, writes
-    assert ("heater", queued[-1].value) not in writes, writes
+    writes = [(write.name, write.value) for write in device.instrument.writes]
+    # Only the first safe value counts. It can precede the release, and is repeated if its response is late.
+    assert writes[released : writes.index(("heater", 0), held)].count(("pulse", 1)) <= 1, writes[held:]
+    assert ("heater", queued[-1].value) not in writes[released:], writes[held:]
 
 
 @check(ONE_NODE, unless=Lacks.CODE)
@@ -98,10 +99,22 @@ def crashing_driver(device: Device) -> None:
     device.expect_state(power=0)
 
 
-# A quarantine takes more than a minute of restarts.
+@check(ONE_NODE)
+def quarantined_by_user(device: Device) -> None:
+    """It arrives although a user has quarantined the driver"""
+    device.set("heater")
+    bus = device.bus_task()
+    device.site.must("tree", "quarantine", bus)
+    expect("the driver is quarantined", lambda: device.reading("sensor"), lambda seen: seen.quality == "bad_quarantined")
+    device.trip()
+    device.expect_state(power=0)
+    device.site.must("tree", "release", bus)
+
+
+# This quarantine takes more than a minute of restarts.
 @check(full=(ONE_NODE,), unless=Lacks.CODE)
 def quarantined_driver(device: Device) -> Steps:
-    """It arrives although the driver is quarantined"""
+    """It arrives although the driver is quarantined after its crashes"""
     device.set("heater")
     device.instrument.inject(sensor=Fault.CRASHES_DRIVER)
     expect("the driver is quarantined", lambda: device.reading("sensor"), lambda seen: seen.quality == "bad_quarantined", extra_s=120)
@@ -113,13 +126,13 @@ def quarantined_driver(device: Device) -> Steps:
     yield device.site.apply
 
 
-@check(ONE_OWNER, full=CLUSTERS)
+@check(ONE_OWNER, full=CLUSTERS, ends_site=True)
 def lost_lease(device: Device) -> Steps:
     """With `on_lease_loss = "safe"`, an isolated owner writes it. The write is audited and raises an alarm"""
     site = device.site
     device.keys["on_lease_loss"] = "safe"
     yield site.apply
-    device.await_polls()
+    device.expect_ready()
     device.set("heater")
     yield lambda: site.nodes["lab-a"].machine.pull("lan")
     audit = f"audit?targets={device.name}/{device.name}&actions=lease-loss&since={int(time.time() * 1000)}"

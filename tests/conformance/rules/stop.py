@@ -3,7 +3,7 @@
 from rig.device import Device, new_value
 from rig.drivers import Lacks
 from rig.instrument import Fault
-from rig.plant import TIMEOUT_S
+from rig.waiting import COMMIT_S
 
 import labkeeper
 
@@ -60,6 +60,6 @@ def ignored_stop(device: Device) -> None:
     """The stop fails if the device keeps moving"""
     move = device.start_move()
     device.instrument.inject(halt=Fault.IGNORES)
-    result = device.site.cli("stop", device.path("target"), timeout_s=TIMEOUT_S)
+    result = device.site.cli("stop", device.path("target"), timeout_s=COMMIT_S)
     assert result.returncode != 0, result.stdout
     device.expect_write("halt", move.sent)

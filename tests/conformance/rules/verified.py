@@ -2,7 +2,7 @@
 
 from rig.device import Device, new_value
 from rig.instrument import Fault
-from rig.plant import TIMEOUT_S
+from rig.waiting import COMMIT_S
 
 from .check import ONE_NODE, ONE_OWNER, SEPARATE_OWNERS, Steps, check
 
@@ -24,7 +24,7 @@ def short_move(device: Device) -> Steps:
     # Without this key, the failure comes only at the verification's timeout.
     device.keys["tags"]["target"]["done"] = "done"
     yield device.site.apply
-    device.await_polls()
+    device.expect_ready()
     move = device.start_move()
     device.instrument.end_move(short_by=0.5)
     move.expect("verify_failed")
@@ -45,4 +45,4 @@ def refusal(device: Device) -> None:
     action = device.send("pulse")
     action.expect("failed", "unknown")
     assert device.instrument.written("pulse", action.sent) == [1]
-    device.send("trim", new_value(), deadline_s=TIMEOUT_S).expect("failed", "verify_failed", "unknown", "expired")
+    device.send("trim", new_value(), deadline_s=COMMIT_S).expect("failed", "verify_failed", "unknown", "expired")

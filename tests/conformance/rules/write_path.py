@@ -24,7 +24,7 @@ def deadline(device: Device) -> None:
     assert command.value not in device.instrument.written("trim")
 
 
-@check(SEPARATE_OWNERS, full=CLUSTERS)
+@check(SEPARATE_OWNERS, full=CLUSTERS, ends_site=True)
 def lease(device: Device) -> Steps:
     """Ramps and long actions stop writing when the lease ends"""
     site, began = device.site, time.time()
@@ -41,22 +41,21 @@ def lease(device: Device) -> Steps:
     late = device.instrument.written("heater", end)
     yield site.plant.repair
     device.await_polls(1)
-    device.send("heater", 0).outcome()
     assert not late
 
 
-@check(ONE_OWNER, full=CLUSTERS)
+@check(ONE_OWNER, full=CLUSTERS, ends_site=True)
 def hold(device: Device) -> Steps:
     """A tag that a takeover holds is not written until it is confirmed, not even by `@on`"""
     site = device.site
     device.keys["tags"]["heater"]["takeover"] = "hold"
     yield site.apply
-    device.await_polls(1)
+    device.expect_ready()
     device.set("heater")
     site.draft["segments"][device.name]["home"] = "lab-b"
     yield site.apply
-    expect("the tag is held", lambda: device.status("heater"), lambda status: status.get("hold") and status["owner"] == "lab-b")
-    device.await_polls(1)
+    expect("the tag is held", lambda: device.status("heater"), lambda status: status.get("hold") and status.get("owner") == "lab-b")
+    device.expect_ready()
     command = device.send("heater", new_value(), deadline_s=1)
     yield lambda: device.plc.set(demand=new_value())
     device.await_polls(4)
