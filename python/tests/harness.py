@@ -45,6 +45,10 @@ class Site(Cluster):
     def at(self, endpoint):
         return next(node for node in self.nodes.values() if node.advertised == endpoint)
 
+    def wait_for_sessions(self):
+        """Waits until every node can own segments."""
+        until(lambda: sum(bool(node["session"]) for node in self.status()["nodes"]) == len(self.nodes), "all nodes have sessions")
+
     def write_register(self, device, address, value):
         """Changes a holding register of a simulated Modbus device, as another program or its front panel would."""
         host, port = tomllib.loads(self.text)["devices"][device]["address"].split(":")

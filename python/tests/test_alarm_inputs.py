@@ -10,6 +10,8 @@ import labkeeper
 from labkeeper.driver._code import Code
 from labkeeper.driver._site_file import tags, update_site
 
+# lab-a must stay the leader, because both owners need their link to it.
+TIMING = LONG_LEASE + '\nelection_timeout = ["3s", "4s"]'
 SITE = """
 [site]
 name = "Inputs"
@@ -22,6 +24,7 @@ home = "lab-c"
 segment = "hot"
 driver = "modbus-tcp"
 address = "127.0.0.1:1"
+timeout = "3s"
 simulate = "bank"
 [devices.oven.tags.heater]
 register = "holding:0"
@@ -40,6 +43,14 @@ tags = ["hot/oven/heater"]
 """
 
 
+class SiteAtHome(Site):
+    """Its segments start at their homes, because changes are lost during a move."""
+
+    def apply(self, text):
+        self.wait_for_sessions()
+        super().apply(text)
+
+
 @pytest.fixture
 def plant(request, tmp_path):
     code, env = Code(ROOT / "python/tests/sensors"), {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
@@ -48,7 +59,7 @@ def plant(request, tmp_path):
     text, _ = update_site(on_free_ports(SITE), "water", keys | {"timeout": "20s"}, tags(code.load("Flow")))
     with (
         Network() as network,
-        Site(tmp_path, text, nodes=request.param, node_toml=LONG_LEASE, env=env, network=network) as site,
+        SiteAtHome(tmp_path, text, nodes=request.param, node_toml=TIMING, env=env, network=network) as site,
         labkeeper.connect(site.endpoints, timeout=60) as lab,
     ):
         if request.param > 1:

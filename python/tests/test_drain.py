@@ -21,7 +21,7 @@ def cluster(site, *arguments):
 
 
 def first_drain(site, node):
-    until(lambda: site.cli("cluster", "status", "--why").count("can own it") == 2, "both nodes have sessions")
+    site.wait_for_sessions()
     site.cli("cluster", "drain", node)
 
 

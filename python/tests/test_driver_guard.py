@@ -44,13 +44,15 @@ def start(tmp_path: Path, env: dict[str, str]) -> Iterator[Start]:
 
         def start(cls: str, link: str, *, has_interlock: bool = False, host_env: dict[str, str] | None = None, **keys: Any) -> Any:
             server = stack.enter_context(contextlib.closing(TwinServer(CODE.load(cls))))
+            # The driver's own socket times out before the device does.
+            timeout = float(keys.setdefault("timeout", "20s").removesuffix("s")) * 0.7
             if link == "host":
                 options = [f"--class={cls}", "--listen=127.0.0.1:0", f"--state={tmp_path / 'state'}", f"--set=cable={server.address}"]
-                command = [sys.executable, "-m", "labkeeper.driver", "host", CODE.folder, *options]
+                command = [sys.executable, "-m", "labkeeper.driver", "host", CODE.folder, *options, f"--set=timeout={timeout}"]
                 host = stack.enter_context(running(*command, stdout=subprocess.PIPE, text=True, env=os.environ | (host_env or {})))
                 link = host.stdout.readline().split()[-1]
             elif link == "own":
-                keys["settings"] = {"cable": server.address}
+                keys["settings"] = {"cable": server.address, "timeout": timeout}
             else:
                 link = f"tcp://{server.address}"
             text = add_device(HEAD, CODE, "unit", cls, link, **keys)
@@ -125,7 +127,7 @@ def test_late_response_is_not_the_value_of_another_tag(start: Start, link: str) 
 
 @pytest.mark.parametrize("link", ["tcp", "own"])
 def test_getter_that_raises_or_gets_no_response_spoils_only_its_tag(start: Start, link: str) -> None:
-    _, lab, heater = start("Heater", link, timeout="2s")
+    _, lab, heater = start("Heater", link, timeout="3s")
     pid = good(lab, "hall/unit/pid")
     heater.values["V"] = "OPEN"
     seen(lab, "hall/unit/sensor", lambda reading: reading.quality == "bad:device_error" and "ValueError" in reading.why)

@@ -1,5 +1,6 @@
 """Configuration edits, judged at a Modbus gateway whose units share one connection."""
 
+import contextlib
 import signal
 import socketserver
 import struct
@@ -70,6 +71,12 @@ class Gateway(socketserver.ThreadingTCPServer):
 
 class Connection(socketserver.StreamRequestHandler):
     def handle(self) -> None:
+        # A node that stalls during a path check completes the handshake, but sends no request.
+        with contextlib.suppress(OSError):
+            if self.rfile.peek(1):
+                self.serve()
+
+    def serve(self) -> None:
         number = len(self.server.connections)
         self.server.connections.append("open")
         try:
@@ -164,7 +171,7 @@ def test_restarted_segment_has_the_edited_devices(hall: Hall) -> None:
 
 @pytest.mark.parametrize("hall", [2], indirect=True)
 def test_handover_and_clean_stop_close_the_connection_in_order(hall: Hall) -> None:
-    until(lambda: "opened a session" in (hall.nodes["lab-b"].dir / "log").read_text(), "the standby can own a segment")
+    hall.wait_for_sessions()
     hall.cli("cluster", "drain", "lab-a")
     hall.cli("cluster", "undrain", "lab-a")
     hall.cli("cluster", "drain", "lab-b")

@@ -14,6 +14,7 @@ segment = "hall"
 driver = "modbus-tcp"
 address = "127.0.0.1:1"
 poll = "100ms"
+timeout = "20s"
 simulate = "bank"
 tags.level = { register = "holding:0", type = "u16", access = "rw" }
 tags.knob = { register = "holding:1", type = "u16", access = "rw", setpoint_alarm = false }
@@ -31,6 +32,7 @@ def hall(tmp_path):
         for device in ("psu", "manual"):
             for tag in REGISTERS:
                 site.lab.set(f"hall/{device}/{tag}", 70, wait="verified")
+        site.wait_for_sessions()
         yield site
 
 
@@ -49,8 +51,9 @@ def test_every_client_shows_the_loss_together_with_the_other_value(hall):
         assert next(readings).setpoint.lost is None
         change_at_device(hall, "psu", "level", 5)
         assert next(reading for reading in readings if reading.value == 5).setpoint.lost == SetpointLoss(5, "")
-        assert "70 (lost), device has 5" in hall.cli("get", tag)
-        assert "the setpoint is lost, and the device has 5" in hall.cli("why", tag)
+        # The command line may ask the other node.
+        until(lambda: "70 (lost), device has 5" in hall.cli("get", tag), "`get` shows the loss")
+        until(lambda: "the setpoint is lost, and the device has 5" in hall.cli("why", tag), "`why` shows the loss")
         change_at_device(hall, "psu", "level", 70)
         assert next(reading for reading in readings if reading.value == 70).setpoint.lost is None
 

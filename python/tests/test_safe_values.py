@@ -98,7 +98,10 @@ def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, 
     ramp = lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
     until(lambda: power(tmp_path) > 50, "the ramp runs")
     site.cli("ramp", "hold", POWER)
+    # This reading follows the last step, which must not meet the trip.
+    lab.measure(POWER)
     trip(tmp_path)
+    until(lambda: site.json("interlocks", "ls")["interlocks"][0]["state"] == "tripped", "the trip is reported")
     (tmp_path / "open").unlink()
     wait_until_healthy(site)
     site.cli("ramp", "resume", POWER)
@@ -110,6 +113,7 @@ def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path):
     site, lab = start(nodes=3, timing='[timing]\nlease = "9s"\nwrite_timeout = "2s"\nguard = "3s"', on_lease_loss="safe")
     good(lab, POWER)
     lab.set(POWER, 70, wait="verified")
+    site.wait_for_sessions()
     owner = site.owner("hall")
     others = [node for node in site.nodes.values() if node is not owner]
     for other in others:

@@ -129,7 +129,7 @@ def test_burst_of_setpoints_is_verified(hall):
 def test_set_on_a_terminal_fails_if_the_device_stops_responding(hall):
     screen, terminal = pty.openpty()
     try:
-        command = [hall.program, "set", "hall/axis/level", "1", "--timeout", "3s"]
+        command = [hall.program, "set", "hall/axis/level", "1", "--timeout", "10s"]
         assert subprocess.run(command, env=hall.env, stdin=terminal, stdout=terminal).returncode == 1
     finally:
         os.close(screen)

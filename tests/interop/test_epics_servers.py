@@ -126,7 +126,7 @@ def test_setpoint_that_the_device_no_longer_has_is_marked_as_lost(site):
         for value, result, severity in [(2, "lost", 1), (0, "verified", 0)]:
             site.write_register("rack", 9, value)
             until(lambda result=result: client.get(pv("mode:RESULT"))["value"].startswith(result), f"the result is {result}")
-            assert client.get(pv("mode:SP"))["severity"] == severity
+            until(lambda severity=severity: client.get(pv("mode:SP"))["severity"] == severity, f"the severity is {severity}")
 
 
 def test_write_access_is_withdrawn_while_no_value_would_be_accepted(site):

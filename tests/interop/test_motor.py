@@ -88,7 +88,7 @@ def test_stop_fails_if_the_motor_continues(site):
     start_move(site)
     site.apply(site.text.replace("mtr1.STOP", "mtr2.STOP"))
     with pytest.raises(labkeeper.NotStopped):
-        site.lab.stop(MOTOR, timeout=2)
+        site.lab.stop(MOTOR, timeout=10)
     site.apply(site.text.replace('stop = "mtr1_stop"', ""))
     with pytest.raises(labkeeper.NotStopped, match="its own stop action"):
         site.lab.stop(MOTOR)

@@ -41,13 +41,13 @@ class Connected(Driver):
 
     twin = Store
 
-    def __init__(self, cable: str = "") -> None:
-        self.cable = cable
+    def __init__(self, cable: str = "", timeout: float = 1) -> None:
+        self.cable, self.timeout = cable, timeout
 
     def open(self) -> None:
         if self.cable:
             host, port = self.cable.split(":")
-            self.socket = socket.create_connection((host, int(port)), 1)
+            self.socket = socket.create_connection((host, int(port)), self.timeout)
 
     def close(self) -> None:
         self.tell("LOCAL")
