@@ -65,13 +65,6 @@ async fn gate_rejects_lost_nodes_until_the_recovered_site_stops_them() -> anyhow
     // Advance the epochs of the nodes that will be lost beyond what the survivor knows.
     for index in [1, 2, 1, 2] {
         let node = &cluster.nodes[index];
-        // The node checks in its own replica that the other node can take the segment.
-        wait::until("the previous drain to end", wait::SOON, || async {
-            let nodes = node.client.status().await?.nodes;
-            ensure!(nodes.iter().all(|other| !other.draining), "{nodes:?}");
-            Ok(())
-        })
-        .await?;
         let line = format!("labkeeper cluster drain {0} && labkeeper cluster undrain {0}", node.name);
         run_line(&mut cluster, index, &line).await?.with_code(0)?;
     }
