@@ -50,12 +50,6 @@ class History:
     sent: dict[float, float] = field(default_factory=dict)
     verified: list[Verified] = field(default_factory=list)
     grants: list[Grant] = field(default_factory=list)
-    can_check_path: bool = True
-
-    def futile_trials(self) -> int:
-        """Counts the nodes that got the segment without a cable, because they could not check their path beforehand."""
-        cables = [fault for fault in self.faults if fault.kind == "field" and not self.can_check_path]
-        return sum(any(grant.node == fault.node and fault.start < grant.time < fault.end for grant in self.grants) for fault in cables)
 
     def can_control(self, time: float) -> bool:
         """Whether there is a majority, and one of its nodes reaches the devices."""
@@ -116,5 +110,4 @@ def failed_takeovers(history: History) -> Iterator[str]:
 
 
 def violations(history: History, limit_s: float) -> list[str]:
-    limit_s *= 1 + history.futile_trials()
     return [*unsafe_outputs(history, limit_s), *false_verifications(history), *control_gaps(history, limit_s), *failed_takeovers(history)]

@@ -9,7 +9,7 @@ from math import inf
 from harness import DEADLINE_S
 from rig.configuration import spare_device
 from rig.device import Device
-from rig.drivers import DRIVERS, Lacks
+from rig.drivers import DRIVERS
 from rig.site import Site
 from rig.waiting import IS_TIMED
 
@@ -132,5 +132,4 @@ class Runner:
             {command.value: command.sent for command in device.commands},
             workload.verified,
             [grant for (segment, _), grant in grants.items() if segment == device.name and grant.time > start],
-            Lacks.ADDRESS not in device.driver.lacks,
         )

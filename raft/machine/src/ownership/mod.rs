@@ -243,6 +243,7 @@ impl Machine {
             in_reach: reaches(node, segment),
             has_drivers: self.missing_driver(*id, segment.as_str()).is_none(),
             reach: reports.and_then(|reports| reports.get(id)).copied(),
+            skips_cooldown: self.skips_cooldown(segment.as_str(), *id),
             segments: loads.of_node(*id).saturating_sub(usize::from(next == Some(*id))),
         });
         PlacementInput {

@@ -9,7 +9,7 @@
 //!                             if no node is suitable, the segment stays
 //!   the home node is back   (suitable, and alive without poor reach for `failback`): the home node
 //!   the owner reaches       a node that has probed and reaches at least half and more devices than the owner, once the cooldown
-//!     less than half        after the last move for this reason is over
+//!     less than half        after the last move for this reason is over or does not apply to that node
 //!   otherwise               the segment stays
 //!
 //!   usable   = alive, configured to reach the segment, has all its drivers, not being drained
@@ -44,7 +44,7 @@ pub(crate) struct PlacementInput {
     pub(crate) owner: Option<NodeId>,
     /// The successor that an earlier decision chose.
     pub(crate) successor: Option<NodeId>,
-    /// The segment does not move because of poor reach before this time.
+    /// Before this time, poor reach moves the segment only to a node that skips the cooldown.
     pub(crate) cooldown_until: Timestamp,
     /// Every node of the site, ordered by id.
     pub(crate) nodes: Vec<NodeView>,
@@ -67,6 +67,8 @@ pub(crate) struct NodeView {
     pub(crate) has_drivers: bool,
     /// The node's latest reach report for the segment.
     pub(crate) reach: Option<ReachReport>,
+    /// Whether a move to this node cannot be part of flapping.
+    pub(crate) skips_cooldown: bool,
     /// The number of other segments that the node owns or will be granted.
     pub(crate) segments: usize,
 }
@@ -157,9 +159,10 @@ fn better_reach(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timest
     };
     let chosen = better_nodes().find(|node| Some(node.id) == input.successor);
     let reached = |node: &NodeView| node.reach.map_or(0, |report| report.reached);
-    let node =
-        chosen.or_else(|| better_nodes().min_by_key(|node| (Reverse(node.is_home), Reverse(reached(node)), node.segments, node.id)))?;
-    Some((node.id, input.cooldown_until))
+    let must_wait = |node: &NodeView| !node.skips_cooldown && input.cooldown_until > input.now;
+    let rank = |node: &&NodeView| (must_wait(node), Reverse(node.is_home), Reverse(reached(node)), node.segments, node.id);
+    let node = chosen.or_else(|| better_nodes().min_by_key(rank))?;
+    Some((node.id, if node.skips_cooldown { input.now } else { input.cooldown_until }))
 }
 
 /// The placement decision for a segment, with the reason for or against each node.

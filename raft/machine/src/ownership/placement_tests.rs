@@ -11,6 +11,7 @@ fn placement_input(change: impl FnOnce(&mut PlacementInput)) -> PlacementInput {
         in_reach: true,
         has_drivers: true,
         reach: None,
+        skips_cooldown: false,
         segments: 0,
     };
     let mut input = PlacementInput {

@@ -9,13 +9,15 @@
 //! could not reach it. Nodes also check their paths without being asked, and report when the result changes.
 //!
 //! **No flapping.** A segment that moved because of poor reach stays for a *cooldown*. The cooldown doubles with each such move, and is
-//! reset after a long time without one. `placement` decides whether a report is good enough for a move.
+//! reset after a long time without one. From feature level 4 on, it delays only a return to a node that has recently lost the segment
+//! for this reason. `placement` decides whether a report is good enough for a move.
 //!
 //! The probing itself is done elsewhere.
 
-use crate::Machine;
+use super::takeover::TAKEOVERS_MAX;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{Cooldown, ReachReport, Session};
+use crate::state::{Cooldown, ReachReport, Session, TakeoverCause, TakeoverRecord};
+use crate::{FeatureLevel, Machine};
 use labkeeper_model::{Epoch, ErrorCode, NodeId, SessionId, Timestamp};
 use std::time::Duration;
 
@@ -86,6 +88,16 @@ impl Machine {
     /// Returns the time before which a segment does not move because of poor reach.
     pub(crate) fn cooldown_until(&self, segment: &str) -> Timestamp {
         self.cooldowns.get(segment).map_or(Timestamp(i64::MIN), |cooldown| cooldown.moved.saturating_add(cooldown.duration))
+    }
+
+    /// Returns whether a cooldown is running, and does not apply to a node. Each node can skip it once in [`COOLDOWN_RESET_AFTER`].
+    pub(crate) fn skips_cooldown(&self, segment: &str, node: NodeId) -> bool {
+        let is_running = self.feature_level() >= FeatureLevel::Four && self.cooldown_until(segment) > self.time;
+        let Some(cooldown) = self.cooldowns.get(segment).filter(|_| is_running) else { return false };
+        let is_recent = |record: &TakeoverRecord| record.assigned.saturating_add(COOLDOWN_RESET_AFTER) > cooldown.moved;
+        let may_lack_records = self.takeovers.len() >= TAKEOVERS_MAX && self.takeovers.front().is_some_and(|oldest| is_recent(oldest));
+        let is_loss = |record: &TakeoverRecord| record.from == Some(node) && record.cause == TakeoverCause::PoorReach && is_recent(record);
+        !may_lack_records && !self.takeovers_of(segment).any(is_loss)
     }
 
     /// Returns the segments that a node should probe and report on. These are the segments whose owner reaches less than half of the

@@ -1,0 +1,92 @@
+//! The moves of a segment whose owners lose their paths, and the moves that a new configuration causes.
+
+use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin};
+use labkeeper_model::site::{DeviceSpec, Fencing, Register, SegmentSpec, SiteSpec, TagSpec};
+use labkeeper_model::{LeaseTerms, Name, NodeId, SessionId, Timestamp};
+
+fn name(text: &str) -> Name {
+    Name::new(text).expect("a name")
+}
+
+fn site(segment: &str, fencing: Fencing) -> SiteSpec {
+    let tags = [(name("power"), TagSpec { source: Register::parse("holding:0").expect("a register").into(), ..TagSpec::default() })].into();
+    let oven = DeviceSpec { segment: name(segment), address: "oven.lab:502".into(), tags, fencing, ..DeviceSpec::default() };
+    let segments = ["hall", "yard"].map(|segment| (name(segment), SegmentSpec { home: Some(name("n1")), ..SegmentSpec::default() })).into();
+    SiteSpec { segments, devices: [(name("oven"), oven)].into(), ..SiteSpec::default() }
+}
+
+/// Three nodes, of which the first owns both segments. No time passes.
+struct Site(Machine);
+
+impl Site {
+    fn start(level: FeatureLevel) -> Self {
+        let mut site = Self(Machine::new());
+        for n in 1..=3 {
+            let (grpc, http, reach) = (format!("n{n}:7600"), format!("http://n{n}:7680"), vec!["*".into()]);
+            let node = NodeInfo { name: name(&format!("n{n}")), instance: [n; 16], grpc, http, reach, driver_digests: [].into() };
+            site.apply(if n == 1 {
+                LogCommand::InitializeSite { level, site_id: [7; 16], node }
+            } else {
+                LogCommand::AdmitNode { level, node }
+            });
+        }
+        for node in (1..=3).map(NodeId) {
+            site.apply(LogCommand::OpenSession { node, after: SessionId(0), terms: LeaseTerms::default() });
+        }
+        site.configure(self::site("hall", Fencing::LeaseOnly));
+        site
+    }
+
+    fn apply(&mut self, command: LogCommand) {
+        let stamp = EntryStamp { index: self.0.applied() + 1, time: Timestamp::from_millis(1_000), term: 1 };
+        self.0.apply(stamp, command).reply.expect("an accepted command");
+        assert_eq!(self.0.violations(), vec![]);
+    }
+
+    fn configure(&mut self, site: SiteSpec) {
+        self.apply(Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("ann", "")));
+    }
+
+    /// Reports how many devices each node reaches, completes the handover if there is one, and returns the owner.
+    fn owner_after(&mut self, reached: [u32; 3]) -> u64 {
+        for (node, reached) in (1..=3).map(NodeId).zip(reached) {
+            let session = self.0.session(node).expect("a session").id;
+            self.apply(LogCommand::ReportReach { node, session, segment: "hall".into(), epoch: None, reached, total: 1 });
+        }
+        let owned = self.0.ownership("hall");
+        if let Some((node, _)) = owned.owner.zip(owned.successor) {
+            self.apply(LogCommand::ReleaseSegment { node, session: owned.session, segment: "hall".into(), epoch: owned.epoch });
+        }
+        self.0.ownership("hall").owner.expect("an owner").0
+    }
+}
+
+#[test]
+fn cooldown_delays_only_a_return_from_level_four() {
+    for (level, owners) in [(FeatureLevel::Three, [2, 2, 2]), (FeatureLevel::Four, [2, 3, 3])] {
+        let mut site = Site::start(level);
+        assert_eq!([[0, 1, 1], [1, 0, 1], [1, 1, 0]].map(|reached| site.owner_after(reached)), owners, "{level}");
+    }
+}
+
+#[test]
+fn moved_device_gets_a_higher_epoch_if_it_compares_epochs_or_the_level_is_below_four() {
+    let token = Fencing::DeviceToken { register: Register::parse("holding:100").expect("a register") };
+    let gate = Fencing::Gate { address: "gate.lab:7502".into() };
+    for level in [FeatureLevel::Two, FeatureLevel::Three, FeatureLevel::Four] {
+        for (before, after, compares) in [
+            (&Fencing::LeaseOnly, &Fencing::SingleConnection, false),
+            (&token, &token, true),
+            (&gate, &Fencing::LeaseOnly, true),
+            (&Fencing::LeaseOnly, &gate, true),
+        ] {
+            let mut lab = Site::start(level);
+            lab.configure(site("hall", before.clone()));
+            assert_eq!(lab.owner_after([0, 1, 1]), 2);
+            lab.configure(site("yard", after.clone()));
+            let [hall, yard] = ["hall", "yard"].map(|segment| lab.0.ownership(segment));
+            assert_eq!(yard.epoch > hall.epoch, compares || level < FeatureLevel::Four, "{level}: {before} to {after}");
+            assert!(lab.0.is_move_pending("oven.lab:502", yard.session));
+        }
+    }
+}
