@@ -181,3 +181,11 @@ def test_handover_and_clean_stop_close_the_connection_in_order(hall: Hall) -> No
     until(lambda: "open" not in hall.gateway.connections[:count], "all connections have ended")
     assert count > 1
     assert hall.gateway.connections[:count] == ["closed"] * count
+
+
+@pytest.mark.parametrize("hall", [2], indirect=True)
+def test_plan_names_the_devices_of_a_segment_that_gets_another_home(hall: Hall) -> None:
+    (standby,) = (name for name, node in hall.nodes.items() if node is not hall.owner("hall"))
+    hall.draft.write_text(hall.text.replace('"off"', '"30s"').replace("[segments.hall]", f'[segments.hall]\nhome = "{standby}"'))
+    expected = [{"device": device, "description": f"it restarts when its segment moves to {standby}"} for device in ("gauge", "oven")]
+    until(lambda: hall.json("site", "plan", hall.draft).get("interruptions") == expected, "the plan names both devices")

@@ -34,8 +34,12 @@ impl<'a> SiteEdit<'a> {
         for command in self.old.segments.keys().flat_map(|segment| machine.outstanding(segment.as_str())) {
             commands.entry(command.tag.device()).or_default().extend(self.effect_on_command(command));
         }
+        let successors: BTreeMap<_, _> =
+            self.old.segments.keys().filter_map(|segment| Some((segment, machine.successor_under(self.new, segment)?))).collect();
         let describe = |(name, device): (&Name, &DeviceSpec)| {
-            let mut effects = vec![self.effect_on_device(name, device)?];
+            let handover =
+                || Some(format!("it restarts when its segment moves to {}", machine.node_name(*successors.get(&device.segment)?)));
+            let mut effects = vec![self.effect_on_device(name, device).or_else(handover)?];
             effects.extend(commands.remove(name.as_str()).unwrap_or_default());
             effects.extend(self.policies(machine, name));
             Some(v1::Interruption { device: name.to_string(), description: effects.join("; ") })

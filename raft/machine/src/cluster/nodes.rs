@@ -15,7 +15,7 @@ use crate::cluster::feature_level::FeatureLevel;
 use crate::log_command::NodeInfo;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len, quoted, truncate};
-use labkeeper_model::site::{PythonLink, PythonOptions};
+use labkeeper_model::site::{PythonLink, PythonOptions, SiteSpec};
 use labkeeper_model::{ErrorCode, Name, NodeId};
 
 /// The id of the node that initializes a site.
@@ -115,9 +115,7 @@ impl Machine {
     /// Returns a Python driver that a segment needs and a node lacks. Drivers with a host link run on another computer and do not count.
     #[must_use]
     pub fn missing_driver(&self, node: NodeId, segment: &str) -> Option<&PythonOptions> {
-        let digests = &self.nodes.get(&node)?.driver_digests;
-        let needed = self.site.devices.values().filter_map(|device| device.python.as_ref().filter(|_| device.segment.as_str() == segment));
-        needed.filter(|python| python.link != PythonLink::Host).find(|python| !digests.contains(&python.digest))
+        missing_driver(&self.site, self.nodes.get(&node)?, segment)
     }
 
     /// Stores the information that a node publishes about itself. Does nothing if it is unchanged.
@@ -193,4 +191,9 @@ fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> String {
         Some(if more == 0 { format!("code {change}: {first}") } else { format!("code {change}: {first} and {more} more") })
     });
     changed.map(|(label, old, new)| format!("{label}: {old} -> {new}")).chain(drivers).collect::<Vec<_>>().join("; ")
+}
+
+pub(crate) fn missing_driver<'s>(site: &'s SiteSpec, node: &NodeInfo, segment: &str) -> Option<&'s PythonOptions> {
+    let needed = site.devices.values().filter_map(|device| device.python.as_ref().filter(|_| device.segment.as_str() == segment));
+    needed.filter(|python| python.link != PythonLink::Host).find(|python| !node.driver_digests.contains(&python.digest))
 }

@@ -25,6 +25,7 @@ pub(crate) mod drain;
 pub(crate) mod failover;
 pub(crate) mod hold;
 pub mod placement;
+mod planned_moves;
 pub(crate) mod quarantine;
 pub(crate) mod reach;
 pub(crate) mod reach_view;

@@ -90,3 +90,12 @@ fn moved_device_gets_a_higher_epoch_if_it_compares_epochs_or_the_level_is_below_
         }
     }
 }
+
+#[test]
+fn new_home_is_a_planned_move_unless_failback_is_off() {
+    let lab = Site::start(FeatureLevel::Four);
+    let mut next = site("hall", Fencing::LeaseOnly);
+    next.segments.get_mut("hall").expect("a segment").home = Some(name("n3"));
+    assert_eq!(["hall", "yard"].map(|segment| lab.0.successor_under(&next, &name(segment))), [Some(NodeId(3)), None]);
+    assert_eq!(lab.0.successor_under(&SiteSpec { failback: None, ..next }, &name("hall")), None);
+}
