@@ -4,7 +4,7 @@ import socket
 import subprocess
 
 from conftest import LONG_LEASE
-from harness import PROGRAM, Site, until
+from harness import PROGRAM, Site, free_port, until
 from rigging import HEAD
 
 DEVICE = """
@@ -18,6 +18,10 @@ tags.level = {{ register = "holding:0", type = "u16" }}
 
 def cluster(site, *arguments):
     return subprocess.run([PROGRAM, "cluster", *arguments], env=site.env, capture_output=True, text=True)
+
+
+def is_alarmed(site):
+    return any(alarm["active"] for alarm in site.json("alarms")["alarms"] if alarm["alarm"] == "system/not-controlled/hall")
 
 
 def first_drain(site, node):
@@ -47,3 +51,22 @@ def test_drain_directly_after_an_undrain_at_another_node_is_accepted(tmp_path):
         for drained, owner in [("lab-a", "lab-b"), ("lab-b", "lab-a")] * 3:
             site.cli("cluster", "undrain", drained, "--endpoint", site.nodes[drained].advertised)
             site.cli("cluster", "drain", owner, "--endpoint", site.nodes[owner].advertised)
+
+
+def test_takeover_during_a_pause_of_the_quorum_is_reported_afterwards(tmp_path):
+    text = HEAD + DEVICE.format(port=free_port()) + 'simulate = "bank"\n'
+    with Site(tmp_path, text, nodes=2, node_toml='[timing]\nlease = "60s"') as site:
+        old, new = site.nodes.values()
+        first_drain(site, "lab-b")
+        site.cli("cluster", "undrain", "lab-b")
+        site.fault("plc", "no_answer")
+        until(lambda: "has given up hall" in cluster(site, "drain", "lab-a", "--timeout", "2s").stderr, "the segment has moved")
+        until(lambda: is_alarmed(site), "the alarm is raised")
+        old.kill()
+        site.fault("plc", None)
+        until(lambda: "a segment report could not be delivered" in (new.dir / "log").read_text(), "the report has timed out")
+        # Only the report can now show that the takeover has succeeded.
+        site.fault("plc", "no_answer")
+        old.start()
+        until(lambda: cluster(site, "drain", "lab-a").returncode == 0, "the drain is complete")
+        until(lambda: not is_alarmed(site), "the alarm is cleared")

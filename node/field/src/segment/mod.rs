@@ -51,7 +51,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The timeout of a report. It covers an election and a commit. A lost report is sent again by the next owner, or shown as missing.
+/// The timeout of a report. It covers an election and a commit. The report of a takeover is repeated while the session lasts.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One segment, owned under one session and epoch. It is a snapshot for one site configuration; see [`Segment::current`].
@@ -228,14 +228,21 @@ impl Segment {
 
     /// Commits a report in the background, so that neither devices nor commands wait for it.
     pub fn report(&self, command: LogCommand) {
-        let cluster = self.context.cluster.clone();
+        let (cluster, held, session) = (self.context.cluster.clone(), self.context.lease_handle.session(), self.session);
+        // `not-controlled` and a drain wait for the report of a takeover, and it never becomes outdated.
+        let must_arrive = matches!(command, LogCommand::ReportTakeover { .. });
         tokio::spawn(async move {
-            // Retrying is safe, because the state machine applies each report only once.
-            match cluster.propose_with_retry(command, Some(Instant::now() + REPORT_TIMEOUT), |_| true).await.map(|proposed| proposed.reply)
-            {
-                Ok(Ok(_)) => {}
-                Ok(Err(rejection)) => tracing::debug!(%rejection, "a segment report was rejected"),
-                Err(error) => tracing::warn!(%error, "a segment report could not be delivered"),
+            loop {
+                // Retrying is safe, because the state machine applies each report only once.
+                let proposed = cluster.propose_with_retry(command.clone(), Some(Instant::now() + REPORT_TIMEOUT), |_| true).await;
+                match proposed.as_ref().map(|proposed| &proposed.reply) {
+                    Ok(Ok(_)) => {}
+                    Ok(Err(rejection)) => tracing::debug!(%rejection, "a segment report was rejected"),
+                    Err(error) => tracing::warn!(%error, "a segment report could not be delivered"),
+                }
+                if proposed.is_ok() || !must_arrive || *held.borrow() != Some(session) {
+                    break;
+                }
             }
         });
     }
