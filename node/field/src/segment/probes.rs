@@ -105,7 +105,8 @@ impl Probes {
             let actions = reach.update(&view, instruments, clock::boot());
             if let Some(id) = actions.check {
                 let (segment, site, instruments, source) = (segment.clone(), Arc::clone(&self.site), instruments.clone(), context.source);
-                self.checks.spawn_blocking(move || (segment, id, check(&site, &instruments, source)));
+                let is_routine = reach.is_check_routine(&view);
+                self.checks.spawn_blocking(move || (segment, id, check(&site, &instruments, source, is_routine)));
             }
             if let Some(count) = actions.report {
                 tokio::spawn(report(context.clone(), session, segment.to_string(), view.is_owner.then_some(view.epoch), count));
@@ -124,14 +125,14 @@ fn coverage(device: &DeviceSpec) -> Coverage {
 }
 
 /// Checks each address of the instruments once.
-fn check(site: &SiteSpec, instruments: &[Instrument], source: Option<IpAddr>) -> Answers {
+fn check(site: &SiteSpec, instruments: &[Instrument], source: Option<IpAddr>, is_routine: bool) -> Answers {
     let mut buses: BTreeMap<&str, (&DeviceSpec, Vec<&Name>)> = BTreeMap::new();
     let checked = instruments.iter().filter(|instrument| instrument.coverage != Coverage::Nothing);
     for (name, device) in checked.filter_map(|instrument| site.devices.get_key_value(&instrument.name)) {
         buses.entry(&device.address).or_insert((device, vec![])).1.push(name);
     }
     let devices: Vec<&DeviceSpec> = buses.values().map(|(device, _)| *device).collect();
-    let answers = path::check(&devices, source).into_iter().map(|result| match result {
+    let answers = path::check(&devices, source, is_routine).into_iter().map(|result| match result {
         Ok(()) => Answer::Accepted,
         Err(ErrorKind::ConnectionRefused) => Answer::Refused,
         Err(_) => Answer::Missing,

@@ -157,6 +157,12 @@ impl SegmentReach {
         }
     }
 
+    /// Returns whether a check only has to confirm a standby's good path while the owner works. It can then use a weaker test.
+    #[must_use]
+    pub fn is_check_routine(&self, view: &ReachView) -> bool {
+        self.was_poor == Some(false) && !view.is_owner_poor() && !view.has_reported_poor()
+    }
+
     /// Compares this node's findings with the replicated state. Call it only while the node has a session.
     #[must_use]
     pub fn update(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Actions {

@@ -194,3 +194,19 @@ fn first_owner_takes_the_segment_back_only_once() {
         rig.grant(OTHER);
     }
 }
+
+#[test]
+fn check_is_routine_only_after_a_good_result_under_a_working_owner() {
+    let is_routine_after = |rig: &mut Rig, ms, answer| {
+        rig.stand_by(ms, answer);
+        rig.reach.is_check_routine(&rig.view)
+    };
+    let rig = &mut Rig::new(OTHER, Coverage::Complete);
+    assert!(!is_routine_after(rig, 1_100, Answer::Accepted), "the first check");
+    assert!(!is_routine_after(rig, 6_000, Answer::Missing));
+    assert!(is_routine_after(rig, 6_000, Answer::Accepted));
+    rig.store(OTHER, true);
+    assert!(!is_routine_after(rig, 100, Answer::Accepted), "the owner needs a successor");
+    rig.grant(ME);
+    assert!(!is_routine_after(rig, 6_000, Answer::Accepted), "the owner's own check");
+}
