@@ -11,7 +11,7 @@ use crate::interruptions::SiteEdit;
 use crate::tags::Tags;
 use crate::trip_warnings::SiteChange;
 use labkeeper_machine::reply::Reply;
-use labkeeper_machine::{Machine, Operation, RequestOrigin};
+use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin};
 use labkeeper_model::access::Permission;
 use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use labkeeper_model::time::max_transfer_time;
@@ -74,6 +74,10 @@ pub(crate) fn capabilities(site: &SiteSpec) -> impl Iterator<Item = (String, v1:
 /// Fails if the message is malformed, or if other plans take too long.
 pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) -> Result<v1::PlanSiteResponse, ApiError> {
     wait_for_lease_terms(cluster).await;
+    if cluster.read(Machine::feature_level) < FeatureLevel::NEWEST {
+        // The level may just have been raised. Without a leader, the plan uses this node's state.
+        let _ = crate::presets::try_catch_up(cluster).await;
+    }
     let _guard = lock_with_timeout(&PLAN_LOCK).await?;
     let may_see_secrets = caller().has_permission(Permission::Configure);
     run_blocking(|| {
@@ -100,7 +104,13 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
                 plan.problems.extend((!machine.site().routes.is_empty()).then(redaction_warning));
             }
             let problems = plan.problems.iter().map(Into::into).collect();
-            v1::PlanSiteResponse { base_version: machine.site_version(), changes: plan.changes, problems, interruptions }
+            v1::PlanSiteResponse {
+                base_version: machine.site_version(),
+                changes: plan.changes,
+                problems,
+                interruptions,
+                level: machine.feature_level().number(),
+            }
         }))
     })
 }

@@ -15,7 +15,7 @@ use labkeeper_machine::documents::DocumentKind;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, TagPath, Value};
 use labkeeper_proto::v1;
-use labkeeper_raft::ReadKind;
+use labkeeper_raft::{Cluster, ReadKind};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Waits until this node has applied everything that is committed. Most reads ignore a failure, so that they work without a quorum.
-async fn try_catch_up(cluster: &Proposals) -> Result<(), ApiError> {
+pub(crate) async fn try_catch_up(cluster: &Cluster) -> Result<(), ApiError> {
     cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + CATCH_UP_TIMEOUT).await.map(drop).map_err(wire::propose_error)
 }
 

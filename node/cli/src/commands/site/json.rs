@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn plan_apply_and_show_json_keys_are_stable() {
-        let plan = v1::PlanSiteResponse { base_version: 3, changes: vec!["+ devices.a".into()], problems: vec![], interruptions: vec![] };
+        let plan = v1::PlanSiteResponse { base_version: 3, changes: vec!["+ devices.a".into()], ..Default::default() };
         assert_eq!(text(&PlanJson::from(plan.clone())), r#"{"base_version":3,"changes":["+ devices.a"],"problems":[]}"#);
         let response = v1::ApplySiteResponse { version: 4, log_index: 9, ..v1::ApplySiteResponse::default() };
         assert_eq!(

@@ -7,6 +7,7 @@
 pub(crate) mod csv;
 pub(crate) mod driver;
 pub(crate) mod json;
+mod level;
 pub(crate) mod lint;
 pub(crate) mod notify;
 pub(crate) mod probe;
@@ -135,8 +136,8 @@ pub(crate) fn describe_size(site: &SiteSpec) -> String {
 }
 
 async fn plan(args: &FileArgs) -> Result<(), CliError> {
-    let file = load(&args.file)?;
-    let plan = fetch_plan(&args.client, &file.site).await?;
+    let mut file = load(&args.file)?;
+    let (plan, _) = plan_for_level(&args.client, &mut file.site).await?;
     let output = Output { json: args.client.json };
     if output.json {
         return output.json(&PlanJson::from(plan), JsonLayout::Document);
@@ -145,9 +146,9 @@ async fn plan(args: &FileArgs) -> Result<(), CliError> {
 }
 
 async fn apply(args: ApplyArgs) -> Result<(), CliError> {
-    let file = load(&args.file.file)?;
+    let mut file = load(&args.file.file)?;
     let output = Output { json: args.file.client.json };
-    let plan = fetch_plan(&args.file.client, &file.site).await?;
+    let (plan, warnings) = plan_for_level(&args.file.client, &mut file.site).await?;
     if let Some(expected) = args.base_version.filter(|expected| *expected != plan.base_version) {
         let message = format!("the site configuration has version {}, not {expected}", plan.base_version);
         return Err(CliError::failed_with(ErrorCode::SiteConflict, message, "repeat the change on the current configuration"));
@@ -156,7 +157,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
         print_plan(output, &plan)?;
     }
     if plan.base_version > 0 && plan.changes.is_empty() {
-        let response = v1::ApplySiteResponse { version: plan.base_version, ..v1::ApplySiteResponse::default() };
+        let response = v1::ApplySiteResponse { version: plan.base_version, problems: warnings, ..v1::ApplySiteResponse::default() };
         return if output.json { output.json(&ApplyJson::new(plan, response), JsonLayout::Document) } else { Ok(()) };
     }
     let should_prompt = !args.yes && !output.json && std::io::stdin().is_terminal();
@@ -169,7 +170,8 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
         actor: args.file.client.actor(),
         reason: args.reason,
     };
-    let response = send(&args.file.client, request).await?;
+    let mut response = send(&args.file.client, request).await?;
+    response.problems.extend(warnings);
     let rejection = response.error.clone();
     let version = response.version;
     if output.json {
@@ -207,6 +209,17 @@ async fn applied_version(args: &ClientArgs, request: &v1::ApplySiteRequest) -> O
     let sent = SiteSpec::try_from(request.site.clone()?).ok()?;
     let (version, site) = fetch_config(args).await.ok()?;
     (site? == sent && Some(version) > request.expected_version).then_some(version)
+}
+
+/// Adapts a configuration to the site's feature level, and plans it. Also returns the warnings of that adaptation.
+async fn plan_for_level(args: &ClientArgs, site: &mut SiteSpec) -> Result<(v1::PlanSiteResponse, Vec<v1::SiteProblem>), CliError> {
+    let mut plan = fetch_plan(args, site).await?;
+    let warnings = if plan.level < level::LEVEL_UNCHANGED { level::adapt(site)? } else { vec![] };
+    if !warnings.is_empty() {
+        plan = fetch_plan(args, site).await?;
+        plan.problems.extend_from_slice(&warnings);
+    }
+    Ok((plan, warnings))
 }
 
 async fn fetch_plan(args: &ClientArgs, site: &SiteSpec) -> Result<v1::PlanSiteResponse, CliError> {
