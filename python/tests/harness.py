@@ -8,6 +8,7 @@ import socket
 import struct
 import tomllib
 from pathlib import Path
+from unittest import SkipTest
 
 from labkeeper.testing._cluster import DEADLINE_S, Cluster, Process, free_port, http, is_listening, until
 
@@ -23,6 +24,14 @@ def ignore_host_fonts_and_locale() -> None:
     for name in ("LANGUAGE", "QT_FONT_DPI", "QT_QPA_PLATFORMTHEME", "QT_SCALE_FACTOR", "QT_STYLE_OVERRIDE"):
         os.environ.pop(name, None)
     locale.setlocale(locale.LC_ALL, "")
+
+
+def released_program():
+    """Returns the binary of version 0.3.0, or skips the test."""
+    chosen, built = os.environ.get("LABKEEPER_RELEASED_0_3"), ROOT / "target/released/labkeeper-0.3.0"
+    if not chosen and not built.exists():
+        raise SkipTest("it needs version 0.3.0; run `make released`")
+    return chosen or str(built)
 
 
 def on_free_ports(site):

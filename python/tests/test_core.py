@@ -81,6 +81,13 @@ def test_command_is_retried_with_identical_bytes_at_discovered_nodes():
     assert fake_site.sent[-1].endpoint == "c", "the client stays with the responding node"
 
 
+@pytest.mark.parametrize(("timeout", "least", "most"), [("200ms", 150, 200), (0, 1, 1), ("1m", 500, 500)])
+def test_node_waits_no_longer_than_the_timeout(timeout, least, most):
+    fake_site = FakeSite(command_status("VERIFIED"))
+    fake_site.set(wait="verified", timeout=timeout)
+    assert least <= pb.SetSetpointRequest.FromString(fake_site.sent[0].request).wait_ms_max <= most
+
+
 def test_key_that_is_repeated_within_one_millisecond_is_marked_as_a_replay():
     def first_command(_):
         response = command_status("COMMITTED")

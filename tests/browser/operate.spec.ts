@@ -119,6 +119,12 @@ test('Stop runs the stop action, and reports a device that does not come to rest
   );
 });
 
+test('Stop is offered for a stop action that only the node knows', async ({ lab }) => {
+  await lab.page.route(/\/explain/, (route) => route.fulfill({ json: { stopAction: 'laser/laser-1/halt' } }));
+  const card = await openControl(lab, 'laser-1', 'Power');
+  await expect(card.getByRole('button', { name: 'Stop', exact: true })).toBeEnabled();
+});
+
 test('an interlock refuses a typed value, and then blocks before the user types', async ({ lab }) => {
   const card = await openControl(lab, 'laser-1', 'Power');
   const { keyboard } = lab.page;

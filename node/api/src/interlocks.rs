@@ -75,7 +75,8 @@ pub fn explain(tags: &Tags, request: &v1::ExplainTagRequest) -> Result<v1::Expla
             Some(remedy) => v1::ExplainReason { remedy, ..reason_to_wire(reason) },
             None => reason_to_wire(reason),
         };
-    Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(to_wire).collect(), selection, two_person })
+    let stop_action = tags.cluster.read(|machine| machine.stop_action(&tag)).map(|action| action.to_string()).unwrap_or_default();
+    Ok(v1::ExplainTagResponse { refused, reasons: reasons.into_iter().map(to_wire).collect(), selection, two_person, stop_action })
 }
 
 /// Returns the error text of the device or driver for a tag whose reading is not good, if there is one.

@@ -47,7 +47,7 @@ pub async fn steer(services: &Services, request: v1::SteerRampRequest) -> Result
     if let Some(ramp) = command.ramp.as_mut().filter(|_| !unconfirmed.is_empty()) {
         ramp.set_state(v1::RampState::Stopping);
     }
-    Ok(v1::SteerRampResponse { command: Some(command), unconfirmed })
+    Ok(v1::SteerRampResponse { command: Some(command), unconfirmed, at_rest: false })
 }
 
 fn ramp_command(machine: &Machine, tag: &TagPath) -> Option<v1::Command> {

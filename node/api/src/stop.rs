@@ -5,7 +5,7 @@
 //! | `done` | that tag shows rest |
 //! | a stop action, but no `done` | the device has accepted the action, and the readback has stopped changing |
 //! | only a separate readback | the readback has reached the value that the device was given |
-//! | none of these | the last setpoint has succeeded, unless the device only echoes its setpoints |
+//! | none of these | its ramp is stopped, unless the device only echoes its setpoints |
 
 use crate::commit::{commit_and_wait, with_request_id};
 use crate::error::ApiError;
@@ -66,17 +66,30 @@ impl Stop {
             return Err(ApiError::new(ErrorCode::ReadOnlyTag, format!("{tag} is read-only; stop the tag that has started the move")));
         }
         let stop = Self { services: services.clone(), site, tag, action: None };
-        let v1::SteerRampRequest { id, actor, reason, .. } = request;
-        let Some(action) = action else {
-            stop.cancel_writes(&id, RequestOrigin::new(actor, reason)).await?;
-            return Ok(stop);
+        let (id, origin) = (request.id.clone(), RequestOrigin::new(request.actor.clone(), request.reason.clone()));
+        let committed = match action {
+            Some(action) => stop.run_action(&action, request).await.map(Some),
+            None => stop.cancel_writes(&id, origin.clone()).await.map(|()| None),
         };
+        match committed {
+            // An operator of another area may stop only a ramp.
+            Err(refusal) if refusal.code == ErrorCode::Forbidden => {
+                let command = with_request_id(&id, Operation::Ramp { tag: stop.tag.clone(), op: RampOp::Stop }.into_command(origin))?;
+                commit_and_wait(cluster, command).await.map_err(|error| if error.code == ErrorCode::NoRamp { refusal } else { error })?;
+                Ok(stop)
+            }
+            committed => Ok(Self { action: committed?, ..stop }),
+        }
+    }
+
+    async fn run_action(&self, action: &TagPath, request: v1::SteerRampRequest) -> Result<CommandId, ApiError> {
+        let v1::SteerRampRequest { id, actor, reason, .. } = request;
         let id = if id.is_empty() { uuid::Uuid::now_v7().to_string() } else { id };
         let run = v1::RunActionRequest { id, tag: action.to_string(), actor, reason, ..Default::default() };
         let (run, origin) = request::action(run, clock::now())?;
-        let action = Some(run.id);
-        commit_and_wait(cluster, Operation::Action(run).into_command(origin)).await?;
-        Ok(Self { action, ..stop })
+        let id = run.id;
+        commit_and_wait(&self.services.cluster, Operation::Action(run).into_command(origin)).await?;
+        Ok(id)
     }
 
     async fn cancel_writes(&self, id: &str, origin: RequestOrigin) -> Result<(), ApiError> {
@@ -113,7 +126,22 @@ impl Stop {
             }
         };
         let command = self.services.cluster.read(|machine| Some(wire::command(machine, machine.command(self.action.as_ref()?)?)));
-        Ok(v1::SteerRampResponse { command, unconfirmed })
+        let at_rest = unconfirmed.is_empty() && self.stopped_tags().iter().all(|tag| self.shows_moves(tag));
+        Ok(v1::SteerRampResponse { command, unconfirmed, at_rest })
+    }
+
+    /// Returns the tag itself, or the setpoints of a tag that was run as their stop action.
+    fn stopped_tags(&self) -> Vec<TagPath> {
+        let setpoints = self.site.stopped_by(&self.tag);
+        if setpoints.is_empty() || self.action.is_none() { vec![self.tag.clone()] } else { setpoints }
+    }
+
+    fn shows_moves(&self, tag: &TagPath) -> bool {
+        self.site.tag(tag).is_some_and(|(device, spec)| {
+            let has_readback = spec.verify.as_ref().is_some_and(|verify| verify.readback.as_str() != tag.tag());
+            let has_settled = self.action.is_some() && spec.access.is_readable() && capabilities(device).confirms_final_value;
+            spec.done.is_some() || has_readback || has_settled
+        })
     }
 
     fn describe(&self, reason: &str) -> String {
@@ -124,7 +152,7 @@ impl Stop {
         let record = self.services.cluster.read(|machine| machine.command(id).cloned());
         let record = record.filter(|record| !matches!(record.state(), CommandState::Committed | CommandState::Dispatched));
         let record = record.ok_or_else(|| Pending("the device has not confirmed the stop yet".into()))?;
-        for tag in if record.tag == self.tag { self.site.stopped_by(&self.tag) } else { vec![self.tag.clone()] } {
+        for tag in self.stopped_tags() {
             let has_done = self.spec(&tag)?.1.done.is_some();
             // `done` also decides about a stop whose response was lost.
             if let Some((_, error)) = record.error.as_ref().filter(|_| !has_done || record.state() != CommandState::Unknown) {
@@ -146,7 +174,11 @@ impl Stop {
         let Err(Pending(reason) | Failed(reason)) = self.check_arrived().await else { return Ok(()) };
         // A readback needs some time to follow the last step of a ramp.
         let may_follow = ramp.is_some_and(|(_, since)| clock::now().saturating_since(since) < TagSpec::VERIFY_TIMEOUT_DEFAULT);
-        Err(if may_follow { Pending(reason) } else { Failed(format!("the device needs its own stop action, because {reason}")) })
+        Err(match self.site.stop_action(&self.tag) {
+            Some(action) => Failed(format!("{reason}, and {action} was not run; that needs feature level 4 and the permission to run it")),
+            None if may_follow => Pending(reason),
+            None => Failed(format!("the device needs its own stop action, because {reason}")),
+        })
     }
 
     fn check_action_has_ended(&self) -> Result<(), Unconfirmed> {
@@ -156,7 +188,12 @@ impl Stop {
         let find = |machine: &Machine| {
             machine.recent_commands().take(RECENT_MAX).find(|record| record.tag == self.tag && record.dispatched_epoch.is_some()).cloned()
         };
-        let stopped = self.services.cluster.read(find).filter(|record| record.call.stop_requested_by.is_some());
+        let latest = self.services.cluster.read(find);
+        let is_long = self.spec(&self.tag)?.1.action.as_ref().is_some_and(|action| action.timeout.is_some());
+        if !is_long && latest.as_ref().is_some_and(|record| matches!(record.state(), CommandState::Written | CommandState::Unknown)) {
+            return Err(Failed("no command is waiting any more, but an action that was sent cannot be stopped".into()));
+        }
+        let stopped = latest.filter(|record| record.call.stop_requested_by.is_some());
         let error = stopped.filter(|record| record.state() == CommandState::Unknown).and_then(|record| record.error.clone());
         error.map_or(Ok(()), |(_, error)| Err(Failed(error)))
     }
@@ -174,16 +211,17 @@ impl Stop {
             return Ok(());
         }
         let Some(verify) = spec.verify.as_ref().filter(|verify| verify.readback.as_str() != self.tag.tag()) else {
+            let is_stopped = |machine: &Machine| machine.ramp(&self.tag).is_some_and(|ramp| ramp.state == RampState::Stopped);
             return match setpoint {
-                _ if capabilities(device).echoes_setpoints => Err(Pending("the tag has no readback that shows a move".into())),
-                None | Some((_, CommandState::Verified | CommandState::Written)) => Ok(()),
-                Some((_, state)) => Err(Pending(format!("its last setpoint ended as {state}"))),
+                _ if self.services.cluster.read(is_stopped) && spec.done.is_none() && !capabilities(device).echoes_setpoints => Ok(()),
+                Some((_, CommandState::Cancelled)) => Err(Pending("its cancelled setpoint may have been sent".into())),
+                _ => Err(Pending("the tag has no readback that shows a move".into())),
             };
         };
         let target = match setpoint {
             _ if spec.access.is_readable() => self.measure(&self.tag, self.tag.tag()).await?,
             Some((value, _)) => value,
-            None => return Ok(()),
+            None => return Err(Pending("its target is unknown".into())),
         };
         self.check_readback(&self.tag, &verify.readback, &target, "instead of").await
     }

@@ -38,6 +38,7 @@ _ERRORS: dict[str, type[LabError]] = {
 }
 _EXPIRED, UNKNOWN_COMMAND = "LAB3008", "LAB3014"
 _BAD_REQUEST, _NOT_STOPPED = "LAB5001", "LAB3032"
+_STOP_REMEDY = "Assume that it is still moving, and stop it at the device."
 _WITHOUT_CONTROL = ("LAB3040", "LAB3041")
 
 
@@ -151,15 +152,33 @@ def cancel(session: Session, id: str, *, reason: str = "") -> Plan[Outcome]:
 def steer(session: Session, tag: str, how: str, reason: str) -> Plan[Outcome]:
     if how == "RESUME":
         yield from _control.check_lock(session, tag)
-    return _outcome(session, (yield from _steer(session, tag, how, reason, None)))
+    return _outcome(session, (yield from _steer(session, tag, how, reason, None)).command)
 
 
-def stop(session: Session, tag: str, *, reason: str = "", timeout: Duration | None = None) -> Plan[None]:
+def stop(session: Session, tag: str, *, reason: str = "", timeout: Duration | None = None) -> Plan[bool]:
     """Stops a tag's move, ramp or long action, and waits until the device is at rest. No control lock, hold or interlock blocks it.
 
     Raises `NotStopped` if the device cannot be stopped, or is not at rest within `timeout` (default: the lab's timeout).
+
+    Returns whether readings show the device at rest. That is false for a tag without `done` or a separate readback. The device has then
+    accepted its stop action, or Labkeeper's own ramp or action has ended.
     """
-    yield from _steer(session, tag, "HALT", reason, timeout)
+    try:
+        return bool((yield from _steer(session, tag, "HALT", reason, timeout)).at_rest)
+    except Rejected as error:
+        if error.code != _BAD_REQUEST or "how: " not in error.message:
+            raise
+    # A node before version 0.4 can stop only a ramp.
+    try:
+        yield from _steer(session, tag, "STOP", reason, timeout)
+        outcome = "its ramp is being stopped"
+    except Rejected as error:
+        outcome = error.message
+    raise errors.NotStopped(f"{tag} may still be moving: the node is too old to stop a device; {outcome}", _NOT_STOPPED, _STOP_REMEDY)
+
+
+def has_stop_action(session: Session, tag: str) -> Plan[bool]:
+    return bool((yield from session.call("InterlockService/ExplainTag", tag=tag, actor=session.actor)).stop_action)
 
 
 def _steer(session: Session, tag: str, how: str, reason: str, timeout: Duration | None) -> Plan[Message]:
@@ -174,9 +193,9 @@ def _steer(session: Session, tag: str, how: str, reason: str, timeout: Duration 
                 raise errors.NotStopped(error.message, error.code, error.remedy) from None
             raise
         if not response.unconfirmed:
-            return response.command
+            return response
         if session.nodes.clock.monotonic() >= until:
-            raise errors.NotStopped(response.unconfirmed, _NOT_STOPPED, "Assume that it is still moving, and stop it at the device.")
+            raise errors.NotStopped(response.unconfirmed, _NOT_STOPPED, _STOP_REMEDY)
 
 
 def _submit(
@@ -206,7 +225,9 @@ def _submit(
         yield from _control.check_lock(session, tag)
         now = yield from session.nodes.site_time(send_deadline)
         deadline_ms = session.unique_deadline_ms(id, round((now + lifetime) * 1e3))
-        fields |= {"deadline_unix_ms": deadline_ms, "wait": level, "wait_ms_max": WAIT_MS}
+        # A wait of 0 would mean the node's default.
+        wait_ms = int(max(1, min(WAIT_MS, (until - session.nodes.clock.monotonic()) * 1e3)))
+        fields |= {"deadline_unix_ms": deadline_ms, "wait": level, "wait_ms_max": wait_ms}
         waits = 0.0 if wait == "committed" else WAIT_MS / 1e3
         response = yield from session.nodes.call(f"CommandService/{method}", fields, send_deadline, waits=waits, is_write=True)
         if response.command.error.code in _WITHOUT_CONTROL:

@@ -224,7 +224,7 @@ def wait_for_restore(session: Session, restore: Restore | str, timeout: Duration
 
 
 def cancel_restore(session: Session, restore: Restore | str, *, reason: str = "") -> Plan[Restore]:
-    """Cancels a restore: no further row is started, and its ramps stop at their current values."""
+    """Cancels a restore: no further row is started, its ramps stop at their current values, and its moves get their stop actions."""
     if isinstance(restore, Restore) and not restore.rows:
         return restore
     return _restore((yield from session.mutate("PresetService/CancelRestore", id=_id(restore), reason=reason)).restore)

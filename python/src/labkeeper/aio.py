@@ -149,6 +149,7 @@ class Lab(Shell[_Connection]):
     command = _call(_commands.command)
     cancel = _call(_commands.cancel)
     stop = _call(_commands.stop)
+    _has_stop_action = _call(_commands.has_stop_action)
     alarms = _call(_alarms.alarms)
     holders = _call(_control.holders)
     ask_for_control = _call(_control.ask_for_control)

@@ -37,6 +37,6 @@ impl PresetService for Services {
     }
 
     async fn cancel_restore(&self, request: Request<v1::CancelRestoreRequest>) -> Result<Response<v1::CancelRestoreResponse>, Status> {
-        Ok(Response::new(presets::restores::cancel(&self.cluster, request.into_inner()).await?))
+        Ok(Response::new(presets::restores::cancel(self, request.into_inner()).await?))
     }
 }

@@ -49,5 +49,5 @@ async fn start(State(state): State<HttpState>, body: Body) -> JsonResult<v1::Sta
 }
 
 async fn cancel(State(state): State<HttpState>, body: Body) -> JsonResult<v1::CancelRestoreResponse> {
-    Ok(Json(presets::restores::cancel(&state.services.cluster, parse(body)?).await?))
+    Ok(Json(presets::restores::cancel(&state.services, parse(body)?).await?))
 }

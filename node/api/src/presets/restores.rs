@@ -7,6 +7,8 @@ use crate::error::ApiError;
 use crate::pagination::PageBudget;
 use crate::request;
 use crate::services::Services;
+use crate::stop::Stop;
+use futures::future::join_all;
 use labkeeper_config::PresetRow;
 use labkeeper_host::clock;
 use labkeeper_machine::restores::{RESTORE_ROWS_MAX, Restore, RestoreRequest, RestoreRow};
@@ -17,9 +19,12 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 
 /// A restore starts only if it is committed within this time. It equals the default deadline of a setpoint.
 const START_DEADLINE: Duration = Duration::from_secs(10);
+/// How long a cancellation waits for a device to refuse its stop. It is half of the shortest timeout of a client's attempt.
+const STOP_WAIT: Duration = Duration::from_millis(500);
 
 /// Reads the current values for a later undo, and commits the start of the restore.
 ///
@@ -51,12 +56,48 @@ pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest)
     Ok(v1::StartRestoreResponse { restore: read(cluster, &id) })
 }
 
+/// Cancels a restore, and stops the moves that it has started.
+///
 /// # Errors
-/// Fails if the restore is unknown, or if no quorum commits the request in time.
-pub(crate) async fn cancel(cluster: &Proposals, request: v1::CancelRestoreRequest) -> Result<v1::CancelRestoreResponse, ApiError> {
-    let id = request::id(&request.id)?;
-    commit_and_wait(cluster, Operation::CancelRestore { id }.into_command(RequestOrigin::new(request.actor, request.reason))).await?;
+/// Fails if the restore is unknown, a stop is refused, or no quorum commits the request in time.
+pub(crate) async fn cancel(services: &Services, request: v1::CancelRestoreRequest) -> Result<v1::CancelRestoreResponse, ApiError> {
+    let (cluster, id) = (&services.cluster, request::id(&request.id)?);
+    let v1::CancelRestoreRequest { actor, reason, .. } = request;
+    commit_and_wait(cluster, Operation::CancelRestore { id }.into_command(RequestOrigin::new(actor.clone(), reason.clone()))).await?;
+    let mut stops = Vec::new();
+    for (tag, stop) in cluster.read(|machine| moves(machine, &id)) {
+        let (actor, reason) = (actor.clone(), reason.clone());
+        stops.push(stop_move(
+            services,
+            v1::SteerRampRequest { id: stop.to_string(), tag: tag.to_string(), actor, reason, ..Default::default() },
+        ));
+    }
+    if let Some(error) = join_all(stops).await.into_iter().find_map(Result::err) {
+        return Err(ApiError::new(
+            ErrorCode::NotStopped,
+            format!("the restore is cancelled, but a move was not stopped: {}", error.message),
+        ));
+    }
     Ok(v1::CancelRestoreResponse { restore: read(cluster, &id) })
+}
+
+/// Returns the tags with a stop action that a restore may have left moving. Each has an id for its stop, which is the same in a retry.
+fn moves(machine: &Machine, id: &CommandId) -> Vec<(TagPath, CommandId)> {
+    let Some(restore) = machine.find_restore(id) else { return vec![] };
+    let (request, mut moves) = (&restore.request, Vec::new());
+    for (number, (row, result)) in request.rows.iter().zip(&restore.results).enumerate() {
+        let ramp = machine.ramp(&row.tag).filter(|ramp| ramp.state == RampState::Stopped && ramp.command == request.command_id(number));
+        if (!result.is_ended || ramp.is_some()) && machine.stop_action(&row.tag).is_some() {
+            moves.push((row.tag.clone(), request.command_id(request.rows.len() + number)));
+        }
+    }
+    moves
+}
+
+async fn stop_move(services: &Services, request: v1::SteerRampRequest) -> Result<(), ApiError> {
+    let stop = Stop::commit(services, request).await?;
+    let until = Instant::now() + STOP_WAIT;
+    timeout_at(until, stop.confirm(until)).await.map_or(Ok(()), |outcome| outcome.map(drop))
 }
 
 /// # Errors

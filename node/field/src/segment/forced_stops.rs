@@ -47,7 +47,7 @@ impl ForcedStops {
             }
             tripped.contains_key(tag) || !stopped.request.is_empty()
         });
-        let is_stopped = |tag: &TagPath| segment.site.tag(tag).is_some_and(|(_, spec)| spec.stop.is_some() && spec.safe.is_none());
+        let is_stopped = |tag: &TagPath| segment.site.tag(tag).is_some_and(|(_, spec)| spec.safe.is_none()) && has_stop(segment, tag);
         tripped
             .iter()
             .filter(|(tag, _)| is_stopped(tag))
@@ -97,17 +97,24 @@ fn motion(segment: &Segment, tag: &TagPath, stop: &mut ForcedStop, now: Moment) 
     Some(stop.motion_of_readback(value.and_then(|value| Some((value, spec.verification(&name, value)?.tolerance))), poll, now))
 }
 
-/// Sends the stop action that a tag names, in the priority lane.
+pub(super) fn has_stop(segment: &Segment, tag: &TagPath) -> bool {
+    segment.context.cluster.read(|machine| machine.stop_action(tag).is_some())
+}
+
+/// Sends a tag's stop action, and fails if its driver knows that the device still moves.
 pub(super) async fn send_stop(segment: Arc<Segment>, tag: TagPath) -> Result<(), String> {
+    write_stop(&segment, &tag).await?;
+    if is_settling(&segment, &tag).await { Err("accepted, but the device is not at rest".into()) } else { Ok(()) }
+}
+
+/// Writes a tag's stop action in the priority lane.
+pub(super) async fn write_stop(segment: &Segment, tag: &TagPath) -> Result<(), String> {
     let find = || {
-        let (device, (device_spec, spec)) = (Name::new(tag.device()).ok()?, segment.site.tag(&tag)?);
-        let action = spec.stop.clone()?;
-        Some((segment.bus_of(&device)?.clone(), device, device_spec.tags.get(&action)?.stop_value()?, action))
+        let action = segment.site.stop_action(tag)?;
+        let (device, value) = (Name::new(action.device()).ok()?, segment.site.tag(&action)?.1.stop_value()?);
+        Some((segment.bus_of(&device)?.clone(), device, value, Name::new(action.tag()).ok()?))
     };
     let (handle, device, value, action) = find().ok_or("not sent: its device has no bus")?;
     let receipt = handle.write_priority(&device, &action, value, None, || Ok(())).await.map_err(|error| error.to_string())?;
-    if is_settling(&segment, &tag).await {
-        return Err("accepted, but the device is not at rest".into());
-    }
     if receipt.delivery == Delivery::Forwarded { Err("not confirmed by the device".into()) } else { Ok(()) }
 }

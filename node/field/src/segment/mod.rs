@@ -40,8 +40,8 @@ use labkeeper_drivers::bus::{BusFactory, BusHandle, BusOptions, BusSpec, LeaseCh
 use labkeeper_drivers::computed::Calculator;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::state::TakeoverCause;
-use labkeeper_model::site::{DeviceSpec, OnLeaseLoss, SiteSpec};
-use labkeeper_model::{Epoch, Name, Sample, SessionId, TagPath, Value};
+use labkeeper_model::site::{DeviceSpec, SiteSpec};
+use labkeeper_model::{Epoch, Name, Sample, SessionId, TagPath};
 use labkeeper_ownership::effect;
 use labkeeper_recorder::Recording;
 use std::collections::BTreeMap;
@@ -210,20 +210,6 @@ impl Segment {
             (measured.origin == self.context.me).then(|| (tag.clone(), measured.sample))
         };
         spec.tags.keys().filter_map(local_sample).collect()
-    }
-
-    /// Returns the safe values of the devices with `on_lease_loss = "safe"`.
-    pub fn safe_values(&self) -> Vec<(Name, TagPath, Value)> {
-        let segment_devices = self
-            .site
-            .devices
-            .iter()
-            .filter(|(_, device)| device.segment.as_str() == self.name && device.on_lease_loss == OnLeaseLoss::Safe);
-        let device_safe_values = |(name, device): (&Name, &DeviceSpec)| -> Vec<_> {
-            let safe = device.tags.iter().filter_map(|(tag, spec)| Some((tag, spec.safe.clone()?)));
-            safe.map(|(tag, value)| (name.clone(), TagPath::new(&device.segment, name, tag), value)).collect()
-        };
-        segment_devices.flat_map(device_safe_values).collect()
     }
 
     /// Commits a report in the background, so that neither devices nor commands wait for it.

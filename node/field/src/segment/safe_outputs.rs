@@ -6,7 +6,7 @@
 //! ```
 
 use super::Segment;
-use super::forced_stops::send_stop;
+use super::forced_stops::{has_stop, send_stop};
 use super::interlock_evaluator::InterlockEvaluation;
 use super::overrides::Override;
 use futures::FutureExt as _;
@@ -115,8 +115,7 @@ impl SafeOutputs {
             // A moving device may refuse a new target. A move to the safe value is not interrupted.
             let is_bound_for_safe =
                 output.state.output.as_ref().and_then(|sample| sample.value.as_ref()).is_some_and(|own| own.within(safe, output.tolerance));
-            let has_stop = segment.site.tag(&tag).is_some_and(|(_, spec)| spec.stop.is_some());
-            let needs_stop = has_stop && !is_bound_for_safe && !matches!(forced.last_write, Some(Ok(_)));
+            let needs_stop = has_stop(segment, &tag) && !is_bound_for_safe && !matches!(forced.last_write, Some(Ok(_)));
             let stop = OptionFuture::from(needs_stop.then(|| send_stop(Arc::clone(segment), tag.clone())));
             let write = output.write(safe.clone(), interlock.clone());
             forced.request = Some(self.requests.spawn(stop.then(|_| write).map(|response| (tag, response))).id());

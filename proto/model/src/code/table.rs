@@ -179,7 +179,7 @@ error_codes! {
         "Wait until some actions have finished, or cancel those that are not needed.";
     NotCancellable = 3024, "not_cancellable",
         "The command has already started or ended and cannot be cancelled.",
-        "Check the command's outcome; stop a ramp with `labkeeper ramp stop TAG`, or send the opposite command if there is one.";
+        "Check the command's outcome; stop a move or a ramp with `labkeeper stop TAG`, or send the opposite command if there is one.";
     BadRamp = 3025, "bad_ramp",
         "The ramp rate is not a positive number, or the tag is not numeric.",
         "Give a positive rate in the tag's units per second, or omit the rate.";

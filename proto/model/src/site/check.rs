@@ -80,12 +80,12 @@ pub enum UnitSharing {
 /// Returns all errors and warnings of a configuration, in key order.
 #[must_use]
 pub fn check(site: &SiteSpec) -> Vec<Problem> {
-    check_with(site, UnitSharing::Shared)
+    check_with(site, UnitSharing::Shared, true)
 }
 
-/// Like [`check`], with an explicit rule for sharing units.
+/// Like [`check`], with the rules that depend on the feature level. With `has_stops`, a stop action can replace a safe value.
 #[must_use]
-pub fn check_with(site: &SiteSpec, sharing: UnitSharing) -> Vec<Problem> {
+pub fn check_with(site: &SiteSpec, sharing: UnitSharing, has_stops: bool) -> Vec<Problem> {
     let mut findings = Findings::default();
     findings.check_text_len("site", "name", &site.name);
     display::check_timezone(&mut findings, &site.timezone);
@@ -115,7 +115,7 @@ pub fn check_with(site: &SiteSpec, sharing: UnitSharing) -> Vec<Problem> {
     mqtt::check_site(&mut findings, site);
     variable::check_site(&mut findings, site);
     epics::check(&mut findings, site);
-    safeguards::check(&mut findings, site);
+    safeguards::check(&mut findings, site, has_stops);
     notify::check(&mut findings, site);
     sink::check(&mut findings, site);
     for (name, class) in &site.classes {

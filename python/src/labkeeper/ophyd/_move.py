@@ -16,7 +16,7 @@ REASON = "stopped by Bluesky"
 _PENDING = ("committed", "dispatched")
 # After these outcomes, the device may still be moving.
 _UNVERIFIED = ("verify_failed", "unknown")
-_NO_RAMP, _UNKNOWN_COMMAND, _BAD_REQUEST = "LAB3026", "LAB3014", "LAB5001"
+_NO_RAMP, _UNKNOWN_COMMAND = "LAB3026", "LAB3014"
 # How long a setpoint that cannot be stopped may take to arrive instead. It is the default verify timeout.
 _ARRIVAL_S = 2.0
 _TOO_LATE_TO_CANCEL = ("LAB3019", "LAB3024")
@@ -78,6 +78,9 @@ class Move:
             if error.code != _NO_RAMP:
                 raise
             await self._cancel(committed)
+            if not await self._lab._has_stop_action(self._tag):
+                # Cancelling a write in flight would leave the device's value unknown.
+                await self._lab.command(committed.id, wait="written", timeout=_ARRIVAL_S)
             await self._stop_device(committed)
         # The owner may be writing one more step.
         outcome = await self._lab.command(committed.id, wait="written")
@@ -94,10 +97,7 @@ class Move:
             return
         try:
             await self._lab.stop(self._tag, reason=REASON)
-        except (NotStopped, Rejected) as error:
-            # A node before version 0.4 rejects the request as malformed.
-            if isinstance(error, Rejected) and error.code != _BAD_REQUEST:
-                raise
+        except NotStopped as error:
             if outcome.state in _UNVERIFIED:
                 # The plan has already failed with this outcome.
                 logging.getLogger(__package__).warning("%s", error)

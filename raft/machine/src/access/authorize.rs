@@ -48,16 +48,15 @@ impl Machine {
             Operation::Countersign(request) => operate(&request.tag).and_then(|()| check_recent_login(caller, now)),
             // On a site without authentication, a token must not allow less than an unauthenticated client may do.
             _ if !self.requires_auth() => Ok(()),
-            // In an emergency there is no time to get permissions: `operate` anywhere is enough to set a safe value, to pause a ramp,
-            // or to stop a move.
+            // In an emergency there is no time to get permissions: `operate` anywhere is enough to set a safe value, or to pause or
+            // stop a ramp.
             Operation::Setpoint(request) if self.is_safe_value(&request.tag, &request.value) => {
                 caller.require(Permission::Operate, &AccessTarget::Anywhere)
             }
-            Operation::Ramp { op: RampOp::Pause | RampOp::Stop | RampOp::Halt, .. } => {
-                caller.require(Permission::Operate, &AccessTarget::Anywhere)
-            }
+            Operation::Ramp { op: RampOp::Pause | RampOp::Stop, .. } => caller.require(Permission::Operate, &AccessTarget::Anywhere),
+            // A stop cancels the commands of every device that it stops.
             Operation::Action(request) if self.accept_as_stop(&request.tag, request.value.as_ref(), &request.arguments).is_some() => {
-                caller.require(Permission::Operate, &AccessTarget::Anywhere)
+                self.site.stopped_by(&request.tag).iter().chain([&request.tag]).try_for_each(operate)
             }
             Operation::Setpoint(request) => operate(&request.tag),
             Operation::Action(request) => operate(&request.tag),
@@ -70,9 +69,9 @@ impl Machine {
             }
             Operation::Select(request) => operate(&request.tag),
             Operation::AppendRun(append) => caller.require(Permission::Operate, &device_target(append.device.as_str())),
-            Operation::Ramp { tag, op: RampOp::Resume } | Operation::Deselect { tag, .. } | Operation::ReleaseHold { tag, .. } => {
-                operate(tag)
-            }
+            Operation::Ramp { tag, op: RampOp::Resume | RampOp::Halt }
+            | Operation::Deselect { tag, .. }
+            | Operation::ReleaseHold { tag, .. } => operate(tag),
             Operation::Cancel { id } => caller.require(
                 Permission::Operate,
                 &self.command(id).map_or(AccessTarget::Anywhere, |record| device_target(record.tag.device())),

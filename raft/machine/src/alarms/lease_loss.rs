@@ -32,8 +32,17 @@ impl Machine {
         let devices: BTreeSet<(&str, &str)> = configured.map(|tag| (tag.segment(), tag.device())).collect();
         for (segment, device) in devices {
             let mut text = format!("{} could not renew its lease in time at {}", self.owner_name(Some(node)), time_of_day(at));
-            for (outcome, tags) in [("safe value not confirmed", unconfirmed), ("safe value written", written)] {
-                let names: Vec<&str> = tags.iter().filter(|tag| tag.device() == device).map(TagPath::tag).collect();
+            let outcomes = [
+                ("safe value not confirmed", unconfirmed, true),
+                ("stop not confirmed", unconfirmed, false),
+                ("safe value written", written, true),
+                ("stop accepted", written, false),
+            ];
+            for (outcome, tags, is_value) in outcomes {
+                let is_stopped =
+                    |tag: &TagPath| self.site.tag(tag).is_some_and(|(_, spec)| spec.safe.is_none()) && self.stop_action(tag).is_some();
+                let names: Vec<&str> =
+                    tags.iter().filter(|tag| tag.device() == device && is_stopped(tag) != is_value).map(TagPath::tag).collect();
                 if !names.is_empty() {
                     text.push_str(&format!("; {outcome}: {}", names.join(", ")));
                 }

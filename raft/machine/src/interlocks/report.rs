@@ -84,7 +84,7 @@ impl Machine {
 
     /// Records that an interlock has run a tag's stop action, and cancels the move. A move to the safe value continues.
     fn record_stopped_tag(&mut self, interlock: &Name, tag: &TagPath, effects: &mut Vec<Effect>) {
-        let Some((_, spec)) = self.site.tag(tag).filter(|(_, spec)| spec.stop.is_some()) else { return };
+        let Some((_, spec)) = self.site.tag(tag).filter(|_| self.stop_action(tag).is_some()) else { return };
         let is_to_safe = self.setpoints.get(tag).is_some_and(|setpoint| spec.is_safe(&setpoint.value));
         let has_safe = spec.safe.is_some();
         if !has_safe || (!is_to_safe && self.outstanding_setpoint_command(tag).is_some()) {

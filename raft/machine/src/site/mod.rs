@@ -189,5 +189,9 @@ fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
         .collect();
     let units = if level >= FeatureLevel::Two { UnitSharing::Shared } else { UnitSharing::Exclusive };
     let functions = if level >= FeatureLevel::Three { FunctionSet::Stateless } else { FunctionSet::Basic };
-    if problems.is_empty() { check_with(site, units).into_iter().chain(check_site_with(site, functions)).collect() } else { problems }
+    if problems.is_empty() {
+        check_with(site, units, level >= FeatureLevel::Four).into_iter().chain(check_site_with(site, functions)).collect()
+    } else {
+        problems
+    }
 }

@@ -48,7 +48,6 @@
   const flow = $derived(page.commands.flows.get(tag));
   const isOperable = $derived(reading !== undefined && isWritable(reading) && canOperate(page));
   const isRamping = $derived(isRampActive(reading?.ramp));
-  const isStoppable = $derived(!!config?.stop || !!config?.action?.timeoutMs);
   const hasDraft = $derived(flow?.stage === 'editing' || flow?.stage === 'review');
   /** Whether the device no longer has the value of this tab's command, whose steps end with "Verified". */
   const isLost = $derived(flow?.stage === 'sent' && reading?.setpoint?.lost && reading.setpoint.commandId === flow.request.id);
@@ -65,6 +64,8 @@
     void [page.log.lastControlEntry, selectedUntilMs];
     return isOperable ? explanation.start() : undefined;
   });
+
+  const isStoppable = $derived(!!(config?.stop || config?.action?.timeoutMs || explanation.data?.stopAction));
 
   // The pinned notes must be loaded before the review opens.
   $effect(() => (isOperable ? page.notes.watchPinned() : undefined));

@@ -1,6 +1,5 @@
 <!-- Stops a tag's move or long action, without a review. It is pending until the device is at rest. -->
 <script lang="ts">
-  import { ANYWHERE } from '../../access/permissions';
   import { STEER_WAIT_MS, stopName, untilConfirmed } from '../../command/stop';
   import { RampSteer } from '../../gen/labkeeper/v1/command_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -16,6 +15,6 @@
   }
 </script>
 
-<OperationButton {page} call="SteerRamp" on={ANYWHERE} {name} {send}
+<OperationButton {page} call="SteerRamp" on={tag} {name} {send}
   >{page.operations.all.get(name)?.isPending ? 'Stopping …' : 'Stop'}</OperationButton
 >

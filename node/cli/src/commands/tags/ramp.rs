@@ -127,7 +127,8 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
     };
     let (tag, actor, reason) = (args.tag, args.client.actor(), args.reason);
     let request = v1::SteerRampRequest { tag, how: how.into(), actor, reason, wait_ms_max: 0, id: new_id() };
-    let command = super::stop::steer(&Client::new(&args.client)?, &request).await?.ok_or_else(|| bad_response(&"missing command"))?;
+    let command =
+        super::stop::steer(&Client::new(&args.client)?, &request).await?.command.ok_or_else(|| bad_response(&"missing command"))?;
     let ramp = Ramp::try_from(command.ramp.ok_or_else(|| bad_response(&"missing ramp"))?)?;
     let output = Output { json: args.client.json };
     if output.json {

@@ -1,5 +1,6 @@
 //! `labkeeper stop`: stops a tag's move, ramp or long action, and waits until the device is at rest.
 
+use crate::client::failure::Failure;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
@@ -35,29 +36,50 @@ pub(crate) struct StopArgs {
 pub(crate) async fn run(args: StopArgs) -> Result<(), CliError> {
     let (how, actor) = (v1::RampSteer::Halt.into(), args.client.actor());
     let request = v1::SteerRampRequest { tag: args.tag, how, actor, reason: args.reason, wait_ms_max: WAIT_MS, id: new_id() };
-    let action = steer(&Client::new(&args.client)?, &request).await?;
+    let v1::SteerRampResponse { command: action, at_rest, .. } = steer(&Client::new(&args.client)?, &request).await?;
     let (output, tag) = (Output { json: args.client.json }, request.tag);
-    match action {
-        _ if output.json => {
-            output.json(&serde_json::json!({ "tag": tag, "command": action.map(|action| action.id) }), JsonLayout::Document)
-        }
-        Some(action) => output.line(format!("{tag}: stopped with {}", action.tag)),
-        None => output.line(format!("{tag}: no command is running any more; the tag has no stop action")),
+    if output.json {
+        let result = serde_json::json!({ "tag": tag, "command": action.map(|action| action.id), "at_rest": at_rest });
+        return output.json(&result, JsonLayout::Document);
     }
+    output.line(match (action, at_rest) {
+        (Some(action), true) => format!("{tag}: stopped with {}", action.tag),
+        (None, true) => format!("{tag}: no command is running, and the device is at rest"),
+        (Some(action), false) => format!("{tag}: the device has accepted {}; whether it is at rest is not known", action.tag),
+        (None, false) => format!("{tag}: its ramp or action has ended; whether the device is at rest is not known"),
+    })
 }
 
 /// Sends a request, and repeats it for as long as the node reports an unconfirmed stop.
-pub(super) async fn steer(client: &Client, request: &v1::SteerRampRequest) -> Result<Option<v1::Command>, CliError> {
+pub(super) async fn steer(client: &Client, request: &v1::SteerRampRequest) -> Result<v1::SteerRampResponse, CliError> {
     let until = Instant::now() + client.timeout();
     loop {
-        let call = async |channel, _| CommandServiceClient::new(channel).steer_ramp(request.clone()).await.map(Response::into_inner);
-        let response = client.call(Retry::Idempotent, call).await?;
+        let response = match send(client, request).await {
+            Err(failure) if failure.code() == Some(ErrorCode::BadRequest) && failure.error.message.contains("how: ") => {
+                return Err(stop_at_old_node(client, request).await);
+            }
+            response => response?,
+        };
         if response.unconfirmed.is_empty() {
-            return Ok(response.command);
+            return Ok(response);
         }
         if Instant::now() >= until {
             let (code, message) = (ErrorCode::NotStopped, response.unconfirmed);
             return Err(CliError::from_wire(&v1::Error { code: code.to_string(), message, remedy: code.remedy().to_owned() }));
         }
     }
+}
+
+async fn send(client: &Client, request: &v1::SteerRampRequest) -> Result<v1::SteerRampResponse, Failure> {
+    let call = async |channel, _| CommandServiceClient::new(channel).steer_ramp(request.clone()).await.map(Response::into_inner);
+    client.call(Retry::Idempotent, call).await
+}
+
+/// Stops the tag's ramp, which is all that a node before version 0.4 can do.
+async fn stop_at_old_node(client: &Client, request: &v1::SteerRampRequest) -> CliError {
+    let outcome = match send(client, &v1::SteerRampRequest { how: v1::RampSteer::Stop.into(), ..request.clone() }).await {
+        Ok(_) => "its ramp is being stopped".to_owned(),
+        Err(failure) => failure.error.message,
+    };
+    CliError::failed(ErrorCode::NotStopped, format!("{} may still be moving: the node is too old to stop a device; {outcome}", request.tag))
 }

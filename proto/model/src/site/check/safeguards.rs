@@ -21,7 +21,7 @@ const PARAMETERS_MAX: usize = 64;
 const AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// Validates all groups, conditions and interlocks.
-pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
+pub(super) fn check(findings: &mut Findings, site: &SiteSpec, has_stops: bool) {
     for (name, devices) in &site.groups {
         findings.within(&["groups", name.as_str()], |f| check_group(f, site, devices));
     }
@@ -29,7 +29,7 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
         findings.within(&["conditions", name.as_str()], |f| f.check_text_len("description", "", &condition.description));
     }
     for (name, interlock) in &site.interlocks {
-        findings.within(&["interlocks", name.as_str()], |f| check_interlock(f, site, interlock));
+        findings.within(&["interlocks", name.as_str()], |f| check_interlock(f, site, interlock, has_stops));
     }
 }
 
@@ -43,7 +43,7 @@ fn check_group(findings: &mut Findings, site: &SiteSpec, devices: &[Name]) {
     }
 }
 
-fn check_interlock(findings: &mut Findings, site: &SiteSpec, interlock: &InterlockSpec) {
+fn check_interlock(findings: &mut Findings, site: &SiteSpec, interlock: &InterlockSpec, has_stops: bool) {
     findings.check_text_len("description", "", &interlock.description);
     if interlock.tags.is_empty() {
         findings.error(&["tags"], "it guards nothing".into(), "name the tags that it guards");
@@ -60,7 +60,8 @@ fn check_interlock(findings: &mut Findings, site: &SiteSpec, interlock: &Interlo
             Some((_, tag)) if !tag.access.is_writable() => {
                 findings.error(&["tags"], format!("{path} is never written"), "guard the tags that drive something");
             }
-            Some((_, tag)) if interlock.stage.forces_safe() && tag.safe.is_none() && tag.action.is_none() && tag.stop.is_none() => {
+            Some(_) if has_stops && site.stop_action(path).is_some() => {}
+            Some((_, tag)) if interlock.stage.forces_safe() && tag.safe.is_none() && tag.action.is_none() => {
                 let message = format!("{path} has no safe value to be forced to");
                 findings.error(&["tags"], message, "declare safe = ... for the tag, or use stage = \"permit\"");
             }

@@ -11,6 +11,12 @@ use labkeeper_model::{CommandState, ErrorCode, TagPath, Value};
 use std::sync::Arc;
 
 impl Machine {
+    /// Returns the stop action of a setpoint.
+    #[must_use]
+    pub fn stop_action(&self, setpoint: &TagPath) -> Option<TagPath> {
+        self.site.stop_action(setpoint).filter(|_| self.feature_level() >= FeatureLevel::Four)
+    }
+
     /// Returns whether a command is a stop. It then overtakes other commands, and no hold, control lock or interlock blocks it.
     #[must_use]
     pub fn is_stop(&self, record: &TagCommand) -> bool {
