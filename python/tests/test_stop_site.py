@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import time
 
 import pytest
 from conftest import LONG_LEASE, settled
@@ -110,6 +111,23 @@ def test_cancelled_restore_stops_its_move(hall):
     assert hall.lab.read(TARGET).setpoint.state == "cancelled"
 
 
+def test_rest_from_before_the_move_does_not_confirm_a_stop(hall):
+    began = time.monotonic()
+    hall.lab.set(TARGET, 9, wait="written")
+    assert hall.lab.stop(TARGET) and time.monotonic() - began > 0.9
+
+
+def test_readback_on_its_way_to_the_safe_value_verifies_nothing(hall):
+    door = f'safe = 0\n[interlocks.door]\nstage = "interlock"\nrequire = "{PLAIN} == 0"\nmax_age = "1m"\ntags = ["{TARGET}"]\n'
+    hall.apply(hall.text.replace(MOVE_KEYS, door))
+    move = until(lambda: hall.lab.set(TARGET, 9, wait="written", check=False), "the setpoint is accepted")
+    hall.write_register("axis", 2, 1)
+    until(lambda: hall.lab.measure(TARGET).value == 0, "the safe value is written")
+    hall.write_register("axis", 1, 9)
+    with pytest.raises(labkeeper.VerifyFailed, match="interlock door"):
+        hall.lab.command(move.id, wait="verified", check=True)
+
+
 def test_cancel_of_a_move_is_refused_and_names_the_stop(hall):
     with pytest.raises(labkeeper.Rejected, match="labkeeper stop TAG"):
         hall.lab.set(TARGET, 9, wait="written").cancel()
@@ -125,10 +143,10 @@ def test_next_owner_sends_a_stop_and_does_not_repeat_the_move(tmp_path):
         assert (lab.command(move.id).state, lab.measure(TARGET).value) == ("cancelled", 3)
 
 
-def test_lost_lease_stops_a_move(tmp_path):
-    text = on_free_ports(AXIS.replace("simulate =", 'on_lease_loss = "safe"\nsimulate ='))
+def test_lost_lease_stops_a_move_which_its_echo_does_not_verify(tmp_path):
+    text = on_free_ports(AXIS.replace("simulate =", 'on_lease_loss = "safe"\nsimulate =').replace('"position"', '"target"'))
     with Site(tmp_path, text, node_toml='[timing]\nlease = "9s"\nwrite_timeout = "2s"\nguard = "3s"') as site, settled(site) as lab:
-        lab.set(TARGET, 9, wait="written")
+        move = lab.set(TARGET, 9, wait="written")
         others = set(site.nodes.values()) - {site.owner("hall")}
         for other in others:
             other.freeze()
@@ -136,6 +154,7 @@ def test_lost_lease_stops_a_move(tmp_path):
         for other in others:
             other.thaw()
         until(lambda: "stop accepted: target" in site.cli("audit", "ls"), "the stop is audited")
+        assert lab.command(move.id, wait="verified").state == "verify_failed"
 
 
 def test_mixed_site_stops_ramps_and_claims_no_other_stop(tmp_path):

@@ -11,7 +11,7 @@ use crate::commit::{commit_and_wait, with_request_id};
 use crate::error::ApiError;
 use crate::services::Services;
 use crate::{request, wire};
-use labkeeper_field::capabilities;
+use labkeeper_field::{START_DELAY_MAX, capabilities};
 use labkeeper_host::clock;
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RampOp, RampState, RequestOrigin};
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
@@ -52,6 +52,14 @@ pub(crate) fn action_of(machine: &Machine, tag: &TagPath) -> Option<TagPath> {
     let site = machine.site();
     let action = site.stop_action(tag).or_else(|| (!site.stopped_by(tag).is_empty()).then(|| tag.clone()));
     action.filter(|_| machine.feature_level() >= FeatureLevel::Four)
+}
+
+/// Returns whether a tag's unverified setpoint was sent so recently that the device may not show its move yet.
+fn may_start_late(machine: &Machine, tag: &TagPath) -> bool {
+    let setpoint = machine.setpoint(tag).filter(|setpoint| setpoint.state != CommandState::Verified);
+    let Some(record) = setpoint.and_then(|setpoint| machine.command(&setpoint.command_id)) else { return false };
+    let sent = record.steps.iter().find(|(state, _)| *state == CommandState::Written).or(record.steps.last());
+    sent.is_some_and(|(_, at)| clock::now().saturating_since(*at) < START_DELAY_MAX)
 }
 
 impl Stop {
@@ -157,6 +165,9 @@ impl Stop {
             // `done` also decides about a stop whose response was lost.
             if let Some((_, error)) = record.error.as_ref().filter(|_| !has_done || record.state() != CommandState::Unknown) {
                 return Err(Failed(format!("{} ended as {}: {error}", record.tag, record.state())));
+            }
+            if self.services.cluster.read(|machine| may_start_late(machine, &tag)) {
+                return Err(Pending("its last move may not have started yet".into()));
             }
             if has_done { self.check_done(&tag).await } else { self.check_still(&tag).await }?;
         }

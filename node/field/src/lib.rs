@@ -28,3 +28,4 @@ pub mod segment;
 pub mod telemetry;
 
 pub use labkeeper_drivers::{capabilities, descriptor};
+pub use labkeeper_ownership::arrival::START_DELAY_MAX;

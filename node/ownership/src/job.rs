@@ -188,8 +188,8 @@ impl SetpointJob {
     pub fn handle_motion(&mut self, motion: Motion, now: Timestamp) {
         let elapsed = match self.phase {
             Phase::Verifying { until } => self.verify_timeout().saturating_sub(until.saturating_since(now)),
-            // An earlier owner's write is older than the takeover.
-            _ => START_DELAY_MAX,
+            // After an edit or a handover, the earlier write may be only milliseconds old.
+            _ => Duration::ZERO,
         };
         self.arrival.handle(motion, elapsed);
     }

@@ -314,3 +314,13 @@ fn move_that_ends_elsewhere_fails_before_its_timeout() {
     let fault = |at| (at, Motion::Faulty(String::new()), 20.0);
     assert_eq!(follow_move("position", &[fault(5), fault(1_000)]), Some((1_000, CommandState::VerifyFailed)));
 }
+
+#[test]
+fn inherited_echo_waits_for_the_start_of_the_move() {
+    let mut job = job(CommandState::Written, verify(), true);
+    let has_ended = [5, 1_004, 1_005].map(|at| {
+        job.handle_motion(Motion::AtRest, ms(at));
+        job.handle(reads(20.0, at), ms(at)) == Next::End
+    });
+    assert_eq!((has_ended, states(&mut job)), ([false, false, true], vec![CommandState::Verified]));
+}

@@ -15,6 +15,7 @@ use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
+use labkeeper_model::site::OnLeaseLoss;
 use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
 use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job::{Event, Next, SetpointJob, current_value};
@@ -69,7 +70,7 @@ impl Runner {
                 Next::Read(pause) => {
                     sleep_unless_zero(pause).await;
                     let (motion, reading) = self.read_evidence(readback.as_ref()).await;
-                    job.handle_motion(motion, clock::now());
+                    job.handle_motion(self.interruption(job.wanted(), &motion).unwrap_or(motion), clock::now());
                     Event::Read(reading)
                 }
                 Next::Write(pause) => {
@@ -111,6 +112,21 @@ impl Runner {
             (motion, _) => motion,
         };
         (motion, reading)
+    }
+
+    /// Returns why no reading can verify the command any more, if Labkeeper itself may have ended the move.
+    fn interruption(&self, wanted: &Value, motion: &Motion) -> Option<Motion> {
+        let (segment, record) = (&self.segment, &self.record);
+        if let Some((_, reason)) = segment.overrides.refusal(&record.tag, wanted, record.log_index) {
+            // `Short` leaves time for the interlock's report, which cancels a stopped command.
+            return Some(if segment.site.stop_action(&record.tag).is_some() { Motion::Short(reason) } else { Motion::Faulty(reason) });
+        }
+        let (device, spec) = segment.site.tag(&record.tag).filter(|_| *motion == Motion::AtRest)?;
+        let is_own_readback = spec.verify.as_ref().is_none_or(|verify| verify.readback == self.tag);
+        let is_inherited = record.dispatched_epoch.is_some_and(|epoch| epoch != segment.epoch);
+        let may_be_stopped = is_inherited && device.on_lease_loss == OnLeaseLoss::Safe && spec.stop.is_some();
+        (may_be_stopped && is_own_readback && !capabilities(device).confirms_final_value)
+            .then(|| Motion::Short("the previous owner may have stopped the move".into()))
     }
 
     /// Writes to the command's tag, but only before `deadline` and while `precondition` holds for the command's record. If only an
