@@ -21,12 +21,15 @@ const FORCE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// does not accept its safe value then gets 144 writes a day. Device memory that endures 100,000 writes then survives a trip that lasts two
 /// years.
 const FORCE_RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
-/// The number of attempts that still count once an output is safe or its device is offline. It limits the next delay to 64 s. With no
-/// attempts kept, a readback with noise at the edge of its tolerance, or a device that each write takes offline, would never back off.
+/// The number of attempts that still count once an output is safe or its device is offline. Noise at the edge of the tolerance then costs
+/// one write a minute. A rise or a return of the device does not wait for that.
 const ATTEMPTS_KEPT_MAX: u32 = WRITES_MAX + 5;
+/// The same after a lost write, which wears no memory. The delay of 4 s leaves most of a shared line's time to other devices.
+const ATTEMPTS_LOST_MAX: u32 = WRITES_MAX + 1;
 /// An output that kept its value for this long is not ramping, so its next change is a new setting. It equals ten default poll intervals.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
-/// A noisy readback is rising if its distance from the safe value has grown by this factor since the last attempt.
+/// A noisy readback is rising if its distance from the safe value has grown by this factor, and by twice the tolerance, since the last
+/// attempt.
 const RISE_FACTOR: f64 = 1.25;
 
 /// The outcome of an attempt to write a tag's safe value.
@@ -34,8 +37,10 @@ const RISE_FACTOR: f64 = 1.25;
 pub enum SafeWriteOutcome {
     /// The device acknowledged the write.
     Written,
-    /// The write was sent, and the device refused it or did not respond.
+    /// The device responded to the write with an error.
     Unconfirmed,
+    /// The write was sent, and the device did not respond.
+    Unanswered,
     /// Nothing was sent.
     NotSent,
 }
@@ -60,6 +65,7 @@ pub struct SafeWriteSchedule {
     /// Whether the last attempt reached the device. Only such attempts back off, so that a device is written as soon as it returns.
     was_reached: bool,
     was_acknowledged: bool,
+    was_unanswered: bool,
     /// The output's own value after its last change by more than the tolerance.
     left_at: Option<Value>,
     changed_at: Option<Moment>,
@@ -73,10 +79,8 @@ pub struct SafeWriteSchedule {
     rose_at: Option<Moment>,
     /// The readback's smallest distance from the safe value since the last attempt.
     closest: Option<f64>,
-    /// When the device was last offline or had a bad readback.
-    absent_at: Option<Moment>,
-    /// Whether the current outage began after the device had been responding steadily.
-    is_new_outage: bool,
+    /// Whether the device was offline or had a bad readback at the last evaluation.
+    was_absent: bool,
 }
 
 impl SafeWriteSchedule {
@@ -92,8 +96,18 @@ impl SafeWriteSchedule {
         if let Some(value) = readback.flatten() {
             self.handle_readback(value, safe, tolerance, now);
         }
-        self.handle_presence(state.is_offline || readback == Some(None), now);
+        let is_absent = state.is_offline || readback == Some(None);
+        let has_returned = std::mem::replace(&mut self.was_absent, is_absent) && !is_absent;
         let is_safe = self.is_safe(safe, tolerance, state);
+        if is_safe {
+            self.prompt_attempts = 0;
+        } else if has_returned {
+            self.prompt_attempts = WRITES_MAX;
+        }
+        let stored = state.output.as_ref().or(state.readback.as_ref()).and_then(shown_value);
+        if self.was_unanswered && stored.is_none_or(|value| !value.within(safe, tolerance)) {
+            self.attempts = self.attempts.min(ATTEMPTS_LOST_MAX);
+        }
         if state.output.as_ref().is_some_and(|sample| sample.quality != Quality::Good) {
             self.attempts_before_fault.get_or_insert(self.attempts);
         } else if let Some(before) = self.attempts_before_fault.take().filter(|_| !is_safe) {
@@ -115,7 +129,8 @@ impl SafeWriteSchedule {
     /// Records the outcome of an attempt.
     pub fn handle_outcome(&mut self, outcome: SafeWriteOutcome) {
         self.was_acknowledged = outcome == SafeWriteOutcome::Written;
-        self.was_reached = self.was_acknowledged || (outcome == SafeWriteOutcome::Unconfirmed && !self.was_offline);
+        self.was_unanswered = outcome == SafeWriteOutcome::Unanswered;
+        self.was_reached = self.was_acknowledged || (outcome != SafeWriteOutcome::NotSent && !self.was_offline);
         self.attempts = self.attempts.saturating_add(u32::from(self.was_reached));
         self.prompt_attempts = if self.was_acknowledged { 0 } else { self.prompt_attempts.saturating_sub(u32::from(self.was_reached)) };
     }
@@ -148,30 +163,20 @@ impl SafeWriteSchedule {
         self.left_at = Some(value.clone());
     }
 
-    /// Skips the backoff if a steady or falling readback moves away from the safe value. A readback that keeps doing so may be noise, and only
-    /// shortens the backoff.
+    /// Skips the backoff if a steady or falling readback moves away from the safe value. A readback that keeps doing so may be noise, and needs
+    /// a larger rise.
     fn handle_readback(&mut self, value: &Value, safe: &Value, tolerance: f64, now: Moment) {
-        if let Some(distance) = distance(value, safe) {
-            let closest = self.closest.map_or(distance, |closest| closest.min(distance));
-            self.closest = Some(closest);
-            if distance > closest * RISE_FACTOR + tolerance {
-                self.attempts = self.attempts.min(ATTEMPTS_KEPT_MAX);
-            }
+        let distance = distance(value, safe).unwrap_or(if value == safe { 0.0 } else { f64::INFINITY });
+        let closest = self.closest.map_or(distance, |closest| closest.min(distance));
+        self.closest = Some(closest);
+        if distance > closest * RISE_FACTOR + 2.0 * tolerance {
+            self.prompt_attempts = WRITES_MAX;
         }
         if self.readback.as_ref().is_some_and(|old| value.within(old, tolerance)) {
             return;
         }
         let is_away = self.readback.replace(value.clone()).is_some_and(|old| !is_closer(value, &old, safe));
         if is_away && !value.within(safe, tolerance) && is_long_ago(self.rose_at.replace(now), now) {
-            self.prompt_attempts = WRITES_MAX;
-        }
-    }
-
-    /// Skips the backoff when a device returns, because it may have restarted. A connection that keeps failing does not.
-    fn handle_presence(&mut self, is_absent: bool, now: Moment) {
-        if is_absent {
-            self.is_new_outage |= is_long_ago(self.absent_at.replace(now), now);
-        } else if std::mem::take(&mut self.is_new_outage) {
             self.prompt_attempts = WRITES_MAX;
         }
     }

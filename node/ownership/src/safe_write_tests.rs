@@ -1,4 +1,4 @@
-use super::SafeWriteOutcome::{NotSent, Unconfirmed, Written};
+use super::SafeWriteOutcome::{NotSent, Unanswered, Unconfirmed, Written};
 use super::*;
 use labkeeper_model::{BadReason, Timestamp, UncertainReason};
 
@@ -106,12 +106,24 @@ fn writes_back_off_while_the_readback_is_bad_noisy_or_falling() {
 }
 
 #[test]
-fn flapping_readback_or_connection_costs_one_write_a_minute() {
-    let noise = attempts(|second| (state((0.0, GOOD), (f64::from(second % 2), GOOD)), Written));
+fn noise_at_the_edge_of_the_tolerance_costs_one_write_a_minute() {
+    let seconds = attempts(|second| (state((0.0, GOOD), (f64::from(second % 2), GOOD)), Written));
+    assert!((55..70).contains(&seconds.len()), "{seconds:?}");
+}
+
+#[test]
+fn flapping_readback_or_connection_is_written_each_time() {
+    let power = attempts(|second| (state((0.0, GOOD), (if second % 2 == 0 { 50.0 } else { 0.0 }, GOOD)), Written));
     let outages = attempts(|second| if second % 2 == 0 { (reads(50.0), Unconfirmed) } else { (offline(), NotSent) });
-    for seconds in [noise, outages] {
-        assert!((55..70).contains(&seconds.len()), "{seconds:?}");
+    for seconds in [power, outages] {
+        assert!((0..3_600).step_by(2).all(|second| seconds.contains(&second)), "{seconds:?}");
     }
+}
+
+#[test]
+fn unanswered_write_backs_off_only_if_it_has_arrived() {
+    assert!(attempts(|_| (reads(50.0), Unanswered)).windows(2).all(|pair| pair[1] - pair[0] <= 4));
+    assert_eq!(attempts(|_| (state((0.0, GOOD), (50.0, GOOD)), Unanswered)), BACKOFF);
 }
 
 #[test]
@@ -153,9 +165,9 @@ fn separate_readback_that_rises_without_having_been_safe_is_written_at_once() {
 }
 
 #[test]
-fn noisy_readback_that_rises_is_written_within_a_minute() {
+fn noisy_readback_that_rises_is_written_at_once() {
     let power = |second| f64::from(second % 3 + if second < 1_030 { 50 } else { 90 });
-    assert!(attempts(|second| (state((0.0, GOOD), (power(second), GOOD)), Written)).contains(&1_088));
+    assert!(attempts(|second| (state((0.0, GOOD), (power(second), GOOD)), Written)).contains(&1_030));
 }
 
 #[test]

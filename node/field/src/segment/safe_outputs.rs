@@ -181,6 +181,7 @@ impl ForcedTag {
                 let outcome = match &result {
                     Ok(_) => SafeWriteOutcome::Written,
                     Err(WriteError::NotSent(_)) => SafeWriteOutcome::NotSent,
+                    Err(WriteError::MayHaveReached(error)) if !error.device_responded() => SafeWriteOutcome::Unanswered,
                     Err(_) => SafeWriteOutcome::Unconfirmed,
                 };
                 self.schedule.handle_outcome(outcome);
