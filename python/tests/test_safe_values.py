@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from conftest import LONG_LEASE
 from harness import Site, until
-from rigging import HEAD, good, tool
+from rigging import HEAD, good, has_ended, tool
 
 import labkeeper
 from labkeeper.driver._code import Code
@@ -31,13 +31,13 @@ def start(tmp_path, env):
     (tmp_path / "writes").write_text("50\n")
     with contextlib.ExitStack() as stack:
 
-        def start(nodes=1, timing=LONG_LEASE, **heater_keys):
+        def start(nodes=1, timing=LONG_LEASE, edit=str, **heater_keys):
             text = HEAD
             keys = {"segment": "hall", "driver": "python", "code": CODE.title, "digest": CODE.digest(), "link": "own"}
             keys |= {"poll": "200ms", "timeout": "20s", "settings": {"folder": str(tmp_path)}}
             for cls, more in [("Door", {}), ("Heater", heater_keys)]:
                 text, _ = update_site(text, cls.lower(), keys | {"class": cls} | more, tags(CODE.load(cls)))
-            site = stack.enter_context(Site(tmp_path, text + INTERLOCK, nodes=nodes, env=env, node_toml=timing))
+            site = stack.enter_context(Site(tmp_path, edit(text + INTERLOCK), nodes=nodes, env=env, node_toml=timing))
             wait_until_healthy(site)
             return site, stack.enter_context(labkeeper.Lab(site.endpoints, actor="ann", timeout=30))
 
@@ -92,7 +92,8 @@ def test_safe_value_interrupts_an_action_that_blocks_the_driver(start, tmp_path)
         baking.wait(30, until="written")
 
 
-def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, tmp_path):
+@pytest.mark.parametrize("is_taken_over", [False, True])
+def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, tmp_path, is_taken_over):
     site, lab = start()
     good(lab, POWER)
     ramp = lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
@@ -104,9 +105,70 @@ def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, 
     until(lambda: site.json("interlocks", "ls")["interlocks"][0]["state"] == "tripped", "the trip is reported")
     (tmp_path / "open").unlink()
     wait_until_healthy(site)
-    site.cli("ramp", "resume", POWER)
+    if is_taken_over:
+        site.nodes["lab-a"].kill()
+        site.nodes["lab-a"].start()
+        good(lab, POWER)
+    with pytest.raises(AssertionError, match="not being approached"):
+        site.cli("ramp", "resume", POWER)
     until(lambda: lab.command(ramp.id).state == "failed" or power(tmp_path), "the ramp fails or continues")
     assert power(tmp_path) == 0
+
+
+def protect(text):
+    text = text.replace('stage = "interlock"', 'stage = "protect"')
+    return re.sub(r"(safe = [\d.]+)(\n?)", lambda found: f'{found[1]}{found[2] or ", "}takeover = "reassert"{found[2]}', text)
+
+
+def die_after_safe_write(site, lab, folder):
+    """Leaves the same state as an owner that has written the safe value, and has reported nothing."""
+    pid = good(lab, "hall/heater/pid")
+    site.nodes["lab-a"].kill()
+    until(lambda: has_ended(pid), "the driver has ended")
+    (folder / "writes").write_text("0\n")
+    site.nodes["lab-a"].start()
+
+
+@pytest.mark.parametrize("is_ramp", [False, True])
+def test_trip_that_was_never_reported_latches_and_the_output_stays_off(start, tmp_path, is_ramp):
+    site, lab = start(edit=protect)
+    good(lab, POWER)
+    command = lab.set(POWER, 5_000, ramp_per_s=1 if is_ramp else None, wait="committed")
+    until(lambda: lab.command(command.id).state == ("dispatched" if is_ramp else "verified"), "the heater is on")
+    die_after_safe_write(site, lab, tmp_path)
+    until(lambda: power(tmp_path) or site.json("interlocks", "ls")["interlocks"][0]["state"] == "latched", "it latches or heats")
+    assert set(map(float, (tmp_path / "writes").read_text().split())) == {0}
+    site.cli("interlocks", "reset", "door")
+    assert lab.command(command.id).state == ("failed" if is_ramp else "verified")
+    lab.set(POWER, 20, wait="verified")
+
+
+def test_output_that_is_still_on_shows_that_there_was_no_trip(start, tmp_path):
+    site, lab = start(edit=lambda text: protect(text).replace(f'["{POWER}"]', f'["{POWER}", "hall/heater/fan"]'))
+    good(lab, POWER)
+    lab.set(POWER, 70, wait="verified")
+    die_after_safe_write(site, lab, tmp_path)
+    until(lambda: active(lab, "setpoint-lost"), "the alarm is raised")
+    wait_until_healthy(site)
+    assert (power(tmp_path), good(lab, "hall/heater/fan")) == (0, 1)
+
+
+def test_ramp_does_not_restart_from_a_safe_value_that_was_never_reported(start, tmp_path):
+    site, lab = start()
+    good(lab, POWER)
+    ramp = lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
+    until(lambda: lab.command(ramp.id).state == "dispatched", "the ramp runs")
+    die_after_safe_write(site, lab, tmp_path)
+    until(lambda: lab.command(ramp.id).state == "failed" or power(tmp_path), "the ramp fails or continues")
+    assert power(tmp_path) == 0
+
+
+def test_successor_raises_the_alarm_for_a_lost_lease_that_was_never_reported(start, tmp_path):
+    site, lab = start(on_lease_loss="safe")
+    good(lab, POWER)
+    lab.set(POWER, 70, wait="verified")
+    die_after_safe_write(site, lab, tmp_path)
+    assert "found at its safe value" in until(lambda: active(lab, "lease-loss"), "the alarm is raised").text
 
 
 def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path):

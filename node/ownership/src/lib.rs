@@ -27,6 +27,7 @@
 pub mod action;
 pub mod arrival;
 pub mod assignment;
+pub mod earlier_trips;
 pub mod effect;
 pub mod expiry;
 pub mod forced_stop;

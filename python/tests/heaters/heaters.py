@@ -31,6 +31,18 @@ class Heater(Driver):
             with Path(self.folder, "writes").open("a") as writes:
                 writes.write(f"{value}\n")
 
+    @tag(safe=0)
+    def fan(self) -> float:
+        return 0 if self._has("fan-off") else 1
+
+    @fan.write
+    def write_fan(self, value: float) -> None:
+        Path(self.folder, "fan-off").touch()
+
+    @tag()
+    def pid(self) -> int:
+        return os.getpid()
+
     @action(timeout="10m")
     def bake(self) -> None:
         Path(self.folder, "baking").touch()

@@ -10,6 +10,7 @@
 //! the responses to requests in flight. If the lease is lost, the task is aborted, because it must not wait for anything.
 
 use super::Segment;
+use super::overrides::Override;
 use crate::execute::Execution;
 use crate::execute::policy_ramp::PolicyRamp;
 use crate::execute::runner::Runner;
@@ -18,9 +19,10 @@ use futures::stream::{BoxStream, SelectAll, unfold};
 use labkeeper_drivers::capabilities;
 use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, TakeoverReport};
-use labkeeper_model::{CommandId, LogIndex, Name, TagPath, Value};
+use labkeeper_model::{CommandId, ErrorCode, LogIndex, Name, Quality, TagPath, Value};
 use labkeeper_ownership::assignment;
-use labkeeper_ownership::reconcile::reconcile_device;
+use labkeeper_ownership::earlier_trips::EarlierTrips;
+use labkeeper_ownership::reconcile::{Decision, reconcile_device};
 use labkeeper_ownership::takeover::{Event, Stage, Takeover};
 use labkeeper_supervision::{ChildError, Context};
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,12 +97,18 @@ fn milestone_changes(segment: &Segment) -> SelectAll<BoxStream<'static, ()>> {
     changes
 }
 
+fn good_value(segment: &Segment, tag: &TagPath) -> Option<Value> {
+    let (input, _) = segment.inputs().timed_input(tag)?;
+    input.value.filter(|_| input.quality == Quality::Good)
+}
+
 struct Control {
     segment: Arc<Segment>,
     /// The log index that was applied when this task started. Commands up to this index are inherited, because an earlier owner may have
     /// started them (A7).
     inherited_until: LogIndex,
     takeover: Takeover,
+    earlier_trips: EarlierTrips,
     /// The running command jobs. There is at most one per tag, because a newer setpoint supersedes the older one.
     jobs: JoinSet<()>,
     /// The commands for which a job was started, with the task id while it runs. A finished job's entry is kept until its last report is in
@@ -121,11 +129,13 @@ impl Control {
         let inherited_until = segment.context.cluster.read(labkeeper_machine::Machine::applied);
         let takeover =
             Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
+        let earlier_trips = segment.context.cluster.read(|machine| EarlierTrips::new(machine, &segment.name, segment.epoch));
         let (jobs, writes, policy_ramps) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
         Self {
             segment,
             inherited_until,
             takeover,
+            earlier_trips,
             jobs,
             started: BTreeMap::new(),
             interrupted: BTreeSet::new(),
@@ -150,7 +160,8 @@ impl Control {
     /// Passes each device's milestones (connected, claimed and first read) from the buses to the takeover.
     fn update_takeover(&mut self) {
         let now = clock::now();
-        for (_, handle) in self.segment.buses() {
+        let segment = Arc::clone(&self.segment);
+        for (_, handle) in segment.buses() {
             for (device, milestones) in handle.milestones() {
                 if self.takeover.stage(device.as_str()).is_none_or(|stage| stage >= Stage::Reconciling) || self.segment.is_stopping(&device)
                 {
@@ -164,13 +175,37 @@ impl Control {
                 }
                 // Takeover policies need good readings, so they wait for the `alive` tag.
                 if milestones.first_reading_at.is_some() && !handle.is_liveness_unknown(&device) {
-                    let readings = self.segment.readings(&device);
-                    let decisions = self.segment.context.cluster.read(|machine| reconcile_device(machine, &device, &readings));
+                    let decisions = self.reconcile(&device);
                     self.takeover.handle_read(&device, decisions, now);
                 }
             }
         }
+        for (interlock, reason) in self.earlier_trips.take_trips(&segment.site, &|tag| good_value(&segment, tag), clock::boot()) {
+            segment.interlocks.trip(&interlock, reason);
+        }
         self.takeover.handle_timeout(clock::boot());
+    }
+
+    /// Decides about the setpoints of a device that has just been read. Inherited work must not undo an earlier owner's safe values.
+    fn reconcile(&mut self, device: &Name) -> Vec<(TagPath, Decision)> {
+        let (segment, now) = (&self.segment, clock::boot());
+        let readings = segment.readings(device);
+        let mut decisions = segment.context.cluster.read(|machine| reconcile_device(machine, device, &readings));
+        for output in self.earlier_trips.handle_read(&segment.site, device, &|tag| good_value(segment, tag), now) {
+            if let Some((_, decision)) = decisions.iter_mut().find(|(tag, _)| *tag == output.tag) {
+                if let ReconcileOutcome::Reasserted { actual } = decision.outcome.clone()
+                    && output.forbids_reassert()
+                {
+                    *decision = Decision { outcome: ReconcileOutcome::DrivenSafe { actual }, write: None };
+                }
+                // A setpoint with a decision has no open command.
+                continue;
+            }
+            let (applied, code) = (self.inherited_until, ErrorCode::WriteFailed);
+            let reason = "the tag went to its safe value before the takeover, after the command was accepted".to_owned();
+            segment.overrides.insert(output.tag, Override { safe: output.safe, applied, blocks_until: now, code, reason });
+        }
+        decisions
     }
 
     /// Executes the takeover's pending events.

@@ -191,6 +191,14 @@ impl InterlockEvaluator {
         self.config().interlocks.is_empty()
     }
 
+    /// Trips an interlock as a momentary violation would.
+    pub(super) fn trip(&self, name: &Name, reason: String) {
+        let record = self.recorded(name);
+        if let Some(interlock) = self.config().interlocks.iter().find(|interlock| interlock.name == *name) {
+            interlock.state.lock().handle(Requirement::Violated(reason), record, clock::boot());
+        }
+    }
+
     /// Evaluates every interlock.
     #[must_use]
     pub fn evaluate_all(&self) -> InterlockEvaluation {

@@ -26,7 +26,8 @@ impl Overrides {
     pub(super) fn insert(&self, tag: TagPath, new: Override) {
         let mut overrides = self.0.lock();
         let blocks_until = overrides.get(&tag).map_or(new.blocks_until, |old| old.blocks_until.max(new.blocks_until));
-        overrides.insert(tag, Override { blocks_until, ..new });
+        let applied = overrides.get(&tag).map_or(new.applied, |old| old.applied.max(new.applied));
+        overrides.insert(tag, Override { applied, blocks_until, ..new });
     }
 
     /// Returns the error that ends work which began at the log entry `began` and would now write `value`.

@@ -1,13 +1,13 @@
 //! Applies owners' reports on interlocks, and updates the interlock states after a configuration change.
 
 use super::{InterlockState, Verdict};
-use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, ReconcileOutcome};
 use crate::text::{self, MESSAGE_LEN_MAX, truncate};
+use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{InterlockSpec, InterlockStage, SiteSpec};
-use labkeeper_model::{AlarmId, Epoch, Name, NodeId, TagPath};
+use labkeeper_model::{AlarmId, CommandState, Epoch, ErrorCode, Name, NodeId, TagPath};
 
 /// The content of one report.
 pub(super) struct InterlockReport {
@@ -115,7 +115,25 @@ impl Machine {
         effects.push(Effect::InterlockChanged { interlock: interlock.clone() });
     }
 
-    /// Signals that an interlock's record has changed, and updates its alarms to match.
+    /// Ends the ramps and the unconfirmed setpoints of the tags that an interlock forces, so that no owner continues them after the trip.
+    fn end_forced_setpoints(&mut self, interlock: &Name, effects: &mut Vec<Effect>) {
+        let forcing = self.site.interlocks.get(interlock).filter(|spec| spec.stage.forces_safe());
+        for tag in forcing.map(|spec| spec.tags.clone()).unwrap_or_default() {
+            let Some(id) = self.outstanding_setpoint_command(&tag) else { continue };
+            let Some(((_, spec), setpoint)) = self.site.tag(&tag).zip(self.setpoints.get(&tag)) else { continue };
+            if setpoint.state == CommandState::Written || spec.is_safe(&setpoint.value) {
+                continue;
+            }
+            if spec.stop.is_some() {
+                self.cancel_move(&tag, (&format!("interlock {interlock}"), ""), effects);
+            } else if spec.safe.is_some() {
+                let message = format!("interlock {interlock}: it tripped after the command was accepted");
+                self.end_command(&id, CommandState::Failed, (ErrorCode::InterlockTripped, message), effects);
+            }
+        }
+    }
+
+    /// Signals that an interlock's record has changed, and updates its alarms and the commands of its tags to match.
     pub(super) fn interlock_changed(&mut self, interlock: &Name, effects: &mut Vec<Effect>) {
         effects.push(Effect::InterlockChanged { interlock: interlock.clone() });
         let priority = self.site.interlocks.get(interlock).map_or_else(Default::default, |spec| spec.priority);
@@ -124,6 +142,9 @@ impl Machine {
             Some(Verdict::Tripped { reason }) => (true, reason.clone()),
             _ => (state.latched, format!("waits for a reset after: {}", state.latch_cause)),
         };
+        if tripped && state.defeat.is_none() && state.epoch != Epoch(0) && self.feature_level() >= FeatureLevel::Four {
+            self.end_forced_setpoints(interlock, effects);
+        }
         self.set_internal_alarm(&AlarmId::interlock_tripped(interlock), tripped, priority, &reason, effects);
         let describe_defeat =
             |defeat: &super::Defeat| format!("by {} until {}: {}", defeat.by, text::time_of_day(defeat.until), defeat.reason);

@@ -1,0 +1,123 @@
+//! Finds the outputs that an earlier owner has made safe, so that its successor does not switch them on again. The module does no I/O.
+//!
+//! An owner writes a safe value before it reports the trip, and may be lost in between. The only evidence is then the device: it has the
+//! safe value in place of a setpoint that it had received.
+//!
+//! | evidence | inherited commands | `reassert` | latch |
+//! |---|---|---|---|
+//! | the replicated state has the trip | fail | skipped | as recorded |
+//! | only the device, for a tag of a `protect` interlock | fail | skipped | yes, unless another of its outputs is on |
+//! | only the device, for the stage `interlock` or for `on_lease_loss = "safe"` | fail | applies | no |
+
+use crate::Moment;
+use crate::interlock::safe_values;
+use crate::takeover::REPORT_AFTER;
+use labkeeper_machine::interlocks::Verdict;
+use labkeeper_machine::state::TakeoverCause;
+use labkeeper_machine::{Machine, ReconcileOutcome};
+use labkeeper_model::site::{InterlockStage, OnLeaseLoss, SiteSpec, TagSpec, Takeover};
+use labkeeper_model::{CommandState, Epoch, Name, TagPath, Value};
+use std::collections::BTreeMap;
+
+/// Returns the current value of a tag, if it has a good reading.
+pub type Readings<'a> = &'a dyn Fn(&TagPath) -> Option<Value>;
+
+/// An output that an earlier owner may have made safe.
+#[derive(Clone, Debug)]
+pub struct Output {
+    pub tag: TagPath,
+    pub safe: Value,
+    setpoint: Value,
+    is_recorded: bool,
+    latching: Vec<Name>,
+}
+
+impl Output {
+    fn of(machine: &Machine, tag: TagPath, was_owner_lost: bool) -> Option<Self> {
+        let (device, spec) = machine.site().tag(&tag)?;
+        let safe = spec.safe.clone()?;
+        let setpoint = machine.setpoint(&tag).filter(|setpoint| !spec.is_safe(&setpoint.value) && !machine.has_restore_hold(&tag))?;
+        let forcing: Vec<_> =
+            machine.interlocks_of(&tag).filter(|(_, view)| view.spec.stage.forces_safe() && view.defeat().is_none()).collect();
+        let drift = machine.drift(&tag);
+        let is_recorded = forcing.iter().any(|(_, view)| matches!(view.state.verdict, Some(Verdict::Tripped { .. })))
+            || (spec.takeover != Takeover::Safe && drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })));
+        // A lost lease explains the safe value, and has its own alarm.
+        let goes_safe = device.on_lease_loss == OnLeaseLoss::Safe;
+        let was_sent =
+            drift.is_none() && matches!(setpoint.state, CommandState::Dispatched | CommandState::Written | CommandState::Verified);
+        let is_possible = was_owner_lost && was_sent && (goes_safe || !forcing.is_empty());
+        let latching = forcing.iter().filter(|(_, view)| view.spec.stage == InterlockStage::Protect && !goes_safe && !is_recorded);
+        let latching = latching.map(|(name, _)| (*name).clone()).collect();
+        (is_recorded || is_possible).then(|| Self { tag: tag.clone(), safe, setpoint: setpoint.value.clone(), is_recorded, latching })
+    }
+
+    /// Returns whether the policy `reassert` must not write the setpoint.
+    #[must_use]
+    pub fn forbids_reassert(&self) -> bool {
+        self.is_recorded || !self.latching.is_empty()
+    }
+
+    fn was_made_safe(&self, site: &SiteSpec, readings: Readings<'_>) -> bool {
+        let shows = |value| shows(site, &self.tag, value, readings);
+        self.is_recorded || (shows(&self.safe) == Some(true) && shows(&self.setpoint) == Some(false))
+    }
+}
+
+/// The open questions of one takeover.
+#[derive(Debug)]
+pub struct EarlierTrips {
+    unread: Vec<Output>,
+    /// The interlocks that may have latched, each with the output that suggests it and the time of that reading.
+    suspected: BTreeMap<Name, (TagPath, Moment)>,
+}
+
+impl EarlierTrips {
+    /// Call it at the start of an ownership, before the first verdict replaces the previous owner's.
+    #[must_use]
+    pub fn new(machine: &Machine, segment: &str, epoch: Epoch) -> Self {
+        let grant = machine.takeovers().rev().find(|takeover| takeover.segment == segment && takeover.epoch == epoch);
+        let was_owner_lost = grant.is_some_and(|grant| matches!(grant.cause, TakeoverCause::SessionExpired | TakeoverCause::Restarted));
+        let unread = machine.site().tags_of(segment).filter_map(|(tag, ..)| Output::of(machine, tag, was_owner_lost)).collect();
+        Self { unread, suspected: BTreeMap::new() }
+    }
+
+    /// Handles the first reading of a device, and returns its outputs that were made safe.
+    #[must_use]
+    pub fn handle_read(&mut self, site: &SiteSpec, device: &Name, readings: Readings<'_>, now: Moment) -> Vec<Output> {
+        let of_device = self.unread.extract_if(.., |output| output.tag.device() == device.as_str());
+        let made_safe: Vec<_> = of_device.filter(|output| output.was_made_safe(site, readings)).collect();
+        for output in &made_safe {
+            self.suspected.extend(output.latching.iter().map(|name| (name.clone(), (output.tag.clone(), now))));
+        }
+        made_safe
+    }
+
+    /// Returns the interlocks that must trip now, each with the reason. A trip would have switched off all of an interlock's outputs, so
+    /// one that is still on ends the suspicion.
+    #[must_use]
+    pub fn take_trips(&mut self, site: &SiteSpec, readings: Readings<'_>, now: Moment) -> Vec<(Name, String)> {
+        let mut trips = vec![];
+        self.suspected.retain(|interlock, (found, since)| {
+            let others = safe_values(site, interlock).into_iter().filter(|(tag, _)| *tag != *found);
+            let are_safe: Vec<_> = others.map(|(tag, safe)| shows(site, &tag, &safe, readings)).collect();
+            if are_safe.contains(&Some(false)) {
+                return false;
+            }
+            let is_waiting = are_safe.contains(&None) && now.saturating_since(*since) < REPORT_AFTER;
+            if !is_waiting {
+                trips.push((interlock.clone(), format!("{found} was found at its safe value, so the lost owner may have seen a trip")));
+            }
+            is_waiting
+        });
+        trips
+    }
+}
+
+/// Returns whether a tag is set to a value. Its own reading decides if it has one, because a separate readback may lag.
+fn shows(site: &SiteSpec, tag: &TagPath, value: &Value, readings: Readings<'_>) -> Option<bool> {
+    let (_, spec) = site.tag(tag)?;
+    let verify = spec.verify.clone().filter(|_| !spec.access.is_readable());
+    let verify = TagSpec { verify, ..spec.clone() }.verification(&Name::new(tag.tag()).ok()?, value)?;
+    Some(readings(&tag.sibling(&verify.readback)?)?.within(value, verify.tolerance))
+}
