@@ -145,6 +145,11 @@ pub trait Driver: Send {
         async { Ok(()) }
     }
 
+    /// Returns the signal that ends the running request early. Without one, the bus interrupts a request by dropping the driver.
+    fn interrupter(&self) -> Option<Arc<tokio::sync::Notify>> {
+        None
+    }
+
     /// Takes the description of a fault that needs a restart, if one has occurred. The bus task then ends with that message.
     fn take_fault(&mut self) -> Option<String> {
         None

@@ -19,9 +19,11 @@ from test_actions_site import add_device
 from test_released import old_package
 
 import labkeeper
-from labkeeper.driver import Driver, Link, WriteRefused, action, tag
+from labkeeper.driver import Driver, Link, WriteRefused, action, on, tag
 from labkeeper.driver._code import Code
+from labkeeper.driver._events import Events
 from labkeeper.driver._guard import ASKS_MAX, Guard
+from labkeeper.driver._harmless import is_harmless, is_plain_query
 from labkeeper.driver._twin import TwinServer
 
 CODE = Code(Path(__file__).parent / "guarded")
@@ -66,6 +68,10 @@ def start(tmp_path: Path, env: dict[str, str]) -> Iterator[Start]:
         yield start
 
 
+def wait_for_subscription_alarm(lab: labkeeper.Lab) -> None:
+    until(lambda: any(alarm.active and "subscription_failed" in alarm.name for alarm in lab.alarms()), "the refusal raises an alarm")
+
+
 @on_every_link
 def test_no_method_overrides_a_tripped_interlock_and_a_planned_stop_closes_the_driver(start: Start, link: str) -> None:
     site, lab, heater = start("Heater", link, has_interlock=True)
@@ -79,6 +85,8 @@ def test_no_method_overrides_a_tripped_interlock_and_a_planned_stop_closes_the_d
 
     lab.set("hall/demand/level", 50)
     good(lab, "hall/unit/subscription_error", lambda text: "regulate: " in text and "bypass: " in text)
+    good(lab, "hall/unit/demand", lambda demand: demand == 50)
+    wait_for_subscription_alarm(lab)
     with pytest.raises(labkeeper.OutcomeUnknown, match="interlock door"):
         lab.run("hall/unit/boost")
     assert lab.run("hall/unit/boost_in_thread").result is False
@@ -97,7 +105,62 @@ def test_host_of_0_3_0_works_and_its_on_methods_pause_during_a_trip(start: Start
     until(lambda: heater.values["P"] == "0", "the heater is off")
     lab.set("hall/demand/level", 50)
     good(lab, "hall/unit/subscription_error", lambda text: "install it again" in text)
+    wait_for_subscription_alarm(lab)
     assert not {"P 50", "RAW 50"} & set(heater.writes)
+    lab.set("hall/door/level", 1)
+    good(lab, "hall/unit/demand", lambda demand: demand == 50)
+
+
+def test_runtime_of_0_3_0_runs_on_methods_during_a_trip_without_their_sends(
+    start: Start, tmp_path: Path, env: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(env, "LABKEEPER_DRIVERS", str(tmp_path / "drivers"))
+    tool("install", CODE.folder, **(old_package("0.3.0", tmp_path) | env))
+    _, lab, heater = start("Heater", "tcp", has_interlock=True)
+    until(lambda: {"P 1", "RAW 1"} <= set(heater.writes), "the first reading is handled")
+    lab.set("hall/door/level", 9)
+    until(lambda: heater.values["P"] == "0", "the heater is off")
+    lab.set("hall/demand/level", 50)
+    good(lab, "hall/unit/demand", lambda demand: demand == 50)
+    good(lab, "hall/unit/subscription_error", lambda text: "install it again" in text)
+    wait_for_subscription_alarm(lab)
+    assert not {"P 50", "RAW 50"} & set(heater.writes)
+
+
+def test_only_harmless_work_runs_under_a_restriction_and_a_caught_refusal_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Oven(Driver):
+        def __init__(self) -> None:
+            self.history: list[float] = []
+            self.ports = {"main": sys.stdout}
+
+        @tag
+        def power(self) -> float:
+            return 0
+
+        @power.write
+        def write_power(self, value: float) -> None:
+            self.flush()
+
+        def flush(self) -> None:
+            self.ports["main"].flush()
+
+        @on("a/b/c")
+        def regulate(self, reading: Any) -> None:
+            self.history.append(time.time() + self.power())
+            with contextlib.suppress(WriteRefused):
+                self.write_power(float(reading))
+
+    monkeypatch.setattr(Link, "_before_send", vars(Link)["_before_send"])
+    guard, oven = Guard(lambda ask: SimpleNamespace(refusal="held" if ask["write"] else "", valid_ns=10**18), "own"), Oven()
+    guard.install(Oven)
+    events = Events(oven, lambda: None, guard)
+    events.simulate("a/b/c", 5.0)
+    events.handle_next("a tag is held")
+    assert (len(oven.history), events.problem()) == (1, "regulate: the write of power was refused: held")
+    for harmful in (oven.flush, lambda: [oven.flush() for _ in "a"], lambda: os.write(1, b""), lambda: vars(oven)):
+        assert not is_harmless(oven, harmful)
+    lines = [b"KRDG? A\n", b":SOUR:VOLT?\r\n", b"MEAS:VOLT?\n", b"P?;P 5\n", b"P?\nP 5\n", b"P 5\n"]
+    assert list(filter(is_plain_query, lines)) == lines[:2]
 
 
 @pytest.mark.parametrize("link", ["own", "host"])

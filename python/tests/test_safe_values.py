@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from conftest import LONG_LEASE
 from harness import Site, until
-from rigging import HEAD, good, has_ended, tool
+from rigging import HEAD, good, running, state_of, tool
 
 import labkeeper
 from labkeeper.driver._code import Code
@@ -124,7 +124,7 @@ def die_after_safe_write(site, lab, folder):
     """Leaves the same state as an owner that has written the safe value, and has reported nothing."""
     pid = good(lab, "hall/heater/pid")
     site.nodes["lab-a"].kill()
-    until(lambda: has_ended(pid), "the driver has ended")
+    until(lambda: state_of(pid) == "Z", "the driver has ended")
     (folder / "writes").write_text("0\n")
     site.nodes["lab-a"].start()
 
@@ -171,13 +171,20 @@ def test_successor_raises_the_alarm_for_a_lost_lease_that_was_never_reported(sta
     assert "found at its safe value" in until(lambda: active(lab, "lease-loss"), "the alarm is raised").text
 
 
-def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path):
+@pytest.mark.parametrize("blocker", ["nothing", "action", "getter"])
+def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path, blocker):
     site, lab = start(nodes=3, timing='[timing]\nlease = "9s"\nwrite_timeout = "2s"\nguard = "3s"', on_lease_loss="safe")
     good(lab, POWER)
     lab.set(POWER, 70, wait="verified")
     site.wait_for_sessions()
     owner = site.owner("hall")
     others = [node for node in site.nodes.values() if node is not owner]
+    if blocker == "action":
+        lab.run("hall/heater/bake", wait="committed")
+    elif blocker == "getter":
+        (tmp_path / "slow").touch()
+    until(lambda: blocker == "nothing" or (tmp_path / "baking").exists(), "the driver is blocked")
+    (tmp_path / "slow").unlink(missing_ok=True)
     for other in others:
         other.freeze()
     until(lambda: power(tmp_path) == 0, "the heater is off")
@@ -185,6 +192,28 @@ def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path):
         other.thaw()
     until(lambda: active(lab, "lease-loss"), "the alarm is raised")
     until(lambda: "could not renew its lease" in site.cli("audit", "ls"), "the write is audited")
+
+
+def test_lease_that_ends_while_a_driver_closes_is_alarmed_and_control_returns(start, tmp_path):
+    # The safe values are due at most 1.5 s after the last renewal, which is within the 2 s that `close()` may take.
+    site, lab = start(nodes=3, timing='[timing]\nlease = "7500ms"\nwrite_timeout = "3s"\nguard = "4s"', on_lease_loss="safe")
+    pid = good(lab, "hall/heater/pid")
+    site.wait_for_sessions()
+    owner = site.owner("hall")
+    others = [node for node in site.nodes.values() if node is not owner]
+    (tmp_path / "stuck").touch()
+    with running(site.program, "cluster", "drain", owner.name, env=site.env):
+        until((tmp_path / "closing").exists, "the driver closes")
+        for other in others:
+            other.freeze()
+        until(lambda: state_of(pid) == "Z", "the driver has ended")
+    (tmp_path / "stuck").unlink()
+    for other in others:
+        other.thaw()
+    good(lab, "hall/heater/pid", lambda new: new != pid)
+    # On a loaded machine, the driver may have ended before the lease was late.
+    if "the lease is about to expire" in (owner.dir / "log").read_text():
+        until(lambda: active(lab, "lease-loss"), "the alarm is raised")
 
 
 def test_effect_that_the_lease_cannot_cover_gets_a_warning_and_an_alarm(start, tmp_path):

@@ -70,11 +70,20 @@ impl BusFactory {
         let first = driver(&shared.spec);
         let extra_timeout = first.extra_timeout();
         let first = parking_lot::Mutex::new(Some(first));
+        let new_driver = Arc::new(driver);
         let run = move |shared: Arc<BusShared>, phase, kind| -> BoxFuture<'static, Option<String>> {
-            let driver = first.lock().take().unwrap_or_else(|| driver(&shared.spec));
-            let bus = BusLoop::new(driver, shared, phase);
+            let driver = first.lock().take().unwrap_or_else(|| new_driver(&shared.spec));
+            let (interrupter, new_driver) = (driver.interrupter(), Arc::clone(&new_driver));
+            let bus = BusLoop::new(driver, Arc::clone(&shared), phase);
             match kind {
-                RunKind::Full { generation, progress, kept } => Box::pin(bus.run(generation, progress, kept)),
+                RunKind::Full { generation, progress, kept } => Box::pin(async move {
+                    tokio::select! {
+                        biased;
+                        fault = Box::pin(bus.run(generation, progress, kept)) => return fault,
+                        () = shared.priority.interrupted(interrupter) => {}
+                    }
+                    Some(Box::pin(BusLoop::new(new_driver(&shared.spec), shared, None).run_after_interruption()).await)
+                }),
                 RunKind::PriorityOnly { step_max } => Box::pin(bus.run_priority_jobs(step_max)),
             }
         };

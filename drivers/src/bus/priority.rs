@@ -6,16 +6,18 @@
 //! | the device or the connection is in backoff | refused | attempted |
 //! | the device has not been read | refused | attempted |
 //! | a step of an action blocks the bus | waits | a write interrupts the step |
+//! | any request blocks the bus while the lease ends | waits | the caller interrupts it ([`BusHandle::interrupt`]) |
 //! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
 //!
 //! The lease check, the handshake, the claim and the write's guard apply to both.
 
-use super::UnchangedDevices;
 use super::queues::{ReadJob, WriteJob};
 use super::task::BusLoop;
 use super::timer::now;
+use super::{BusHandle, UnchangedDevices};
 use crate::driver::{Driver, WriteError};
 use crate::scheduler::Scheduler;
+use labkeeper_model::Name;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -56,6 +58,9 @@ impl PriorityJob {
 pub(super) struct PriorityLane {
     jobs: Mutex<VecDeque<PriorityJob>>,
     added: Notify,
+    interrupt: Notify,
+    /// Held while a priority write is served.
+    writing: tokio::sync::Mutex<()>,
     /// Held by a run without polls, so that the next bus task does not open a second connection.
     pub(super) run_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -103,6 +108,21 @@ impl PriorityLane {
         !self.jobs.lock().is_empty()
     }
 
+    fn has_write(&self) -> bool {
+        self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)))
+    }
+
+    /// Passes interruptions on to a driver's `interrupter`. If it has none, returns at the first one.
+    pub(super) async fn interrupted(&self, interrupter: Option<Arc<Notify>>) {
+        loop {
+            self.interrupt.notified().await;
+            if self.has_write() && self.writing.try_lock().is_ok() {
+                let Some(interrupter) = &interrupter else { return };
+                interrupter.notify_waiters();
+            }
+        }
+    }
+
     /// Takes the oldest job that may start. Devices that respond go first.
     pub(super) fn take(&self, scheduler: &Scheduler) -> Option<PriorityJob> {
         let mut jobs = self.jobs.lock();
@@ -127,12 +147,11 @@ impl PriorityLane {
 
     /// Waits until a write has waited for so long that a running step of an action must be interrupted.
     pub(super) async fn write_overdue(&self) {
-        let has_write = || self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)));
         loop {
             let added = self.added.notified();
-            if has_write() {
+            if self.has_write() {
                 sleep(INTERRUPT_AFTER).await;
-                if has_write() {
+                if self.has_write() {
                     return;
                 }
             }
@@ -141,10 +160,19 @@ impl PriorityLane {
     }
 }
 
+impl BusHandle {
+    /// Interrupts the running request if a priority write waits for it. Another priority write is not interrupted.
+    pub fn interrupt(&self, device: &Name) {
+        self.serving(device.as_str()).shared.priority.interrupt.notify_waiters();
+    }
+}
+
 impl<D: Driver> BusLoop<D> {
     /// Serves one priority job. Returns `false` if none may start.
     pub(super) async fn serve_priority_job(&mut self) -> bool {
         let Some(job) = self.shared.priority.take(&self.scheduler) else { return false };
+        let shared = Arc::clone(&self.shared);
+        let _writing = matches!(job, PriorityJob::Write(_)).then(|| shared.priority.writing.try_lock());
         // A failure has already been reported for the device.
         drop(self.confirm_held().await);
         let (device, started) = (job.device(), now());
@@ -158,6 +186,16 @@ impl<D: Driver> BusLoop<D> {
         }
         self.scheduler.record_priority_attempt(device, started, now());
         true
+    }
+
+    /// Serves only priority jobs while the response to an interrupted request can still arrive, because a poll could take it for its own.
+    /// Returns the reason for the restart that follows.
+    pub(super) async fn run_after_interruption(mut self) -> String {
+        let until = now() + self.devices.iter().map(|device| device.timeout).max().unwrap_or_default();
+        while timeout_at(until.into(), self.shared.priority.ready(&self.scheduler)).await.is_ok() {
+            self.serve_priority_job().await;
+        }
+        "a request was interrupted, because it blocked a safe value".to_owned()
     }
 
     /// Serves only priority jobs, until there are no more or the bus has a task again. Returns the driver's fault, if one ended the run.

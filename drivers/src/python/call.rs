@@ -3,7 +3,7 @@
 //!
 //! The node cannot tell which bytes change the instrument, so all of them are sent under a guard, including those of a getter.
 
-use super::permission::Permissions;
+use super::permission::{Permissions, UNGUARDED};
 use super::port::{Port, PortLost};
 use super::wire::{FromDriverKind, ToDriverKind, pb};
 use crate::driver::DriverError;
@@ -12,6 +12,7 @@ use crate::socket;
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 /// How long after its deadline a method may still return. By then, a library timeout that is set to the device's timeout has fired.
@@ -30,6 +31,7 @@ pub(super) struct PendingCall<'c> {
     pub(super) permit: &'c SendPermit,
     pub(super) permissions: &'c Permissions,
     pub(super) deadline: Instant,
+    pub(super) interrupter: &'c Notify,
 }
 
 impl PendingCall<'_> {
@@ -39,15 +41,35 @@ impl PendingCall<'_> {
     }
 
     async fn serve(&mut self) -> Result<FromDriverKind, PortLost> {
+        let interrupter = self.interrupter;
         loop {
-            let outcome = match self.port.next().await? {
+            let message = tokio::select! {
+                biased;
+                () = interrupter.notified() => {
+                    self.port.interrupt();
+                    continue;
+                }
+                message = self.port.next() => message?,
+            };
+            let outcome = match message {
                 None => continue,
                 Some(FromDriverKind::Ask(ask)) => {
                     self.port.send(self.permissions.answer(ask, Some(self.permit)), 0);
                     continue;
                 }
+                Some(FromDriverKind::Send(_)) if self.permissions.refuses_sends => {
+                    self.port.has_refused_send = true;
+                    Err(DriverError::Refused { narrower_may_work: false, message: UNGUARDED.to_owned() })
+                }
                 Some(FromDriverKind::Send(send)) => self.send(send).await.map(|()| vec![]),
-                Some(FromDriverKind::Receive(wait_ms)) => self.receive(Duration::from_millis(wait_ms)).await,
+                Some(FromDriverKind::Receive(wait_ms)) => tokio::select! {
+                    biased;
+                    () = interrupter.notified() => {
+                        self.port.interrupt();
+                        Err(DriverError::timeout("the wait for the instrument blocked a safe value"))
+                    }
+                    received = self.receive(Duration::from_millis(wait_ms)) => received,
+                },
                 Some(response) => return Ok(response),
             };
             self.port.send(outcome.map_or_else(|error| ToDriverKind::Failure((&error).into()), ToDriverKind::Received), 0);

@@ -12,6 +12,9 @@ use std::time::Duration;
 
 /// A permission is shortened by this fraction, because the clock of a driver host may run slower. It is twice the default `drift_ppm`.
 const DRIFT_DIVISOR: u32 = 50;
+/// Why the `@on` methods and long actions of a runtime before version 0.4 are restricted.
+pub(super) const UNGUARDED: &str =
+    "a tag is forced or held, and this driver's runtime cannot check its writes; install it again with this version";
 
 /// Applies the write guard to the writes of one driver process.
 pub(super) struct Permissions {
@@ -20,6 +23,8 @@ pub(super) struct Permissions {
     pub(super) options: BusOptions,
     /// The tag of the current request, if that writes a safe value or is a stop.
     pub(super) making_safe: Option<Name>,
+    /// Whether the current request must not send, because of [`UNGUARDED`].
+    pub(super) refuses_sends: bool,
 }
 
 impl Permissions {

@@ -41,11 +41,12 @@ impl PortShared {
         }
     }
 
-    fn send_lease(&self) {
+    fn send_lease(&self, interrupts: bool) {
         self.send(
             ToDriverKind::Lease(pb::to_driver::Lease {
                 until: (self.kill_deadline)(),
                 credit: self.credit_to_return.swap(0, Ordering::Relaxed),
+                interrupts,
             }),
             0,
         );
@@ -77,6 +78,8 @@ pub(super) struct Port {
     pub(super) has_event: bool,
     /// Whether a response of the instrument may be outstanding.
     pub(super) may_be_shifted: bool,
+    /// Whether a send was refused since the last `@on` method that had no restriction.
+    pub(super) has_refused_send: bool,
     /// When the last frame arrived.
     pub(super) last_received_at: Instant,
 }
@@ -86,13 +89,13 @@ impl Port {
     pub(super) fn open(socket: OwnedFd, kill_deadline: impl Fn() -> u64 + Send + Sync + 'static) -> io::Result<Self> {
         let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
         let shared = Arc::new(PortShared { socket, credit_to_return: AtomicU32::new(0), kill_deadline: Box::new(kill_deadline) });
-        shared.send_lease();
+        shared.send_lease(false);
         let weak_shared = Arc::downgrade(&shared);
         tokio::spawn(async move {
             loop {
                 sleep(LEASE_EVERY).await;
                 let Some(shared) = weak_shared.upgrade() else { return };
-                shared.send_lease();
+                shared.send_lease(false);
             }
         });
         Ok(Self {
@@ -104,6 +107,7 @@ impl Port {
             has_dropped: false,
             has_event: false,
             may_be_shifted: false,
+            has_refused_send: false,
             last_received_at: Instant::now(),
         })
     }
@@ -115,7 +119,12 @@ impl Port {
 
     /// Sends a lease message now, ahead of the periodic one.
     pub(super) fn send_lease(&self) {
-        self.shared.send_lease();
+        self.shared.send_lease(false);
+    }
+
+    /// Asks the process to end its running method.
+    pub(super) fn interrupt(&self) {
+        self.shared.send_lease(true);
     }
 
     /// Returns the next message, or `None` after a push or a part of an array, which are buffered. Cancel safe.

@@ -108,6 +108,7 @@ impl From<&DriverError> for pb::PortFailure {
         let kind = match error {
             DriverError::Transient { cause: TransientCause::Timeout, .. } => FailureKind::Timeout,
             DriverError::Permanent { .. } => FailureKind::Misdeclared,
+            DriverError::Refused { .. } => FailureKind::Refused,
             _ => FailureKind::Unreachable,
         };
         Self { kind: kind.into(), message: error.to_string() }

@@ -74,3 +74,19 @@ async fn priority_write_needs_the_lease() {
     assert!(matches!(write_priority(&rig, "heater").await.unwrap(), Err(WriteError::NotSent(_))));
     assert_eq!(rig.script.count("write"), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn interruption_ends_a_slow_poll_and_spares_the_priority_write() {
+    let rig = two_units();
+    rig.script.set(2, UnitBehavior::Hang);
+    let _task = rig.run();
+    advance(1_000).await;
+    let write = write_priority(&rig, "heater");
+    for _ in 0..200 {
+        advance(1).await;
+        rig.bus.interrupt(&name("heater"));
+    }
+    assert!(write.is_finished(), "{:?}", rig.script.since(0));
+    assert_eq!(write.await.unwrap(), Ok(()));
+    assert!(rig.script.since(1_000).iter().all(|(_, operation)| !operation.starts_with("read")), "a late response may still arrive");
+}

@@ -85,6 +85,16 @@ class Meter(Connected):
 
 
 class Heater(Connected):
+    last_demand = 0.0
+
+    @tag
+    def demand(self) -> float:
+        return self.last_demand
+
+    @on("hall/demand/level")
+    def remember(self, reading: Any) -> None:
+        self.last_demand = float(reading)
+
     @tag
     def sensor(self) -> float:
         return self.number("V")

@@ -14,11 +14,18 @@ class Heater(Driver):
     def _has(self, name: str) -> bool:
         return Path(self.folder, name).exists()
 
+    def close(self) -> None:
+        while self._has("stuck"):
+            Path(self.folder, "closing").touch()
+            time.sleep(0.05)
+
     @tag()
     def air(self) -> float:
         """The first tag of a poll."""
         if self._has("crashes"):
             os._exit(1)
+        if self._has("slow"):
+            self.bake()
         return 20.0
 
     @tag(safe=0)

@@ -12,7 +12,7 @@ mod read;
 
 use super::call::{GRACE, PendingCall};
 use super::failed_getters::FailedGetters;
-use super::permission::Permissions;
+use super::permission::{Permissions, UNGUARDED};
 use super::port::{Port, PortLost};
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
 use super::{ProgramCredentials, run_driver_process};
@@ -34,6 +34,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 /// The timeout for starting the process and importing the driver. It is ten times what PyMeasure with pandas needs from a cold disk.
@@ -44,8 +45,6 @@ const OPEN_MAX: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The number of consecutive errors that closes the connection. The same number makes a device offline.
 const ERRORS_MAX: usize = 3;
-/// Why the `@on` methods and long actions of a runtime before version 0.4 do not run.
-const UNGUARDED: &str = "a tag is forced or held, and this driver's runtime cannot check its writes; install it again with this version";
 const PUSHED_SOURCE: Source = Source::Method { is_pushed: true };
 
 /// The driver for one device, which owns the device's process.
@@ -81,6 +80,7 @@ pub struct PythonDriver {
     slowest_getter: Duration,
     /// The number of timeouts since the link was last resynchronized.
     timeouts: Arc<AtomicU32>,
+    interrupter: Arc<Notify>,
 }
 
 /// Returns the boot-clock time that is `ahead` from now. The clock is read first, so a stall in between makes the result earlier, never
@@ -95,7 +95,8 @@ impl PythonDriver {
     #[must_use]
     pub fn new(spec: &BusSpec, link: Link, options: BusOptions, timeouts: Arc<AtomicU32>) -> Self {
         let (name, device) = spec.devices.first_key_value().expect("a bus is created only for the address of a device");
-        let permissions = Permissions { name: name.clone(), device: device.clone(), options: options.clone(), making_safe: None };
+        let permissions =
+            Permissions { name: name.clone(), device: device.clone(), options: options.clone(), making_safe: None, refuses_sends: false };
         let (path, mut device) = (format!("{}/{name}", device.segment), device.clone());
         let python = device.python.take().unwrap_or_default();
         let tags = std::mem::take(&mut device.tags).into_iter().collect();
@@ -124,6 +125,7 @@ impl PythonDriver {
             refusing_getters: BTreeMap::new(),
             slowest_getter: Duration::ZERO,
             timeouts,
+            interrupter: Arc::default(),
         }
     }
 
@@ -254,8 +256,9 @@ impl PythonDriver {
     async fn await_response(&mut self, operation: &str, timeout: Duration, permit: &SendPermit) -> Result<FromDriverKind, DriverError> {
         let port = self.port.as_mut().ok_or_else(not_running_error)?;
         let (permissions, deadline) = (&self.permissions, Instant::now() + timeout);
-        let response = PendingCall { port, stream: &mut self.stream, permit, permissions, deadline }.response().await;
-        self.permissions.making_safe = None;
+        let response =
+            PendingCall { port, stream: &mut self.stream, permit, permissions, deadline, interrupter: &self.interrupter }.response().await;
+        (self.permissions.making_safe, self.permissions.refuses_sends) = (None, false);
         let hung = || PortLost::TimedOut(format!("{operation} hung for {:?}; increase `timeout` if it needs that long", timeout + GRACE));
         let error = match response.unwrap_or_else(|| Err(hung())) {
             Ok(FromDriverKind::Failure(failure)) => failure.into(),
@@ -469,18 +472,27 @@ impl Driver for PythonDriver {
     async fn handle_event(&mut self) -> Result<(), DriverError> {
         self.resynchronize(None).await?;
         let restriction = self.permissions.restriction();
-        self.are_events_paused = !self.class.is_guarded && matches!(restriction, Some(Restriction::Protected(_)));
+        let is_unguarded = !self.class.is_guarded && matches!(restriction, Some(Restriction::Protected(_)));
+        // On the node's link, the method can run, because the node can refuse its sends.
+        self.are_events_paused = is_unguarded && matches!(self.python.link, PythonLink::Own | PythonLink::Host);
+        self.port.as_mut().ok_or_else(not_running_error)?.has_refused_send &= is_unguarded;
         let message = match restriction {
             None => ToDriverKind::HandleEvent(true),
             Some(Restriction::Protected(reason)) if self.class.is_guarded => ToDriverKind::HandleRestrictedEvent(reason),
+            Some(Restriction::Protected(_)) if !self.are_events_paused => ToDriverKind::HandleEvent(true),
             // The change keeps waiting, and the process announces it again with each heartbeat.
             Some(_) => return Ok(()),
         };
         let options = self.options.clone();
         let permit = SendPermit::new(Box::new(move || options.check_control()), Arc::new(SystemClock));
         self.port.as_ref().ok_or_else(not_running_error)?.send(message, self.begin_by());
+        self.permissions.refuses_sends = is_unguarded;
         let response = self.await_response("an @on method", self.device.timeout, &permit).await;
         self.finish_call(response).map(drop)
+    }
+
+    fn interrupter(&self) -> Option<Arc<Notify>> {
+        Some(Arc::clone(&self.interrupter))
     }
 
     fn take_fault(&mut self) -> Option<String> {

@@ -52,9 +52,10 @@ impl PythonDriver {
         if let Some(reason) = self.missing_member(name, "getter", &self.class.read) {
             return Some(Reading::Bad(BadReason::Configuration, reason));
         }
+        let is_refused = self.are_events_paused || self.port.as_ref().is_some_and(|port| port.has_refused_send);
         match name.as_str() {
-            SUBSCRIPTION_FAILED if self.are_events_paused => Some(Reading::Value(Value::Bool(true))),
-            SUBSCRIPTION_ERROR if self.are_events_paused => Some(Reading::Value(Value::Text(super::UNGUARDED.to_owned()))),
+            SUBSCRIPTION_FAILED if is_refused => Some(Reading::Value(Value::Bool(true))),
+            SUBSCRIPTION_ERROR if is_refused => Some(Reading::Value(Value::Text(super::UNGUARDED.to_owned()))),
             _ => {
                 // Another failure would reopen the driver, which ends a running action.
                 let timeout = if self.running_action.is_some() { Duration::MAX } else { self.device.timeout };

@@ -6,8 +6,8 @@
 //!  outstanding commands -------+--> one job each ---> bus
 //! ```
 //!
-//! The state machines in `labkeeper_ownership` make all decisions. At a planned handover, the task is asked to finish, and first waits for
-//! the responses to requests in flight. If the lease is lost, the task is aborted, because it must not wait for anything.
+//! The state machines in `labkeeper_ownership` make all decisions. At a planned handover, the task starts no more jobs, and stays until
+//! the buses have closed. If the lease is lost, the task is aborted, because it must not wait for anything.
 
 use super::Segment;
 use super::overrides::Override;
@@ -79,9 +79,15 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             changed = applied.changed() => if changed.is_err() { return Ok(()) },
         }
     }
-    // The segment has a successor, so each job exits before its next step. The segment manager bounds this wait.
-    control.wait_for_tasks().await;
-    Ok(())
+    // The segment has a successor, so each job exits before its next step. The lease can still end while the buses close.
+    loop {
+        ctx.progress();
+        tokio::select! {
+            () = ctx.cancelled() => return Ok(()),
+            Ok(()) = expiry_warnings.changed() => super::lease_loss::write_safe_values(&control.segment.current()),
+            _ = checks.tick() => {}
+        }
+    }
 }
 
 /// Returns a stream with one item for each change of a bus's milestones. Polling it visits only the buses that have changed.
@@ -321,11 +327,5 @@ impl Control {
         if let Some(running) = self.started.values_mut().find(|running| **running == Some(ended)) {
             *running = None;
         }
-    }
-
-    async fn wait_for_tasks(&mut self) {
-        while self.jobs.join_next().await.is_some() {}
-        while self.writes.join_next().await.is_some() {}
-        while self.policy_ramps.join_next().await.is_some() {}
     }
 }

@@ -12,7 +12,7 @@ use labkeeper_machine::{AlarmCommand, FeatureLevel, LogCommand, Machine, Reconci
 use labkeeper_model::site::OnLeaseLoss;
 use labkeeper_model::{ErrorCode, Name, Revision, TagPath, Value};
 use std::sync::Arc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// The outcome for one tag.
 struct SafeWrite {
@@ -45,7 +45,17 @@ pub(super) fn write_safe_values(segment: &Arc<Segment>) {
 async fn write_and_report(segment: Arc<Segment>, safe_values: Vec<(Name, TagPath, Option<Value>)>) {
     let (cluster, node, at) = (segment.context.cluster.clone(), segment.context.me, clock::now());
     let lease_end = Instant::now() + segment.context.lease_handle.remaining_of(segment.session);
-    let writes = join_all(safe_values.into_iter().map(|(device, tag, safe)| write(&segment, device, tag, safe))).await;
+    let writes = join_all(safe_values.iter().cloned().map(|(device, tag, safe)| write(&segment, device, tag, safe)));
+    // The writes must start within one write timeout. A running request gets a third of it, and so does the cleanup of an action.
+    let interruptions = async {
+        for _ in 0..2 {
+            sleep(segment.context.write_timeout / 3).await;
+            for (device, ..) in &safe_values {
+                segment.bus_of(device).inspect(|bus| bus.interrupt(device));
+            }
+        }
+    };
+    let (writes, ()) = tokio::join!(writes, interruptions);
     sleep_until(lease_end).await;
     if !segment.context.lease_handle.remaining_of(segment.session).is_zero() {
         report_drift(&segment, &writes);

@@ -41,7 +41,7 @@ pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
     let mut children = vec![];
     let name = segment.name.as_str();
     let control = task("control", segment, control::run);
-    // The task is transient because it finishes normally at a handover.
+    // The task is transient because it finishes normally when the node stops.
     let restart = Restart::Transient;
     let shutdown = Duration::ZERO;
     let hang_after = Some(control::HANG_AFTER);

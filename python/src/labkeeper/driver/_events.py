@@ -32,8 +32,8 @@ BACKLOG_MAX = 1_000
 WATCH_HZ = 50
 # The pause after a failed watch. A new token or tag takes a user much longer.
 RETRY_S = 2.0
-# How long an overflow of the backlog is reported. It is long enough for the alarm to be seen and recorded.
-OVERFLOW_REPORT_S = 60.0
+# How long a refused write or an overflow of the backlog is reported. It is long enough for the alarm to be seen and recorded.
+REPORT_S = 60.0
 
 
 class Events:
@@ -42,6 +42,7 @@ class Events:
         self.subscriptions = handlers(type(driver))
         self._backlog: deque[tuple[str, Reading]] = deque(maxlen=BACKLOG_MAX)
         self._problems: dict[str, str] = {}
+        self._refusals: dict[str, tuple[str, float]] = {}
         self._dropped, self._dropped_at = 0, -math.inf
 
     def is_waiting(self) -> bool:
@@ -49,8 +50,9 @@ class Events:
 
     def problem(self) -> str:
         """Returns why changes are not being handled, or an empty text."""
-        problems = [f"{subject}: {text}" for subject, text in self._problems.copy().items()]
-        if time.monotonic() < self._dropped_at + OVERFLOW_REPORT_S:
+        refusals = {method: text for method, (text, at) in self._refusals.items() if time.monotonic() < at + REPORT_S}
+        problems = [f"{subject}: {text}" for subject, text in (refusals | self._problems).items()]
+        if time.monotonic() < self._dropped_at + REPORT_S:
             problems.append(f"{self._dropped} changes were dropped, because the @on methods are too slow")
         return printable("; ".join(problems)).encode()[:250].decode(errors="ignore")
 
@@ -88,9 +90,13 @@ class Events:
         if not self._backlog:
             return
         method, reading = self._backlog.popleft()
+
+        def on_refused(reason: str) -> None:
+            self._refusals[method] = reason, time.monotonic()
+
         try:
             handler = getattr(self._driver, method)
-            with self._guard.event(self._driver, restriction, uses_setters=getattr(handler, "uses_setters", False)):
+            with self._guard.event(self._driver, handler, restriction, on_refused):
                 handler(reading)
         except BadQuality:
             pass  # The method has used a bad reading as a number. The device of that tag has its own alarm.

@@ -19,6 +19,7 @@ from typing import Any
 
 from .._wire import to_value
 from ._class import Action, Driver, Member, Tag, members, setters
+from ._harmless import is_harmless, is_plain_query
 from ._link import Link, WriteRefused
 
 # A permission that has expired on its way is requested again. Three in a row mean that the node is too far away, not briefly stalled.
@@ -41,6 +42,7 @@ class _ThreadState(threading.local):
     call: _Call | None = None
     restriction = ""
     skips_refused = False
+    on_refused: Callable[[str], None] | None = None
     refused: dict[str, Any] | None = None
 
 
@@ -78,15 +80,15 @@ class Guard:
             yield
 
     @contextlib.contextmanager
-    def event(self, driver: Driver, restriction: str, *, uses_setters: bool) -> Iterator[None]:
+    def event(self, driver: Driver, method: object, restriction: str, on_refused: Callable[[str], None]) -> Iterator[None]:
         """Runs an `@on` method. `restriction` names a forced or held tag, which a write outside a setter could change unchecked."""
-        if uses_setters or self._link == "none":
+        if getattr(method, "uses_setters", False) or self._link == "none":
             restriction = ""
-        if restriction and not has_link(driver):
-            raise WriteRefused(f"not called, because it lacks uses_setters=True and {restriction}")
-        if self._link != "tcp":
-            self._obtain(None)
-        with self._setting("restriction", restriction):
+        with self._setting("restriction", restriction), self._setting("on_refused", on_refused):
+            if restriction and not has_link(driver) and not is_harmless(driver, method):
+                raise self._refusal(f"not called, because it lacks uses_setters=True and {restriction}")
+            if self._link != "tcp":
+                self._obtain(None)
             yield
 
     def skipping_refused(self) -> contextlib.AbstractContextManager[None]:
@@ -120,14 +122,20 @@ class Guard:
                 return
         self._thread.refused = write
         reason = permission.refusal or "the node's permission arrived too late"
-        raise WriteRefused(f"the write of {write['tag']} was refused: {reason}" if write else reason)
+        raise self._refusal(f"the write of {write['tag']} was refused: {reason}" if write else reason)
 
-    def _check_send(self) -> None:
+    def _refusal(self, reason: str) -> WriteRefused:
+        """Reports the refusal of an `@on` method here, because the method may catch the exception."""
+        if self._thread.on_refused:
+            self._thread.on_refused(reason)
+        return WriteRefused(reason)
+
+    def _check_send(self, data: bytes) -> None:
         call = self._thread.call
         if call and call.checks_sends:
             self._obtain(call.write)
-        elif not call and self._thread.restriction:
-            raise WriteRefused(f"only getters and setters may use the link, because {self._thread.restriction}")
+        elif not call and self._thread.restriction and not is_plain_query(data):
+            raise self._refusal(f"only getters and setters may use the link, because {self._thread.restriction}")
 
     def _wrap_getter(self, getter: Callable[[Any], Any]) -> Callable[[Any], Any]:
         @functools.wraps(getter)

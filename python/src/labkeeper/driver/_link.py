@@ -34,7 +34,7 @@ class Link:
     _is_first_send = False  # The runtime sets this when a getter or a setter begins.
     _sends = 0  # Counts the attempts to send, so that the runtime knows whether a failed setter can have changed the instrument.
     _receipts = _timeouts = 0  # Count the reads that have returned bytes, and those that have timed out.
-    _before_send: ClassVar[Callable[..., None]] = staticmethod(lambda: None)  # The write guard, which may raise `WriteRefused`.
+    _before_send: ClassVar[Callable[..., None]] = staticmethod(lambda _: None)  # The write guard, which may raise `WriteRefused`.
     _failure: Exception | None = None  # The last error of the node's link, which a library may have caught.
 
     def __init__(self) -> None:
@@ -91,7 +91,7 @@ class Link:
 
     def send(self, data: bytes) -> None:
         """Sends bytes in one write."""
-        Link._before_send()
+        Link._before_send(data)
         afresh, self._is_input_stale = self._is_input_stale, False
         self._is_first_send = False
         self._sends += 1

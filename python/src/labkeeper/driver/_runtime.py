@@ -29,6 +29,7 @@ from ._errors import is_visa_error, link_failure_as_cause, refused_values
 from ._events import Events
 from ._getters import Getters, noting_reads
 from ._guard import Guard, has_link
+from ._interrupts import Interrupted, Interrupts
 from ._link import DeviceError, Link, WriteRefused
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
 from ._pushes import Pushes
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
 
 # Twice the heartbeat rate that the protocol requires. `driver check` uses the gaps between heartbeats to measure how long the GIL is held.
 ALIVE_EVERY_S = 0.5
+# The requests that a safe value may interrupt. It needs the others, such as `open`, to finish.
+INTERRUPTIBLE = {"read", "probe", "write", "run", "action", "handle_event", "handle_restricted_event"}
 
 
 def to_wire(value: Value | None) -> Any:
@@ -70,8 +73,9 @@ class NodeLink(Link):
     def _exchange(self, **fields: Any) -> bytes:
         if threading.current_thread() is not threading.main_thread():
             raise RuntimeError("the node's link can be used only in the driver's methods, not in other threads")
-        self._runtime.send(**fields)
-        response = self._runtime.inbox.get()
+        with self._runtime.interrupts.allowed(False):
+            self._runtime.send(**fields)
+            response = self._runtime.inbox.get()
         if response.HasField("failure"):
             self._failure = to_exception(response.failure)
             raise self._failure
@@ -81,6 +85,7 @@ class NodeLink(Link):
 class Runtime:
     def __init__(self, port: Port, folder: Path) -> None:
         self.inbox: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        self.interrupts = Interrupts()
         self._port, self._folder = port, folder
         self._driver = Driver()
         self._is_open = False
@@ -99,18 +104,19 @@ class Runtime:
             threading.Thread(target=target, daemon=True).start()
         try:
             while True:
-                self.send(**self._handle(self.inbox.get()))
+                self.send(**self._handle_or_interrupt(self.inbox.get()))
         except BaseException as error:
             self._crash(error)
 
     def send(self, **fields: Any) -> None:
         try:
-            self._port.send(pb.FromDriver(**fields))
+            with self.interrupts.allowed(False):
+                self._port.send(pb.FromDriver(**fields))
         except OSError:
             kill_process_group()
 
     def _ask(self, ask: dict[str, Any]) -> Any:
-        with self._ask_lock:
+        with self.interrupts.allowed(False), self._ask_lock:
             self.send(ask=ask)
             return self._permissions.get()
 
@@ -141,9 +147,13 @@ class Runtime:
                 message = self._port.receive(pb.ToDriver)
                 if message.HasField("lease"):
                     self._renew(message.lease.until, message.lease.credit)
+                    if message.lease.interrupts:
+                        self.interrupts.request()
                 elif message.HasField("permission"):
                     self._permissions.put(message.permission)
                 else:
+                    if message.WhichOneof("kind") not in ("received", "failure"):
+                        self.interrupts.withdraw()  # It was meant for the previous request.
                     self.inbox.put(message)
         kill_process_group()
 
@@ -188,6 +198,18 @@ class Runtime:
                     "has_event": self._events.is_waiting(),
                 }
             )
+
+    def _handle_or_interrupt(self, request: Any) -> dict[str, Any]:
+        kind = request.WhichOneof("kind")
+        try:
+            with self.interrupts.allowed(kind in INTERRUPTIBLE):
+                return self._handle(request)
+        except Interrupted as interrupted:
+            self._report_doubt()
+            if kind == "action":
+                return {"action": {"interrupted": str(interrupted)}}
+            # A `DeviceError` keeps the link open. From a setter, it would mean that nothing was done.
+            return {"failure": failure((OSError if kind in ("write", "run") else DeviceError)(str(interrupted)))}
 
     def _handle(self, request: Any) -> dict[str, Any]:
         expected: tuple[type[Exception], ...] = (OSError, DeviceError, ConfigError, *self._driver.expected)

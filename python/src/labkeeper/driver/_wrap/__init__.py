@@ -22,12 +22,12 @@ from pathlib import Path
 from typing import Any
 
 from .._class import Value
+from .._effects import first_effect
 from .._keys import suggestion
 from .._new import names, write_project
 from .._port import ConfigError
 from ..bench import OPEN_S
 from . import _source
-from ._effects import first_effect
 from ._model import Library, Quantity, Unsupported
 from ._stand_in import StandIn, TooSlow
 
