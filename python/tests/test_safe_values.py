@@ -115,6 +115,42 @@ def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, 
     assert power(tmp_path) == 0
 
 
+def test_action_from_before_a_trip_does_not_undo_the_safe_value(start, tmp_path):
+    site, lab = start()
+    good(lab, POWER)
+    annealing = lab.run("hall/heater/anneal", wait="committed")
+    until(lambda: power(tmp_path) == 40, "the action heats")
+    trip(tmp_path)
+    until(lambda: "driven to its safe value" in site.cli("audit", "ls"), "the trip is committed")
+    (tmp_path / "open").unlink()
+    wait_until_healthy(site)
+    (tmp_path / "go").touch()
+    with pytest.raises(labkeeper.OutcomeUnknown, match="interlock door"):
+        annealing.wait(30, until="written")
+    assert power(tmp_path) == 0
+
+
+def test_reading_from_before_the_trip_does_not_replace_the_safe_write(start, tmp_path):
+    (tmp_path / "writes").write_text("0\n")
+    _, lab = start(poll="1h")
+    good(lab, POWER)
+    (tmp_path / "writes").write_text("50\n")
+    trip(tmp_path)
+
+
+def test_safe_value_outlasts_a_short_trip_and_is_audited_without_a_response(start, tmp_path):
+    site, lab = start()
+    good(lab, POWER)
+    for name in ("busy", "mute", "open"):
+        (tmp_path / name).touch()
+    until(lambda: site.json("interlocks", "ls")["interlocks"][0]["state"] == "tripped", "the interlock trips")
+    (tmp_path / "open").unlink()
+    wait_until_healthy(site)
+    (tmp_path / "busy").unlink()
+    until(lambda: "driven to its safe value" in site.cli("audit", "ls"), "the write is audited")
+    assert power(tmp_path) == 0
+
+
 def protect(text):
     text = text.replace('stage = "interlock"', 'stage = "protect"')
     return re.sub(r"(safe = [\d.]+)(\n?)", lambda found: f'{found[1]}{found[2] or ", "}takeover = "reassert"{found[2]}', text)

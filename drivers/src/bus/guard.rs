@@ -14,7 +14,7 @@ use super::handle::BusShared;
 use super::options::BusOptions;
 use crate::driver::{ActionStep, WriteRequest};
 use crate::send_permit::{SendPermit, WriteGuard};
-use labkeeper_model::{Name, Timestamp, Value};
+use labkeeper_model::{LogIndex, Name, Timestamp, Value};
 use std::sync::Arc;
 
 /// The owner's conditions for writes, other than its lease. No method may block. The defaults allow everything.
@@ -32,6 +32,19 @@ pub trait WriteRules: Send + Sync {
     /// # Errors
     /// Returns the reason why the value must not be written.
     fn check_tag(&self, _device: &Name, _tag: &Name, _value: &Value) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns the last log entry that the owner has applied.
+    fn applied(&self) -> LogIndex {
+        0
+    }
+
+    /// Checks that no safe value or stop has overtaken work that began at this log entry.
+    ///
+    /// # Errors
+    /// Returns the reason why that work must not write the value.
+    fn check_not_overtaken(&self, _device: &Name, _tag: &Name, _value: &Value, _began: LogIndex) -> Result<(), String> {
         Ok(())
     }
 

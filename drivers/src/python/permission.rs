@@ -7,7 +7,7 @@ use super::wire::{self, ToDriverKind, pb};
 use crate::bus::{BusOptions, Restriction};
 use crate::send_permit::SendPermit;
 use labkeeper_model::site::{DeviceSpec, Fencing};
-use labkeeper_model::{Name, Value};
+use labkeeper_model::{LogIndex, Name, Value};
 use std::time::Duration;
 
 /// A permission is shortened by this fraction, because the clock of a driver host may run slower. It is twice the default `drift_ppm`.
@@ -25,6 +25,8 @@ pub(super) struct Permissions {
     pub(super) making_safe: Option<Name>,
     /// Whether the current request must not send, because of [`UNGUARDED`].
     pub(super) refuses_sends: bool,
+    /// The log entry at which the action began, if the current request is one of its steps.
+    pub(super) action_began: Option<LogIndex>,
 }
 
 impl Permissions {
@@ -84,6 +86,10 @@ impl Permissions {
         }
         // NaN equals no safe value.
         let value = write.value.and_then(wire::model_value).and_then(|value| spec.coerce(&value).ok()).unwrap_or(Value::F64(f64::NAN));
-        self.options.rules.check_tag(&self.name, tag, &value).map(|()| spec.is_safe(&value))
+        self.options.rules.check_tag(&self.name, tag, &value)?;
+        if let Some(began) = self.action_began {
+            self.options.rules.check_not_overtaken(&self.name, tag, &value, began)?;
+        }
+        Ok(spec.is_safe(&value))
     }
 }

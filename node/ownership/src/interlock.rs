@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Every ownership begins in the **unknown** state, because the devices have not been read yet. Commands are refused as if the interlock
-//! had tripped. But no safe values are forced, and no trip is reported, because a takeover by itself is not a trip.
+//! had tripped. But only a latch forces safe values, and no trip is reported, because a takeover by itself is not a trip.
 //!
 //! **A trip is never lost.** It takes effect at once, and stays until it is recorded in the replicated state. So even a momentary violation
 //! latches a `protect` interlock, which then needs a reset. Recovery takes [`RECOVERY_DELAY`]. A flapping input therefore costs at most two
@@ -139,7 +139,7 @@ impl Interlock {
     #[must_use]
     pub const fn forces(&self, record: RecordedInterlock) -> bool {
         let has_tripped = matches!(self.verdict, Verdict::Tripped(_)) || record.is_latched;
-        self.stage.forces_safe() && has_tripped && !record.is_defeated && !matches!(self.verdict, Verdict::Unknown)
+        self.stage.forces_safe() && has_tripped && !record.is_defeated
     }
 
     fn trip(&mut self, reason: String) {

@@ -109,6 +109,7 @@ fn only_forcing_stages_force_and_a_latch_keeps_forcing() {
         assert!(!tripped.forces(RecordedInterlock { is_defeated: true, ..TRIPPED }), "{stage:?} is defeated");
     }
     let mut latched = interlock(InterlockStage::Protect);
+    assert!(latched.forces(RecordedInterlock { is_latched: true, ..UNREPORTED }), "a latch needs no input");
     latched.handle(Requirement::Holds, UNREPORTED, ms(0));
     assert!(latched.forces(RecordedInterlock { is_latched: true, ..HEALTHY }), "a latch must force until it is reset");
 }

@@ -89,8 +89,8 @@ pub fn reconcile(
     readings: &BTreeMap<Name, Sample>,
 ) -> Option<Decision> {
     use CommandState::{Unknown, Verified, VerifyFailed, Written};
-    // A stop leaves the device anywhere on its way.
-    let may_be_unsafe = setpoint.state == CommandState::Cancelled && spec.takeover == Takeover::Safe;
+    // A stop leaves the device anywhere on its way, and a failed setpoint leaves it at the earlier value.
+    let may_be_unsafe = setpoint.state.is_terminal() && spec.takeover == Takeover::Safe;
     if !may_be_unsafe && !matches!(setpoint.state, Written | Verified | VerifyFailed | Unknown) {
         return None;
     }

@@ -145,3 +145,11 @@ fn policy_safe_also_applies_after_a_stop() {
     let decision = reconcile(&name(), &tag(Takeover::Safe), &setpoint(CommandState::Cancelled), PolicyOverride::Free, &readings(12.0));
     assert_eq!(decision.and_then(|decision| decision.write), Some(Value::F64(SAFE)));
 }
+
+#[test]
+fn policy_safe_also_applies_after_a_setpoint_that_never_arrived() {
+    for state in [CommandState::Failed, CommandState::Expired] {
+        let decision = reconcile(&name(), &tag(Takeover::Safe), &setpoint(state), PolicyOverride::Free, &readings(12.0));
+        assert_eq!(decision.and_then(|decision| decision.write), Some(Value::F64(SAFE)), "{state}");
+    }
+}

@@ -2,9 +2,10 @@
 
 import os
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
-from labkeeper.driver import Driver, action, tag
+from labkeeper.driver import DeviceError, Driver, action, tag
 
 
 class Heater(Driver):
@@ -34,9 +35,13 @@ class Heater(Driver):
 
     @power.write
     def write_power(self, value: float) -> None:
+        if self._has("busy"):
+            raise DeviceError("busy")
         if not self._has("stuck"):
             with Path(self.folder, "writes").open("a") as writes:
                 writes.write(f"{value}\n")
+        if self._has("mute"):
+            raise ConnectionError("the response was lost")
 
     @tag(safe=0)
     def fan(self) -> float:
@@ -54,6 +59,14 @@ class Heater(Driver):
     def bake(self) -> None:
         Path(self.folder, "baking").touch()
         time.sleep(500)
+
+    @action(timeout="10m")
+    def anneal(self) -> Iterator[None]:
+        self.write_power(40)
+        while not self._has("go"):
+            time.sleep(0.05)
+            yield
+        self.write_power(80)
 
 
 class Door(Driver):

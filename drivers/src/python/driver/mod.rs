@@ -25,7 +25,7 @@ use crate::driver::{
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions, Source, TagSpec};
-use labkeeper_model::{BadReason, Name};
+use labkeeper_model::{BadReason, LogIndex, Name};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -69,6 +69,7 @@ pub struct PythonDriver {
     subscribes: Arc<AtomicBool>,
     /// When the latest action started.
     action_started_at: Instant,
+    action_began: LogIndex,
     /// The action that has yielded and waits for its next step.
     running_action: Option<Name>,
     permissions: Permissions,
@@ -95,8 +96,14 @@ impl PythonDriver {
     #[must_use]
     pub fn new(spec: &BusSpec, link: Link, options: BusOptions, timeouts: Arc<AtomicU32>) -> Self {
         let (name, device) = spec.devices.first_key_value().expect("a bus is created only for the address of a device");
-        let permissions =
-            Permissions { name: name.clone(), device: device.clone(), options: options.clone(), making_safe: None, refuses_sends: false };
+        let permissions = Permissions {
+            name: name.clone(),
+            device: device.clone(),
+            options: options.clone(),
+            making_safe: None,
+            refuses_sends: false,
+            action_began: None,
+        };
         let (path, mut device) = (format!("{}/{name}", device.segment), device.clone());
         let python = device.python.take().unwrap_or_default();
         let tags = std::mem::take(&mut device.tags).into_iter().collect();
@@ -118,6 +125,7 @@ impl PythonDriver {
             fault,
             subscribes: Arc::default(),
             action_started_at: Instant::now(),
+            action_began: 0,
             running_action: None,
             permissions,
             are_events_paused: false,
@@ -258,7 +266,7 @@ impl PythonDriver {
         let (permissions, deadline) = (&self.permissions, Instant::now() + timeout);
         let response =
             PendingCall { port, stream: &mut self.stream, permit, permissions, deadline, interrupter: &self.interrupter }.response().await;
-        (self.permissions.making_safe, self.permissions.refuses_sends) = (None, false);
+        (self.permissions.making_safe, self.permissions.action_began, self.permissions.refuses_sends) = (None, None, false);
         let hung = || PortLost::TimedOut(format!("{operation} hung for {:?}; increase `timeout` if it needs that long", timeout + GRACE));
         let error = match response.unwrap_or_else(|| Err(hung())) {
             Ok(FromDriverKind::Failure(failure)) => failure.into(),
@@ -402,6 +410,10 @@ impl Driver for PythonDriver {
         let is_stop =
             tag.stop_value().as_ref() == Some(&request.value) && self.tags.iter().any(|(_, tag)| tag.stop.as_ref() == Some(&name));
         self.permissions.making_safe = (is_stop || tag.is_safe(&request.value)).then(|| name.clone());
+        if matches!(request.step, Some(ActionStep::Start(_))) {
+            self.action_began = self.options.rules.applied();
+        }
+        self.permissions.action_began = request.step.is_some().then_some(self.action_began);
         // A runtime that asks first changes nothing until it has its permission.
         let asks_first = self.class.is_guarded && self.python.link != PythonLink::Tcp;
         if self.python.link == PythonLink::Tcp {

@@ -23,6 +23,7 @@ struct StoppedTag {
     /// The stop in flight. It is also completed after a short trip.
     request: JoinSet<(Name, Result<(), String>)>,
     is_reported: bool,
+    may_move: bool,
 }
 
 /// The stopped tags of one segment.
@@ -60,6 +61,11 @@ impl ForcedStops {
         self.0.retain(|tag, _| is_unchanged(tag));
     }
 
+    /// Returns whether a tag's device has neither accepted its stop nor come to rest.
+    pub(super) fn is_undelivered(&self, tag: &TagPath) -> bool {
+        self.0.get(tag).is_some_and(|stopped| !stopped.is_reported && stopped.may_move)
+    }
+
     fn force(&mut self, segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Safety {
         let now = clock::boot();
         let stopped = self.0.entry(tag.clone()).or_insert_with(|| {
@@ -71,6 +77,7 @@ impl ForcedStops {
             StoppedTag::default()
         });
         let motion = motion(segment, tag, &mut stopped.stop, now).unwrap_or_default();
+        stopped.may_move = matches!(motion, Motion::Moving(_) | Motion::Unreadable(_));
         let doubt = stopped.stop.doubt(motion);
         if doubt.is_some() && stopped.request.is_empty() && stopped.stop.is_due(now) {
             let interlock = interlock.clone();

@@ -224,7 +224,7 @@ impl InterlockEvaluator {
             {
                 evaluation.changes.push((interlock.name.clone(), verdict));
             }
-            if *state.verdict() == Verdict::Unknown {
+            if *state.verdict() == Verdict::Unknown && !state.forces(record) {
                 evaluation.undecided.extend(interlock.tags.iter().cloned());
             }
             if state.forces(record) {

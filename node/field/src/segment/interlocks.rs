@@ -9,13 +9,15 @@
 
 use super::Segment;
 use super::forced_stops::ForcedStops;
+use super::interlock_evaluator::InterlockEvaluation;
 use super::safe_outputs::{SafeOutputs, update_alarms};
 use labkeeper_host::clock;
 use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{AlarmCommand, InterlockCommand, LogCommand, write_timing_problem};
-use labkeeper_model::{Name, TagPath};
+use labkeeper_model::{CommandId, Name, TagPath};
 use labkeeper_ownership::safe_check::Safety;
 use labkeeper_supervision::{ChildError, Context};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -35,8 +37,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> {
-    let (reports, alarm_reports, safe_outputs, forced_stops, priority_runs) = Default::default();
-    let mut task = InterlockTask { segment, reports, alarm_reports, safe_outputs, forced_stops, priority_runs };
+    let (reports, alarm_reports, safe_outputs, forced_stops, tripped, priority_runs) = Default::default();
+    let mut task = InterlockTask { segment, reports, alarm_reports, safe_outputs, forced_stops, tripped, priority_runs };
     ctx.ready();
     loop {
         ctx.progress();
@@ -68,6 +70,8 @@ struct InterlockTask {
     alarm_reports: JoinSet<()>,
     safe_outputs: SafeOutputs,
     forced_stops: ForcedStops,
+    /// The tags of the last evaluation's trips, each with its interlock and the command of its setpoint.
+    tripped: BTreeMap<TagPath, (Name, Option<CommandId>)>,
     /// The runs that serve the priority lanes of restarting and quarantined buses. There is at most one for each bus.
     priority_runs: JoinSet<()>,
 }
@@ -84,8 +88,31 @@ impl InterlockTask {
         }
     }
 
+    /// Keeps forcing a tag after its trip, until its device has got the safe value or the stop. A new setpoint or a defeat ends that.
+    fn add_undelivered(&mut self, evaluation: &mut InterlockEvaluation) {
+        let earlier = std::mem::take(&mut self.tripped);
+        self.tripped = self.segment.context.cluster.read(|machine| {
+            let command_of = |tag: &TagPath| machine.setpoint(tag).map(|setpoint| setpoint.command_id);
+            for (tag, (interlock, command)) in earlier {
+                let safe = self.safe_outputs.undelivered(&tag);
+                if evaluation.tripped.contains_key(&tag) || (safe.is_none() && !self.forced_stops.is_undelivered(&tag)) {
+                    continue;
+                }
+                let is_enforced = machine
+                    .interlocks_of(&tag)
+                    .any(|(name, view)| *name == interlock && view.spec.stage.forces_safe() && view.defeat().is_none());
+                if is_enforced && command_of(&tag) == command && !machine.has_restore_hold(&tag) {
+                    evaluation.forced.extend(safe.map(|safe| (tag.clone(), (safe.clone(), interlock.clone()))));
+                    evaluation.tripped.insert(tag, interlock);
+                }
+            }
+            evaluation.tripped.iter().map(|(tag, interlock)| (tag.clone(), (interlock.clone(), command_of(tag)))).collect()
+        });
+    }
+
     fn evaluate(&mut self) {
-        let evaluation = self.segment.interlocks.evaluate_all();
+        let mut evaluation = self.segment.interlocks.evaluate_all();
+        self.add_undelivered(&mut evaluation);
         let mut outputs = self.safe_outputs.update(&self.segment, &evaluation);
         outputs.extend(self.forced_stops.update(&self.segment, &evaluation.tripped, &mut self.safe_outputs.unreported));
         outputs.extend(evaluation.undecided.into_iter().map(|tag| (tag, Safety::Pending)));

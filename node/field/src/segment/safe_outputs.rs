@@ -52,6 +52,12 @@ struct ForcedTag {
     /// Whether the last write has not been read back yet.
     needs_read: bool,
     next_read: Moment,
+    /// Whether the last read has succeeded; `None` before the first. A reading from before the trip does not show that the tag is safe.
+    was_read: Option<bool>,
+    /// Whether a write has been sent, whatever its outcome.
+    was_sent: bool,
+    /// Whether the device has accepted the safe value, or has shown it.
+    is_delivered: bool,
 }
 
 /// A forced tag's place on its bus, and its readings.
@@ -91,6 +97,11 @@ impl SafeOutputs {
         self.forced.retain(|tag, _| is_unchanged(tag));
     }
 
+    /// Returns the safe value of a forced tag if its device has not got it yet.
+    pub(super) fn undelivered(&self, tag: &TagPath) -> Option<&Value> {
+        self.forced.get(tag).filter(|(_, forced)| !forced.is_delivered).map(|(safe, _)| safe)
+    }
+
     fn force(&mut self, segment: &Arc<Segment>, tag: &TagPath, safe: &Value, interlock: &Name) -> Safety {
         let now = clock::boot();
         let (_, forced) = self.forced.entry(tag.clone()).or_insert_with(|| {
@@ -99,7 +110,10 @@ impl SafeOutputs {
             segment.overrides.insert(tag.clone(), Override { safe: safe.clone(), applied, blocks_until: now, code, reason });
             (safe.clone(), ForcedTag { since: now, ..ForcedTag::default() })
         });
-        let Some(output) = Output::find(segment, tag, safe) else { return forced.check.handle(Some("its device has no bus".into()), now) };
+        let is_unchecked = forced.was_read == Some(false) && !forced.was_sent;
+        let Some(output) = Output::find(segment, tag, safe, is_unchecked) else {
+            return forced.check.handle(Some("its device has no bus".into()), now);
+        };
         // A tag that is held after a restore is not written, because the restored interlock may be out of date.
         let is_held = segment.context.cluster.read(|machine| machine.has_restore_hold(tag));
         let safety = forced.check.handle(forced.doubt(safe, &output, is_held), now);
@@ -108,6 +122,15 @@ impl SafeOutputs {
         if forced.request.is_some() {
             return safety;
         }
+        if (forced.was_read.is_some() || forced.last_write.is_some())
+            && output.is_set_to(safe)
+            && !std::mem::replace(&mut forced.is_delivered, true)
+            && forced.was_sent
+        {
+            // The write has arrived, although its response did not.
+            self.unreported.insert((interlock.clone(), tag.clone()));
+        }
+        let needs_check = may_write && forced.was_read.is_none() && forced.last_write.is_none();
         if may_write && !forced.needs_read && forced.schedule.is_due(safe, output.tolerance, &output.state, now) {
             if !matches!(forced.last_write, Some(Err(_))) {
                 tracing::warn!(%tag, value = %safe, %interlock, "an interlock has tripped: writing the safe value");
@@ -119,8 +142,9 @@ impl SafeOutputs {
             let stop = OptionFuture::from(needs_stop.then(|| send_stop(Arc::clone(segment), tag.clone())));
             let write = output.write(safe.clone(), interlock.clone());
             forced.request = Some(self.requests.spawn(stop.then(|_| write).map(|response| (tag, response))).id());
-        } else if forced.needs_read || (!output.handle.is_running() && now >= forced.next_read) {
-            forced.request = Some(self.requests.spawn(output.read().map(|response| (tag, response))).id());
+        } else if needs_check || forced.needs_read || (!output.handle.is_running() && now >= forced.next_read) {
+            let read = output.read(if needs_check { FIRST_READING_WAIT } else { READ_TIMEOUT });
+            forced.request = Some(self.requests.spawn(read.map(|response| (tag, response))).id());
         }
         safety
     }
@@ -168,7 +192,7 @@ impl ForcedTag {
         self.request = None;
         match response {
             Response::Read { is_ok } => {
-                self.needs_read = false;
+                (self.needs_read, self.was_read) = (false, Some(is_ok));
                 self.next_read = clock::boot().saturating_add(if is_ok { READ_INTERVAL } else { READ_INTERVAL_FAILING });
             }
             Response::Write { result, .. } => {
@@ -186,6 +210,8 @@ impl ForcedTag {
                 };
                 self.schedule.handle_outcome(outcome);
                 self.needs_read = outcome != SafeWriteOutcome::NotSent;
+                self.was_sent |= self.needs_read;
+                self.is_delivered |= result.is_ok();
                 self.last_write = Some(result);
             }
         }
@@ -193,7 +219,7 @@ impl ForcedTag {
 }
 
 impl Output {
-    fn find(segment: &Segment, tag: &TagPath, safe: &Value) -> Option<Self> {
+    fn find(segment: &Segment, tag: &TagPath, safe: &Value, is_unchecked: bool) -> Option<Self> {
         let (device, name) = (Name::new(tag.device()).ok()?, Name::new(tag.tag()).ok()?);
         let (handle, (device_spec, spec)) = (segment.bus_of(&device)?.clone(), segment.site.tag(tag)?);
         let output = spec.access.is_readable().then(|| name.clone());
@@ -203,7 +229,8 @@ impl Output {
         let sample = |name: &Name| {
             let (input, time) = inputs.timed_input(&TagPath::new(&device_spec.segment, &device, name))?;
             // A write that was in flight at the trip may have switched the output on after this reading.
-            let is_outdated = handle.last_reading(device.as_str(), name.as_str()).is_some_and(|(_, is_outdated)| is_outdated);
+            let is_outdated =
+                is_unchecked || handle.last_reading(device.as_str(), name.as_str()).is_some_and(|(_, is_outdated)| is_outdated);
             let quality =
                 if is_outdated && input.quality == Quality::Good { Quality::Uncertain(UncertainReason::Stale) } else { input.quality };
             Some(Sample { time, value: input.value, quality })
@@ -211,6 +238,11 @@ impl Output {
         let is_offline = handle.stats().devices.get(&device).is_some_and(|stats| stats.health == HealthState::Offline);
         let state = OutputState { output: output.as_ref().and_then(sample), readback: readback.as_ref().and_then(sample), is_offline };
         Some(Self { handle, device, name, readable: output.into_iter().chain(readback).collect(), tolerance, state })
+    }
+
+    fn is_set_to(&self, safe: &Value) -> bool {
+        let good = self.state.output.iter().chain(&self.state.readback).find(|sample| sample.quality == Quality::Good);
+        good.and_then(|sample| sample.value.as_ref()).is_some_and(|value| value.within(safe, self.tolerance))
     }
 
     fn is_read(&self) -> bool {
@@ -223,10 +255,10 @@ impl Output {
     }
 
     /// Reads the output and its readback. The next evaluation sees the samples.
-    async fn read(self) -> Response {
+    async fn read(self, within: Duration) -> Response {
         let mut is_ok = true;
         for name in &self.readable {
-            is_ok &= matches!(tokio::time::timeout(READ_TIMEOUT, self.handle.read_priority(&self.device, name)).await, Ok(Ok(_)));
+            is_ok &= matches!(tokio::time::timeout(within, self.handle.read_priority(&self.device, name)).await, Ok(Ok(_)));
         }
         Response::Read { is_ok }
     }

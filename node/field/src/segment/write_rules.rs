@@ -12,7 +12,7 @@ use super::interlock_evaluator::InterlockEvaluator;
 use super::overrides::Overrides;
 use labkeeper_drivers::bus::{Restriction, WriteRules};
 use labkeeper_host::clock;
-use labkeeper_model::{Epoch, Name, NodeId, SessionId, TagPath, Value};
+use labkeeper_model::{Epoch, LogIndex, Name, NodeId, SessionId, TagPath, Value};
 use labkeeper_raft::Cluster;
 use std::sync::Arc;
 
@@ -47,6 +47,15 @@ impl WriteRules for SegmentRules {
         })?;
         self.overrides.check_write(&path, value, clock::boot())?;
         self.interlocks.check_write(&path, value).map_or(Ok(()), |blocked| Err(blocked.reason))
+    }
+
+    fn applied(&self) -> LogIndex {
+        self.cluster.read(labkeeper_machine::Machine::applied)
+    }
+
+    fn check_not_overtaken(&self, device: &Name, tag: &Name, value: &Value, began: LogIndex) -> Result<(), String> {
+        let path = TagPath::new(&Name::new(&self.segment).map_err(|error| error.to_string())?, device, tag);
+        self.overrides.refusal(&path, value, began).map_or(Ok(()), |(_, reason)| Err(reason))
     }
 
     fn restriction(&self, device: &Name) -> Option<Restriction> {

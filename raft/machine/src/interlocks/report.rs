@@ -64,6 +64,10 @@ impl Machine {
         let mut state = InterlockState { epoch, since, ..previous };
         let detail = match &verdict {
             Verdict::Tripped { reason } => {
+                // A safe value of the previous trip may have arrived after that trip had ended.
+                if has_changed && self.feature_level() >= FeatureLevel::Four {
+                    state.forced.clear();
+                }
                 latch(&mut state, stage, reason);
                 format!("tripped: {reason}")
             }
@@ -124,7 +128,7 @@ impl Machine {
             if setpoint.state == CommandState::Written || spec.is_safe(&setpoint.value) {
                 continue;
             }
-            if spec.stop.is_some() {
+            if self.stop_action(&tag).is_some() {
                 self.cancel_move(&tag, (&format!("interlock {interlock}"), ""), effects);
             } else if spec.safe.is_some() {
                 let message = format!("interlock {interlock}: it tripped after the command was accepted");
