@@ -23,6 +23,12 @@ use std::time::{Duration, Instant};
 /// handover waits this long at most.
 pub const SHUT_DOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Returns how long to listen for a surplus response from a device that needs `response_time` for a request. The margin covers a delayed
+/// TCP acknowledgement of 40 ms, for which a serial server may wait before it sends again.
+pub(crate) fn surplus_wait(response_time: Duration, timeout: Duration) -> Duration {
+    timeout.min(2 * response_time + Duration::from_millis(50))
+}
+
 /// The protocol implementation for one connection, created from the configuration of its bus.
 ///
 /// A device is identified by its index among the devices of the bus, sorted by name. A tag is identified by its index among all tags of its
@@ -91,6 +97,11 @@ pub trait Driver: Send {
     /// Performs one read request. Returns one reading for each tag of the request, in the same order.
     fn read(&mut self, device: usize, request: &ReadRequest<Self::Query>)
     -> impl Future<Output = Result<Vec<Reading>, DriverError>> + Send;
+
+    /// Returns whether the device may work although its last read has timed out. The bus then finds that out by reading another tag.
+    fn may_have_ignored_read(&self, _device: usize) -> bool {
+        false
+    }
 
     /// Returns whether a response may belong to another request, so that readings count only after [`Driver::confirm_reads`].
     fn needs_confirmation(&self, _device: usize) -> bool {

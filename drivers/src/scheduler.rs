@@ -320,6 +320,11 @@ impl Scheduler {
         }
     }
 
+    /// Aborts the polls of a device, and starts the next ones at `until`.
+    pub(crate) fn postpone(&mut self, device: usize, until: Instant) {
+        self.groups[self.devices[device].groups.clone()].iter_mut().for_each(|group| group.postpone(until));
+    }
+
     /// Records that a device did not respond: aborts its polls and starts its backoff. The attempt occupied the line from `started` to
     /// `ended`.
     pub(crate) fn record_failure(&mut self, device: usize, started: Instant, ended: Instant, jitter: f64) {

@@ -92,6 +92,11 @@ impl BusTags {
         self.starts[device] + tag
     }
 
+    /// Returns the positions of a device's tags.
+    pub(crate) fn positions(&self, device: usize) -> std::ops::Range<usize> {
+        self.starts[device]..self.starts.get(device + 1).copied().unwrap_or(self.all.len())
+    }
+
     /// Maps the positions of the unchanged devices' tags on a replaced bus to their positions on this one.
     pub(crate) fn kept_positions(&self, old: &Self, unchanged: &UnchangedDevices) -> BTreeMap<usize, usize> {
         let keep = |position| {

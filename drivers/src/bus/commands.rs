@@ -219,7 +219,15 @@ impl<D: Driver> BusLoop<D> {
         let _ = job.reply.send(outcome);
     }
 
+    /// Reads one tag. An ignored tag keeps its bad sample until a poll retries it, because its timeout would fail the whole device.
     pub(super) async fn read_tag(&mut self, device: usize, tag: usize) -> Result<Sample, DriverError> {
+        if self.is_ignored(device, tag) {
+            return Ok(self.shared.last_values.lock().last(device, tag));
+        }
+        self.request_tag(device, tag).await
+    }
+
+    pub(super) async fn request_tag(&mut self, device: usize, tag: usize) -> Result<Sample, DriverError> {
         let started = self.line_free_at();
         if let Some(request) = self.driver.plan(device, &[tag]).pop() {
             let (response, time) = self.read_confirmed(device, &request).await;

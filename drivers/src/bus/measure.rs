@@ -61,6 +61,7 @@ impl<D: Driver> BusLoop<D> {
         let jobs = self.shared.queues.take_measure_jobs();
         let device = jobs.first()?.device;
         let mut tags: BTreeSet<usize> = jobs.iter().flat_map(|job| job.tags.iter().copied()).collect();
+        tags.retain(|tag| !self.is_ignored(device, *tag));
         let requests = self.driver.plan(device, &tags.iter().copied().collect::<Vec<_>>());
         for tag in requests.iter().flat_map(|request| &request.tags) {
             tags.remove(tag);

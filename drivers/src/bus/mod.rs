@@ -28,6 +28,7 @@ mod factory;
 mod guard;
 mod handle;
 mod heartbeat;
+mod ignored_reads;
 mod last_values;
 mod liveness;
 mod measure;

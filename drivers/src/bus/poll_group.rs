@@ -9,6 +9,8 @@
 //! One wrong address therefore does not affect the other tags of its request. A device that refused everything for a while is not read tag
 //! by tag forever. Reconnecting does not reset this state.
 //!
+//! A request that the device ignores is split in the same way. Each attempt blocks the bus, so such requests take turns, with pauses.
+//!
 //! The content of a request is opaque to this module. The caller passes in the time.
 
 use crate::driver::{Driver, DriverError, ReadRequest};
@@ -22,6 +24,10 @@ const MISSING_TAG_RETRY: Duration = Duration::from_secs(60);
 /// After this time, split requests are merged again. Locating one bad address among 64 again then costs 12 requests, out of about 43,000 in
 /// that time.
 const REPLAN_AFTER: Duration = Duration::from_secs(3_600);
+/// The retry interval for an ignored tag that has been read before, in timeouts. It then recovers within 10 s by default.
+const IGNORED_RETRY_TIMEOUTS: u32 = 10;
+/// The pause between the attempts for different ignored tags, in timeouts. They take a quarter of the time, like a dead device's retries.
+const IGNORED_PAUSE_TIMEOUTS: u32 = 3;
 
 struct PollStep<Q> {
     request: ReadRequest<Q>,
@@ -29,11 +35,15 @@ struct PollStep<Q> {
     refused: Option<(DriverError, Instant)>,
     /// Whether the request has succeeded, so that its tags are in `tags_read_ok`.
     has_succeeded: bool,
+    /// The number of timeouts since the last response to this request.
+    timeouts: u32,
+    /// If the device ignores this request or the one that it was split from: the error, and the earliest time of the next attempt.
+    ignored: Option<(DriverError, Instant)>,
 }
 
 impl<Q> From<ReadRequest<Q>> for PollStep<Q> {
     fn from(request: ReadRequest<Q>) -> Self {
-        Self { request, refused: None, has_succeeded: false }
+        Self { request, refused: None, has_succeeded: false, timeouts: 0, ignored: None }
     }
 }
 
@@ -48,6 +58,10 @@ pub(super) struct PollGroup<Q> {
     /// The tags that have been read successfully at least once.
     tags_read_ok: BTreeSet<usize>,
     replan_at: Option<Instant>,
+    /// The tags of the ignored requests that cannot be split.
+    pub(super) ignored_tags: BTreeSet<usize>,
+    /// No ignored request is sent before this time.
+    ignored_pause_until: Option<Instant>,
 }
 
 impl<Q> PollGroup<Q> {
@@ -65,7 +79,17 @@ impl<Q> PollGroup<Q> {
             let steps: Vec<PollStep<Q>> = driver.plan(device, &tags).into_iter().map(PollStep::from).collect();
             let requested: BTreeSet<&usize> = steps.iter().flat_map(|step| &step.request.tags).collect();
             let pushed_tags = tags.iter().filter(|tag| !requested.contains(tag)).copied().collect();
-            Self { device, interval, pushed_tags, tags, steps, tags_read_ok: BTreeSet::new(), replan_at: None }
+            Self {
+                device,
+                interval,
+                pushed_tags,
+                tags,
+                steps,
+                tags_read_ok: BTreeSet::new(),
+                replan_at: None,
+                ignored_tags: BTreeSet::new(),
+                ignored_pause_until: None,
+            }
         };
         by_interval.into_iter().map(group).collect()
     }
@@ -80,9 +104,72 @@ impl<Q> PollGroup<Q> {
         self.steps.get(index).map(|step| &step.request)
     }
 
-    /// Returns the refusal to report in place of a response, if the request is suspended.
+    /// Returns the error to report in place of a response, if the request is suspended.
     pub(super) fn cached_refusal(&self, index: usize, now: Instant) -> Option<&DriverError> {
+        if let Some((error, due)) = &self.steps[index].ignored {
+            let is_next = || self.steps.iter().flat_map(|step| &step.ignored).all(|(_, other)| other >= due);
+            return (now < *due || Some(now) < self.ignored_pause_until || !is_next()).then_some(error);
+        }
         self.steps[index].refused.as_ref().filter(|(_, until)| now < *until).map(|(refusal, _)| refusal)
+    }
+
+    /// Returns whether the device may be ignoring a request. One that has succeeded before may lose one response.
+    pub(super) fn is_suspected(&self, index: usize) -> bool {
+        self.steps.get(index).is_some_and(|step| step.ignored.is_some() || step.timeouts > u32::from(step.has_succeeded))
+    }
+
+    /// Returns whether the device ignores all requests, so that a poll does not show whether it responds.
+    pub(super) fn are_all_ignored(&self) -> bool {
+        self.steps.iter().all(|step| step.ignored.is_some())
+    }
+
+    /// Records a timeout that has failed the whole device.
+    pub(super) fn record_timeout(&mut self, index: usize) {
+        self.steps[index].timeouts = self.steps[index].timeouts.saturating_add(1);
+    }
+
+    /// Splits or suspends a request that the device ignores. Returns the number of steps that are now in its place.
+    pub(super) fn record_ignored(
+        &mut self,
+        driver: &impl Driver<Query = Q>,
+        index: usize,
+        error: &DriverError,
+        timeout: Duration,
+        now: Instant,
+    ) -> usize {
+        let step = &mut self.steps[index];
+        let was_read = step.request.tags.iter().any(|tag| self.tags_read_ok.contains(tag));
+        let Some(narrower) = driver.narrow(self.device, &step.request) else {
+            step.ignored = Some((error.clone(), now + if was_read { timeout * IGNORED_RETRY_TIMEOUTS } else { MISSING_TAG_RETRY }));
+            self.ignored_tags.extend(&step.request.tags);
+            self.ignored_pause_until = Some(now + timeout * IGNORED_PAUSE_TIMEOUTS);
+            return 1;
+        };
+        // A request that has never worked is not restored, because its timeout would fail the whole device again.
+        self.replan_at = if step.has_succeeded { Some(now + REPLAN_AFTER) } else { self.replan_at };
+        self.ignored_pause_until = Some(now + timeout);
+        let count = narrower.len();
+        let part = |request: ReadRequest<Q>| PollStep { ignored: Some((error.clone(), now)), ..PollStep::from(request) };
+        self.steps.splice(index..=index, narrower.into_iter().map(part));
+        count
+    }
+
+    /// Records that a request got a response, which may be a refusal.
+    pub(super) fn record_response(&mut self, index: usize) {
+        let step = &mut self.steps[index];
+        step.timeouts = 0;
+        if step.ignored.take().is_some() {
+            self.ignored_tags.retain(|tag| !step.request.tags.contains(tag));
+        }
+    }
+
+    /// Records that the request for a single tag got a response outside a poll.
+    pub(super) fn record_response_for(&mut self, tag: usize) {
+        if self.ignored_tags.contains(&tag)
+            && let Some(index) = self.steps.iter().position(|step| step.request.tags.contains(&tag))
+        {
+            self.record_response(index);
+        }
     }
 
     /// Records that a request succeeded.
@@ -113,7 +200,7 @@ impl<Q> PollGroup<Q> {
 
     /// Handles the end of a poll: restores the original plan if that is due.
     pub(super) fn replan_if_due(&mut self, driver: &impl Driver<Query = Q>, now: Instant) {
-        if self.replan_at.take_if(|at| *at <= now).is_some() {
+        if self.replan_at.take_if(|at| *at <= now && self.steps.iter().all(|step| step.ignored.is_none())).is_some() {
             self.steps = driver.plan(self.device, &self.tags).into_iter().map(PollStep::from).collect();
         }
     }

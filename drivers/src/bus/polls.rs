@@ -6,6 +6,7 @@
 //! | a refusal, or "busy" | bad (device error) for the tags of the request | the poll continues |
 //! | a refused address range | none yet: the request is split | the poll continues |
 //! | no valid response | bad for all tags of the device | the device backs off |
+//! | no response again, although the device responds | bad for the tags of the request | see `ignored_reads.rs` |
 //! | no connection | bad for all tags of all devices | all devices back off |
 //! | the device had closed an idle connection | none | the bus reconnects and repeats the request |
 
@@ -33,7 +34,7 @@ impl<D: Driver> BusLoop<D> {
                 stats.late += u64::from(late);
             });
         }
-        if self.ensure_device_ready(device).await.is_err() {
+        if self.ensure_device_ready(device).await.is_err() || self.check_response(group, step).await {
             return;
         }
         let poll_group = &self.groups[group];
@@ -71,6 +72,10 @@ impl<D: Driver> BusLoop<D> {
         if must_confirm && self.confirm_held().await.is_err() {
             return;
         }
+        if response.as_ref().err().is_none_or(DriverError::device_responded) {
+            self.devices[device].check.has_responded = true;
+            self.groups[group].record_response(step);
+        }
         let at = now();
         match response {
             Ok(_) => {
@@ -81,6 +86,7 @@ impl<D: Driver> BusLoop<D> {
             // The peer closed the idle connection while the request was in flight. A new connection is not idle, so this happens only once.
             Err(DriverError::Transient { cause: TransientCause::Unreachable, .. }) if was_idle => self.discard_closed_connection(),
             Err(error) if error.device_responded() => self.poll_refused(group, step, &error, at),
+            Err(error) if self.isolate_timeout(group, step, &error) => self.finish_step(group, at),
             Err(error) => self.on_device_failed(device, &error, sent_at),
         }
     }
@@ -110,6 +116,7 @@ impl<D: Driver> BusLoop<D> {
         let Some(PollTiming { overrun, changed }) = self.scheduler.complete_poll(group, at) else {
             return self.update_stats(device, |_| {});
         };
+        self.devices[device].check.has_responded &= !poll_group.are_all_ignored();
         poll_group.replan_if_due(&self.driver, at);
         self.scheduler.set_request_count(group, poll_group.step_count());
         self.update_stats(device, |stats| {

@@ -8,6 +8,7 @@ use super::ending::KeptBus;
 use super::factory::PROGRESS_EVERY;
 use super::handle::BusShared;
 use super::heartbeat::Heartbeat;
+use super::ignored_reads::ResponseCheck;
 use super::measure::Measurement;
 use super::options::ProgressCallback;
 use super::poll_group::PollGroup;
@@ -40,6 +41,7 @@ pub(super) struct BusDevice {
     pub(super) has_polled_all_tags: bool,
     /// The error from a pushed update that reported the device as offline on this connection.
     pub(super) offline: Option<DriverError>,
+    pub(super) check: ResponseCheck,
 }
 
 /// One run of a bus.
@@ -79,6 +81,7 @@ impl<D: Driver> BusLoop<D> {
             is_fence_claimed: false,
             has_polled_all_tags: false,
             offline: None,
+            check: ResponseCheck::default(),
         };
         let bus_devices = devices.iter().map(bus_device).collect();
         let heartbeats = devices.values().enumerate().filter_map(|(index, device)| Heartbeat::of(index, device, at)).collect();
@@ -297,6 +300,7 @@ impl<D: Driver> BusLoop<D> {
     /// Handles a missing or invalid response: marks all tags of the device as bad and starts its backoff.
     pub(super) fn on_device_failed(&mut self, device: usize, error: &DriverError, started: Instant) {
         self.held.clear();
+        self.devices[device].check.has_responded = false;
         self.shared.last_values.lock().report_device_failure(device, error);
         self.record_if_fenced(device, error);
         self.scheduler.record_failure(device, started, self.line_free_at(), jitter());

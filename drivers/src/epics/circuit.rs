@@ -14,6 +14,7 @@ use labkeeper_epics::ca::message::{Header, MAY_READ, MAY_WRITE, MINOR_VERSION, M
 use labkeeper_epics::ca::{OWN_SITE, driver_host_name};
 use labkeeper_model::BadReason;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -23,6 +24,8 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The most monitor updates that wait for the bus. Older ones are dropped, which raises an alarm.
 const EVENTS_MAX: usize = 10_000;
+/// How many other PVs are read when no PV of a batch is answered. One or two of them may belong to the same hung IOC.
+const CHECKED_PVS_MAX: usize = 8;
 /// The user name that is claimed. An IOC's access rules can name it.
 const USER: &str = "labkeeper";
 
@@ -85,6 +88,8 @@ pub(super) struct Circuit {
     /// The channels whose monitor the server has refused, each with the reason.
     pub refused_monitors: BTreeMap<usize, String>,
     pub have_refusals_changed: bool,
+    /// The channels whose reads are not answered, each with the id and the time of its last request. No read waits for them.
+    unanswered: BTreeMap<usize, (u32, Instant)>,
     /// The bytes of an oversized value that have yet to be discarded.
     bytes_to_skip: usize,
     /// The server's minor version, once it has sent that.
@@ -119,6 +124,7 @@ impl Circuit {
             has_dropped_events: false,
             refused_monitors: BTreeMap::new(),
             have_refusals_changed: true,
+            unanswered: BTreeMap::new(),
             bytes_to_skip: 0,
             version: None,
             pending_channels: 0,
@@ -163,6 +169,7 @@ impl Circuit {
             }
         }
         self.pending_channels = self.channels.iter().filter(|channel| channel.is_pending).count();
+        self.unanswered = self.unanswered.iter().filter_map(|(from, request)| Some((*kept.get(from)?, *request))).collect();
         self.events = self.events.drain(..).filter_map(|(from, event)| Some((*kept.get(&from)?, event))).collect();
         self.refused_monitors =
             self.refused_monitors.iter().filter_map(|(from, reason)| Some((*kept.get(from)?, reason.clone()))).collect();
@@ -205,40 +212,86 @@ impl Circuit {
 
     /// Reads channels in one batch. After an error, the connection must be dropped.
     pub(super) async fn read(&mut self, channels: &[usize], form: Form, wait: Duration) -> Result<Vec<Response>, DriverError> {
+        self.read_of_device(channels, 0..0, form, wait).await
+    }
+
+    /// Like [`Self::read`]. A gateway does not answer for a PV whose IOC hangs. If no answer has come after half of `wait`, some other
+    /// channels of the `device` are therefore read. An answer for one of them shows that the device works.
+    pub(super) async fn read_of_device(
+        &mut self,
+        channels: &[usize],
+        device: Range<usize>,
+        form: Form,
+        wait: Duration,
+    ) -> Result<Vec<Response>, DriverError> {
         let first = self.next_request;
-        let mut responses: Vec<Option<Response>> = vec![];
-        for channel in channels.iter().map(|channel| &self.channels[*channel]) {
-            responses.push(match channel.connected {
-                None => Some(Err((BadReason::Configuration, channel.missing()))),
-                Some(_) if channel.rights & MAY_READ == 0 => Some(Err(failure(status::NO_READ_ACCESS, ""))),
-                Some(connected) => {
-                    self.request(command::READ_NOTIFY, connected, form, self.next_request).put(&mut self.stream.output);
-                    None
-                }
-            });
-            self.next_request = self.next_request.wrapping_add(1);
+        let mut responses: Vec<_> = channels.iter().map(|position| self.request_read(*position, form, wait)).collect();
+        let requested = responses.iter().filter(|response| response.is_none()).count();
+        let mut answered = self.collect(first, &mut responses, requested, wait / 2).await?;
+        let is_silent = answered == 0 && (requested > 0 || channels.iter().any(|position| self.unanswered.contains_key(position)));
+        if is_silent {
+            let others = device.filter(|position| !channels.contains(position) && !self.unanswered.contains_key(position));
+            for other in others.filter_map(|position| self.channels[position].connected).take(CHECKED_PVS_MAX) {
+                Header { count: 1, ..self.request(command::READ_NOTIFY, other, form, self.next_request) }.put(&mut self.stream.output);
+                self.next_request = self.next_request.wrapping_add(1);
+                responses.push(None);
+            }
         }
-        let mut awaited = responses.iter().filter(|response| response.is_none()).count();
-        let requested = awaited;
+        let (count, rest) = if requested == 0 {
+            (usize::from(is_silent), wait)
+        } else {
+            (responses.iter().filter(|response| response.is_none()).count(), wait / 2)
+        };
+        answered += self.collect(first, &mut responses, count, rest).await?;
+        if is_silent && answered == 0 {
+            return Err(no_response(wait));
+        }
+        let finish = |(offset, (position, response)): (u32, (&usize, Option<Response>))| {
+            response.unwrap_or_else(|| {
+                self.unanswered.insert(*position, (first.wrapping_add(offset), Instant::now()));
+                unanswered(wait)
+            })
+        };
+        Ok((0..).zip(channels.iter().zip(responses)).map(finish).collect())
+    }
+
+    /// Requests the value of a channel under the next id. Returns the result at once if no answer is to be awaited.
+    fn request_read(&mut self, position: usize, form: Form, wait: Duration) -> Option<Response> {
+        let (id, channel) = (self.next_request, &self.channels[position]);
+        self.next_request = id.wrapping_add(1);
+        let Some(connected) = channel.connected else { return Some(Err((BadReason::Configuration, channel.missing()))) };
+        if channel.rights & MAY_READ == 0 {
+            return Some(Err(failure(status::NO_READ_ACCESS, "")));
+        }
+        if self.unanswered.get(&position).is_none_or(|(_, at)| at.elapsed() >= wait) {
+            self.request(command::READ_NOTIFY, connected, form, id).put(&mut self.stream.output);
+            self.unanswered.entry(position).and_modify(|request| *request = (id, Instant::now()));
+        }
+        self.unanswered.contains_key(&position).then(|| unanswered(wait))
+    }
+
+    /// Waits for up to `count` missing responses, whose ids start at `first`. Returns how many have arrived within `wait`.
+    async fn collect(
+        &mut self,
+        first: u32,
+        responses: &mut [Option<Response>],
+        count: usize,
+        wait: Duration,
+    ) -> Result<usize, DriverError> {
+        let mut arrived = 0;
         let collect = async {
-            while awaited > 0 {
+            while arrived < count {
                 if let Some(Answer::Read(id, response)) = self.step().await?
                     && let Some(place @ None) = responses.get_mut(id.wrapping_sub(first) as usize)
                 {
                     *place = Some(response);
-                    awaited -= 1;
+                    arrived += 1;
                 }
             }
             Ok::<_, DriverError>(())
         };
-        match timeout(wait, collect).await {
-            Ok(collected) => collected?,
-            Err(_) if awaited == requested => return Err(no_response(wait)),
-            // A gateway does not answer for a PV whose IOC hangs. A late answer has the id of its request, and is ignored.
-            Err(_) => {}
-        }
-        let unanswered = || Err((BadReason::Timeout, format!("the server responds, but not for this PV within {wait:?}; check its IOC")));
-        Ok(responses.into_iter().map(|response| response.unwrap_or_else(unanswered)).collect())
+        timeout(wait, collect).await.unwrap_or(Ok(()))?;
+        Ok(arrived)
     }
 
     /// Returns the header that requests a channel's value. From version 13 on, a count of 0 asks for the elements that are in use.
@@ -292,7 +345,10 @@ impl Circuit {
         let value = || if header.first == status::NORMAL { Ok((header, payload.clone())) } else { Err(failure(header.first, "")) };
         match header.command {
             command::VERSION => self.version = Some(header.count),
-            command::READ_NOTIFY => return Ok(Some(Answer::Read(header.second, value()))),
+            command::READ_NOTIFY => {
+                self.unanswered.retain(|_, (id, _)| *id != header.second);
+                return Ok(Some(Answer::Read(header.second, value())));
+            }
             command::EVENT_ADD => self.queue_event(header.second, value()),
             command::ERROR => {
                 let (request, text) = Message { header, payload: &payload, length }.error().ok_or_else(|| invalid("an error is cut"))?;
@@ -349,6 +405,7 @@ impl Circuit {
         }
         self.pending_channels -= usize::from(std::mem::take(&mut channel.is_pending));
         channel.connected = None;
+        self.unanswered.remove(&position);
         if header.command == command::CREATE_CHANNEL {
             let connected = Connected { server_id: header.second, native: Dbr::from_number(header.data_type)?.native, count: header.count };
             channel.connected = Some(connected);
@@ -364,6 +421,10 @@ impl Circuit {
         }
         Some(())
     }
+}
+
+fn unanswered(wait: Duration) -> Response {
+    Err((BadReason::Timeout, format!("the server responds, but not for this PV within {wait:?}; check its IOC")))
 }
 
 fn failure(status: u32, text: &str) -> (BadReason, String) {

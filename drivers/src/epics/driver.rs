@@ -64,7 +64,7 @@ impl Driver for EpicsDriver {
         // Take the connection out, so that an error or a dropped future closes it.
         let mut circuit = self.circuit.take().ok_or_else(DriverError::not_connected)?;
         let positions: Vec<usize> = request.tags.iter().map(|tag| self.tags.position(device, *tag)).collect();
-        let responses = circuit.read(&positions, Form::Time, self.tags.timeouts[device]).await?;
+        let responses = circuit.read_of_device(&positions, self.tags.positions(device), Form::Time, self.tags.timeouts[device]).await?;
         let mut readings = Vec::with_capacity(positions.len());
         for (position, response) in positions.into_iter().zip(responses) {
             let count = circuit.channels[position].count();

@@ -279,7 +279,7 @@ impl LineConnection {
 
     /// Checks that nothing but the rest of the terminator has arrived since the last response. Reads directly from the kernel, because the
     /// runtime may not have polled the socket yet.
-    fn check_no_pending_input(&mut self) -> Result<(), DriverError> {
+    pub(super) fn check_no_pending_input(&mut self) -> Result<(), DriverError> {
         let mut buffer = [0; 256];
         match recv(&self.stream, &mut buffer, RecvFlags::DONTWAIT) {
             Err(rustix::io::Errno::AGAIN) => {}

@@ -22,6 +22,9 @@ use std::time::{Duration, Instant};
 /// The maximum duration of one write, one query or one handshake, as a multiple of the time for one line. It allows for reading the error
 /// queue twice, three resynchronizations of four timeouts each, three waits for silence of three timeouts each, and five lines.
 const WRITE_TIMEOUTS_MAX: u32 = 2 * ERRORS_MAX as u32 + 26;
+/// How long after a timeout the polls of an instrument without `identify` are checked for a surplus line, in timeouts. The check slows each
+/// poll, and a response is hardly ever this late.
+const LATE_RESPONSE_TIMEOUTS: u32 = 60;
 
 /// The driver for the instruments at one address.
 #[derive(Debug)]
@@ -35,6 +38,8 @@ pub struct LineDriver {
     session: Option<LineSession>,
     /// Whether a connection ended while a response was outstanding. On a serial line, that response may still arrive.
     is_response_outstanding: bool,
+    /// When a request last got no valid response.
+    failed_at: Option<Instant>,
 }
 
 /// The runtime state of one instrument.
@@ -42,6 +47,8 @@ pub struct LineDriver {
 struct InstrumentState {
     /// Whether the `start` lines have been sent on this connection.
     is_started: bool,
+    /// Whether a tag was read since the takeover and since the last request without a valid response.
+    is_in_step: bool,
     /// The query that timed out and ended the last connection.
     unanswered: Option<String>,
     failed: FailedQueries,
@@ -85,11 +92,16 @@ impl LineDriver {
             states,
             session: None,
             is_response_outstanding: false,
+            failed_at: None,
         }
     }
 
     fn on_error(&mut self, error: &DriverError) {
         if !error.device_responded() {
+            if error.reason() != BadReason::CommFailure {
+                self.failed_at = Some(Instant::now());
+            }
+            self.states.iter_mut().for_each(|state| state.is_in_step = false);
             self.close();
             // A late response in place of the identity looks like a wrong instrument, which is a configuration error.
             self.is_response_outstanding |= matches!(error.reason(), BadReason::Timeout | BadReason::Protocol | BadReason::Configuration);
@@ -148,13 +160,16 @@ impl LineDriver {
             return failed_read(failure, tags.len());
         }
         session.select_and_sync(command_set).await?;
-        let response = if tags.iter().any(|tag| command_set.tags[*tag].spec.array.is_some()) {
-            session.query_array(command_set, query).await
+        let is_array = tags.iter().any(|tag| command_set.tags[*tag].spec.array.is_some());
+        let response = if self.has_several_queries && command_set.identify.is_none() && !state.is_in_step {
+            session.query_tag_twice(command_set, query, is_array).await
         } else {
-            session.query_selected(command_set, query).await.map(String::into_bytes)
+            session.query_tag(command_set, query, is_array).await
         };
+        state.is_in_step = response.as_ref().err().is_none_or(|error| state.is_in_step && error.device_responded());
         let response = match response {
             Err(timeout) if timeout.reason() == BadReason::Timeout => {
+                self.failed_at = Some(Instant::now());
                 let Some(errors) = session.errors_after_timeout(command_set, query).await else {
                     state.unanswered = Some(query.clone());
                     return Err(timeout);
@@ -264,8 +279,15 @@ impl Driver for LineDriver {
         self.read_tags(device, request).await.inspect_err(|error| self.on_error(error))
     }
 
+    fn may_have_ignored_read(&self, device: usize) -> bool {
+        let state = &self.states[device];
+        state.unanswered.as_ref().is_some_and(|query| !state.failed.has_command_error(query))
+    }
+
     fn needs_confirmation(&self, device: usize) -> bool {
-        self.has_several_queries && self.command_sets[device].identify.is_some()
+        let command_set = &self.command_sets[device];
+        let has_failed = || self.failed_at.is_some_and(|at| at.elapsed() < command_set.framing.timeout * LATE_RESPONSE_TIMEOUTS);
+        self.has_several_queries && (command_set.identify.is_some() || has_failed())
     }
 
     async fn confirm_reads(&mut self, device: usize) -> Result<(), DriverError> {
@@ -310,6 +332,7 @@ impl Driver for LineDriver {
 
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
         (self.session, self.is_response_outstanding) = (old.session.take(), old.is_response_outstanding);
+        self.failed_at = old.failed_at;
         for (&from, &to) in unchanged {
             self.states[to] = std::mem::take(&mut old.states[from]);
         }

@@ -80,6 +80,11 @@ impl FailedQueries {
         self.0.remove(query);
     }
 
+    /// Returns whether the instrument has reported that it cannot parse the query.
+    pub(super) fn has_command_error(&self, query: &str) -> bool {
+        self.0.get(query).is_some_and(|failure| failure.is_command_error)
+    }
+
     /// Records that the instrument was written to.
     pub(super) fn record_write(&mut self, timeout: Duration) {
         for failure in self.0.values_mut().filter(|failure| failure.reason != BadReason::Configuration) {

@@ -4,7 +4,7 @@
 //!   handshake: select ─► identify ─► silence? ─► lock ─► old errors ─► start
 //!   query:     select ─► in sync? ─► query ─► silence?
 //!                                      └─ timeout ─► identify ─► errors
-//!   confirm:   identify, whose response must be the next line
+//!   confirm:   identify, whose response must be the next line; without `identify`, a short silence
 //!   write:     select ─► in sync? ─► old errors ─► guard and line ─► reply ─► settle ─► errors
 //! ```
 //!
@@ -19,9 +19,10 @@
 use super::command_set::{CheckQuery, CommandSet};
 use super::connection::LineConnection;
 use super::quoted;
-use crate::driver::{Delivery, DriverError, NotSentReason, WriteError};
+use crate::driver::{Delivery, DriverError, NotSentReason, WriteError, surplus_wait};
 use crate::send_permit::SendPermit;
 use regex::Regex;
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The maximum number of errors that are read in a row. One command line causes two or three errors. Without a limit, a `none` pattern that
@@ -40,6 +41,10 @@ pub(super) struct LineSession {
     pub(super) is_in_sync: bool,
     /// Whether the instrument may still respond to queries that have timed out.
     pub(super) may_respond_late: bool,
+    /// Whether a query was sent a second time, and silence followed its response.
+    has_repeated: bool,
+    /// The longest time that the query of a tag has taken since the last repetition.
+    response_time: Duration,
     /// The last response to `identify`, until the response to another query has arrived.
     identity: Option<String>,
     /// Whether the echo of `identify` arrived before its response.
@@ -75,6 +80,8 @@ impl LineSession {
             selected: None,
             is_in_sync: false,
             may_respond_late,
+            has_repeated: false,
+            response_time: Duration::ZERO,
             identity: None,
             has_echo: false,
             identity_preamble: Vec::new(),
@@ -144,8 +151,12 @@ impl LineSession {
     }
 
     /// Verifies that the responses so far belonged to their queries. That is the case if the next line is the response to `identify`.
+    /// Without `identify`, no further line may arrive.
     pub(super) async fn confirm_order(&mut self, device: &CommandSet) -> Result<(), DriverError> {
-        let Some(CheckQuery { ask, expect }) = &device.identify else { return Ok(()) };
+        let Some(CheckQuery { ask, expect }) = &device.identify else {
+            sleep(surplus_wait(self.response_time, device.framing.timeout)).await;
+            return self.connection.check_no_pending_input();
+        };
         let mut response = self.connection.query(&device.framing, ask).await?;
         for line in &self.identity_preamble {
             if response == *line {
@@ -206,7 +217,7 @@ impl LineSession {
     }
 
     /// Sends one query after [`Self::select_and_sync`], and returns its response.
-    pub(super) async fn query_selected(&mut self, device: &CommandSet, query: &str) -> Result<String, DriverError> {
+    async fn query_selected(&mut self, device: &CommandSet, query: &str) -> Result<String, DriverError> {
         let response = self.connection.query(&device.framing, query).await?;
         // A second response to `identify` means that the first one was late. It may have been meant for the previous owner.
         self.may_respond_late |= !device.is_identify(query) && self.identity.take().is_some_and(|identity| identity == response);
@@ -215,11 +226,36 @@ impl LineSession {
             return Ok(response);
         }
         let response = self.connection.query(&device.framing, query).await?;
-        if self.confirm_response(device).await? { Ok(response) } else { Err(ambiguous_response_error(query)) }
+        self.has_repeated = self.confirm_response(device).await?;
+        if self.has_repeated { Ok(response) } else { Err(ambiguous_response_error(query)) }
+    }
+
+    /// Sends the query of a tag after [`Self::select_and_sync`], and returns its response.
+    pub(super) async fn query_tag(&mut self, device: &CommandSet, query: &str, is_array: bool) -> Result<Vec<u8>, DriverError> {
+        let (started, awaits_silence) = (Instant::now(), self.may_respond_late);
+        let response =
+            if is_array { self.query_array(device, query).await? } else { self.query_selected(device, query).await?.into_bytes() };
+        if !awaits_silence {
+            self.response_time = self.response_time.max(started.elapsed());
+        }
+        Ok(response)
+    }
+
+    /// Like [`Self::query_tag`], but discards the first response. Even if silence follows it, it may be a late one from an instrument that
+    /// has missed this query.
+    pub(super) async fn query_tag_twice(&mut self, device: &CommandSet, query: &str, is_array: bool) -> Result<Vec<u8>, DriverError> {
+        self.has_repeated = false;
+        let mut response = self.query_tag(device, query, is_array).await?;
+        if !self.has_repeated {
+            self.response_time = Duration::ZERO;
+            response = self.query_tag(device, query, is_array).await?;
+            self.confirm_order(device).await?;
+        }
+        Ok(response)
     }
 
     /// Like [`Self::query_selected`], for the query of an array tag.
-    pub(super) async fn query_array(&mut self, device: &CommandSet, query: &str) -> Result<Vec<u8>, DriverError> {
+    async fn query_array(&mut self, device: &CommandSet, query: &str) -> Result<Vec<u8>, DriverError> {
         let response = self.connection.query_array(&device.framing, query).await?;
         self.may_respond_late |= self.identity.take().is_some_and(|identity| identity.as_bytes() == response.trim_ascii());
         if !self.may_respond_late || self.confirm_response(device).await? { Ok(response) } else { Err(ambiguous_response_error(query)) }

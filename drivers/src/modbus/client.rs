@@ -15,7 +15,7 @@
 use super::echo::{Echo, EchoFilter, response_equals_request};
 use super::transport::{SharedExchange, SharedSocket, Transport};
 use super::{Exception, Framing, LinkOptions, RawData, Span};
-use crate::driver::DriverError;
+use crate::driver::{DriverError, surplus_wait};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use labkeeper_model::BadReason;
@@ -27,10 +27,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_modbus::client::{Client as _, Context, rtu, tcp};
 use tokio_modbus::slave::{Slave, SlaveContext};
 use tokio_modbus::{Error, ProtocolError, Request, Response};
+
+/// The length of the shortest RTU response, which is an exception. Some adapters add a stray byte to each frame.
+const RESPONSE_BYTES_MIN: usize = 5;
 
 /// The unit that a request is addressed to, and the request's timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +114,7 @@ impl ModbusClient {
     /// Takes over the connection of another client with the same address and framing.
     pub(super) fn inherit(&mut self, old: &mut Self) {
         (self.connection, self.quiet_until, self.echo) = (old.connection.take(), old.quiet_until, std::mem::take(&mut old.echo));
+        self.unanswered = std::mem::take(&mut old.unanswered);
     }
 
     /// Closes the connection in order.
@@ -135,6 +139,20 @@ impl ModbusClient {
         // The response may belong to an earlier read, however long ago that was. The right one then follows, and must be discarded.
         self.pause_for(target.timeout);
         if earlier == Some(span) { Ok(data) } else { self.read_once(target, span).await }
+    }
+
+    /// Like [`Self::read`], for a unit that may still respond to unknown requests, such as those of a previous owner. The first response
+    /// is discarded. The second one counts if no further one follows it.
+    pub(super) async fn read_in_step(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
+        self.read(target, span).await?;
+        sleep_until(self.quiet_until).await;
+        let sent_at = Instant::now();
+        let data = self.read_once(target, span).await?;
+        sleep(surplus_wait(sent_at.elapsed() + self.options.pause, target.timeout)).await;
+        if self.connection.as_ref().is_some_and(|connection| connection.socket.discard() >= RESPONSE_BYTES_MIN) {
+            return Err(self.reject_response(&|| format!("read {} of unit {} after a late response", span.first, target.unit_id)));
+        }
+        Ok(data)
     }
 
     async fn read_once(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {

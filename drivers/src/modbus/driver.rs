@@ -34,6 +34,10 @@ struct Device {
     /// The fence register, if the device compares epochs.
     fence: Option<Register>,
     tags: Vec<Option<TagCodec>>,
+    /// Whether a late response could give one tag the value of another.
+    can_shift: bool,
+    /// Whether the unit has no outstanding response.
+    is_in_step: bool,
 }
 
 impl Device {
@@ -45,6 +49,8 @@ impl Device {
             functions: FunctionChoice::new(spec.modbus.write),
             fence: if let Fencing::DeviceToken { register } = spec.fencing { Some(register) } else { None },
             tags: spec.tags.values().map(TagCodec::of).collect(),
+            can_shift: false,
+            is_in_step: false,
         }
     }
 
@@ -71,12 +77,15 @@ impl ModbusDriver {
         // come first.
         let frames = devices.map(frames_max).max().unwrap_or(1) + u32::from(options.framing == Framing::Rtu);
         let silence = options.after_connect.max(options.after_timeout).max(initial_wait.unwrap_or_default());
-        // Without transaction numbers, the first read after a timeout is followed by a pause and a repetition.
-        let recovery = if options.framing == Framing::Rtu || options.loose_transaction { 2 * timeout } else { Duration::ZERO };
+        // Without transaction numbers, the first read after a timeout is followed by up to two pauses and two repetitions.
+        let lacks_numbers = options.framing == Framing::Rtu || options.loose_transaction;
+        let recovery = if lacks_numbers { 4 * timeout + 2 * options.pause } else { Duration::ZERO };
+        let tag_count = |unit| spec.devices.values().filter(|device| device.unit_id == unit).map(|device| device.tags.len()).sum::<usize>();
+        let with_shift = |device: Device| Device { can_shift: lacks_numbers && tag_count(device.target.unit_id) > 1, ..device };
         let extra_timeout = silence + recovery + options.pause * (frames + 2) + timeout * (frames - 1);
         Self {
             client: ModbusClient::new(link, options),
-            devices: spec.devices.iter().map(Device::new).collect(),
+            devices: spec.devices.iter().map(Device::new).map(with_shift).collect(),
             timeout,
             extra_timeout,
             initial_wait,
@@ -140,8 +149,14 @@ impl Driver for ModbusDriver {
     }
 
     async fn read(&mut self, device: usize, request: &ReadRequest<Span>) -> Result<Vec<Reading>, DriverError> {
-        let device = &self.devices[device];
-        let data = self.client.read(device.target, request.query).await?;
+        let device = &mut self.devices[device];
+        let data = if device.can_shift && !device.is_in_step {
+            self.client.read_in_step(device.target, request.query).await
+        } else {
+            self.client.read(device.target, request.query).await
+        };
+        device.is_in_step = data.as_ref().err().is_none_or(|error| device.is_in_step && error.device_responded());
+        let data = data?;
         let reading = |tag: &usize| {
             let Some(codec) = &device.tags[*tag] else { return Reading::Bad(BadReason::Configuration, NO_REGISTER.into()) };
             match codec.decode(&data, request.query.first.address) {
@@ -150,6 +165,10 @@ impl Driver for ModbusDriver {
             }
         };
         Ok(request.tags.iter().map(reading).collect())
+    }
+
+    fn may_have_ignored_read(&self, _: usize) -> bool {
+        true
     }
 
     async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
@@ -180,6 +199,7 @@ impl Driver for ModbusDriver {
         self.client.inherit(&mut old.client);
         self.initial_wait = old.initial_wait;
         for (&from, &to) in unchanged {
+            old.devices[from].can_shift = self.devices[to].can_shift;
             std::mem::swap(&mut self.devices[to], &mut old.devices[from]);
         }
         Ok(())

@@ -40,10 +40,10 @@ impl SharedSocket {
         socket::is_closed_or_readable(&*self.0.lock())
     }
 
-    /// Discards unsolicited data.
-    pub(super) fn discard(&self) {
+    /// Discards unsolicited data, and returns its length.
+    pub(super) fn discard(&self) -> usize {
         // Ignore the error: if the connection has ended, the next request reports that.
-        let _ = recv(&*self.0.lock(), &mut [0; RECEIVED_MAX], RecvFlags::DONTWAIT);
+        recv(&*self.0.lock(), &mut [0; RECEIVED_MAX], RecvFlags::DONTWAIT).map_or(0, |(length, _)| length)
     }
 }
 

@@ -381,6 +381,32 @@ async fn stalled_instrument_without_identify_gives_no_value_of_another_query() {
 }
 
 #[tokio::test]
+async fn late_response_in_place_of_the_right_one_is_discarded_without_identify() {
+    // The first 9 was meant for the previous owner, and the second one for the query that timed out.
+    let steps: [&[_]; 2] = [&[("A?", "9\n"), ("A?", "1\n"), ("VOLT?", "")], &[("A?", "9\n"), ("A?", "1\n"), ("A?", "9\n1\n")]];
+    let (mut driver, script) = scripted(supply(LineOptions::default(), &[("a", float_tag(query("A?")))]), &steps).await;
+    driver.handshake().await.unwrap();
+    assert_eq!(driver.read().await, volts(1.0));
+    assert_eq!(driver.read_tag(1).await.unwrap_err().reason(), BadReason::Timeout);
+    driver.handshake().await.unwrap();
+    assert_eq!(driver.read().await, volts(1.0));
+    driver.read().await.unwrap();
+    assert!(driver.0.needs_confirmation(0) && driver.0.confirm_reads(0).await.is_err(), "a still later response discards its poll");
+    driver.finish(script).await;
+}
+
+#[tokio::test]
+async fn unanswered_query_affects_only_its_tags_without_identify() {
+    let (_plant, mut spec) = plant(&[("psu", supply(LineOptions::default(), &[]))], loopback()).await;
+    spec.devices.get_mut("psu").unwrap().tags.insert(name("typo"), float_tag(query("CURRR?")));
+    let mut bus = Bus::start(spec, BusOptions::default());
+    bus.wait_for_milestone(|device| device.first_reading_at.is_some()).await;
+    bus.readings.clear();
+    bus.readings.wait_good("limit").await;
+    bus.readings.wait_bad("typo", BadReason::Timeout).await;
+}
+
+#[tokio::test]
 async fn late_responses_to_identify_are_discarded() {
     let wakes_up = ("*IDN?", "9\nACME,PS-3,1,2\nACME,PS-3,1,2\n");
     let steps: [&[_]; 2] = [&[IDENTIFY, ("VOLT?", ""), ("*IDN?", "")], &[wakes_up, ("VOLT?", "2\n")]];

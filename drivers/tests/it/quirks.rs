@@ -72,6 +72,15 @@ async fn size_limits_help_a_device_that_ignores_long_requests() {
 }
 
 #[tokio::test]
+async fn ignored_address_spoils_only_its_own_tag() {
+    let mut lab = lab(&[("d", with_short_timeout(quirky_bank(&["missing:holding:0", "mute"], holding(0..4))))]).await;
+    for tag in ["t01", "t02", "t03"] {
+        lab.readings.wait_good(tag).await;
+    }
+    lab.readings.wait_bad("t00", BadReason::Timeout).await;
+}
+
+#[tokio::test]
 async fn reads_span_gaps_only_if_configured() {
     let write_only = TagSpec { access: Access::Write, ..tag("holding:900", U16) };
     let scattered = quirky_bank(&[], holding((0..40).step_by(4)).chain([write_only]));

@@ -102,6 +102,30 @@ async fn very_late_response_is_not_taken_for_another_register() {
 }
 
 #[tokio::test]
+async fn very_late_response_to_the_previous_owner_is_not_taken_for_another_register() {
+    // The unit owes the value of `b`. It either misses the first request, or answers it together with the second one.
+    for second in [RESPONSE_ONE.to_vec(), [RESPONSE_ONE; 2].concat()] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let tags = [("a", tag("holding:0", ValueType::U16)), ("b", tag("holding:500", ValueType::U16))];
+        let spec = buses([(name("d"), rtu(&listener.local_addr().unwrap().to_string(), &tags))].into_iter()).remove(0);
+        let mut bus = Bus::start(spec, BusOptions::default());
+        let unit = tokio::spawn(async move {
+            let (mut request, mut late) = ([0; 8], [RESPONSE_TWO.to_vec(), second].into_iter());
+            loop {
+                let mut line = listener.accept().await.unwrap().0;
+                while line.read_exact(&mut request).await.is_ok() {
+                    let own = if request == READ_REQUEST { RESPONSE_ONE } else { RESPONSE_TWO };
+                    let _ = line.write_all(&late.next().unwrap_or_else(|| own.to_vec())).await;
+                }
+            }
+        });
+        assert_eq!(bus.readings.wait_good("a").await.value, Some(Value::U64(1)));
+        assert_eq!(bus.readings.wait_good("b").await.value, Some(Value::U64(2)));
+        unit.abort();
+    }
+}
+
+#[tokio::test]
 async fn write_is_not_sent_if_the_lease_expires_during_the_pause() {
     let mut device = DeviceSpec { poll: Duration::from_secs(3_600), ..one_register_device("127.0.0.1:1") };
     device.modbus.pause = Some(Duration::from_secs(1));

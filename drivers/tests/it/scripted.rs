@@ -30,6 +30,7 @@ struct ScriptState {
     latency: Duration,
     send_delay: Duration,
     rejected_tag: Option<usize>,
+    ignored_tags: Vec<usize>,
     pushed: Vec<Pushed>,
 }
 
@@ -61,6 +62,11 @@ impl Script {
     /// Makes the device reject reads of the tag with this index.
     pub(crate) fn reject_tag(&self, tag: Option<usize>) {
         self.inner.lock().unwrap().rejected_tag = tag;
+    }
+
+    /// Makes the device ignore reads of the tags with these indexes.
+    pub(crate) fn ignore_tags(&self, tags: &[usize]) {
+        self.inner.lock().unwrap().ignored_tags = tags.to_vec();
     }
 
     /// Queues an update for the driver's next call of `next_pushed`.
@@ -155,10 +161,19 @@ impl Driver for ScriptedDriver {
     async fn read(&mut self, device: usize, request: &ReadRequest<()>) -> Result<Vec<Reading>, DriverError> {
         self.record("read", device, request.tags[0]);
         self.request(device).await?;
+        if self.script.inner.lock().unwrap().ignored_tags.contains(&request.tags[0]) {
+            tokio::time::sleep(self.devices[device].timeout).await;
+            self.connected = false;
+            return Err(DriverError::timeout("no answer"));
+        }
         if self.script.inner.lock().unwrap().rejected_tag == Some(request.tags[0]) {
             return Err(DriverError::Refused { narrower_may_work: true, message: "no such address".into() });
         }
         Ok(vec![Reading::Value(Value::U64(0))])
+    }
+
+    fn may_have_ignored_read(&self, _: usize) -> bool {
+        true
     }
 
     async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
