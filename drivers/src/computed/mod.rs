@@ -5,7 +5,7 @@
 pub(crate) mod descriptor;
 
 use crate::bus::BusSpec;
-use crate::driver::{Delivery, Driver, DriverError, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{Change, Delivery, Driver, DriverError, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
 use labkeeper_model::{BadReason, Name, Quality};
 use std::sync::Arc;
@@ -19,11 +19,17 @@ const REQUEST_TAGS_MAX: usize = 250;
 const FIRST_INPUTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the inputs are checked during that time. Users do not notice this delay.
 const FIRST_INPUTS_INTERVAL: Duration = Duration::from_millis(50);
+/// How often the changes of inputs are evaluated between polls. It is a fifth of the default poll interval.
+const CHANGES_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Evaluates the computed tags of one segment.
 pub trait Calculator: Send + Sync {
     /// Returns one reading for each of a device's tags, which are given by their indexes in the order of names. Must not block.
     fn evaluate(&self, device: &Name, tags: &[usize]) -> Vec<Reading>;
+
+    /// Returns the new results for the changes of inputs since the last call, oldest first and each with the index of its tag. Also returns
+    /// whether changes were dropped. Must not block.
+    fn take_changes(&self, device: &Name) -> (Vec<(usize, Reading)>, bool);
 }
 
 /// The driver of computed devices.
@@ -48,6 +54,7 @@ impl ComputedDriver {
 
 impl Driver for ComputedDriver {
     type Query = ();
+    const RECEIVES_PUSHES: bool = true;
 
     fn plan(&self, _: usize, tags: &[usize]) -> Vec<ReadRequest<()>> {
         tags.chunks(REQUEST_TAGS_MAX).map(|tags| ReadRequest { query: (), tags: tags.to_vec() }).collect()
@@ -78,8 +85,30 @@ impl Driver for ComputedDriver {
     }
 
     async fn read(&mut self, device: usize, request: &ReadRequest<()>) -> Result<Vec<Reading>, DriverError> {
+        // The bus has just taken the changes. Yielding first would let this poll overtake further ones.
+        let readings = self.evaluate(device, &request.tags);
         tokio::task::yield_now().await;
-        self.evaluate(device, &request.tags)
+        readings
+    }
+
+    async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
+        loop {
+            let mut updates = vec![];
+            for (device, (name, tag_count)) in self.devices.iter().enumerate() {
+                let (mut changes, has_dropped) =
+                    self.calculator.as_ref().map(|calculator| calculator.take_changes(name)).unwrap_or_default();
+                // The bus of a changed device may get the results of its new tags, which it discards.
+                changes.retain(|(tag, _)| tag < tag_count);
+                if !changes.is_empty() {
+                    updates.push(Pushed::Changes(changes.into_iter().map(|(tag, reading)| Change { device, tag, reading }).collect()));
+                }
+                updates.extend(has_dropped.then_some(Pushed::Dropped { device }));
+            }
+            if !updates.is_empty() {
+                return Ok(updates);
+            }
+            sleep(CHANGES_INTERVAL).await;
+        }
     }
 
     async fn write(&mut self, _: &WriteRequest, _: &Arc<SendPermit>) -> Result<Delivery, WriteError> {

@@ -187,6 +187,7 @@ async fn no_value_marker_makes_an_alarm_stale_without_listing_it() -> anyhow::Re
     })
     .await?;
     let listed = cli::run(&endpoints, &["alarms"]).await?.with_code(0)?.out;
-    ensure!(!listed.contains("overheat"), "{listed}");
+    // After its delay, the announcement names the alarm in its text.
+    ensure!(listed.lines().all(|line| !line.contains("overheat") || line.contains("cannot evaluate")), "{listed}");
     cluster.finish()
 }

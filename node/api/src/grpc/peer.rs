@@ -94,9 +94,10 @@ impl PeerService for Services {
         tracing::debug!(node = request.get_ref().node, "a peer subscribed to this node's samples");
         let (out, stream) = mpsc::channel(RELAY_QUEUE);
         let (me, cluster, stop) = (identity.node_id, Cluster::clone(&self.cluster), self.stop.clone());
-        match request.get_ref().origin {
-            Some(origin) => tokio::spawn(stop.run_until_cancelled_owned(relay::forward(NodeId(origin), me, cluster, out))),
-            None => tokio::spawn(stop.run_until_cancelled_owned(relay::serve(self.tags.latest.clone(), me, cluster, out))),
+        let v1::WatchOwnedRequest { origin, next_change, .. } = request.into_inner();
+        match origin {
+            Some(origin) => tokio::spawn(stop.run_until_cancelled_owned(relay::forward(NodeId(origin), next_change, me, cluster, out))),
+            None => tokio::spawn(stop.run_until_cancelled_owned(relay::serve(self.tags.latest.clone(), next_change, me, cluster, out))),
         };
         Ok(Response::new(ReceiverStream::new(stream)))
     }

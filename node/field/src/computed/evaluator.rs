@@ -8,7 +8,7 @@ use labkeeper_model::site::{Limits, SiteSpec, TagSpec};
 use labkeeper_model::{BadReason, Quality, TagPath, Timestamp, UncertainReason, Value};
 use parking_lot::Mutex;
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,6 +82,8 @@ impl Outcome {
 pub(super) struct Round<'a> {
     sources: &'a dyn Sources,
     now: Timestamp,
+    /// Whether the windows take the readings. Between two polls they keep their last result.
+    is_poll: bool,
     outcomes: BTreeMap<usize, Option<Outcome>>,
     /// The windows that the caller must refill, and then pass to [`InputWindow::finish_refill`].
     pub(super) refills: Vec<SharedWindow>,
@@ -89,7 +91,11 @@ pub(super) struct Round<'a> {
 
 impl<'a> Round<'a> {
     pub(super) const fn new(sources: &'a dyn Sources, now: Timestamp) -> Self {
-        Self { sources, now, outcomes: BTreeMap::new(), refills: Vec::new() }
+        Self { sources, now, is_poll: true, outcomes: BTreeMap::new(), refills: Vec::new() }
+    }
+
+    pub(super) fn between_polls(sources: &'a dyn Sources, now: Timestamp) -> Self {
+        Self { is_poll: false, ..Self::new(sources, now) }
     }
 }
 
@@ -136,6 +142,20 @@ impl Evaluator {
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &TagPath> {
         self.tags.iter().map(|tag| &tag.path)
+    }
+
+    /// Returns the tags that a tag needs from [`Sources`], directly or through other computed tags. They are sorted.
+    pub(super) fn sources_of(&self, index: usize) -> Vec<TagPath> {
+        let (mut open, mut seen, mut sources) = (vec![index], BTreeSet::new(), BTreeSet::new());
+        while let Some(index) = open.pop() {
+            if let Ok(Compiled { formula, computed_inputs, .. }) = &self.tags[index].compiled
+                && seen.insert(index)
+            {
+                open.extend(computed_inputs.iter().flatten());
+                sources.extend(formula.tags().iter().zip(computed_inputs).filter(|(_, index)| index.is_none()).map(|(tag, _)| tag.clone()));
+            }
+        }
+        sources.into_iter().collect()
     }
 
     /// Resolves the expressions in a site configuration, whose conditions or inputs may have changed. Unchanged windows are kept.
@@ -203,11 +223,12 @@ impl Evaluator {
                 readings.push(reading);
             }
         }
-        let snapshot = Snapshot { compiled, readings, input_age: Cell::new(Duration::ZERO) };
+        let snapshot = Snapshot { compiled, readings, is_poll: round.is_poll, input_age: Cell::new(Duration::ZERO) };
         // Every window gets its reading, also in a branch of `if` that is not taken.
         for (window, shared) in compiled.formula.windows().iter().zip(&compiled.windows) {
             if let Some((input, time)) = snapshot.reading(&window.tag)
                 && let Some(value) = input.value.as_ref().and_then(Value::as_f64)
+                && round.is_poll
                 && input.quality == Quality::Good
                 && value.is_finite()
                 && shared.lock().push(Point { time: seconds(*time), value })
@@ -238,6 +259,7 @@ fn as_input(outcome: Outcome, spec: &TagSpec) -> Input {
 /// The inputs of one evaluation.
 struct Snapshot<'a> {
     compiled: &'a Compiled,
+    is_poll: bool,
     /// One entry for each input of the formula.
     readings: Vec<Option<(Input, Timestamp)>>,
     /// The greatest age of the usable inputs that the evaluation has read.
@@ -265,10 +287,11 @@ impl Inputs for Snapshot<'_> {
             return Err((BadReason::Configuration, format!("there is no window over {}", window.tag)));
         };
         let state = shared.lock();
-        match (state.readings.statistics(seconds(*time)), window.statistic) {
+        let end = state.readings.last().filter(|_| !self.is_poll).map_or(seconds(*time), |last| last.time);
+        match (state.readings.statistics(end), window.statistic) {
             (Ok(statistics), Statistic::Mean) => Ok(statistics.mean()),
             (Ok(statistics), Statistic::Rate) => Ok(statistics.slope()),
-            (Err(_), _) if state.is_refilling && state.refills == 0 => {
+            (Err(_), _) if state.refills == 0 && (state.is_refilling || !self.is_poll) => {
                 Err((BadReason::NotYetRead, format!("the window over {} is being read from the history", window.tag)))
             }
             (Err(coverage), _) => {

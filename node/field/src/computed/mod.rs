@@ -6,6 +6,7 @@
 //!   history ─► refill ───────────────► windows
 //! ```
 
+mod changes;
 mod evaluator;
 mod refill;
 mod window;
@@ -13,6 +14,8 @@ mod window;
 use crate::segment::context::OwnerContext;
 use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::raw_readings::{RawReadings, SharedReadings};
+use crate::telemetry::readers::evaluated_inputs;
+use changes::InputChanges;
 use evaluator::{Evaluator, InputWindow, Outcome, Round, SharedWindow, Sources};
 use labkeeper_drivers::computed::Calculator;
 use labkeeper_drivers::driver::Reading;
@@ -24,8 +27,8 @@ use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Name, Quality, TagPath, Timestamp};
 use labkeeper_raft::Cluster;
 use labkeeper_recorder::{QueryOptions, Recorder};
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
 
@@ -55,9 +58,30 @@ struct State {
     compiled_in: Arc<SiteSpec>,
     /// For the tags of each device: the index in the evaluator, and the raw readings.
     devices: BTreeMap<String, Vec<(usize, Option<SharedReadings>)>>,
+    /// For each device, the tags that are evaluated at each change, with their indexes in the device.
+    followed: BTreeMap<String, BTreeMap<TagPath, (usize, InputChanges)>>,
 }
 
 impl State {
+    /// Completes the change to a configuration that the evaluator has compiled.
+    fn follow_inputs(&mut self, site: &Arc<SiteSpec>, inputs: &TagInputs) {
+        let old = std::mem::replace(&mut self.compiled_in, Arc::clone(site));
+        let mut previous: BTreeMap<_, _> = std::mem::take(&mut self.followed).into_values().flatten().collect();
+        let paths: Vec<&TagPath> = self.evaluator.paths().collect();
+        if paths.is_empty() {
+            return;
+        }
+        let evaluated: BTreeSet<TagPath> = evaluated_inputs(site).into_iter().map(|(_, tag)| tag).collect();
+        for (tag, (index, _)) in self.devices.values().flat_map(|tags| tags.iter().enumerate()) {
+            let path = paths[*index];
+            if evaluated.contains(path) && site.tag(path).is_some_and(|(_, spec)| !spec.on_request) {
+                let previous = previous.remove(path).map(|(_, changes)| changes);
+                let changes = InputChanges::follow(self.evaluator.sources_of(*index), inputs, site, previous, &old);
+                self.followed.entry(path.device().to_owned()).or_default().insert(path.clone(), (tag, changes));
+            }
+        }
+    }
+
     fn index_tags(&mut self, raw_readings: &RawReadings) {
         self.devices.clear();
         for (index, path) in self.evaluator.paths().enumerate() {
@@ -69,28 +93,36 @@ impl State {
 impl SegmentCalculator {
     /// Creates the calculator of a segment whose buses store their readings in `raw_readings`.
     pub(crate) fn new(context: &OwnerContext, site: &Arc<SiteSpec>, segment: &str, raw_readings: &Arc<RawReadings>) -> Arc<Self> {
-        let mut state = State { evaluator: Evaluator::new(site, segment), compiled_in: Arc::clone(site), devices: BTreeMap::new() };
+        let mut state = State {
+            evaluator: Evaluator::new(site, segment),
+            compiled_in: Arc::clone(site),
+            devices: BTreeMap::new(),
+            followed: BTreeMap::new(),
+        };
         state.index_tags(raw_readings);
-        Arc::new(Self {
-            cluster: context.cluster.clone(),
-            recorder: Arc::clone(&context.recorder),
-            inputs: TagInputs::new(
-                context.me,
-                context.cluster.clone(),
-                context.latest.clone(),
-                context.peers.clone(),
-                Arc::clone(raw_readings),
-            ),
-            state: Mutex::new(state),
-        })
+        let inputs =
+            TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), Arc::clone(raw_readings));
+        state.follow_inputs(site, &inputs);
+        Arc::new(Self { cluster: context.cluster.clone(), recorder: Arc::clone(&context.recorder), inputs, state: Mutex::new(state) })
     }
 
     /// Changes to the computed tags of a new configuration, which `raw_readings` must already have.
     pub(crate) fn reconfigure(&self, site: &Arc<SiteSpec>, segment: &str, raw_readings: &RawReadings) {
         let mut state = self.state.lock();
         state.evaluator.set_tags(site, segment);
-        state.compiled_in = Arc::clone(site);
         state.index_tags(raw_readings);
+        state.follow_inputs(site, &self.inputs);
+    }
+
+    /// Locks the state, with its expressions resolved in the current configuration.
+    fn current_state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        let site = self.cluster.read(|machine| Arc::clone(machine.site()));
+        if !Arc::ptr_eq(&site, &state.compiled_in) {
+            state.evaluator.compile(&site);
+            state.follow_inputs(&site, &self.inputs);
+        }
+        state
     }
 
     /// Refills windows in the background. It skips those that have been dropped in the meantime.
@@ -144,14 +176,32 @@ impl Sources for TagInputs {
 }
 
 impl Calculator for SegmentCalculator {
-    fn evaluate(&self, device: &Name, tags: &[usize]) -> Vec<Reading> {
-        let site = self.cluster.read(|machine| Arc::clone(machine.site()));
-        let mut state = self.state.lock();
-        let State { evaluator, compiled_in, devices } = &mut *state;
-        if !Arc::ptr_eq(&site, compiled_in) {
-            evaluator.compile(&site);
-            *compiled_in = site;
+    fn take_changes(&self, device: &Name) -> (Vec<(usize, Reading)>, bool) {
+        let (state, now) = (self.current_state(), clock::boot());
+        let (mut changes, mut has_dropped) = (vec![], false);
+        for (tag, inputs) in state.followed.get(device.as_str()).into_iter().flat_map(BTreeMap::values) {
+            let (index, Some(raw)) = &state.devices[device.as_str()][*tag] else { continue };
+            let (outcomes, is_incomplete) = inputs.evaluate(&state.evaluator, *index, &self.inputs, now);
+            has_dropped |= is_incomplete;
+            let Some((_, newest)) = outcomes.last() else { continue };
+            let mut raw = raw.lock();
+            raw.readings.set_input_age(newest.input_age);
+            let mut shown = raw.readings.last.as_ref().map(|last| (last.sample.value.clone(), last.sample.quality));
+            for (at, outcome) in outcomes {
+                let result = Some((outcome.evaluation.value.clone(), outcome.evaluation.quality));
+                if result != shown {
+                    shown = result;
+                    changes.push((at, *tag, to_reading(outcome)));
+                }
+            }
         }
+        changes.sort_by_key(|(at, ..)| *at);
+        (changes.into_iter().map(|(_, tag, reading)| (tag, reading)).collect(), has_dropped)
+    }
+
+    fn evaluate(&self, device: &Name, tags: &[usize]) -> Vec<Reading> {
+        let state = self.current_state();
+        let State { evaluator, devices, .. } = &*state;
         let Some(device_tags) = devices.get(device.as_str()) else { return vec![] };
         let mut round = Round::new(&self.inputs, clock::now());
         let mut readings = Vec::with_capacity(tags.len());

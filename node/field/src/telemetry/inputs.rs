@@ -45,6 +45,11 @@ impl TagInputs {
         monitor.reset();
     }
 
+    /// Returns whether the readings of a tag come directly from the segment's buses.
+    pub(crate) fn is_local(&self, tag: &TagPath) -> bool {
+        self.raw_readings.tag(tag).is_some()
+    }
+
     /// Like `input`, but the last good reading stays valid for `max_age`. A lost or "busy" response does not invalidate it.
     #[must_use]
     pub fn input_with_max_age(&self, tag: &TagPath, max_age: Duration) -> Option<Input> {

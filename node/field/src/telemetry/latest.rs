@@ -8,18 +8,15 @@
 
 use super::alarm_feed::TagInput;
 use super::arrays::LatestArrays;
+use super::change_log::ChangeLog;
 use super::filter::Filter;
 use super::monitor::MonitorInput;
 use super::subscription::Subscription;
 use labkeeper_host::clock;
-use labkeeper_model::{BadReason, NodeId, Quality, Sample, Selector, TagPath, UncertainReason};
+use labkeeper_model::{BadReason, Moment, NodeId, Quality, Sample, Selector, TagPath, UncertainReason};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
-
-/// The maximum number of changes of remote inputs that are queued for one relay stream. It covers 100 inputs that change every 10 ms,
-/// for the one second that a slow link may lag. The changes take about 1 MB. Beyond this limit, only the latest sample of each tag is sent.
-const CHANGES_MAX: usize = 10_000;
 
 /// A sample with the node that measured it.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,11 +31,23 @@ pub struct MeasuredSample {
 }
 
 /// The table of the latest sample of every tag.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct LatestSamples {
     tags: RwLock<Tags>,
+    /// It is locked after `tags`.
+    changes: Mutex<ChangeLog<MeasuredSample>>,
+    /// When this node last learned that it has missed changes of another node's tag.
+    missed: Mutex<BTreeMap<TagPath, Moment>>,
     /// The arrays that this node has read. Their samples are only summaries.
     pub arrays: LatestArrays,
+}
+
+impl Default for LatestSamples {
+    fn default() -> Self {
+        // No run of a node has more changes than nanoseconds.
+        let changes = Mutex::new(ChangeLog::new(clock::now().0.unsigned_abs()));
+        Self { tags: RwLock::default(), changes, missed: Mutex::default(), arrays: LatestArrays::default() }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +55,6 @@ struct Tags {
     ids: BTreeMap<TagPath, u32>,
     rows: Vec<Row>,
     watchers: Vec<Weak<Subscription>>,
-    relays: Vec<Weak<RelaySubscription>>,
     published: u64,
 }
 
@@ -54,9 +62,11 @@ struct Tags {
 /// sample of every other tag.
 #[derive(Debug)]
 pub struct RelaySubscription {
-    origin: NodeId,
     latest: Arc<Subscription>,
-    changes: Mutex<Vec<(u32, MeasuredSample)>>,
+    /// The number of the first change that has not been taken.
+    pub next_change: u64,
+    /// The ids of the tags whose changes were discarded before they were taken. The stream clears the list.
+    pub missed: Vec<u32>,
 }
 
 impl RelaySubscription {
@@ -88,13 +98,32 @@ fn deliver(monitor: &MonitorInput, sample: &Sample) {
     monitor.put(sample, now.saturating_sub(clock::now().saturating_since(sample.time)), now);
 }
 
-/// Queues a change for the relay streams of the node that measured it.
-fn queue_change(relays: &[Weak<RelaySubscription>], id: u32, measured: &MeasuredSample) {
-    for relay in relays.iter().filter_map(Weak::upgrade).filter(|relay| relay.origin == measured.origin) {
-        let mut changes = relay.changes.lock();
-        if changes.len() < CHANGES_MAX {
-            changes.push((id, measured.clone()));
+impl Tags {
+    /// Stores a sample, and passes it to the tag's readers.
+    fn store(&mut self, id: u32, measured: MeasuredSample) {
+        let Some(row) = self.rows.get_mut(id as usize) else { return };
+        row.count += 1;
+        let (origin, is_good) = (measured.origin, measured.sample.quality == Quality::Good);
+        row.monitors.iter().for_each(|monitor| deliver(monitor, &measured.sample));
+        row.alarm_feeds.iter().filter_map(Weak::upgrade).for_each(|feed| feed.offer(&measured.sample));
+        let is_unreliable = measured.is_unreliable;
+        let previous = row.measured.replace(measured);
+        if is_unreliable {
+            row.invalidate_last_good();
+        } else if is_good {
+            row.good = None;
+        } else if let Some(previous) = previous.filter(|previous| previous.sample.quality == Quality::Good) {
+            row.good = Some(Box::new(previous));
         }
+        self.published += 1;
+        self.watchers.iter().filter_map(Weak::upgrade).for_each(|watcher| watcher.mark(id, &row.path, origin));
+    }
+}
+
+impl Row {
+    fn invalidate_last_good(&mut self) {
+        self.good = None;
+        self.monitors.iter().for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
     }
 }
 
@@ -180,32 +209,41 @@ impl LatestSamples {
         id
     }
 
-    /// Stores a sample and marks the tag as changed in every matching subscription. Never waits for a subscriber.
+    /// Stores a sample of this node, and marks the tag as changed in every matching subscription. Never waits for a subscriber.
     pub fn publish(&self, id: u32, origin: NodeId, sample: Sample, quality_message: Option<Arc<str>>) {
         let mut tags = self.tags.write();
-        let Tags { rows, relays, .. } = &mut *tags;
-        let Some(row) = rows.get_mut(id as usize) else { return };
-        row.count += 1;
-        let is_good = sample.quality == Quality::Good;
-        row.monitors.iter().for_each(|monitor| deliver(monitor, &sample));
-        row.alarm_feeds.iter().filter_map(Weak::upgrade).for_each(|feed| feed.offer(&sample));
         let measured = MeasuredSample { origin, sample, quality_message, is_unreliable: false };
         let is_same = |previous: &MeasuredSample| {
             previous.sample.value == measured.sample.value && previous.sample.quality == measured.sample.quality
         };
-        if row.is_remote_input && !row.measured.as_ref().is_some_and(is_same) {
-            queue_change(relays, id, &measured);
+        if tags.rows.get(id as usize).is_some_and(|row| row.is_remote_input && !row.measured.as_ref().is_some_and(is_same)) {
+            self.changes.lock().push(id, measured.clone(), clock::boot());
         }
-        let previous = row.measured.replace(measured);
-        if is_good {
-            row.good = None;
-        } else if let Some(previous) = previous.filter(|previous| previous.sample.quality == Quality::Good) {
-            row.good = Some(Box::new(previous));
+        tags.store(id, measured);
+    }
+
+    /// Stores the samples of one message from another node.
+    pub fn publish_relayed(&self, samples: Vec<(u32, MeasuredSample)>) {
+        let mut samples = samples.into_iter().peekable();
+        while let Some((id, measured)) = samples.next() {
+            let mut tags = self.tags.write();
+            tags.store(id, measured);
+            // An alarm would ignore a delayed change as stale if it saw that as the latest sample, so inputs are stored under one lock.
+            while let Some((id, measured)) = samples.next_if(|(id, _)| tags.rows.get(*id as usize).is_some_and(|row| row.is_remote_input)) {
+                tags.store(id, measured);
+            }
         }
-        tags.published += 1;
-        for watcher in tags.watchers.iter().filter_map(Weak::upgrade) {
-            watcher.mark(id, &tags.rows[id as usize].path, origin);
-        }
+    }
+
+    /// Records that changes of another node's tag have not reached this node.
+    pub fn record_missed(&self, tag: TagPath) {
+        self.missed.lock().insert(tag, clock::boot());
+    }
+
+    /// Returns the tags for which missed changes were recorded at or after `since`.
+    #[must_use]
+    pub fn missed_since(&self, since: Moment) -> Vec<TagPath> {
+        self.missed.lock().iter().filter(|(_, at)| **at >= since).map(|(tag, _)| tag.clone()).collect()
     }
 
     /// Discards the last good sample of another segment's input, on every node, because the device reports that it has no valid value.
@@ -214,17 +252,17 @@ impl LatestSamples {
             return;
         }
         let mut tags = self.tags.write();
-        let Tags { rows, relays, .. } = &mut *tags;
-        let Some(Row { path, measured: Some(measured), good, monitors, .. }) = rows.get_mut(id as usize) else { return };
+        let Tags { rows, watchers, .. } = &mut *tags;
+        let Some(row) = rows.get_mut(id as usize) else { return };
+        let Some(measured) = &mut row.measured else { return };
         // A new owner reports these qualities while it waits for the first push. They do not contradict the previous owner's sample.
         if matches!(measured.sample.quality, Quality::Bad(BadReason::NotYetRead) | Quality::Uncertain(UncertainReason::Stale)) {
             return;
         }
         measured.is_unreliable = true;
-        *good = None;
-        monitors.iter().for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
-        queue_change(relays, id, measured);
-        relays.iter().filter_map(Weak::upgrade).for_each(|relay| relay.latest.mark(id, path, measured.origin));
+        self.changes.lock().push(id, measured.clone(), clock::boot());
+        watchers.iter().filter_map(Weak::upgrade).for_each(|watcher| watcher.mark(id, &row.path, measured.origin));
+        row.invalidate_last_good();
     }
 
     /// Offers every later sample of a tag to an alarm feed, for as long as `feed` exists.
@@ -261,24 +299,25 @@ impl LatestSamples {
         row.monitors.push(monitor);
     }
 
-    /// Starts collecting the samples that one node measures, for a relay stream.
+    /// Starts collecting the samples of this node, `origin`, for a relay stream. `next_change` continues an earlier stream.
     #[must_use]
-    pub fn subscribe_relay(&self, origin: NodeId) -> Arc<RelaySubscription> {
-        let relay = Arc::new(RelaySubscription { origin, latest: self.subscribe(Filter::by_origin(origin)), changes: Mutex::default() });
-        let mut tags = self.tags.write();
-        tags.relays.retain(|relay| relay.strong_count() > 0);
-        tags.relays.push(Arc::downgrade(&relay));
-        relay
+    pub fn subscribe_relay(&self, origin: NodeId, next_change: Option<u64>) -> RelaySubscription {
+        let next_change = next_change.unwrap_or_else(|| self.changes.lock().end());
+        RelaySubscription { latest: self.subscribe(Filter::by_origin(origin)), next_change, missed: vec![] }
     }
 
-    /// Takes the samples that are queued for a relay stream. The samples of each tag are in measurement order.
+    /// Takes the samples that are queued for a relay stream. Those of each tag are in measurement order, and inputs come first.
     #[must_use]
-    pub fn take_for_relay(&self, relay: &RelaySubscription) -> Vec<(u32, MeasuredSample)> {
+    pub fn take_for_relay(&self, relay: &mut RelaySubscription) -> Vec<(u32, MeasuredSample)> {
         // The lock keeps out new samples, which could otherwise overtake the queued ones.
         let tags = self.tags.read();
-        let mut samples = std::mem::take(&mut *relay.changes.lock());
+        let (mut samples, missed) = self.changes.lock().since(relay.next_change, clock::boot());
+        relay.next_change = self.changes.lock().end();
+        relay.missed.extend(missed);
         let queued: BTreeMap<u32, _> = samples.iter().map(|(id, measured)| (*id, measured.sample.time)).collect();
-        let latest = relay.latest.take().into_iter().filter_map(|id| Some((id, tags.rows.get(id as usize)?.measured.clone()?)));
+        let mut ids = relay.latest.take();
+        ids.sort_by_key(|id| !tags.rows[*id as usize].is_remote_input);
+        let latest = ids.into_iter().filter_map(|id| Some((id, tags.rows[id as usize].measured.clone()?)));
         samples.extend(latest.filter(|(id, measured)| queued.get(id) != Some(&measured.sample.time)));
         samples
     }
@@ -344,6 +383,7 @@ impl LatestSamples {
 
 #[cfg(test)]
 mod tests {
+    use super::super::change_log::CHANGES_MAX;
     use super::*;
     use labkeeper_model::{Timestamp, Value};
 
@@ -372,9 +412,11 @@ mod tests {
     fn the_relay_gets_every_change_of_a_remote_input_and_the_latest_of_other_tags() {
         let latest = LatestSamples::default();
         latest.set_remote_inputs(&[path("s/d/input")].into());
-        let (relay, input, other) = (latest.subscribe_relay(NodeId(1)), latest.id(&path("s/d/input")), latest.id(&path("s/d/other")));
+        let (mut relay, input, other) =
+            (latest.subscribe_relay(NodeId(1), None), latest.id(&path("s/d/input")), latest.id(&path("s/d/other")));
         let publish = |id, n: usize| latest.publish(id, NodeId(1), Sample { time: Timestamp(n as i64), ..sample(n as f64) }, None);
-        let taken = || latest.take_for_relay(&relay).into_iter().map(|(id, measured)| (id, measured.sample.time.0)).collect::<Vec<_>>();
+        let mut taken =
+            || latest.take_for_relay(&mut relay).into_iter().map(|(id, measured)| (id, measured.sample.time.0)).collect::<Vec<_>>();
         for n in 1..=3 {
             publish(input, n);
             publish(other, n);
@@ -382,11 +424,8 @@ mod tests {
         assert_eq!(taken(), [(input, 1), (input, 2), (input, 3), (other, 3)]);
         (10..20 + CHANGES_MAX).for_each(|n| publish(input, n));
         let flood = taken();
-        assert_eq!(
-            (flood.len(), flood.last()),
-            (CHANGES_MAX + 1, Some(&(input, 19 + CHANGES_MAX as i64))),
-            "bounded, and the latest is kept"
-        );
+        assert_eq!((flood.len(), flood.last()), (CHANGES_MAX, Some(&(input, 19 + CHANGES_MAX as i64))), "bounded, and the latest is kept");
+        assert_eq!(relay.missed, [input]);
     }
 
     #[test]
@@ -394,13 +433,13 @@ mod tests {
         for (reason, is_invalidated) in [(BadReason::NoValue, true), (BadReason::NotYetRead, false)] {
             let (latest, tag) = (LatestSamples::default(), path("s/d/input"));
             latest.set_remote_inputs(&[tag.clone()].into());
-            let (relay, id) = (latest.subscribe_relay(NodeId(1)), latest.id(&tag));
+            let (mut relay, id) = (latest.subscribe_relay(NodeId(1), None), latest.id(&tag));
             latest.publish(id, NodeId(1), sample(7.0), None);
             latest.publish(id, NodeId(1), Sample { quality: Quality::Bad(reason), ..sample(7.0) }, None);
             latest.mark_unreliable(id);
             assert_eq!(latest.last_good(&tag).is_none(), is_invalidated);
             latest.publish(id, NodeId(1), sample(8.0), None);
-            assert_eq!(latest.take_for_relay(&relay).iter().any(|(_, measured)| measured.is_unreliable), is_invalidated);
+            assert_eq!(latest.take_for_relay(&mut relay).iter().any(|(_, measured)| measured.is_unreliable), is_invalidated);
         }
     }
 

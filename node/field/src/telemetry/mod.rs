@@ -16,6 +16,7 @@
 
 pub mod alarm_feed;
 pub mod arrays;
+mod change_log;
 pub mod deadband;
 pub mod device_message;
 pub mod file_sync;
@@ -25,6 +26,7 @@ pub mod inputs;
 pub mod latest;
 pub mod monitor;
 pub mod raw_readings;
+pub(crate) mod readers;
 pub mod readings;
 pub mod relay;
 pub mod setpoint_loss;

@@ -5,6 +5,8 @@
 //!
 //! The tags of one poll arrive one by one, and a half-updated set of values may never have existed at the device. Changes from one poll of
 //! one device are therefore evaluated together, either just before the next unrelated change or at the next flush.
+//!
+//! The monitor of a computed tag has no requirement. It keeps each state of its inputs until the tag's bus takes it.
 
 use super::inputs::apply_max_age;
 use super::raw_readings::TagReadings;
@@ -20,6 +22,8 @@ use std::time::Duration;
 /// MQTT values that arrive within this time count as one message. The values of one message are microseconds apart, unless the thread is
 /// preempted for a time slice of some milliseconds.
 const SAME_MESSAGE_WINDOW: Duration = Duration::from_millis(10);
+/// The most states that wait for a computed tag. The bus takes them ten times a second, and a Python driver's queue holds as many values.
+const STATES_MAX: usize = 1_000;
 
 /// Returns the time within which the changes of a tag and of other tags of its device belong to one poll.
 pub(crate) fn same_poll_window(device: &DeviceSpec, tag: &TagSpec) -> Duration {
@@ -35,10 +39,18 @@ pub enum Violation {
     Undecidable(String),
 }
 
-/// The monitor of one requirement.
+/// The readings of a monitor's inputs after one change.
+#[derive(Debug)]
+pub struct InputState {
+    pub changed_at: Moment,
+    /// In the order of the inputs' paths.
+    pub readings: Vec<TagReadings>,
+}
+
+/// The monitor of one requirement or one computed tag.
 #[derive(Debug)]
 pub struct Monitor {
-    requirement: Expression,
+    requirement: Option<Expression>,
     state: Mutex<State>,
 }
 
@@ -48,6 +60,10 @@ struct State {
     max_age: Duration,
     /// The changes since the last evaluation, with their sample times. At most one for each input.
     unevaluated: Vec<(Arc<TagPath>, Timestamp)>,
+    /// When the last change arrived.
+    changed_at: Moment,
+    /// Without a requirement: the states that have not been taken, and whether some did not fit.
+    kept: (Vec<InputState>, bool),
     was_true: bool,
     /// The first violation since the last one was fetched.
     violation: Option<Violation>,
@@ -72,31 +88,64 @@ impl Monitor {
     /// Creates a monitor without readings. A good reading stays valid for `max_age`.
     #[must_use]
     pub fn new(requirement: Expression, max_age: Duration, site: &SiteSpec) -> Arc<Self> {
+        Self::of_tags(requirement.tags(), Some(requirement), max_age, site)
+    }
+
+    /// Creates a monitor that keeps the states of these tags for [`Self::take_states`].
+    #[must_use]
+    pub fn keeping_states(tags: Vec<TagPath>, site: &SiteSpec) -> Arc<Self> {
+        Self::of_tags(tags, None, Duration::MAX, site)
+    }
+
+    fn of_tags(tags: Vec<TagPath>, requirement: Option<Expression>, max_age: Duration, site: &SiteSpec) -> Arc<Self> {
         let slot = |path: TagPath| {
             let (device, tag) = site.tag(&path)?;
             let same_poll_window = same_poll_window(device, tag);
             Some((path, Slot { readings: TagReadings::default(), unit: tag.unit.clone(), same_poll_window }))
         };
-        let inputs = requirement.tags().into_iter().filter_map(slot).collect();
-        let state = Mutex::new(State { inputs, max_age, unevaluated: vec![], was_true: false, violation: None });
+        let inputs = tags.into_iter().filter_map(slot).collect();
+        let state = Mutex::new(State {
+            inputs,
+            max_age,
+            unevaluated: vec![],
+            changed_at: Moment(0),
+            kept: (vec![], false),
+            was_true: false,
+            violation: None,
+        });
         Arc::new(Self { requirement, state })
     }
 
-    /// Returns one input for each tag of the requirement.
+    /// Returns one input for each tag.
     #[must_use]
     pub fn inputs(self: &Arc<Self>) -> Vec<MonitorInput> {
-        self.requirement.tags().into_iter().map(|tag| MonitorInput { monitor: Arc::downgrade(self), tag: Arc::new(tag) }).collect()
+        self.state.lock().inputs.keys().map(|tag| MonitorInput { monitor: Arc::downgrade(self), tag: Arc::new(tag.clone()) }).collect()
     }
 
     /// Discards the results so far. They are meaningless while the inputs are being connected one by one.
     pub fn reset(&self) {
         let mut state = self.state.lock();
         (state.was_true, state.violation) = (false, None);
+        state.kept = (vec![], false);
     }
 
     /// Evaluates the pending changes.
     pub fn flush(&self, now: Moment) {
-        self.state.lock().evaluate(&self.requirement, now);
+        self.state.lock().evaluate(self.requirement.as_ref(), now);
+    }
+
+    /// Returns the states since the last call, and whether some were dropped. A state is held back while its poll may be incomplete.
+    #[must_use]
+    pub fn take_states(&self, now: Moment) -> (Vec<InputState>, bool) {
+        let mut state = self.state.lock();
+        let is_incomplete = state.unevaluated.first().is_some_and(|(changed, _)| {
+            let mut others = state.inputs.iter().filter(|(tag, _)| **tag != **changed && tag.device() == changed.device());
+            others.any(|(_, slot)| now.saturating_since(state.changed_at) < slot.same_poll_window)
+        });
+        if !is_incomplete {
+            state.evaluate(self.requirement.as_ref(), now);
+        }
+        std::mem::take(&mut state.kept)
     }
 
     /// Returns the first violation since the last call.
@@ -145,9 +194,10 @@ impl MonitorInput {
                 *other != self.tag && other.device() == self.tag.device() && time_difference < slot.same_poll_window
             };
             if !state.unevaluated.iter().all(is_same_poll) {
-                state.evaluate(&monitor.requirement, now);
+                state.evaluate(monitor.requirement.as_ref(), now);
             }
             state.unevaluated.push((Arc::clone(&self.tag), time));
+            state.changed_at = now;
         }
         if let Some(slot) = state.inputs.get_mut(self.tag()) {
             slot.readings = readings;
@@ -156,11 +206,18 @@ impl MonitorInput {
 }
 
 impl State {
-    fn evaluate(&mut self, requirement: &Expression, now: Moment) {
+    fn evaluate(&mut self, requirement: Option<&Expression>, now: Moment) {
         if self.unevaluated.is_empty() {
             return;
         }
         self.unevaluated.clear();
+        let Some(requirement) = requirement else {
+            let (states, has_dropped) = &mut self.kept;
+            *has_dropped |= states.len() >= STATES_MAX;
+            states.truncate(STATES_MAX - 1);
+            let readings = self.inputs.values().map(|slot| slot.readings.clone()).collect();
+            return states.push(InputState { changed_at: self.changed_at, readings });
+        };
         let evaluated = requirement.eval(&InputsAt { state: self, now });
         let is_satisfied = evaluated.as_bool();
         let violation = match is_satisfied {
@@ -195,13 +252,37 @@ mod tests {
     use super::*;
     use labkeeper_model::{Name, Value};
 
-    /// Delivers readings of the tags `a` (0) and `b` (1) of a device that is polled every 20 ms, and returns the first violation. Each
-    /// reading is a time in ms, a tag and a value.
-    fn violation(require: &str, readings: &[(u32, usize, Result<u64, BadReason>)]) -> Option<Violation> {
+    fn site() -> SiteSpec {
         let name = |text: &str| Name::new(text).expect("a name");
         let tags = ["a", "b"].map(|tag| (name(tag), TagSpec::default())).into();
         let device = DeviceSpec { segment: name("s"), poll: Duration::from_millis(20), tags, ..DeviceSpec::default() };
-        let site = SiteSpec { devices: [(name("d"), device)].into(), ..SiteSpec::default() };
+        SiteSpec { devices: [(name("d"), device)].into(), ..SiteSpec::default() }
+    }
+
+    #[test]
+    fn states_are_kept_for_whole_polls_and_an_overflow_is_reported() {
+        let site = site();
+        let monitor = Monitor::keeping_states(site.tags().map(|(path, ..)| path).collect(), &site);
+        let poll = |value: usize| {
+            let sample = Sample { time: Timestamp(0), value: Some(Value::U64(value as u64)), quality: Quality::Good };
+            monitor.inputs().iter().for_each(|input| input.put(&sample, Moment(0), Moment(0)));
+        };
+        let take = |ms: u64| {
+            let (states, has_dropped) = monitor.take_states(Moment(ms * 1_000_000));
+            let readings = states.into_iter().flat_map(|state| state.readings);
+            (readings.filter_map(|tag| tag.last?.sample.value?.as_f64()).collect::<Vec<_>>(), has_dropped)
+        };
+        (1..=2).for_each(poll);
+        assert_eq!([take(9), take(10)], [(vec![1.0, 1.0], false), (vec![2.0, 2.0], false)]);
+        (0..=STATES_MAX).for_each(poll);
+        let (values, has_dropped) = take(10);
+        assert_eq!((values.last(), has_dropped), (Some(&(STATES_MAX as f64)), true));
+    }
+
+    /// Delivers readings of the tags `a` (0) and `b` (1) of a device that is polled every 20 ms, and returns the first violation. Each
+    /// reading is a time in ms, a tag and a value.
+    fn violation(require: &str, readings: &[(u32, usize, Result<u64, BadReason>)]) -> Option<Violation> {
+        let site = site();
         let monitor = Monitor::new(Expression::condition(require, &site).expect("a condition"), Duration::from_secs(5), &site);
         let inputs = monitor.inputs();
         let now = Moment(0);

@@ -1,17 +1,17 @@
 //! Streams the samples that the other nodes measure, so that every node can show all tags at any time.
 //!
 //! Each node pulls from every other node. Seven nodes therefore have 42 streams, and each stream is flushed at most once per
-//! [`FLUSH_INTERVAL`]. A stream starts with a full snapshot of its source, so a reconnect needs no state from the previous stream.
+//! [`FLUSH_INTERVAL`]. A stream starts with the changes of inputs since the previous stream ended, and a full snapshot of its source.
 //!
 //! While a direct stream cannot be opened, a third node forwards it. A failed link between two nodes therefore stops no evaluation.
 
 use super::latest::{LatestSamples, MeasuredSample};
+use super::readers::remote_inputs;
 use crate::peers::{Forwarding, Peers};
-use labkeeper_expression::Expression;
-use labkeeper_model::site::{InterlockSpec, SiteSpec};
 use labkeeper_model::{NodeId, Sample, TagPath};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,8 @@ const FORWARD_AFTER: Duration = Duration::from_millis(500);
 /// The maximum number of samples in one message. A sample usually takes 60 bytes. With the longest name, text value and quality message it
 /// takes 900 bytes, which gives 3.6 MB of gRPC's 4 MB limit.
 const MESSAGE_SAMPLES_MAX: usize = 4_000;
+/// The maximum number of tags with missed changes that a message names. With the longest names, they fill the rest of that limit.
+const MISSED_MAX: usize = 2_000;
 
 /// Maintains one stream from every other node. Dropping the future ends the streams.
 pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers: Arc<Peers>) {
@@ -51,7 +53,14 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
         streams.retain(|id, (grpc, _)| nodes.get(id) == Some(grpc));
         for (id, grpc) in nodes {
             streams.entry(id).or_insert_with(|| {
-                let receiver = Receiver { origin: id, me, cluster: cluster.clone(), latest: latest.clone(), peers: peers.clone() };
+                let receiver = Receiver {
+                    origin: id,
+                    me,
+                    cluster: cluster.clone(),
+                    latest: latest.clone(),
+                    peers: peers.clone(),
+                    next_change: Mutex::default(),
+                };
                 let task = tokio::spawn(receiver.run(grpc.clone()));
                 (grpc, AbortOnDropHandle::new(task))
             });
@@ -63,25 +72,6 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
     }
 }
 
-/// Returns the tags that are read by an interlock, an alarm or a computed tag of another segment.
-fn remote_inputs(site: &SiteSpec) -> BTreeSet<TagPath> {
-    let interlock_remote_inputs = |interlock: &InterlockSpec| {
-        let mut inputs = Expression::condition(&interlock.require, site).map(|requirement| requirement.tags()).unwrap_or_default();
-        inputs.retain(|input| interlock.tags.iter().all(|guarded| guarded.segment() != input.segment()));
-        inputs
-    };
-    let computed_remote_inputs = site.computed_tags().flat_map(|(path, ..)| {
-        let mut inputs = crate::computed::inputs_of(site, &path);
-        inputs.retain(|input| input.segment() != path.segment());
-        inputs
-    });
-    let alarm_remote_inputs = site.devices.values().flat_map(|device| {
-        let alarms = device.tags.values().flat_map(|tag| &tag.alarms);
-        alarms.flat_map(|alarm| labkeeper_detect::other_inputs(alarm, site)).filter(move |input| input.segment() != device.segment.as_str())
-    });
-    site.interlocks.values().flat_map(interlock_remote_inputs).chain(computed_remote_inputs).chain(alarm_remote_inputs).collect()
-}
-
 /// A stream that has delivered its first message.
 struct OpenStream {
     first: Option<v1::WatchOwnedResponse>,
@@ -90,10 +80,10 @@ struct OpenStream {
 
 impl OpenStream {
     /// Requests the samples of the node at `grpc`, or asks that node to forward those of `origin`.
-    async fn open(cluster: &Cluster, me: NodeId, grpc: &str, origin: Option<NodeId>) -> Result<Self, Status> {
+    async fn open(cluster: &Cluster, me: NodeId, grpc: &str, origin: Option<NodeId>, next_change: Option<u64>) -> Result<Self, Status> {
         let mut client = cluster.peer(grpc).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let origin = origin.map(|id| id.0);
-        let request = v1::WatchOwnedRequest { node: cluster.read(|machine| machine.node_name(me)), origin };
+        let request = v1::WatchOwnedRequest { node: cluster.read(|machine| machine.node_name(me)), origin, next_change };
         let rest = timeout(IDLE_TIMEOUT, client.watch_owned(request)).await.map_err(|_| timed_out())??.into_inner();
         let mut stream = Self { first: None, rest };
         let first = stream.next().await?;
@@ -126,27 +116,38 @@ struct Receiver {
     cluster: Cluster,
     latest: Arc<LatestSamples>,
     peers: Arc<Peers>,
+    /// Where the next stream continues.
+    next_change: Mutex<Option<u64>>,
 }
 
 impl Receiver {
+    fn next_change(&self) -> Option<u64> {
+        *self.next_change.lock()
+    }
+
     async fn run(self, grpc: String) {
         let mut delay = Duration::ZERO;
         loop {
-            let stream = tokio::select! {
-                stream = self.open_direct(&grpc, delay) => stream,
+            let (stream, start) = tokio::select! {
+                opened = self.open_direct(&grpc, delay) => opened,
                 () = self.receive_forwarded() => continue,
             };
-            self.receive(stream, None).await;
-            delay = RECONNECT_AFTER;
+            delay = Duration::ZERO;
+            // If a third node has delivered changes meanwhile, this stream would repeat them, so it is opened again.
+            if start == self.next_change() {
+                self.receive(stream, None).await;
+                delay = RECONNECT_AFTER;
+            }
         }
     }
 
-    /// Waits for `delay`, and then tries until the direct stream is open.
-    async fn open_direct(&self, grpc: &str, delay: Duration) -> OpenStream {
+    /// Waits for `delay`, and then tries until the direct stream is open. Also returns the change with which it starts.
+    async fn open_direct(&self, grpc: &str, delay: Duration) -> (OpenStream, Option<u64>) {
         sleep(delay).await;
         loop {
-            match OpenStream::open(&self.cluster, self.me, grpc, None).await {
-                Ok(stream) => return stream,
+            let start = self.next_change();
+            match OpenStream::open(&self.cluster, self.me, grpc, None, start).await {
+                Ok(stream) => return (stream, start),
                 Err(status) => tracing::debug!(node = self.origin.0, grpc, %status, "a node's sample stream cannot be opened"),
             }
             sleep(RECONNECT_AFTER).await;
@@ -159,7 +160,7 @@ impl Receiver {
             sleep(FORWARD_AFTER).await;
             for via in self.peers.nodes_that_reach(self.origin) {
                 let Some(grpc) = self.cluster.address_of(via) else { continue };
-                if let Ok(stream) = OpenStream::open(&self.cluster, self.me, &grpc, Some(self.origin)).await {
+                if let Ok(stream) = OpenStream::open(&self.cluster, self.me, &grpc, Some(self.origin), self.next_change()).await {
                     self.receive(stream, Some(via)).await;
                 }
             }
@@ -176,25 +177,32 @@ impl Receiver {
             peers.record_relay_message(*origin, forwarding);
             let current = cluster.read(|machine| current_segments(&message.segments, |segment| machine.ownership(segment).epoch.0));
             tags.extend(message.names.iter().map(|name| TagPath::parse(name).ok().map(|path| (latest.id(&path), path))));
-            for owned in message.samples {
-                let Some(Some((tag, path))) = tags.get(owned.id as usize) else { continue };
-                if let Some(sample) = owned.sample.and_then(|sample| Sample::try_from(sample).ok())
-                    && current.contains(path.segment())
-                {
-                    latest.publish(*tag, *origin, sample, (!owned.why.is_empty()).then(|| owned.why.into()));
-                    if owned.unreliable {
-                        latest.mark_unreliable(*tag);
-                    }
-                }
+            let accept = |owned: v1::OwnedSample| {
+                let (tag, _) = tags.get(owned.id as usize)?.as_ref().filter(|(_, path)| current.contains(path.segment()))?;
+                let sample = Sample::try_from(owned.sample?).ok()?;
+                let quality_message = (!owned.why.is_empty()).then(|| owned.why.into());
+                Some((*tag, MeasuredSample { origin: *origin, sample, quality_message, is_unreliable: owned.unreliable }))
+            };
+            latest.publish_relayed(message.samples.into_iter().filter_map(accept).collect());
+            let missed = message.missed.iter().filter_map(|name| TagPath::parse(name).ok());
+            missed.filter(|tag| current.contains(tag.segment())).for_each(|tag| latest.record_missed(tag));
+            if message.next_change.is_some() {
+                *self.next_change.lock() = message.next_change;
             }
         }
     }
 }
 
 /// Passes the stream of the member `origin` on to `out`, until either side ends. A stream is forwarded at most once.
-pub async fn forward(origin: NodeId, me: NodeId, cluster: Cluster, out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>) {
+pub async fn forward(
+    origin: NodeId,
+    next_change: Option<u64>,
+    me: NodeId,
+    cluster: Cluster,
+    out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>,
+) {
     let Some(grpc) = cluster.address_of(origin) else { return };
-    let Ok(mut stream) = OpenStream::open(&cluster, me, &grpc, None).await else { return };
+    let Ok(mut stream) = OpenStream::open(&cluster, me, &grpc, None, next_change).await else { return };
     while let Ok(message) = stream.next().await {
         if out.send(Ok(v1::WatchOwnedResponse { origin: Some(origin.0), ..message })).await.is_err() {
             return;
@@ -213,17 +221,27 @@ fn current_segments(claimed: &[v1::OwnedSegment], known_epoch: impl Fn(&str) -> 
 }
 
 /// Serves a relay stream: sends this node's samples to `out` until the receiver is dropped.
-pub async fn serve(latest: Arc<LatestSamples>, me: NodeId, cluster: Cluster, out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>) {
-    let subscription = latest.subscribe_relay(me);
+pub async fn serve(
+    latest: Arc<LatestSamples>,
+    next_change: Option<u64>,
+    me: NodeId,
+    cluster: Cluster,
+    out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>,
+) {
+    let mut subscription = latest.subscribe_relay(me, next_change);
     // Maps the table's tag ids to the ids used on this stream.
     let mut ids: HashMap<u32, u32> = HashMap::new();
     // A node without samples would otherwise look unreachable until its first keepalive.
     let mut wait = Duration::ZERO;
     loop {
-        let pending = timeout(wait, subscription.changed()).await.map(|()| latest.take_for_relay(&subscription)).unwrap_or_default();
+        let _ = timeout(wait, subscription.changed()).await;
         wait = KEEPALIVE_INTERVAL;
-        for samples in split(&pending) {
-            let message = message(&latest, &cluster, me, samples, &mut ids);
+        let pending = latest.take_for_relay(&mut subscription);
+        let mut parts = split(&pending).into_iter().peekable();
+        while let Some(samples) = parts.next() {
+            let mut message = message(&latest, &cluster, me, samples, &mut ids);
+            message.missed = subscription.missed.drain(..).filter_map(|id| Some(latest.path(id)?.to_string())).take(MISSED_MAX).collect();
+            message.next_change = parts.peek().is_none().then_some(subscription.next_change);
             if out.send(Ok(message)).await.is_err() {
                 return;
             }

@@ -128,7 +128,7 @@ impl AlarmTask {
             remote_inputs,
             reports: JoinSet::new(),
             last_report_index: 0,
-            device_alarms: DeviceAlarms::default(),
+            device_alarms: DeviceAlarms::new(now().moment),
             checked_at: Instant::now(),
             reconciled_at: Instant::now(),
         }
@@ -138,7 +138,7 @@ impl AlarmTask {
     fn tick(&mut self) {
         let dropped = self.segment.alarm_feed.take_dropped();
         if dropped > 0 {
-            self.device_alarms.overloaded_at = Some(now().moment);
+            self.device_alarms.record_overload(&self.segment.name, now().moment);
             tracing::warn!(
                 segment = self.segment.name,
                 left_out = dropped,
