@@ -45,3 +45,35 @@ fn unusable_keys_are_refused() {
         assert!(error.contains(expected), "{keys}: {error}");
     }
 }
+
+#[test]
+fn counter_that_is_too_slow_for_an_interlock_gets_a_warning() {
+    for (seconds, segment, require, warns) in [
+        (5, "hall", "hall/plc/running", false),
+        (6, "hall", "hall/plc/running", true),
+        (6, "hall", "hall/calc/copy", true),
+        (6, "hall", "hall/plc/word > 0", false),
+        (3, "yard", "hall/plc/running", false),
+        (4, "yard", "hall/plc/running", true),
+    ] {
+        let text = format!(
+            "{PLC}alive = {{ tag = 'word', changes_within = '{seconds}s' }}
+            [segments.yard]
+            [devices.calc]
+            segment = 'hall'
+            driver = 'computed'
+            tags.copy = {{ expr = 'hall/plc/running', type = 'bool' }}
+            [devices.pump]
+            segment = '{segment}'
+            driver = 'modbus-tcp'
+            address = 'pump:502'
+            tags.on = {{ register = 'coil:0', type = 'bool', access = 'rw', safe = false }}
+            [interlocks.dry]
+            stage = 'interlock'
+            require = '{require}'
+            tags = ['{segment}/pump/on']"
+        );
+        let warnings = format!("{:?}", SiteFile::parse(&text, "site.toml").unwrap().warnings);
+        assert_eq!(warnings.contains("trips the interlock dry"), warns, "{seconds} s, {segment}, {require}: {warnings}");
+    }
+}

@@ -1,10 +1,16 @@
 //! Finds device settings that are valid but rarely intended. The warnings are for the author of the site file. Nodes do not check them.
 
-use labkeeper_model::site::{Access, ActionSpec, DeviceSpec, Fencing, Problem, Severity, SiteSpec, TagSpec, ValueType, WriteFunctions};
-use std::collections::BTreeMap;
+use labkeeper_expression::{Expression, Formula};
+use labkeeper_model::site::{
+    Access, ActionSpec, DeviceSpec, Fencing, InterlockSpec, Problem, Severity, SiteSpec, TagSpec, ValueType, WriteFunctions,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The longest string that one Modbus request can write, in bytes. A request holds 123 registers of two bytes each.
 const WRITABLE_TEXT_LEN_MAX: u16 = 246;
+/// The usual duration of a takeover. It counts towards the `max_age` of an interlock in another segment.
+const TAKEOVER: Duration = Duration::from_secs(2);
 
 /// Returns the warnings about the device settings of a site.
 pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
@@ -39,7 +45,33 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
         let message = "several units share this address, and their gateway may wait longer than this for a dead unit, blocking the others";
         warn(&[name, "timeout"], message, "choose a timeout above the gateway's own, or set modbus.after_timeout to the gateway's timeout");
     }
+    for (name, interlock) in &site.interlocks {
+        for (device, gap) in gaps_at_takeover(site, interlock).into_iter().filter(|(_, gap)| *gap > interlock.max_age) {
+            let effect = format!("trips the interlock {name}, whose max_age is {:?}", interlock.max_age);
+            let message =
+                format!("a new owner must see this counter change, so a takeover can leave the tags stale for {gap:?}, which {effect}");
+            warn(&[device.as_str(), "alive", "changes_within"], &message, "use a faster counter, or lengthen the interlock's max_age");
+        }
+    }
     problems
+}
+
+/// Returns the devices with an `alive` counter on which an interlock depends, each with the time without a good value at a takeover.
+fn gaps_at_takeover(site: &SiteSpec, interlock: &InterlockSpec) -> BTreeMap<String, Duration> {
+    let mut open = Expression::condition(&interlock.require, site).map(|requirement| requirement.tags()).unwrap_or_default();
+    let (mut seen, mut gaps) = (BTreeSet::new(), BTreeMap::new());
+    while let Some(input) = open.pop() {
+        let Some((device, tag)) = site.tag(&input).filter(|_| seen.insert(input.clone())) else { continue };
+        if let Some(formula) = tag.source.expression().and_then(|_| Formula::new(tag, site).ok()) {
+            open.extend_from_slice(formula.tags());
+        }
+        if let Some(within) = device.alive.as_ref().filter(|alive| alive.tag.as_str() != input.tag()).and_then(|alive| alive.changes_within)
+        {
+            let is_local = interlock.tags.iter().any(|guarded| guarded.segment() == input.segment());
+            gaps.insert(input.device().to_owned(), if is_local { within } else { within.saturating_add(TAKEOVER) });
+        }
+    }
+    gaps
 }
 
 /// Returns the key, message and remedy of a warning about this tag, if there is one.
