@@ -320,9 +320,9 @@ impl Scheduler {
         }
     }
 
-    /// Aborts the polls of a device, and starts the next ones at `until`.
-    pub(crate) fn postpone(&mut self, device: usize, until: Instant) {
-        self.groups[self.devices[device].groups.clone()].iter_mut().for_each(|group| group.postpone(until));
+    /// Aborts the poll of a group, and starts the next one at `at`.
+    pub(crate) fn restart_poll(&mut self, group: usize, at: Instant) {
+        self.groups[group].postpone(at);
     }
 
     /// Records that a device did not respond: aborts its polls and starts its backoff. The attempt occupied the line from `started` to

@@ -35,6 +35,12 @@ alarms = [
   { name = "dry", type = "expression", priority = "high", expr = "cold/water/flow < 5" },
   { name = "muted", type = "expression", priority = "low", expr = "cold/water/flow < 0", suppress_when = "not good(cold/water/flow)" },
 ]
+[devices.calc]
+segment = "hot"
+driver = "computed"
+poll = "10m"
+tags.twice = { expr = "2 * cold/water/flow" }
+tags.margin = { expr = "hot/calc/twice - 10", alarms = [{ name = "low", type = "lo", limit = 0, priority = "low" }] }
 [interlocks.cooled]
 stage = "interlock"
 require = "cold/water/flow > 0"
@@ -78,6 +84,7 @@ def active(lab, name):
 def check_short_change(lab):
     lab.run("cold/water/dip")
     until(lambda: any(alarm.name.endswith("/dry") and alarm.state == "returned" for alarm in lab.alarms()), "the dip has raised the alarm")
+    until(lambda: any(alarm.name.endswith("/margin/low") and alarm.state == "returned" for alarm in lab.alarms()), "it was computed")
 
 
 @pytest.mark.parametrize("plant", [1, 3], indirect=True)
@@ -105,3 +112,9 @@ def test_third_node_forwards_the_changes_while_a_link_is_down(plant):
     check_short_change(plant.lab)
     plant.network.broken_link = set()
     until(lambda: not active(plant.lab, "system/link/lab-b"), "the direct stream is back")
+
+
+@pytest.mark.parametrize("plant", [3], indirect=True)
+def test_change_before_the_third_node_starts_to_forward_is_evaluated(plant):
+    plant.network.broken_link = {plant.nodes["lab-b"], plant.nodes["lab-c"]}
+    check_short_change(plant.lab)

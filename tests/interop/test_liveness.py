@@ -93,6 +93,19 @@ def test_edit_closes_the_session(plc, tmp_path):
         assert site.lab.measure(COUNT).value == 1
 
 
+@pytest.mark.quick
+def test_unanswered_pv_in_its_own_request_spoils_only_itself_unless_it_is_the_only_one(tmp_path):
+    with peers.CaprotoIoc(tmp_path / "peer") as peer:
+        text = peer.site_toml('tags.hung = { pv = "T:hung", type = "f64", poll = "200ms" }', with_tags=False)
+        with running_site(tmp_path, text) as site:
+            until(lambda: active_alarms(site, "comm-fault"), "a device without any answer has failed")
+            site.apply(text + 'tags.flag = { pv = "T:flag", type = "bool", access = "rw" }')
+            until(lambda: "not for this PV" in (site.lab.get("hall/dev/hung").why or ""), "only the PV has failed")
+            until(lambda: not active_alarms(site, "comm-fault"), "the device works")
+            site.lab.set("hall/dev/flag", True, wait="verified")
+            reading(site.lab, "hall/dev/hung", value=1)
+
+
 RECORDS = """
 record(bo, "stop") { field(VAL, 0) field(PINI, YES) }
 record(calc, "cycle") { field(INPA, "stop") field(CALC, "A?VAL:VAL+1") field(SCAN, ".5 second") }

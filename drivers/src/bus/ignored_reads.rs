@@ -48,7 +48,7 @@ impl<D: Driver> BusLoop<D> {
         self.devices[device].check = ResponseCheck { has_responded: true, tag: Some(tag), failures: 0 };
         self.groups.iter_mut().filter(|group| group.device == device).for_each(|group| group.record_response_for(tag));
         if was_failing {
-            self.scheduler.postpone(device, now() + PAUSE_AFTER_CHECK);
+            self.scheduler.restart_poll(group, now() + PAUSE_AFTER_CHECK);
         }
         true
     }

@@ -9,10 +9,10 @@
 //! This module does not depend on requests.
 
 use super::current_sink::CurrentSink;
-use super::liveness::{Liveness, Verdict};
+use super::liveness::{Liveness, Unchanged, Verdict};
 use super::measure::Measured;
 use super::overtaken::RecentPolls;
-use super::quality::{DeviceValues, STALE, TagState, ValueStatus};
+use super::quality::{DeviceValues, STALE, TagState, ValueStatus, too_old};
 use super::timer;
 use super::{BusSpec, SampleSink, UnchangedDevices};
 use crate::clock::Clock;
@@ -37,7 +37,7 @@ pub(super) struct LastValues {
 impl LastValues {
     /// Starts with no values. Devices and tags are indexed in the order of their names.
     pub(super) fn new(spec: &BusSpec, sink: Arc<dyn SampleSink>, clock: Arc<dyn Clock>) -> Self {
-        let tag = |(name, tag): (&Name, &TagSpec)| {
+        let tag = |device: &Name, (name, tag): (&Name, &TagSpec)| {
             let last = Sample { time: Timestamp(i64::MIN), value: None, quality: Quality::Bad(BadReason::NotYetRead) };
             let readback = tag.verify.as_ref().map(|verify| verify.readback.clone());
             TagState {
@@ -46,7 +46,7 @@ impl LastValues {
                 is_on_request: tag.on_request,
                 valid: tag.valid,
                 max_age: tag.max_age,
-                unchanged: tag.max_age.map(|_| Box::default()),
+                unchanged: tag.max_age.map(|max_age| Box::new(Unchanged::new(sink.stale_value(device, name, &too_old("tag", max_age))))),
                 recent_polls: has_monitor(tag).then(Box::default),
                 awaits_liveness: false,
                 last,
@@ -62,12 +62,13 @@ impl LastValues {
         let device = |(name, device): (&Name, &DeviceSpec)| DeviceValues {
             name: name.clone(),
             max_age: device.max_age.unwrap_or(Duration::MAX),
-            tags: device.tags.iter().map(tag).collect(),
+            tags: device.tags.iter().map(|entry| tag(name, entry)).collect(),
             liveness: Liveness::of(device),
             unmonitored: None,
             dropped_at: None,
         };
-        Self { sink: Box::new(CurrentSink { sink, retired: BTreeSet::new() }), clock, devices: spec.devices.iter().map(device).collect() }
+        let devices = spec.devices.iter().map(device).collect();
+        Self { sink: Box::new(CurrentSink { sink, retired: BTreeSet::new() }), clock, devices }
     }
 
     /// Stops passing a device's samples to the sink.

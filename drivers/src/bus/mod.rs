@@ -83,6 +83,11 @@ pub trait SampleSink: Send + Sync {
     /// Called before a sample whose quality message differs from that of the previous sample. The message tells users why the quality is
     /// not good. `None` means that it is good again.
     fn set_quality_message(&self, _device: &Name, _tag: &Name, _message: Option<&str>) {}
+
+    /// Returns the value of a tag, if an earlier bus or owner has reported it as stale with this message and it has not been good since.
+    fn stale_value(&self, _device: &Name, _tag: &Name, _message: &str) -> Option<labkeeper_model::Value> {
+        None
+    }
 }
 
 /// The configuration of one bus.

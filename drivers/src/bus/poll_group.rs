@@ -123,6 +123,11 @@ impl<Q> PollGroup<Q> {
         self.steps.iter().all(|step| step.ignored.is_some())
     }
 
+    /// Returns whether parts of an ignored request have not been tried yet.
+    pub(super) fn has_untried_parts(&self) -> bool {
+        self.steps.iter().any(|step| step.ignored.is_some() && !self.ignored_tags.contains(&step.request.tags[0]))
+    }
+
     /// Records a timeout that has failed the whole device.
     pub(super) fn record_timeout(&mut self, index: usize) {
         self.steps[index].timeouts = self.steps[index].timeouts.saturating_add(1);

@@ -117,6 +117,9 @@ impl<D: Driver> BusLoop<D> {
             return self.update_stats(device, |_| {});
         };
         self.devices[device].check.has_responded &= !poll_group.are_all_ignored();
+        if poll_group.has_untried_parts() {
+            self.scheduler.restart_poll(group, at + configured_interval.min(self.devices[device].timeout));
+        }
         poll_group.replan_if_due(&self.driver, at);
         self.scheduler.set_request_count(group, poll_group.step_count());
         self.update_stats(device, |stats| {
@@ -136,7 +139,9 @@ impl<D: Driver> BusLoop<D> {
 
     /// Records the first-reading milestone, which allows writes, once every poll group of the device has completed a poll.
     fn check_first_reading(&mut self, device: usize) {
-        if self.devices[device].has_polled_all_tags || !self.scheduler.is_read(device) {
+        // Takeover policies are applied only once, so they need every reading that can be had.
+        let is_searching = || self.groups.iter().any(|group| group.device == device && group.has_untried_parts());
+        if self.devices[device].has_polled_all_tags || !self.scheduler.is_read(device) || is_searching() {
             return;
         }
         self.devices[device].has_polled_all_tags = true;

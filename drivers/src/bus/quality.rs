@@ -72,6 +72,11 @@ const fn is_current(quality: Quality) -> bool {
     matches!(quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange))
 }
 
+/// Returns the message for a value that is older than the `max_age` of its tag or its device.
+pub(super) fn too_old(owner: &str, max_age: Duration) -> String {
+    format!("the value is older than the {owner}'s max_age of {max_age:?}")
+}
+
 impl TagState {
     /// Returns the timestamp of a sample that is reported at `now`.
     fn next_time(&self, now: Timestamp) -> Timestamp {
@@ -159,7 +164,7 @@ impl DeviceValues {
         let (owner, max_age) = tag.max_age.map_or(("device", self.max_age), |max_age| ("tag", max_age));
         match (age, outside) {
             (None, _) => Some((STALE, "the value's age is unknown until the device sends it again".into())),
-            (Some(age), _) if age > max_age => Some((STALE, format!("the value is older than the {owner}'s max_age of {max_age:?}"))),
+            (Some(age), _) if age > max_age => Some((STALE, too_old(owner, max_age))),
             (_, Some(Limits { min, max })) => {
                 Some((Quality::Uncertain(UncertainReason::OutOfRange), format!("the valid range is {min} to {max}")))
             }

@@ -1,7 +1,8 @@
 """The variables of ioc.db, served by caproto."""
 
-from caproto import AlarmSeverity, AlarmStatus, ChannelType
+from caproto import AlarmSeverity, AlarmStatus, ChannelType, ReadNotifyRequest
 from caproto.server import PVGroup, pvproperty, run
+from caproto.server.common import VirtualCircuit
 
 
 class Variables(PVGroup):
@@ -19,6 +20,7 @@ class Variables(PVGroup):
     undefined = pvproperty(value=0.0, alarm_group="undefined")
     doubtful = pvproperty(value=4.0, alarm_group="doubtful")
     denied = pvproperty(value=1.0, read_only=True)
+    hung = pvproperty(value=1.0)
 
     @level.putter
     async def level(self, instance, value):
@@ -36,4 +38,12 @@ class Variables(PVGroup):
         await self.doubtful.alarm.write(status=AlarmStatus.DISABLE, severity=AlarmSeverity.MINOR_ALARM)
 
 
-run(Variables(prefix="T:").pvdb, interfaces=["127.0.0.1"])
+async def ignore_hung_reads(circuit, command, process=VirtualCircuit._process_command):
+    """Answers no read of `hung` until `flag` is set, like a gateway whose IOC hangs."""
+    is_hung = isinstance(command, ReadNotifyRequest) and circuit.circuit.channels_sid[command.sid].name == "T:hung"
+    return [] if is_hung and variables.flag.value != "On" else await process(circuit, command)
+
+
+VirtualCircuit._process_command = ignore_hung_reads
+variables = Variables(prefix="T:")
+run(variables.pvdb, interfaces=["127.0.0.1"])

@@ -82,6 +82,8 @@ struct Row {
     measured: Option<MeasuredSample>,
     /// The latest good sample, if the latest sample is not good.
     good: Option<Box<MeasuredSample>>,
+    /// The latest stale sample since the latest good one.
+    stale: Option<Box<MeasuredSample>>,
     /// Whether an interlock, an alarm or a computed tag of another segment reads this tag.
     is_remote_input: bool,
     /// The monitors on this node of the other segments' interlocks that read this tag.
@@ -106,12 +108,15 @@ impl Tags {
         let (origin, is_good) = (measured.origin, measured.sample.quality == Quality::Good);
         row.monitors.iter().for_each(|monitor| deliver(monitor, &measured.sample));
         row.alarm_feeds.iter().filter_map(Weak::upgrade).for_each(|feed| feed.offer(&measured.sample));
+        if measured.sample.quality == Quality::Uncertain(UncertainReason::Stale) {
+            row.stale = Some(Box::new(measured.clone()));
+        }
         let is_unreliable = measured.is_unreliable;
         let previous = row.measured.replace(measured);
         if is_unreliable {
             row.invalidate_last_good();
         } else if is_good {
-            row.good = None;
+            (row.good, row.stale) = (None, None);
         } else if let Some(previous) = previous.filter(|previous| previous.sample.quality == Quality::Good) {
             row.good = Some(Box::new(previous));
         }
@@ -201,6 +206,7 @@ impl LatestSamples {
             path: path.clone(),
             measured: None,
             good: None,
+            stale: None,
             is_remote_input: false,
             monitors: vec![],
             alarm_feeds: vec![],
@@ -336,6 +342,11 @@ impl LatestSamples {
         let row = tags.rows.get(*tags.ids.get(path)? as usize)?;
         let latest = row.measured.as_ref().filter(|latest| latest.sample.quality == Quality::Good);
         latest.or(row.good.as_deref()).map(|measured| measured.sample.clone())
+    }
+
+    /// Returns the latest stale sample of a tag, unless a good one has followed it.
+    pub(super) fn last_stale(&self, id: u32) -> Option<MeasuredSample> {
+        self.tags.read().rows.get(id as usize)?.stale.as_deref().cloned()
     }
 
     /// Returns the latest samples of the tags with these ids, with their paths.

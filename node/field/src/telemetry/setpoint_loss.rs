@@ -126,6 +126,8 @@ impl<'a> VerifiedSetpoint<'a> {
             "the device has had a communication fault since, so it may have restarted"
         } else if outcome.and_then(ReconcileOutcome::actual).is_some_and(|found| actual.within(found, self.verify.tolerance)) {
             "the device already had this value at a takeover"
+        } else if matches!(outcome, Some(ReconcileOutcome::Unreadable)) && self.spec.takeover == Takeover::Reassert {
+            "the tag had no good value at a takeover, so the setpoint was not written again"
         } else {
             return None;
         };

@@ -9,7 +9,7 @@ use super::latest::LatestSamples;
 use super::raw_readings::{RawReadings, SharedReadings};
 use labkeeper_drivers::bus::{BusSpec, SampleSink};
 use labkeeper_host::clock;
-use labkeeper_model::{Name, NodeId, Quality, Sample, TagPath, Timestamp};
+use labkeeper_model::{Name, NodeId, Quality, Sample, TagPath, Timestamp, Value};
 use labkeeper_recorder::Recording;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -104,6 +104,11 @@ impl SampleSink for BusSink {
         *row.quality_message.lock() = message.map(device_message::sanitize);
         // Reset the deadband, because a changed message must be published even if the quality is the same.
         *row.deadband.lock() = Deadband::default();
+    }
+
+    fn stale_value(&self, device: &Name, tag: &Name, message: &str) -> Option<Value> {
+        let stale = self.latest.last_stale(self.find(device, tag)?.id)?;
+        stale.sample.value.filter(|_| stale.quality_message.as_deref() == Some(message))
     }
 
     fn sample(&self, device: &Name, _: &Name, index: usize, sample: Sample) {
