@@ -199,6 +199,19 @@ def test_ramp_does_not_restart_from_a_safe_value_that_was_never_reported(start, 
     assert power(tmp_path) == 0
 
 
+def test_takeover_policy_waits_for_the_first_verdict(start, tmp_path):
+    site, lab = start(edit=protect)
+    good(lab, POWER)
+    lab.set(POWER, 70, wait="verified")
+    site.nodes["lab-a"].kill()
+    (tmp_path / "writes").write_text("30\n")
+    (tmp_path / "unreadable").touch()
+    site.nodes["lab-a"].start()
+    until(lambda: "0 of 1 as set" in site.cli("audit", "ls"), "the heater is reconciled")
+    (tmp_path / "unreadable").unlink()
+    until(lambda: power(tmp_path) == 70, "the setpoint is written again")
+
+
 def test_successor_raises_the_alarm_for_a_lost_lease_that_was_never_reported(start, tmp_path):
     site, lab = start(on_lease_loss="safe")
     good(lab, POWER)

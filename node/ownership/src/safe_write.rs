@@ -163,8 +163,8 @@ impl SafeWriteSchedule {
         self.left_at = Some(value.clone());
     }
 
-    /// Skips the backoff if a steady or falling readback moves away from the safe value. A readback that keeps doing so may be noise, and needs
-    /// a larger rise.
+    /// Skips the backoff if a steady or falling readback moves away from the safe value. A readback that keeps doing so may be noise, and
+    /// needs a larger rise.
     fn handle_readback(&mut self, value: &Value, safe: &Value, tolerance: f64, now: Moment) {
         let distance = distance(value, safe).unwrap_or(if value == safe { 0.0 } else { f64::INFINITY });
         let closest = self.closest.map_or(distance, |closest| closest.min(distance));

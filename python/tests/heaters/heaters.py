@@ -75,4 +75,6 @@ class Door(Driver):
 
     @tag()
     def closed(self) -> bool:
+        if Path(self.folder, "unreadable").exists():
+            raise DeviceError("unreadable")
         return not Path(self.folder, "open").exists()

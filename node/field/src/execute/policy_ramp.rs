@@ -1,4 +1,5 @@
-//! Ramps a tag to the value that a takeover policy requires, if the tag has a ramp rate.
+//! Ramps a tag to the value that a takeover policy requires, if the tag has a ramp rate. A single write that must wait for an interlock's
+//! verdict also runs here.
 //!
 //! The ramp has no command, so neither a client nor the device's commands wait for it. A newer setpoint for the tag ends the ramp
 //! immediately. Like every ramp, it starts from the value that was read from the device.
@@ -10,6 +11,10 @@ use labkeeper_host::clock;
 use labkeeper_model::{LogIndex, Name, Revision, TagPath, Value};
 use labkeeper_ownership::ramp::{Ramp, RampProfile, as_value};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a waiting write checks for a verdict. Interlocks are evaluated at the same interval.
+const VERDICT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A ramp of one tag to the value of its takeover policy.
 pub struct PolicyRamp {
@@ -19,7 +24,8 @@ pub struct PolicyRamp {
     name: Name,
     tag: TagPath,
     target: Value,
-    ramp: Ramp,
+    /// `None` for a single write.
+    ramp: Option<Ramp>,
     /// The revision of the tag's setpoint when the ramp started.
     revision: Revision,
     /// The last applied log entry when the ramp started.
@@ -27,14 +33,18 @@ pub struct PolicyRamp {
 }
 
 impl PolicyRamp {
-    /// Creates a ramp from the tag's current reading to `target`. Returns `None` if the tag has no ramp rate or cannot be ramped.
+    /// Creates a ramp from the tag's current reading to `target`. Returns `None` if the target can be written at once.
     #[must_use]
     pub fn new(segment: &Arc<Segment>, device: &Name, tag: &TagPath, target: &Value) -> Option<Self> {
         let (device_spec, spec) = segment.site.tag(tag)?;
-        let profile = RampProfile::of(device_spec, spec, None)?;
         let name = Name::new(tag.tag()).ok()?;
-        let reading = segment.readings(device).get(&name)?.value.as_ref()?.as_f64()?;
-        let ramp = Ramp::new(reading, target.as_f64()?, profile, clock::boot());
+        let ramp = RampProfile::of(device_spec, spec, None).and_then(|profile| {
+            let reading = segment.readings(device).get(&name)?.value.as_ref()?.as_f64()?;
+            Some(Ramp::new(reading, target.as_f64()?, profile, clock::boot()))
+        });
+        if ramp.is_none() && !is_undecided(segment, tag, target) {
+            return None;
+        }
         let handle = segment.bus_of(device)?.clone();
         let revision = revision(segment, tag)?;
         Some(Self {
@@ -54,20 +64,35 @@ impl PolicyRamp {
     ///
     /// # Errors
     /// Returns the reason if the ramp ends early: a handover, a newer setpoint, or a failed or fenced write.
-    pub async fn run(mut self) -> Result<(), String> {
-        while !self.ramp.is_at_target(self.ramp.written()) {
-            sleep_unless_zero(self.ramp.time_to_next_step(clock::boot())).await;
-            if self.segment.is_stopping(&self.device) {
-                return Err("the device is being reconfigured or handed over".into());
-            }
-            if let Some(step) = self.ramp.step(clock::boot()) {
-                let value = as_value(step, &self.target);
-                let condition = self.write_condition(&value);
-                self.handle.write(&self.device, &self.name, value, condition).await.map_err(|error| error.to_string())?;
-                self.ramp.handle_written(step);
+    pub async fn run(self) -> Result<(), String> {
+        let Some(mut ramp) = self.ramp else { return self.write(self.target.clone()).await };
+        while !ramp.is_at_target(ramp.written()) {
+            sleep_unless_zero(ramp.time_to_next_step(clock::boot())).await;
+            self.check_not_stopping()?;
+            if let Some(step) = ramp.step(clock::boot()) {
+                self.write(as_value(step, &self.target)).await?;
+                ramp.handle_written(step);
             }
         }
         Ok(())
+    }
+
+    /// Writes one value. Like a command, it waits while an interlock has no verdict, which ends within the interlock's `max_age`.
+    async fn write(&self, value: Value) -> Result<(), String> {
+        loop {
+            self.check_not_stopping()?;
+            if !is_undecided(&self.segment, &self.tag, &value) {
+                let result = self.handle.write(&self.device, &self.name, value.clone(), self.write_condition(&value)).await;
+                if result.is_ok() || !is_undecided(&self.segment, &self.tag, &value) {
+                    return result.map(drop).map_err(|error| error.to_string());
+                }
+            }
+            sleep_unless_zero(VERDICT_CHECK_INTERVAL).await;
+        }
+    }
+
+    fn check_not_stopping(&self) -> Result<(), String> {
+        if self.segment.is_stopping(&self.device) { Err("the device is being reconfigured or handed over".into()) } else { Ok(()) }
     }
 
     /// Returns the ramp's own condition for one step: no newer setpoint and no safe value has replaced it.
@@ -83,6 +108,10 @@ impl PolicyRamp {
             if revision(&segment, &tag) == Some(start_revision) { Ok(()) } else { Err("there is a newer setpoint".into()) }
         }
     }
+}
+
+fn is_undecided(segment: &Segment, tag: &TagPath, value: &Value) -> bool {
+    segment.interlocks.check_write(tag, value).is_some_and(|blocked| !blocked.is_known)
 }
 
 fn revision(segment: &Segment, tag: &TagPath) -> Option<Revision> {
