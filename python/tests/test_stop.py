@@ -57,6 +57,27 @@ class Axis(Driver):
     def write_level(self, value: float) -> None:
         self._level = value
 
+    @tag()
+    def runaway(self) -> float:
+        return time.monotonic()
+
+    @tag(stop="ignore", verify={"readback": "runaway", "tolerance": 1000})
+    def creep(self) -> float:
+        return 0.0
+
+    @tag(stop="ignore", done="runaway", verify={"readback": "runaway", "tolerance": 0.01})
+    def liar(self) -> float:
+        return 0.0
+
+    @creep.write
+    def write_creep(self, value: float) -> None: ...
+
+    @liar.write
+    def write_liar(self, value: float) -> None: ...
+
+    @action()
+    def ignore(self) -> None: ...
+
 class Crate(Driver):
     _values = {}
 """
@@ -106,6 +127,12 @@ def test_stop_ends_running_and_waiting_actions(hall, stopped):
     until(lambda: hall.lab.command(running.id).progress, "the action runs")
     hall.lab.stop(stopped)
     assert [hall.lab.command(command.id, wait="written").state for command in (running, waiting)] == ["cancelled"] * 2
+
+
+@pytest.mark.parametrize("tag", ["creep", "liar"])
+def test_stop_fails_while_the_readback_moves(hall, tag):
+    with pytest.raises(labkeeper.NotStopped):
+        hall.lab.stop(f"hall/axis/{tag}", timeout=2)
 
 
 def test_keys_survive_the_site_file_and_a_csv_file(hall, tmp_path):

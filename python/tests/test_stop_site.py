@@ -128,6 +128,11 @@ def test_readback_on_its_way_to_the_safe_value_verifies_nothing(hall):
         hall.lab.command(move.id, wait="verified", check=True)
 
 
+def test_done_tag_with_labels_needs_equals(hall):
+    with pytest.raises(AssertionError, match="has labels"):
+        hall.apply(hall.text.replace("halted = {", 'halted = { labels = { 0 = "idle", 1 = "moving" },'))
+
+
 def test_cancel_of_a_move_is_refused_and_names_the_stop(hall):
     with pytest.raises(labkeeper.Rejected, match="labkeeper stop TAG"):
         hall.lab.set(TARGET, 9, wait="written").cancel()

@@ -2,7 +2,7 @@
 //!
 //! | the tag has | the stop is confirmed when |
 //! |---|---|
-//! | `done` | that tag shows rest |
+//! | `done` | that tag shows rest, and a separate readback has stopped changing |
 //! | a stop action, but no `done` | the device has accepted the action, and the readback has stopped changing |
 //! | only a separate readback | the readback has reached the value that the device was given |
 //! | none of these | its ramp is stopped, unless the device only echoes its setpoints |
@@ -19,12 +19,14 @@ use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Quality, Sample,
 use labkeeper_proto::v1;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// The pause between two checks. It is below the delay that a user notices, and costs a device at most 20 reads a second.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// The time between the two readings that show a readback at rest. It equals the default poll interval.
+/// The time between the first and the last reading that show a readback at rest. It equals the default poll interval.
 const STILL_FOR: Duration = Duration::from_millis(500);
+/// The intervals between those readings. Noise rises or falls through three of them in one of twelve checks.
+const STILL_STEPS: u32 = 3;
 /// The timeout of one reading. It is twice a device's default timeout, because a poll may be in progress.
 const MEASURE_MS_MAX: u32 = 2_000;
 /// How many commands are searched for the outcome of a stopped action. The search holds the state's lock for about a millisecond.
@@ -121,6 +123,8 @@ impl Stop {
     /// # Errors
     /// Fails with [`ErrorCode::NotStopped`] if a longer wait would not help.
     pub async fn confirm(&self, until: Instant) -> Result<v1::SteerRampResponse, ApiError> {
+        // A check that ends long after `until` would exceed the client's timeout.
+        let check_time = if self.action.is_some() { STILL_FOR / 2 } else { Duration::ZERO };
         let unconfirmed = loop {
             let outcome = match &self.action {
                 Some(id) => self.check_stop_action(id).await,
@@ -128,8 +132,11 @@ impl Stop {
             };
             match outcome {
                 Ok(()) => break String::new(),
-                Err(Pending(_)) if Instant::now() < until => sleep(CHECK_INTERVAL).await,
-                Err(Pending(reason)) => break self.describe(&reason),
+                Err(Pending(_)) if Instant::now() + check_time < until => sleep(CHECK_INTERVAL).await,
+                Err(Pending(reason)) => {
+                    sleep_until(until).await;
+                    break self.describe(&reason);
+                }
                 Err(Failed(reason)) => return Err(ApiError::new(ErrorCode::NotStopped, self.describe(&reason))),
             }
         };
@@ -169,7 +176,8 @@ impl Stop {
             if self.services.cluster.read(|machine| may_start_late(machine, &tag)) {
                 return Err(Pending("its last move may not have started yet".into()));
             }
-            if has_done { self.check_done(&tag).await } else { self.check_still(&tag).await }?;
+            self.check_done(&tag).await?;
+            self.check_still(&tag).await?;
         }
         Ok(())
     }
@@ -234,7 +242,7 @@ impl Stop {
             Some((value, _)) => value,
             None => return Err(Pending("its target is unknown".into())),
         };
-        self.check_readback(&self.tag, &verify.readback, &target, "instead of").await
+        self.check_readback(&self.tag, &verify.readback, &target, "instead of").await.map(drop)
     }
 
     async fn check_done(&self, tag: &TagPath) -> Result<(), Unconfirmed> {
@@ -247,19 +255,28 @@ impl Stop {
         let (device, spec) = self.spec(tag)?;
         let own = Name::new(tag.tag()).ok().filter(|_| spec.access.is_readable());
         let Some(readback) = spec.verify.as_ref().map(|verify| verify.readback.clone()).or(own) else { return Ok(()) };
+        if readback.as_str() == tag.tag() && spec.done.is_some() {
+            return Ok(());
+        }
         if readback.as_str() == tag.tag() && capabilities(device).echoes_setpoints {
             return Err(Failed("the device has accepted the stop, but the tag has neither `done` nor a readback that shows a move".into()));
         }
-        let before = self.measure(tag, readback.as_str()).await?;
-        sleep(STILL_FOR).await;
-        self.check_readback(tag, &readback, &before, "after").await
+        let (began, first) = (Instant::now(), self.measure(tag, readback.as_str()).await?);
+        let mut numbers = vec![first.as_f64()];
+        for step in 1..=STILL_STEPS {
+            sleep_until(began + STILL_FOR * step / STILL_STEPS).await;
+            numbers.push(self.check_readback(tag, &readback, &first, "after").await?.as_f64());
+        }
+        // A slow move stays within the tolerance.
+        let is_drifting = numbers.is_sorted_by(|a, b| a < b) || numbers.is_sorted_by(|a, b| a > b);
+        if is_drifting && spec.done.is_none() { Err(Pending(format!("{readback} keeps changing in one direction"))) } else { Ok(()) }
     }
 
-    /// Compares a tag's readback with `expected`. `relation` stands between the two values in the message.
-    async fn check_readback(&self, tag: &TagPath, readback: &Name, expected: &Value, relation: &str) -> Result<(), Unconfirmed> {
+    /// Returns a tag's readback if it matches `expected`. `relation` stands between the two values in the message.
+    async fn check_readback(&self, tag: &TagPath, readback: &Name, expected: &Value, relation: &str) -> Result<Value, Unconfirmed> {
         let tolerance = self.spec(tag)?.1.verification(readback, expected).map_or(0.0, |verify| verify.tolerance);
         let actual = self.measure(tag, readback.as_str()).await?;
-        if actual.within(expected, tolerance) { Ok(()) } else { Err(Pending(format!("{readback} is {actual} {relation} {expected}"))) }
+        if actual.within(expected, tolerance) { Ok(actual) } else { Err(Pending(format!("{readback} is {actual} {relation} {expected}"))) }
     }
 
     /// Has the owner read the tag `name` from the device of `tag`.

@@ -21,6 +21,8 @@ pub struct ForcedStop {
     /// The readback after its last change by more than the tolerance.
     position: Option<Value>,
     moved_at: Option<Moment>,
+    /// When the readback first changed although `done` showed rest.
+    first_moved_at: Option<Moment>,
 }
 
 impl ForcedStop {
@@ -32,6 +34,19 @@ impl ForcedStop {
         }
         let is_moving = self.moved_at.is_some_and(|at| now.saturating_since(at) < STILL_AFTER.max(2 * poll));
         if is_moving { Motion::Moving("its readback is changing".into()) } else { Motion::Unreported }
+    }
+
+    /// Combines `done` with the latest result of [`Self::motion_of_readback`]. A readback may lag, so it contradicts `done` only if it
+    /// keeps changing.
+    pub fn combine(&mut self, done: Motion, readback: Motion) -> Motion {
+        let is_contradicted = done == Motion::AtRest && matches!(readback, Motion::Moving(_));
+        self.first_moved_at = self.first_moved_at.or(self.moved_at).filter(|_| is_contradicted);
+        if done != Motion::AtRest {
+            self.moved_at = None;
+        }
+        let keeps_changing =
+            self.first_moved_at.zip(self.moved_at).is_some_and(|(first, last)| last.saturating_since(first) >= RETRY_DELAY);
+        if keeps_changing { readback } else { done }
     }
 
     /// Returns why the device is not confirmed at rest.
@@ -66,6 +81,16 @@ mod tests {
 
     fn at(ms: u64) -> Moment {
         Moment::default().saturating_add(Duration::from_millis(ms))
+    }
+
+    #[test]
+    fn readback_that_keeps_changing_contradicts_done() {
+        let mut stop = ForcedStop::default();
+        let at_rest = [(0, 1.0), (500, 2.0), (1_400, 2.0), (1_500, 3.0), (3_500, 3.0), (4_000, 4.0)].map(|(ms, value)| {
+            let readback = stop.motion_of_readback(Some((&Value::F64(value), 0.5)), Duration::ZERO, at(ms));
+            stop.combine(Motion::AtRest, readback) == Motion::AtRest
+        });
+        assert_eq!(at_rest, [true, true, true, false, true, true]);
     }
 
     #[test]

@@ -52,7 +52,7 @@ impl ForcedStops {
         tripped
             .iter()
             .filter(|(tag, _)| is_stopped(tag))
-            .map(|(tag, interlock)| (tag.clone(), self.force(segment, tag, interlock)))
+            .map(|(tag, interlock)| (tag.clone(), self.force(segment, tag, interlock, tripped)))
             .collect()
     }
 
@@ -66,7 +66,7 @@ impl ForcedStops {
         self.0.get(tag).is_some_and(|stopped| !stopped.is_reported && stopped.may_move)
     }
 
-    fn force(&mut self, segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Safety {
+    fn force(&mut self, segment: &Arc<Segment>, tag: &TagPath, interlock: &Name, tripped: &BTreeMap<TagPath, Name>) -> Safety {
         let now = clock::boot();
         let stopped = self.0.entry(tag.clone()).or_insert_with(|| {
             tracing::warn!(%tag, %interlock, "an interlock has tripped: stopping the tag");
@@ -79,7 +79,11 @@ impl ForcedStops {
         let motion = motion(segment, tag, &mut stopped.stop, now).unwrap_or_default();
         stopped.may_move = matches!(motion, Motion::Moving(_) | Motion::Unreadable(_));
         let doubt = stopped.stop.doubt(motion);
-        if doubt.is_some() && stopped.request.is_empty() && stopped.stop.is_due(now) {
+        if doubt.is_some()
+            && stopped.request.is_empty()
+            && stopped.stop.is_due(now)
+            && !(stopped.is_reported && stops_safe_move(segment, tag, tripped))
+        {
             let interlock = interlock.clone();
             stopped.request.spawn(send_stop(Arc::clone(segment), tag.clone()).map(|outcome| (interlock, outcome)));
         }
@@ -94,14 +98,28 @@ fn motion(segment: &Segment, tag: &TagPath, stop: &mut ForcedStop, now: Moment) 
         let (input, time) = segment.inputs().timed_input(&tag.sibling(name)?)?;
         Some(Sample { time, value: input.value, quality: input.quality })
     };
-    if let Some(done) = &spec.done {
-        return Some(Motion::of_done(done, device, sample(&done.tag).ok_or_else(|| "it has no reading".to_owned())));
-    }
     let name = Name::new(tag.tag()).ok()?;
     let readback = spec.verify.as_ref().map(|verify| &verify.readback).or(spec.access.is_readable().then_some(&name))?;
     let (poll, readback) = (device.tags.get(readback)?.poll.unwrap_or(device.poll), sample(readback));
     let value = readback.as_ref().and_then(current_value);
-    Some(stop.motion_of_readback(value.and_then(|value| Some((value, spec.verification(&name, value)?.tolerance))), poll, now))
+    let motion = stop.motion_of_readback(value.and_then(|value| Some((value, spec.verification(&name, value)?.tolerance))), poll, now);
+    let Some(done) = &spec.done else { return Some(motion) };
+    Some(stop.combine(Motion::of_done(done, device, sample(&done.tag).ok_or_else(|| "it has no reading".to_owned())), motion))
+}
+
+/// Returns whether a tag's stop action would also stop another tag on its way to its safe value.
+fn stops_safe_move(segment: &Segment, tag: &TagPath, tripped: &BTreeMap<TagPath, Name>) -> bool {
+    let is_on_its_way = |other: &TagPath| {
+        let (_, spec) = segment.site.tag(other).filter(|_| tripped.contains_key(other))?;
+        let safe = spec.safe.as_ref()?;
+        let verify = spec.verification(&Name::new(other.tag()).ok()?, safe)?;
+        let (input, _) = segment.inputs().timed_input(&other.sibling(&verify.readback)?)?;
+        Some(!input.value?.within(safe, verify.tolerance))
+    };
+    segment
+        .site
+        .stop_action(tag)
+        .is_some_and(|action| segment.site.stopped_by(&action).iter().any(|other| is_on_its_way(other) == Some(true)))
 }
 
 pub(super) fn has_stop(segment: &Segment, tag: &TagPath) -> bool {

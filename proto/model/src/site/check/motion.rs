@@ -32,6 +32,9 @@ fn check_done(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, done:
     if done.equals.is_empty() && matches!(other.value_type, ValueType::Text(_)) {
         findings.error(&["done"], format!("{:?} is a text", done.tag.as_str()), "write it like { tag = \"state\", equals = \"idle\" }");
     }
+    if done.equals.is_empty() && other.value_type != ValueType::Bool && !other.labels.is_empty() {
+        findings.error(&["done"], format!("{:?} has labels", done.tag.as_str()), "write it like { tag = \"state\", equals = \"idle\" }");
+    }
     for value in &done.equals {
         if let Err(error) = other.coerce(value) {
             findings.error(&["done", "equals"], error.to_string(), "choose a value that the tag can have");
