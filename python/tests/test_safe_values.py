@@ -175,7 +175,8 @@ def test_trip_that_was_never_reported_latches_and_the_output_stays_off(start, tm
     until(lambda: power(tmp_path) or site.json("interlocks", "ls")["interlocks"][0]["state"] == "latched", "it latches or heats")
     assert set(map(float, (tmp_path / "writes").read_text().split())) == {0}
     site.cli("interlocks", "reset", "door")
-    assert lab.command(command.id).state == ("failed" if is_ramp else "verified")
+    wait_until_healthy(site)
+    assert lab.command(command.id, wait="verified").state == ("failed" if is_ramp else "verified")
     lab.set(POWER, 20, wait="verified")
 
 

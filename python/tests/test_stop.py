@@ -132,7 +132,7 @@ def test_stop_ends_running_and_waiting_actions(hall, stopped):
 @pytest.mark.parametrize("tag", ["creep", "liar"])
 def test_stop_fails_while_the_readback_moves(hall, tag):
     with pytest.raises(labkeeper.NotStopped):
-        hall.lab.stop(f"hall/axis/{tag}", timeout=2)
+        hall.lab.stop(f"hall/axis/{tag}", timeout=6)
 
 
 def test_keys_survive_the_site_file_and_a_csv_file(hall, tmp_path):

@@ -139,7 +139,8 @@ def test_cancel_of_a_move_is_refused_and_names_the_stop(hall):
 
 
 def test_next_owner_sends_a_stop_and_does_not_repeat_the_move(tmp_path):
-    with Site(tmp_path, on_free_ports(AXIS + 'takeover = "reassert"\n')) as site, settled(site) as lab:
+    # The stop must be committed before the lease ends.
+    with Site(tmp_path, on_free_ports(AXIS + 'takeover = "reassert"\n'), node_toml=LONG_LEASE) as site, settled(site) as lab:
         move = lab.set(TARGET, 9, wait="written")
         site.owner("hall").kill()
         site.write_register("axis", 4, 3)

@@ -30,7 +30,7 @@ fn format_value(spec: &TagSpec, value: &Value) -> String {
     label.map_or_else(|| format!("{value} {}", spec.unit).trim_end().to_owned(), str::to_owned)
 }
 
-/// Returns the note of `labkeeper why` about a verified setpoint that the device no longer has.
+/// Returns the note of `labkeeper why` about a verified setpoint that the device has not kept.
 pub(crate) fn loss_explanation(readings: &Readings<'_>, tag: &TagPath) -> Option<Explanation> {
     let (loss, (_, spec)) = (readings.setpoint_loss(tag)?, readings.machine.site().tag(tag)?);
     let cause = loss.cause.as_deref().unwrap_or("the cause is not known");

@@ -121,7 +121,7 @@ export function capitalised(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/** Names the state of a setpoint. One that the device no longer has is lost, although its command was verified. */
+/** Names the state of a setpoint. One that the device has not kept is lost, although its command was verified. */
 export function nameOfSetpoint({ state, lost }: Setpoint): string {
   return lost ? 'lost' : nameOf(state);
 }

@@ -92,7 +92,7 @@ async fn write(segment: &Arc<Segment>, device: Name, tag: TagPath, safe: Option<
     SafeWrite { tag, safe, replaced, is_written }
 }
 
-/// Records that the tags no longer have their setpoints. The lease was renewed after all, so no takeover will find that.
+/// Records that the tags have lost their setpoints. The lease was renewed after all, so no takeover will find that.
 fn report_drift(segment: &Segment, writes: &[SafeWrite]) {
     let outcomes: Vec<_> = segment.context.cluster.read(|machine| {
         let replacing = writes.iter().filter(|write| write.is_written && write.replaced.is_some());

@@ -39,7 +39,7 @@ impl Overrides {
     /// Checks a write of any origin.
     ///
     /// # Errors
-    /// Returns the reason if the tag must keep its safe value for now.
+    /// Returns the reason if the tag must still keep its safe value.
     pub fn check_write(&self, tag: &TagPath, value: &Value, now: Moment) -> Result<(), String> {
         self.against(tag, value).filter(|found| now < found.blocks_until).map_or(Ok(()), |found| Err(found.reason))
     }

@@ -138,7 +138,7 @@ impl TagView<'_> {
         (value, alarm, self.readings.now)
     }
 
-    /// Describes a verified setpoint that the device no longer has. The text has no value, so that a noisy reading causes no events.
+    /// Describes a verified setpoint that the device has not kept. The text has no value, so that a noisy reading causes no events.
     fn loss(&self) -> Option<String> {
         let cause = self.readings.setpoint_loss(self.path)?.cause;
         Some(format!("lost: {}", cause.as_deref().unwrap_or("the device has another value")))

@@ -23,7 +23,7 @@ pub enum OwnerAlarm {
     NotWritable,
     /// An alarm condition cannot be evaluated.
     NotEvaluated,
-    /// The device no longer has a verified setpoint.
+    /// The device has lost a verified setpoint.
     SetpointLost,
     /// The device has refused to send the changes of a tag.
     NotSubscribed,

@@ -49,7 +49,7 @@
   const isOperable = $derived(reading !== undefined && isWritable(reading) && canOperate(page));
   const isRamping = $derived(isRampActive(reading?.ramp));
   const hasDraft = $derived(flow?.stage === 'editing' || flow?.stage === 'review');
-  /** Whether the device no longer has the value of this tab's command, whose steps end with "Verified". */
+  /** Whether the device has lost the value of this tab's command, whose steps end with "Verified". */
   const isLost = $derived(flow?.stage === 'sent' && reading?.setpoint?.lost && reading.setpoint.commandId === flow.request.id);
 
   // These are separate derived values so that the query is kept when the list is rebuilt with the same tag.
