@@ -26,9 +26,9 @@ fence = { register = "holding:100" }
 watchdog = "10s"
 on_lease_loss = "stop_polling"
 simulate = "chiller"
+setpoint_alarm = false
 exclusive = true
 comm_priority = "high"
-setpoint_alarm = false
 
 [devices.chiller-1.tags.outlet_temperature]
 register = "input:0"
@@ -77,8 +77,8 @@ limits = { min = 5.0, max = 40.0 }
 verify = { readback = "temperature_setpoint", tolerance = 0.05, relative = 0.01, timeout = "2s" }
 takeover = "reassert"
 safe = 20.0
-dangerous = true
 setpoint_alarm = false
+dangerous = true
 select = "10s"
 two_person = true
 ramp = 0.1
