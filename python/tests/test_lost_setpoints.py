@@ -76,3 +76,15 @@ def test_one_alarm_survives_a_takeover_and_ignores_noise_and_tags_that_opt_out(h
 
     lab.set("hall/psu/level", 5, wait="verified")
     until(lambda: not active(lab), "a new setpoint clears the alarm")
+
+
+def test_failed_attempt_to_restore_the_value_keeps_the_alarm(hall):
+    lab = hall.lab
+    change_at_device(hall, "psu", "level", 5)
+    until(lambda: active(lab), "the alarm is raised")
+    hall.fault("psu", "clamp:5")
+    with pytest.raises(AssertionError, match="verif"):
+        hall.cli("set", "hall/psu/level", 70, "--wait", "verified")
+    change_at_device(hall, "psu", "target", 5)
+    [alarm] = until(lambda: [each for each in active(lab) if "hall/psu/target" in each.text], "the owner has checked again")
+    assert "hall/psu/level" in alarm.text

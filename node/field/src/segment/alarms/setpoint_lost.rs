@@ -44,7 +44,16 @@ impl SetpointCheck {
         let (mut lost, mut keeps_recorded) = (vec![], false);
         for (tag, spec) in device.tags.iter().filter(|(tag, spec)| is_checked(device, tag, spec)) {
             let path = TagPath::new(&device.segment, name, tag);
-            let Some(verified) = VerifiedSetpoint::of(readings.machine, &path) else { continue };
+            let Some(verified) = VerifiedSetpoint::of(readings.machine, &path) else {
+                let check = previous.remove(&path).filter(|check| check.is_lost == Some(true));
+                let is_named = recorded.is_some_and(|text| text.split([' ', ',', ';']).any(|word| word == path.as_str()));
+                if (check.is_some() || is_named) && lacks_new_setpoint(readings, &path, device, (tag, spec)) {
+                    let check = check.unwrap_or_else(|| TagCheck { is_lost: Some(true), ..TagCheck::default() });
+                    lost.push(check.describe(&path));
+                    self.tags.insert(path, check);
+                }
+                continue;
+            };
             // A discrepancy alarm covers the tag with its own limits, except after a takeover or an interlock has left another value.
             if spec.alarms.iter().any(|alarm| matches!(alarm.kind, AlarmKind::Discrepancy { .. }))
                 && readings.machine.drift(&path).is_none()
@@ -55,7 +64,7 @@ impl SetpointCheck {
             let check = previous.remove(&path).filter(|check| check.revision == revision);
             let mut check = check.unwrap_or_else(|| TagCheck { revision, is_inherited, ..TagCheck::default() });
             match check.update(readings, &verified, device, spec, now) {
-                Some(true) => lost.push(check.cause.as_ref().map_or_else(|| path.to_string(), |cause| format!("{path} ({cause})"))),
+                Some(true) => lost.push(check.describe(&path)),
                 Some(false) => {}
                 None => {
                     keeps_recorded |=
@@ -77,7 +86,19 @@ fn is_checked(device: &DeviceSpec, name: &Name, tag: &TagSpec) -> bool {
     tag.access.is_writable() && device.setpoint_alarm && tag.setpoint_alarm && !is_heartbeat() && !capabilities(device).is_program
 }
 
+/// Returns whether a tag has a setpoint that its readback does not show. A failed attempt to restore a value does not end its loss.
+fn lacks_new_setpoint(readings: &Readings<'_>, path: &TagPath, device: &DeviceSpec, (tag, spec): (&Name, &TagSpec)) -> bool {
+    let Some(setpoint) = readings.machine.setpoint(path) else { return false };
+    let (Some(verify), Ok(name)) = (spec.verification(tag, &setpoint.value), Name::new(path.device())) else { return false };
+    let sample = readings.sample(&TagPath::new(&device.segment, &name, &verify.readback), device);
+    sample.quality != Quality::Good || sample.value.is_none_or(|value| !value.within(&setpoint.value, verify.tolerance))
+}
+
 impl TagCheck {
+    fn describe(&self, path: &TagPath) -> String {
+        self.cause.as_ref().map_or_else(|| path.to_string(), |cause| format!("{path} ({cause})"))
+    }
+
     /// Returns whether the setpoint is lost, or `None` if that is not known yet.
     fn update(
         &mut self,
