@@ -76,6 +76,13 @@ def test_stop_passes_a_control_lock_and_cancels_the_setpoint(site):
     assert "stopped by bob" in site.lab.command(command.id).error.message
 
 
+def test_stop_directly_after_a_setpoint_is_not_lost(site):
+    put("mtr1.VELO", 0.01)
+    for target in (7, 8, 9):
+        site.lab.set(MOTOR, target, wait="written")
+        assert site.lab.stop(MOTOR) and get("VAL") < target
+
+
 def test_stop_of_a_ramp_stops_a_motor_that_lags(site):
     put("mtr1.VELO", 0.00001)
     site.lab.set(MOTOR, 9, ramp_per_s=0.02)

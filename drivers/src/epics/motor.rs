@@ -68,7 +68,7 @@ fn add(catalog: &mut Catalog, mut variable: Variable, stem: &str, field: &str) -
     let tag = &mut variable.tag;
     (tag.access, tag.action, tag.limits) = (if is_stop { Access::Write } else { Access::Read }, is_stop.then(ActionSpec::default), None);
     // `done` would need `equals` for a flag with labels.
-    tag.labels.clear();
+    tag.labels.0.clear();
     catalog.variables.retain(|other| other.tag.source != variable.tag.source);
     // The import drops the underscores at the end, and keeps the end of a long name.
     let mut suggestion = format!("{stem}_{field}").replace(|c: char| !c.is_ascii_alphanumeric(), "_");

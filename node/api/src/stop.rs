@@ -11,7 +11,7 @@ use crate::commit::{commit_and_wait, with_request_id};
 use crate::error::ApiError;
 use crate::services::Services;
 use crate::{request, wire};
-use labkeeper_field::{START_DELAY_MAX, capabilities};
+use labkeeper_field::{capabilities, may_start_late};
 use labkeeper_host::clock;
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RampOp, RampState, RequestOrigin};
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
@@ -54,14 +54,6 @@ pub(crate) fn action_of(machine: &Machine, tag: &TagPath) -> Option<TagPath> {
     let site = machine.site();
     let action = site.stop_action(tag).or_else(|| (!site.stopped_by(tag).is_empty()).then(|| tag.clone()));
     action.filter(|_| machine.feature_level() >= FeatureLevel::Four)
-}
-
-/// Returns whether a tag's unverified setpoint was sent so recently that the device may not show its move yet.
-fn may_start_late(machine: &Machine, tag: &TagPath) -> bool {
-    let setpoint = machine.setpoint(tag).filter(|setpoint| setpoint.state != CommandState::Verified);
-    let Some(record) = setpoint.and_then(|setpoint| machine.command(&setpoint.command_id)) else { return false };
-    let sent = record.steps.iter().find(|(state, _)| *state == CommandState::Written).or(record.steps.last());
-    sent.is_some_and(|(_, at)| clock::now().saturating_since(*at) < START_DELAY_MAX)
 }
 
 impl Stop {

@@ -27,5 +27,5 @@ pub mod peers;
 pub mod segment;
 pub mod telemetry;
 
+pub use execute::settling::may_start_late;
 pub use labkeeper_drivers::{capabilities, descriptor};
-pub use labkeeper_ownership::arrival::START_DELAY_MAX;
