@@ -153,3 +153,31 @@ fn drain_to_a_node_without_a_path_is_never_done_and_is_undone_from_level_four() 
         assert_eq!(site.machine.ownership("cryo").successor, (!stays_drained).then_some(lab_a));
     }
 }
+
+#[test]
+fn drain_to_a_node_that_reads_few_devices_waits_for_its_path_check() {
+    for has_path in [true, false] {
+        let mut site = Site::at_level(FeatureLevel::Four);
+        site.open_session(0);
+        site.open_session(1);
+        let ([lab_a, node], since) = (site.nodes, site.drain(0));
+        for segment in progress(&site.machine, lab_a, since).left {
+            site.release(0, &segment);
+        }
+        site.report(1, "vacuum");
+        let (segment, epoch, read) = ("cryo".into(), site.machine.ownership("cryo").epoch, site.machine.time());
+        site.apply(LogCommand::ReportTakeover {
+            node,
+            segment,
+            epoch,
+            connected: read,
+            read,
+            enabled: read,
+            devices_reached: 1,
+            devices: 4,
+        });
+        assert!(!progress(&site.machine, lab_a, since).done);
+        site.report_reach(1, has_path.into());
+        assert_eq!((progress(&site.machine, lab_a, since).done, site.machine.draining(lab_a)), (has_path, has_path));
+    }
+}

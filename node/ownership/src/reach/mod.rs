@@ -177,11 +177,15 @@ impl SegmentReach {
 
     fn update_owner(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Option<ReachCount> {
         let count = self.owner.update(instruments, &mut self.checks, now)?;
-        let is_working = !count.is_poor() && !ReachCount::of(instruments, |instrument| instrument.contact == Contact::Responding).is_poor();
+        let responding = ReachCount::of(instruments, |instrument| instrument.contact == Contact::Responding);
+        let is_working = !count.is_poor() && !responding.is_poor();
+        // The other instruments would not respond to any node, such as the units behind a gateway that are switched off.
+        let has_control = is_working || (!count.is_poor() && responding.reached > 0);
         self.follows_poor_owner &= !is_working;
         self.failure = count.is_poor().then(|| Failure::new(self.owner.lost(), view, !self.follows_poor_owner));
         // Nodes that have failed, and a drain that waits for this takeover, need to know that this owner works.
-        let must_confirm = is_working && !view.is_owner_confirmed && (view.is_takeover_partial || !view.poor_nodes.is_empty());
+        let must_confirm =
+            !view.is_owner_confirmed && ((has_control && view.is_takeover_partial) || (is_working && !view.poor_nodes.is_empty()));
         ((must_confirm || is_news(count, view)) && self.owner.take_report_slot(now)).then_some(count)
     }
 

@@ -69,6 +69,9 @@ impl Findings {
     }
 
     fn handle_answer(&mut self, answer: Answer, contact: Contact, now: Moment) {
+        // A server with one socket refuses the check because the owner is still connected.
+        let is_busy = answer == Answer::Refused && contact == Contact::Silent && self.failing_for(now) >= LOGIN_FAILURE_MAX;
+        let answer = if is_busy { Answer::Accepted } else { answer };
         self.answer = Some(answer);
         self.is_path_lost = match answer {
             // This includes an instrument whose next poll is not due yet.

@@ -210,3 +210,15 @@ fn check_is_routine_only_after_a_good_result_under_a_working_owner() {
     rig.grant(ME);
     assert!(!is_routine_after(rig, 6_000, Answer::Accepted), "the owner's own check");
 }
+
+#[test]
+fn takeover_of_few_instruments_is_confirmed_only_with_a_path_to_the_others() {
+    for (answer, reached) in [(Answer::Accepted, 3), (Answer::Refused, 3), (Answer::Missing, 0)] {
+        let mut rig = Rig::new(ME, Coverage::Complete);
+        let silent = |name| Instrument { name: Name::new(name).expect("a name"), contact: Contact::Silent, ..rig.instruments[0].clone() };
+        let silent = ["a", "b"].map(silent);
+        rig.instruments.extend(silent);
+        rig.view.is_takeover_partial = true;
+        assert!(matches!(rig.run(60_000, Contact::Responding, answer)[..], [(_, count)] if count == reached), "{answer:?}");
+    }
+}

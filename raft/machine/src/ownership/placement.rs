@@ -107,7 +107,7 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
 }
 
 impl NodeView {
-    fn is_usable(&self) -> bool {
+    pub(crate) fn is_usable(&self) -> bool {
         self.alive_since.is_some() && self.in_reach && self.has_drivers && !self.draining
     }
 

@@ -114,7 +114,7 @@ impl Machine {
         segments.map(|(segment, _)| segment.to_string()).collect()
     }
 
-    fn is_probe_due(&self, node: NodeId, segment: &str, is_home: bool) -> bool {
+    pub(super) fn is_probe_due(&self, node: NodeId, segment: &str, is_home: bool) -> bool {
         let Some(owner) = self.ownership(segment).owner.filter(|owner| *owner != node) else { return false };
         let report = |node| self.reach_report(segment, node);
         let is_old = |report: ReachReport| report.at.saturating_add(PROBE_INTERVAL) <= self.time;

@@ -64,8 +64,8 @@ impl Machine {
         };
         if view.is_owner_poor() {
             let nodes = self.placement_input(name, ownership, &NodeLoads::of(self)).nodes;
-            let could_take_over = nodes.iter().any(|other| other.id == node && other.has_drivers && !other.is_stalled);
-            view.is_requested = could_take_over && self.segments_to_probe(node).iter().any(|requested| requested == segment);
+            let could_take_over = nodes.iter().any(|other| other.id == node && other.is_usable() && !other.is_stalled);
+            view.is_requested = could_take_over && self.is_probe_due(node, segment, false);
             view.have_all_failed = !nodes.iter().any(|other| other.is_suitable());
         }
         Some(view)

@@ -52,13 +52,15 @@ impl Machine {
         self.takeovers_of(segment).take_while(move |record| !self.has_gained_control(record))
     }
 
-    /// A program starts on any node, so it does not show that the node controls the segment's instruments.
+    /// The owner must have read half of the instruments, or have confirmed that its path is not the reason why it has not. A program starts
+    /// on any node, so it does not count.
     fn has_gained_control(&self, takeover: &TakeoverRecord) -> bool {
         let devices = self.site.devices.iter().filter(|(_, device)| device.segment.as_str() == takeover.segment);
         let programs = devices.filter(|(name, _)| crate::runs::is_program(&self.site, name)).count();
+        let instruments = |devices: u32| devices.saturating_sub(u32::try_from(programs).unwrap_or(u32::MAX));
         takeover.report.is_some_and(|report| {
             report.devices_reached >= report.devices
-                || usize::try_from(report.devices_reached).is_ok_and(|reached| reached > programs)
+                || instruments(report.devices_reached) >= instruments(report.devices).div_ceil(2).max(1)
                 || self.has_good_reach_since(&takeover.segment, takeover.to, takeover.assigned)
         })
     }
