@@ -189,3 +189,10 @@ def test_plan_names_the_devices_of_a_segment_that_gets_another_home(hall: Hall) 
     hall.draft.write_text(hall.text.replace('"off"', '"30s"').replace("[segments.hall]", f'[segments.hall]\nhome = "{standby}"'))
     expected = [{"device": device, "description": f"it restarts when its segment moves to {standby}"} for device in ("gauge", "oven")]
     until(lambda: hall.json("site", "plan", hall.draft).get("interruptions") == expected, "the plan names both devices")
+
+
+def test_plan_says_that_a_removed_device_continues_its_move(hall: Hall) -> None:
+    stage = OVEN.replace('takeover = "safe"', 'verify = { readback = "ramp", tolerance = 0, timeout = "10m" }')
+    hall.edit(stage + GAUGE)
+    hall.lab.set("hall/oven/knob", 7, wait="written")
+    assert hall.edit(GAUGE) == {"oven": "it is removed; the command for knob is cancelled, and the device continues to its setpoint"}

@@ -63,6 +63,10 @@ impl<'a> SiteEdit<'a> {
         let tag = command.tag.tag();
         match command.kind {
             CommandKind::Action if command.state() == CommandState::Dispatched => Some(format!("the running action {tag} is interrupted")),
+            CommandKind::Setpoint if command.state() == CommandState::Written => {
+                let fate = if self.new.tag(&command.tag).is_some() { "stays open" } else { "is cancelled" };
+                Some(format!("the command for {tag} {fate}, and the device continues to its setpoint"))
+            }
             _ if self.new.tag(&command.tag).is_none() => Some(format!("the command for {tag} is cancelled")),
             CommandKind::Setpoint => Some(format!("the command for {tag} pauses")),
             CommandKind::Action => None,
