@@ -36,7 +36,7 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
 /// Changes the variables of a server whose arrival can also be verified without `done`.
 fn remove_move_keys(device: &mut DeviceSpec) -> Option<String> {
     let (is_confirmed, mut changed) = (capabilities(device).confirms_final_value, Vec::new());
-    for (name, tag) in &mut device.tags {
+    for (name, tag) in device.tags.iter_mut() {
         let has_evidence = is_confirmed || tag.verify.as_ref().is_some_and(|verify| verify.readback != *name);
         if has_evidence && tag.source.variable().is_some() && (tag.stop.is_some() || tag.done.is_some()) {
             (tag.stop, tag.done) = (None, None);
@@ -49,7 +49,7 @@ fn remove_move_keys(device: &mut DeviceSpec) -> Option<String> {
 /// A wrapped instrument rounds its setpoints, so it gets the fixed tolerance that version 0.3 generated from its limits.
 fn remove_relative_tolerances(device: &mut DeviceSpec) -> Option<String> {
     let (may_be_wrapped, mut changed) = (device.driver == DriverKind::Python, Vec::new());
-    for (name, tag) in &mut device.tags {
+    for (name, tag) in device.tags.iter_mut() {
         let Some(verify) = tag.verify.as_mut().filter(|verify| verify.relative > 0.0) else { continue };
         let relative = std::mem::take(&mut verify.relative);
         if let Some(limits) = tag.limits.as_ref().filter(|_| may_be_wrapped && verify.tolerance <= 0.0) {
