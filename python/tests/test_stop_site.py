@@ -142,6 +142,8 @@ def test_next_owner_sends_a_stop_and_does_not_repeat_the_move(tmp_path):
     # The stop must be committed before the lease ends.
     with Site(tmp_path, on_free_ports(AXIS + 'takeover = "reassert"\n'), node_toml=LONG_LEASE) as site, settled(site) as lab:
         move = lab.set(TARGET, 9, wait="written")
+        site.wait_for_sessions()
+        # With the device's long timeout, the takeover outlasts the default deadline of a command.
         site.owner("hall").kill()
         site.write_register("axis", 4, 3)
         assert lab.stop(TARGET) and is_halted(site)

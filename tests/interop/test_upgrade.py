@@ -14,7 +14,7 @@ from labkeeper.driver._site_file import update_site
 pytestmark = pytest.mark.quick
 
 MAGNET, STAGE = "hall/dev/magnet_target", "hall/dev/stage_target"
-INTERLOCK = f'[interlocks.door]\nstage = "interlock"\nrequire = "hall/dev/t_count != 7"\nmax_age = "1m"\ntags = ["{MAGNET}"]\n'
+INTERLOCK = f'[interlocks.door]\nstage = "interlock"\nrequire = "hall/dev/t_count != 1"\nmax_age = "1m"\ntags = ["{MAGNET}"]\n'
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ def test_secop_import_is_verified_at_level_3_and_stopped_at_level_4(site, tmp_pa
         site.apply(site.file.read_text() + INTERLOCK)
         assert ('stop = "magnet_stop"' in site.cli("site", "show")) != is_old_import
         move = until(lambda: site.lab.set(MAGNET, 2, wait="written", check=False), "the setpoint is accepted")
-        site.lab.set("hall/dev/t_count", 7)
+        site.lab.set("hall/dev/t_count", 1)
         until(lambda: site.lab.command(move.id).error and site.lab.measure(MAGNET).value == 0, "the interlock has stopped the magnet")
 
 

@@ -21,6 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
+/// How long a stop waits for an owner that reaches the device. It outlasts a takeover with the longest lease and guard, a minute each.
+const STOP_DEADLINE: Duration = Duration::from_secs(180);
 /// The pause between two checks. It is below the delay that a user notices, and costs a device at most 20 reads a second.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between the first and the last reading that show a readback at rest. It equals the default poll interval.
@@ -88,7 +90,8 @@ impl Stop {
         let v1::SteerRampRequest { id, actor, reason, .. } = request;
         let id = if id.is_empty() { uuid::Uuid::now_v7().to_string() } else { id };
         let run = v1::RunActionRequest { id, tag: action.to_string(), actor, reason, ..Default::default() };
-        let (run, origin) = request::action(run, clock::now())?;
+        let (mut run, origin) = request::action(run, clock::now())?;
+        run.deadline = clock::now().saturating_add(STOP_DEADLINE);
         let id = run.id;
         commit_and_wait(&self.services.cluster, Operation::Action(run).into_command(origin)).await?;
         Ok(id)

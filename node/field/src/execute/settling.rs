@@ -15,6 +15,8 @@ use tokio::time::sleep;
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a stop looks for a move that starts late. Such a move then lasts a quarter of a second.
 const LATE_CHECKS: u32 = 4;
+/// How long a stop waits for rest. The device's other commands wait behind it, and this is their default deadline.
+const SETTLE_MAX: Duration = Duration::from_secs(10);
 
 /// Returns whether a tag without `done` may still be moving. Its driver gives no current readback until the value is final.
 pub(crate) async fn is_settling(segment: &Segment, tag: &TagPath) -> bool {
@@ -77,7 +79,7 @@ impl Runner {
         }
         for tag in self.segment.site.stopped_by(&self.record.tag) {
             while is_settling(&self.segment, &tag).await {
-                if clock::now() >= self.record.deadline || !self.should_continue() {
+                if clock::now() >= self.record.deadline.min(at.saturating_add(SETTLE_MAX)) || !self.should_continue() {
                     return Event::Refused(ErrorCode::NotStopped, format!("the device has accepted the stop, but {tag} is not at rest"));
                 }
                 sleep(CHECK_INTERVAL).await;
