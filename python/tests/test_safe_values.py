@@ -16,6 +16,8 @@ from labkeeper.driver._site_file import tags, update_site
 
 CODE = Code(Path(__file__).parent / "heaters")
 POWER = "hall/heater/power"
+# On a loaded machine, the default timing causes elections, and these would end a lease too early.
+SLOW_ELECTIONS = '[timing]\nheartbeat = "250ms"\nelection_timeout = ["1s", "1500ms"]\n'
 INTERLOCK = f'[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/closed"\nmax_age = "5m"\ntags = ["{POWER}"]\n'
 
 
@@ -223,7 +225,7 @@ def test_successor_raises_the_alarm_for_a_lost_lease_that_was_never_reported(sta
 
 @pytest.mark.parametrize("blocker", ["nothing", "action", "getter"])
 def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path, blocker):
-    site, lab = start(nodes=3, timing='[timing]\nlease = "9s"\nwrite_timeout = "2s"\nguard = "3s"', on_lease_loss="safe")
+    site, lab = start(nodes=3, timing=SLOW_ELECTIONS + 'lease = "9s"\nwrite_timeout = "2s"\nguard = "3s"', on_lease_loss="safe")
     good(lab, POWER)
     lab.set(POWER, 70, wait="verified")
     site.wait_for_sessions()
@@ -246,7 +248,7 @@ def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path, b
 
 def test_lease_that_ends_while_a_driver_closes_is_alarmed_and_control_returns(start, tmp_path):
     # The safe values are due at most 1.5 s after the last renewal, which is within the 2 s that `close()` may take.
-    site, lab = start(nodes=3, timing='[timing]\nlease = "7500ms"\nwrite_timeout = "3s"\nguard = "4s"', on_lease_loss="safe")
+    site, lab = start(nodes=3, timing=SLOW_ELECTIONS + 'lease = "7500ms"\nwrite_timeout = "3s"\nguard = "4s"', on_lease_loss="safe")
     pid = good(lab, "hall/heater/pid")
     site.wait_for_sessions()
     owner = site.owner("hall")
