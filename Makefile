@@ -168,11 +168,12 @@ interop: build python-package ## test all cases of EPICS, OPC UA, SECoP and TANG
 
 .PHONY: conformance chaos-drivers
 CONFORMANCE := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/conformance/pytest.ini tests/conformance
-# The parts mostly wait for timeouts and alarm delays, so three run at a time, each in its own network namespace.
-CONFORMANCE_PARTS := conformance-one_node conformance-one_owner conformance-separate_owners conformance-rest
+# The parts mostly wait for timeouts and alarm delays, so two run at a time, each in its own network namespace. A third would
+# saturate two slow cores.
+CONFORMANCE_PARTS := conformance-separate_owners conformance-one_node conformance-one_owner conformance-rest
 conformance: build python-package ## test the same rules for every driver at its instrument, and one chaos scenario with every driver
 	@$(STEP) "peers" scripts/setup-interop.sh
-	@$(MAKE) --jobs 3 --keep-going --output-sync $(if $(ONLY),conformance-only,$(CONFORMANCE_PARTS))
+	@$(MAKE) --jobs 2 --keep-going --output-sync $(if $(ONLY),conformance-only,$(CONFORMANCE_PARTS))
 
 conformance-rest: SELECTED = not test_rules
 conformance-only: SELECTED = $(ONLY)
