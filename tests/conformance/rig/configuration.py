@@ -64,8 +64,7 @@ def standard(plant: Plant, plc_home: str) -> Keys:
         segments[name], devices[name] = {"home": "lab-a"}, _device(driver, plant.ports[name])
         interlocks[f"door-{name}"] = INTERLOCK | {"require": f"plant/plc/door-{name} == 0", "tags": [f"{path}/heater", f"{path}/target"]}
         interlocks[f"valve-{name}"] = INTERLOCK | {"require": f"{path}/sensor < {SENSOR_LIMIT}", "tags": [f"plant/plc/valve-{name}"]}
-        alarm = {"name": "hot", "type": "expression", "expr": f"{path}/sensor > {SENSOR_LIMIT}", "priority": "low"}
-        plc_tags[f"valve-{name}"] |= {"access": "rw", "safe": 0, "alarms": [alarm]}
+        plc_tags[f"valve-{name}"] |= {"access": "rw", "safe": 0}
         computed_tags[name] = {"expr": f"2 * {path}/sensor"}
     devices["twice"] = {"segment": "plant", "driver": "computed", "tags": computed_tags}
     return {"site": {"name": "Conformance", "failback": "1s"}, "segments": segments, "devices": devices, "interlocks": interlocks}

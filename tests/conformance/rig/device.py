@@ -113,9 +113,8 @@ class Device:
 
     def bus_task(self) -> str:
         """Returns the path of the task that runs the driver on lab-a. It ends with a port, or else with the device's name."""
-        [path] = set(
-            re.findall(rf'"(ownership/segments/{self.name}/[^"]*(?::\d+|{self.name}))"', self.site.must("tree", "lab-a", "--json"))
-        )
+        tree = self.site.must("tree", "lab-a", "--json")
+        [path] = set(re.findall(rf'"node/(ownership/segments/{self.name}/[^"]*(?::\d+|{self.name}))"', tree))
         return f"lab-a/{path}"
 
     def status(self, tag: str) -> Keys:

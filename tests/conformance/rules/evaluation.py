@@ -12,10 +12,18 @@ def _expect_closed_valve(device: Device) -> None:
     expect("the PLC has closed the valve", lambda: device.plc.values[device.valve], lambda value: value == 0)
 
 
+def _add_valve_alarm(device: Device, name: str) -> str:
+    """Adds an alarm to the draft. An older one would have used up its rate limit during other checks."""
+    alarm = {"name": name, "type": "expression", "expr": f"{device.path('sensor')} > {SENSOR_LIMIT}", "priority": "low"}
+    device.site.draft["devices"]["plc"]["tags"][device.valve]["alarms"] = [alarm]
+    return f"plant/plc/{device.valve}/{name}"
+
+
 @check(*EVERYWHERE)
-def other_segment(device: Device) -> None:
+def other_segment(device: Device) -> Steps:
     """A change reaches the interlocks, alarms and computed tags of another segment"""
-    alarm = f"plant/plc/{device.valve}/hot"
+    alarm = _add_valve_alarm(device, "hot")
+    yield device.site.apply
     device.open_valve()
     device.site.expect_alarm(alarm, active=False)
     device.instrument.set(sensor=(value := SENSOR_LIMIT + new_value()))
@@ -25,10 +33,12 @@ def other_segment(device: Device) -> None:
 
 
 @check(*EVERYWHERE)
-def single_reading(device: Device) -> None:
+def single_reading(device: Device) -> Steps:
     """A value in a single response or update trips such an interlock, and raises such an alarm"""
-    site, alarm = device.site, f"plant/plc/{device.valve}/hot"
+    site, alarm = device.site, _add_valve_alarm(device, "spike")
+    yield site.apply
     device.open_valve()
+    device.await_polls(2)
     before = site.expect_alarm(alarm, active=False).get("occurrence")
     device.instrument.glitch("sensor", SENSOR_LIMIT + 1.0)
     _expect_closed_valve(device)
