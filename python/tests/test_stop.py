@@ -69,6 +69,24 @@ class Axis(Driver):
     def liar(self) -> float:
         return 0.0
 
+    @tag()
+    def encoder(self) -> float:
+        return time.monotonic() // 0.25
+
+    @tag(stop="ignore", verify={"readback": "encoder", "tolerance": 1000})
+    def stepper(self) -> float:
+        return 0.0
+
+    @tag(done="runaway", verify={"readback": "runaway", "tolerance": 0.01})
+    def unstoppable(self) -> float:
+        return 0.0
+
+    @stepper.write
+    def write_stepper(self, value: float) -> None: ...
+
+    @unstoppable.write
+    def write_unstoppable(self, value: float) -> None: ...
+
     @creep.write
     def write_creep(self, value: float) -> None: ...
 
@@ -129,7 +147,7 @@ def test_stop_ends_running_and_waiting_actions(hall, stopped):
     assert [hall.lab.command(command.id, wait="written").state for command in (running, waiting)] == ["cancelled"] * 2
 
 
-@pytest.mark.parametrize("tag", ["creep", "liar"])
+@pytest.mark.parametrize("tag", ["creep", "liar", "stepper", "unstoppable"])
 def test_stop_fails_while_the_readback_moves(hall, tag):
     with pytest.raises(labkeeper.NotStopped):
         hall.lab.stop(f"hall/axis/{tag}", timeout=6)

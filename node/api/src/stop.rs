@@ -119,7 +119,8 @@ impl Stop {
     /// Fails with [`ErrorCode::NotStopped`] if a longer wait would not help.
     pub async fn confirm(&self, until: Instant) -> Result<v1::SteerRampResponse, ApiError> {
         // A check that ends long after `until` would exceed the client's timeout.
-        let check_time = if self.action.is_some() { STILL_FOR / 2 } else { Duration::ZERO };
+        let has_done = self.spec(&self.tag).is_ok_and(|(_, spec)| spec.done.is_some());
+        let check_time = if self.action.is_some() || has_done { STILL_FOR / 2 } else { Duration::ZERO };
         let unconfirmed = loop {
             let outcome = match &self.action {
                 Some(id) => self.check_stop_action(id).await,
@@ -222,7 +223,7 @@ impl Stop {
         self.check_done(&self.tag).await?;
         // A cancelled setpoint may have been in flight, and `done` may not show its move yet.
         if spec.done.is_some() && !matches!(setpoint, Some((_, CommandState::Cancelled))) {
-            return Ok(());
+            return self.check_still(&self.tag).await;
         }
         let Some(verify) = spec.verify.as_ref().filter(|verify| verify.readback.as_str() != self.tag.tag()) else {
             let is_stopped = |machine: &Machine| machine.ramp(&self.tag).is_some_and(|ramp| ramp.state == RampState::Stopped);
@@ -256,14 +257,15 @@ impl Stop {
         if readback.as_str() == tag.tag() && capabilities(device).echoes_setpoints {
             return Err(Failed("the device has accepted the stop, but the tag has neither `done` nor a readback that shows a move".into()));
         }
-        let (began, first) = (Instant::now(), self.measure(tag, readback.as_str()).await?);
+        // The time counts from the response, because a late first reading would leave no time between the readings.
+        let (first, began) = (self.measure(tag, readback.as_str()).await?, Instant::now());
         let mut numbers = vec![first.as_f64()];
         for step in 1..=STILL_STEPS {
             sleep_until(began + STILL_FOR * step / STILL_STEPS).await;
             numbers.push(self.check_readback(tag, &readback, &first, "after").await?.as_f64());
         }
-        // A slow move stays within the tolerance.
-        let is_drifting = numbers.is_sorted_by(|a, b| a < b) || numbers.is_sorted_by(|a, b| a > b);
+        // A slow move stays within the tolerance. Its readback may repeat a value between two updates.
+        let is_drifting = numbers.is_sorted_by(|a, b| a <= b) != numbers.is_sorted_by(|a, b| a >= b);
         if is_drifting && spec.done.is_none() { Err(Pending(format!("{readback} keeps changing in one direction"))) } else { Ok(()) }
     }
 
