@@ -12,6 +12,8 @@ use std::time::Duration;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a readback must keep its value to count as still, unless two of its polls take longer. It equals four default poll intervals.
 const STILL_AFTER: Duration = Duration::from_secs(2);
+/// The same time for a slow move. It is also the longest that an alarm outlasts such a move, which an operator can still wait for.
+const STILL_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// The stops of one tag during one trip.
 #[derive(Debug, Default)]
@@ -23,6 +25,28 @@ pub struct ForcedStop {
     moved_at: Option<Moment>,
     /// When the readback first changed although `done` showed rest.
     first_moved_at: Option<Moment>,
+    drift: Drift,
+}
+
+/// The latest changes of a readback in one direction. Three of them show a move, even if they are far apart.
+#[derive(Debug, Default)]
+struct Drift {
+    is_rising: bool,
+    changed_at: [Option<Moment>; 3],
+}
+
+impl Drift {
+    fn record(&mut self, is_rising: bool, now: Moment) {
+        let [_, first, second] = if is_rising == self.is_rising { self.changed_at } else { [None; 3] };
+        *self = Self { is_rising, changed_at: [first, second, Some(now)] };
+    }
+
+    /// Returns the time within which the next change follows if the move continues.
+    fn pause_max(&self) -> Duration {
+        let [Some(first), Some(second), Some(third)] = self.changed_at else { return Duration::ZERO };
+        let pause = second.saturating_since(first).min(third.saturating_since(second));
+        if pause < STILL_AFTER_MAX { STILL_AFTER_MAX.min(2 * pause) } else { Duration::ZERO }
+    }
 }
 
 impl ForcedStop {
@@ -30,9 +54,12 @@ impl ForcedStop {
     pub fn motion_of_readback(&mut self, readback: Option<(&Value, f64)>, poll: Duration, now: Moment) -> Motion {
         let Some((value, tolerance)) = readback else { return Motion::Unreadable("its readback is not good".into()) };
         if self.position.as_ref().is_none_or(|position| !position.within(value, tolerance)) {
+            if let Some((from, to)) = self.position.as_ref().and_then(Value::as_f64).zip(value.as_f64()) {
+                self.drift.record(to > from, now);
+            }
             self.moved_at = self.position.replace(value.clone()).map(|_| now);
         }
-        let is_moving = self.moved_at.is_some_and(|at| now.saturating_since(at) < STILL_AFTER.max(2 * poll));
+        let is_moving = self.moved_at.is_some_and(|at| now.saturating_since(at) < STILL_AFTER.max(2 * poll).max(self.drift.pause_max()));
         if is_moving { Motion::Moving("its readback is changing".into()) } else { Motion::Unreported }
     }
 
@@ -91,6 +118,17 @@ mod tests {
             stop.combine(Motion::AtRest, readback) == Motion::AtRest
         });
         assert_eq!(at_rest, [true, true, true, false, true, true]);
+    }
+
+    #[test]
+    fn slow_move_lasts_between_its_changes_but_noise_does_not() {
+        for (third, is_move) in [(3.0, true), (1.0, false)] {
+            let mut stop = ForcedStop::default();
+            let is_moving = [(0, 0.0), (7, 1.0), (14, 2.0), (21, third), (28, third), (35, third)].map(|(second, value)| {
+                stop.motion_of_readback(Some((&Value::F64(value), 0.5)), Duration::ZERO, at(second * 1_000)) != Motion::Unreported
+            });
+            assert_eq!(is_moving, [false, true, true, true, is_move, false]);
+        }
     }
 
     #[test]
