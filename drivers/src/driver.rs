@@ -98,6 +98,12 @@ pub trait Driver: Send {
     fn read(&mut self, device: usize, request: &ReadRequest<Self::Query>)
     -> impl Future<Output = Result<Vec<Reading>, DriverError>> + Send;
 
+    /// Returns whether a safe value or a stop can be written although the handshake has just failed. That needs proof that it is the right
+    /// device.
+    fn can_write_unconfirmed(&self, _device: usize) -> bool {
+        false
+    }
+
     /// Returns whether the device may work although its last read has timed out. The bus then finds that out by reading another tag.
     fn may_have_ignored_read(&self, _device: usize) -> bool {
         false

@@ -9,7 +9,7 @@
 //! | any request blocks the bus while the lease ends | waits | the caller interrupts it ([`BusHandle::interrupt`]) |
 //! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
 //!
-//! The lease check, the handshake, the claim and the write's guard apply to both.
+//! The lease check, the handshake, the claim and the write's guard apply to both. [`Driver::can_write_unconfirmed`] is the one exception.
 
 use super::queues::{ReadJob, WriteJob};
 use super::task::BusLoop;
@@ -176,7 +176,12 @@ impl<D: Driver> BusLoop<D> {
         // A failure has already been reported for the device.
         drop(self.confirm_held().await);
         let (device, started) = (job.device(), now());
-        let ready = self.prepare(device).await;
+        let ready = match self.prepare(device).await {
+            Err(_) if matches!(job, PriorityJob::Write(_)) && self.driver.can_write_unconfirmed(device) && shared.may_connect().is_ok() => {
+                Ok(())
+            }
+            ready => ready,
+        };
         // The caller may have stopped waiting, so the replies may fail.
         match (job, ready) {
             (PriorityJob::Write(job), Ok(())) => drop(job.reply.send(self.send(&job.request, job.tag, &job.permit, false).await)),

@@ -49,6 +49,8 @@ struct InstrumentState {
     is_started: bool,
     /// Whether a tag was read since the takeover and since the last request without a valid response.
     is_in_step: bool,
+    /// Whether the last handshake has found the right instrument, but one response behind.
+    is_one_behind: bool,
     /// The query that timed out and ended the last connection.
     unanswered: Option<String>,
     failed: FailedQueries,
@@ -260,6 +262,7 @@ impl Driver for LineDriver {
         if result.is_ok() && !self.needs_claim(device) {
             result = self.start(device, permit).await;
         }
+        self.states[device].is_one_behind = self.session.as_ref().is_some_and(|session| session.is_one_behind);
         result.inspect_err(|error| self.on_error(error))
     }
 
@@ -277,6 +280,14 @@ impl Driver for LineDriver {
 
     async fn read(&mut self, device: usize, request: &ReadRequest<String>) -> Result<Vec<Reading>, DriverError> {
         self.read_tags(device, request).await.inspect_err(|error| self.on_error(error))
+    }
+
+    /// Neither a lock nor `start` lines could be confirmed, and the meaning of a value may depend on those lines.
+    fn can_write_unconfirmed(&self, device: usize) -> bool {
+        self.states[device].is_one_behind
+            && self.session.is_none()
+            && !self.needs_claim(device)
+            && self.command_sets[device].start.is_empty()
     }
 
     fn may_have_ignored_read(&self, device: usize) -> bool {
@@ -316,6 +327,10 @@ impl Driver for LineDriver {
             )));
         }
         let line = template.fill(&tag.spec, &request.value, command_set.unit_id, &request.id);
+        if self.can_write_unconfirmed(request.device) {
+            let connection = LineConnection::open(&self.link).await.map_err(|error| WriteError::NotSent(error.into()))?;
+            return LineSession::new(connection, true).write_unconfirmed(command_set, &line, permit).await;
+        }
         let session = require_session(&mut self.session).map_err(|error| WriteError::NotSent(error.into()))?;
         self.states[request.device].failed.record_write(command_set.framing.timeout);
         session.write(command_set, &line, tag.reply.as_ref(), permit).await.inspect_err(|error| self.on_write_error(error))

@@ -41,6 +41,8 @@ pub(super) struct LineSession {
     pub(super) is_in_sync: bool,
     /// Whether the instrument may still respond to queries that have timed out.
     pub(super) may_respond_late: bool,
+    /// Whether the instrument has sent the right identity, but one response late.
+    pub(super) is_one_behind: bool,
     /// Whether a query was sent a second time, and silence followed its response.
     has_repeated: bool,
     /// The longest time that the query of a tag has taken since the last repetition.
@@ -80,6 +82,7 @@ impl LineSession {
             selected: None,
             is_in_sync: false,
             may_respond_late,
+            is_one_behind: false,
             has_repeated: false,
             response_time: Duration::ZERO,
             identity: None,
@@ -141,6 +144,7 @@ impl LineSession {
     async fn diagnose_mismatch(&mut self, device: &CommandSet, ask: &str, expect: &Regex, response: &str) -> DriverError {
         let problem = format!("the response to `{ask}` is {}", quoted(response));
         if self.connection.query(&device.framing, ask).await.is_ok_and(|second| expect.is_match(&second)) {
+            self.is_one_behind = true;
             let remedy = "clear or restart the instrument and its adapter";
             return DriverError::protocol(format!(
                 "the instrument answers each query with the previous query's response: {problem}; {remedy}"
@@ -315,6 +319,18 @@ impl LineSession {
             None => return Ok(Delivery::Forwarded),
         }
         Ok(Delivery::Confirmed)
+    }
+
+    /// Identifies an instrument that may be one response behind, sends it a line, and closes the connection.
+    pub(super) async fn write_unconfirmed(mut self, device: &CommandSet, line: &str, permit: &SendPermit) -> Result<Delivery, WriteError> {
+        let error = match self.handshake(device).await {
+            Err(error) if self.is_one_behind => error,
+            Err(error) => return Err(not_sent(error)),
+            Ok(()) => DriverError::protocol("the instrument was one response behind"),
+        };
+        self.connection.send_command(&device.framing, line, permit).await?;
+        self.connection.shut_down().await;
+        Err(WriteError::MayHaveReached(error))
     }
 
     /// Reads the reply to a command. Skips an echo, which `confirmation` might match.
