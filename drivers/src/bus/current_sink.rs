@@ -15,8 +15,8 @@ pub(super) struct CurrentSink {
 // A method with a default must be passed on too.
 #[warn(clippy::missing_trait_methods)]
 impl SampleSink for CurrentSink {
-    fn stale_value(&self, device: &Name, tag: &Name, message: &str) -> Option<labkeeper_model::Value> {
-        self.sink.stale_value(device, tag, message)
+    fn was_stale(&self, device: &Name, tag: &Name, message: &str) -> bool {
+        self.sink.was_stale(device, tag, message)
     }
 
     fn sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample) {

@@ -46,7 +46,7 @@ impl LastValues {
                 is_on_request: tag.on_request,
                 valid: tag.valid,
                 max_age: tag.max_age,
-                unchanged: tag.max_age.map(|max_age| Box::new(Unchanged::new(sink.stale_value(device, name, &too_old("tag", max_age))))),
+                unchanged: tag.max_age.map(|max_age| Box::new(Unchanged::new(sink.was_stale(device, name, &too_old("tag", max_age))))),
                 recent_polls: has_monitor(tag).then(Box::default),
                 awaits_liveness: false,
                 last,

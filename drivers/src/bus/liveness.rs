@@ -34,23 +34,20 @@ enum Condition {
 pub(super) struct Unchanged {
     last: Option<(Value, Instant)>,
     has_changed: bool,
-    /// A value that was too old before the first reading.
-    stale: Option<Value>,
+    /// Whether the value was too old before the first reading. That reading shows no change, because an edit may have rescaled it.
+    was_stale: bool,
 }
 
 impl Unchanged {
-    pub(super) const fn new(stale: Option<Value>) -> Self {
-        Self { last: None, has_changed: false, stale }
+    pub(super) const fn new(was_stale: bool) -> Self {
+        Self { last: None, has_changed: false, was_stale }
     }
 
     /// Records a reading, and returns the time since its value was first read.
     pub(super) fn observe(&mut self, value: &Value, now: Instant) -> Duration {
-        self.stale.take_if(|stale| stale != value);
-        if self.stale.is_some() {
-            return Duration::MAX;
-        }
         self.has_changed |= self.last.take_if(|(last, _)| last != value).is_some();
-        now.saturating_duration_since(self.last.get_or_insert_with(|| (value.clone(), now)).1)
+        let age = now.saturating_duration_since(self.last.get_or_insert_with(|| (value.clone(), now)).1);
+        if self.was_stale && !self.has_changed { Duration::MAX } else { age }
     }
 }
 

@@ -84,9 +84,9 @@ pub trait SampleSink: Send + Sync {
     /// not good. `None` means that it is good again.
     fn set_quality_message(&self, _device: &Name, _tag: &Name, _message: Option<&str>) {}
 
-    /// Returns the value of a tag, if an earlier bus or owner has reported it as stale with this message and it has not been good since.
-    fn stale_value(&self, _device: &Name, _tag: &Name, _message: &str) -> Option<labkeeper_model::Value> {
-        None
+    /// Returns whether an earlier bus or owner has reported a tag as stale with this message, and it has not been good since.
+    fn was_stale(&self, _device: &Name, _tag: &Name, _message: &str) -> bool {
+        false
     }
 }
 

@@ -9,7 +9,7 @@ use super::latest::LatestSamples;
 use super::raw_readings::{RawReadings, SharedReadings};
 use labkeeper_drivers::bus::{BusSpec, SampleSink};
 use labkeeper_host::clock;
-use labkeeper_model::{Name, NodeId, Quality, Sample, TagPath, Timestamp, Value};
+use labkeeper_model::{Name, NodeId, Quality, Sample, TagPath, Timestamp};
 use labkeeper_recorder::Recording;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -106,9 +106,9 @@ impl SampleSink for BusSink {
         *row.deadband.lock() = Deadband::default();
     }
 
-    fn stale_value(&self, device: &Name, tag: &Name, message: &str) -> Option<Value> {
-        let stale = self.latest.last_stale(self.find(device, tag)?.id)?;
-        stale.sample.value.filter(|_| stale.quality_message.as_deref() == Some(message))
+    fn was_stale(&self, device: &Name, tag: &Name, message: &str) -> bool {
+        let stale = self.find(device, tag).and_then(|row| self.latest.last_stale(row.id));
+        stale.is_some_and(|stale| stale.quality_message.as_deref() == Some(message))
     }
 
     fn sample(&self, device: &Name, _: &Name, index: usize, sample: Sample) {
