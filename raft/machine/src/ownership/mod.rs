@@ -58,6 +58,7 @@ pub(crate) struct OwnerExit {
 }
 
 /// The number of segments that each node owns or will be granted.
+#[derive(Default)]
 pub(crate) struct NodeLoads(BTreeMap<NodeId, usize>);
 
 impl Machine {

@@ -63,7 +63,8 @@ impl Machine {
             ..ReachView::default()
         };
         if view.is_owner_poor() {
-            let nodes = self.placement_input(name, ownership, &NodeLoads::of(self)).nodes;
+            // Suitability does not depend on the loads, and counting them would visit every segment.
+            let nodes = self.placement_input(name, ownership, &NodeLoads::default()).nodes;
             let could_take_over = nodes.iter().any(|other| other.id == node && other.is_usable() && !other.is_stalled);
             view.is_requested = could_take_over && self.is_probe_due(node, segment, false);
             view.have_all_failed = !nodes.iter().any(|other| other.is_suitable());
