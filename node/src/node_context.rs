@@ -14,6 +14,7 @@ use labkeeper_api::http::{self, HttpPortKind, HttpState};
 use labkeeper_api::metrics::Metrics;
 use labkeeper_api::services::Services;
 use labkeeper_api::status::StatusSource;
+use labkeeper_api::stillness::Stillness;
 use labkeeper_api::tags::Tags;
 use labkeeper_config::{HistoryConfig, NodeConfig};
 use labkeeper_drivers::mqtt;
@@ -417,6 +418,7 @@ impl NodeContext {
             membership: Membership { cluster: self.cluster.clone(), me: self.me.clone() },
             status: self.status.clone(),
             cluster: self.proposals.clone(),
+            stillness: Stillness::default(),
             stop: stop.clone(),
         }
     }

@@ -71,7 +71,7 @@ class Axis(Driver):
 
     @tag()
     def encoder(self) -> float:
-        return time.monotonic() // 0.25
+        return time.monotonic() // 1
 
     @tag(stop="ignore", verify={"readback": "encoder", "tolerance": 1000})
     def stepper(self) -> float:

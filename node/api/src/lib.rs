@@ -47,6 +47,7 @@ mod setpoint_origin;
 pub mod site;
 mod site_time;
 pub mod status;
+pub mod stillness;
 pub mod stop;
 pub mod tags;
 mod timeouts;

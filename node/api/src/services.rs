@@ -5,6 +5,7 @@ use crate::commands::Commands;
 use crate::commit::Proposals;
 use crate::history::History;
 use crate::status::StatusSource;
+use crate::stillness::Stillness;
 use crate::tags::Tags;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ pub struct Services {
     pub commands: Commands,
     pub membership: Membership,
     pub status: Arc<StatusSource>,
+    pub stillness: Stillness,
     /// Ends long-lived streams at shutdown.
     pub stop: CancellationToken,
 }

@@ -11,6 +11,7 @@ use crate::commit::{commit_and_wait, with_request_id};
 use crate::error::ApiError;
 use crate::services::Services;
 use crate::{request, wire};
+use futures::future::join_all;
 use labkeeper_field::{capabilities, may_start_late};
 use labkeeper_host::clock;
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RampOp, RampState, RequestOrigin};
@@ -25,10 +26,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 const STOP_DEADLINE: Duration = Duration::from_secs(180);
 /// The pause between two checks. It is below the delay that a user notices, and costs a device at most 20 reads a second.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// The time between the first and the last reading that show a readback at rest. It equals the default poll interval.
+/// The time between the two readings of a readback that can contradict `done`. It equals the default poll interval.
 const STILL_FOR: Duration = Duration::from_millis(500);
-/// The intervals between those readings. Noise rises or falls through three of them in one of twelve checks.
-const STILL_STEPS: u32 = 3;
 /// The timeout of one reading. It is twice a device's default timeout, because a poll may be in progress.
 const MEASURE_MS_MAX: u32 = 2_000;
 /// How many commands are searched for the outcome of a stopped action. The search holds the state's lock for about a millisecond.
@@ -173,9 +172,9 @@ impl Stop {
                 return Err(Pending("its last move may not have started yet".into()));
             }
             self.check_done(&tag).await?;
-            self.check_still(&tag).await?;
         }
-        Ok(())
+        // The readbacks are watched together, so that a stop of several axes takes no longer.
+        join_all(self.stopped_tags().iter().map(|tag| self.check_still(tag))).await.into_iter().collect()
     }
 
     async fn check_without_stop_action(&self) -> Result<(), Unconfirmed> {
@@ -238,7 +237,7 @@ impl Stop {
             Some((value, _)) => value,
             None => return Err(Pending("its target is unknown".into())),
         };
-        self.check_readback(&self.tag, &verify.readback, &target, "instead of").await.map(drop)
+        self.check_readback(&self.tag, &verify.readback, &target, "instead of").await
     }
 
     async fn check_done(&self, tag: &TagPath) -> Result<(), Unconfirmed> {
@@ -257,23 +256,22 @@ impl Stop {
         if readback.as_str() == tag.tag() && capabilities(device).echoes_setpoints {
             return Err(Failed("the device has accepted the stop, but the tag has neither `done` nor a readback that shows a move".into()));
         }
-        // The time counts from the response, because a late first reading would leave no time between the readings.
-        let (first, began) = (self.measure(tag, readback.as_str()).await?, Instant::now());
-        let mut numbers = vec![first.as_f64()];
-        for step in 1..=STILL_STEPS {
-            sleep_until(began + STILL_FOR * step / STILL_STEPS).await;
-            numbers.push(self.check_readback(tag, &readback, &first, "after").await?.as_f64());
+        let value = self.measure(tag, readback.as_str()).await?;
+        if spec.done.is_some() {
+            sleep(STILL_FOR).await;
+            return self.check_readback(tag, &readback, &value, "after").await;
         }
-        // A slow move stays within the tolerance. Its readback may repeat a value between two updates.
-        let is_drifting = numbers.is_sorted_by(|a, b| a <= b) != numbers.is_sorted_by(|a, b| a >= b);
-        if is_drifting && spec.done.is_none() { Err(Pending(format!("{readback} keeps changing in one direction"))) } else { Ok(()) }
+        let tolerance = spec.verification(&readback, &value).map_or(0.0, |verify| verify.tolerance);
+        let revision = self.services.cluster.read(|machine| machine.setpoint(tag).map(|setpoint| setpoint.revision));
+        let doubt = self.services.stillness.observe((tag.clone(), revision), &value, tolerance, Instant::now());
+        doubt.map_or(Ok(()), |doubt| Err(Pending(format!("{readback} {doubt}"))))
     }
 
-    /// Returns a tag's readback if it matches `expected`. `relation` stands between the two values in the message.
-    async fn check_readback(&self, tag: &TagPath, readback: &Name, expected: &Value, relation: &str) -> Result<Value, Unconfirmed> {
+    /// Checks that a tag's readback matches `expected`. `relation` stands between the two values in the message.
+    async fn check_readback(&self, tag: &TagPath, readback: &Name, expected: &Value, relation: &str) -> Result<(), Unconfirmed> {
         let tolerance = self.spec(tag)?.1.verification(readback, expected).map_or(0.0, |verify| verify.tolerance);
         let actual = self.measure(tag, readback.as_str()).await?;
-        if actual.within(expected, tolerance) { Ok(actual) } else { Err(Pending(format!("{readback} is {actual} {relation} {expected}"))) }
+        if actual.within(expected, tolerance) { Ok(()) } else { Err(Pending(format!("{readback} is {actual} {relation} {expected}"))) }
     }
 
     /// Has the owner read the tag `name` from the device of `tag`.
