@@ -33,7 +33,8 @@ def is_harmless(driver: Driver, method: object) -> bool:
     """Returns whether a method, and each function that it names, uses only plain data, getters, setters and actions."""
     if hasattr(type(driver), "__getattr__") or type(driver).__setattr__ is not object.__setattr__:
         return False
-    waiting, seen = [method], {id(known): known for known in (driver, Driver.push)}
+    waiting = [method]
+    seen: dict[int, object] = {id(known): known for known in (driver, Driver.push)}
     while waiting:
         if id(value := waiting.pop()) not in seen:
             seen[id(value)] = value
