@@ -21,10 +21,11 @@ export class AuthApi {
   issueTicket = (at: string) => this.post(pb.IssueTicketResponseSchema, 'ticket', { at });
 
   listUsers = async () => (await this.client.get(pb.ListPeopleResponseSchema, 'api/v1/people')).people;
-  addUser = this.operation('people', pb.AddPersonRequestSchema);
+  addUser = this.operation('people', pb.AddPersonRequestSchema, LOGIN_MS_MAX);
   changeUser = this.operation('people/change', pb.ChangePersonRequestSchema);
   removeUser = this.operation('people/remove', pb.RemovePersonRequestSchema);
-  setPassword = this.operation('people/password', pb.SetPasswordRequestSchema);
+  /** The node hashes the old password and the new one. */
+  setPassword = this.operation('people/password', pb.SetPasswordRequestSchema, 2 * LOGIN_MS_MAX);
 
   listTokens = async () => (await this.client.get(pb.ListTokensResponseSchema, 'api/v1/tokens')).tokens;
   revokeToken = this.operation('tokens/revoke', pb.RevokeTokenRequestSchema);
@@ -42,7 +43,8 @@ export class AuthApi {
     });
   }
 
-  private operation<Request extends DescMessage>(path: string, requestSchema: Request) {
-    return (request: MessageInitShape<Request>) => this.client.post(requestSchema, pb.AccessDeedResponseSchema, `api/v1/${path}`, request);
+  private operation<Request extends DescMessage>(path: string, requestSchema: Request, waitMs = COMMIT_MS_MAX) {
+    return (request: MessageInitShape<Request>) =>
+      this.client.post(requestSchema, pb.AccessDeedResponseSchema, `api/v1/${path}`, request, { waitMs });
   }
 }
