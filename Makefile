@@ -78,9 +78,9 @@ check: ## check a change in minutes: format, lints, the tests of what differs fr
 	@$(IN_MEMORY) scripts/check.sh $(BASE)
 
 # A stage with a plus runs beside those that follow it. The browser must not overlap the system tests: they add network links to the host,
-# and Chromium then aborts its requests.
+# and Chromium then aborts its requests. Three suites at a time would overload two slow cores.
 test: ## run every check and test, as CI does, then list the failures and skipped tests
-	@scripts/steps.sh setup-system prepare +simulation lint rules unit raft system conformance +python +interop-quick browser
+	@scripts/steps.sh setup-system prepare +simulation lint rules unit raft system conformance +python interop-quick browser
 
 test-long: released ## run `make test` with the full numbers of seeds and rounds; required before a release
 	@LABKEEPER_FULL=1 $(MAKE) test
