@@ -50,6 +50,8 @@ CASES: dict[str, tuple[str | None, dict[str, Any]]] = {
     "idle owner after a fault of another node": ("takeover", IDLE_OWNER | {"faults": [CABLE]}),
     "idle owner after its own fault has ended": ("takeover", IDLE_OWNER | {"faults": [NodeFault("b", "freeze", 1, 5)]}),
     "idle owner with its own fault": (None, IDLE_OWNER | {"faults": [NodeFault("b", "kill", 13)]}),
+    "grant to the session of a killed process": (None, IDLE_OWNER | {"faults": [NodeFault("b", "kill", 10, 11, session_ended=13)]}),
+    "idle owner after a restart": ("takeover", IDLE_OWNER | {"faults": [NodeFault("b", "kill", 10, 11, session_ended=11.5)]}),
     "idle owner without a quorum": (None, IDLE_OWNER | {"faults": NO_QUORUM}),
     "idle last owner": ("takeover", {"writes": commands(range(55, 60)), "grants": [Grant(55, "b", False)]}),
     "owner between two commands": (None, {"grants": [Grant(12.1, "b", True), Grant(12.9, "c", True)]}),

@@ -21,6 +21,8 @@ class NodeFault:
     kind: str
     start: float
     end: float = inf
+    # The session of a killed process can outlast the node's restart, and can be granted a segment.
+    session_ended: float | None = None
 
 
 class Verified(NamedTuple):
@@ -105,6 +107,7 @@ def failed_takeovers(history: History) -> Iterator[str]:
         has_written = any(grant.time < write.time < following.time for write in history.writes)
         faults = [fault for fault in history.faults if fault.start < following.time and fault.end > grant.time]
         is_explained = any(fault.node == grant.node or not history.can_control(max(fault.start, grant.time)) for fault in faults)
+        is_explained |= any(fault.node == grant.node and fault.start < grant.time <= (fault.session_ended or 0) for fault in history.faults)
         if not (grant.has_reported_control or has_written or is_explained):
             yield f"takeover: {grant.node} got the segment at {grant.time - history.start:.1f} s, and never gained control"
 

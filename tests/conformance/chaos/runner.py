@@ -105,7 +105,13 @@ class Runner:
 
     def _collect_grants(self) -> None:
         while not self._stop.is_set():
-            for row in self._site.view("cluster").get("takeovers", ()):
+            cluster = self._site.view("cluster")
+            # When each node's session ended, or was replaced.
+            changed = {node["name"]: int(node.get("session", {}).get("sinceUnixMs", 0)) / 1000 for node in cluster.get("nodes", ())}
+            for fault in self._faults:
+                if fault.kind == "kill" and not fault.session_ended and changed.get(fault.node, 0) > fault.start:
+                    fault.session_ended = changed[fault.node]
+            for row in cluster.get("takeovers", ()):
                 granted = (int(row["beganUnixMs"]) + int(row.get("assignedMs", 0))) / 1000
                 has_control = "enabledMs" in row and row.get("devicesReached", 0) > 0
                 self._grants[row["segment"], int(row["epoch"])] = Grant(granted, row["to"], has_control)

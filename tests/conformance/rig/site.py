@@ -86,7 +86,7 @@ class Site:
 
     def expect_sessions(self) -> None:
         def ready_nodes() -> list[str]:
-            return [node["name"] for node in self.view("cluster").get("nodes", ()) if node.get("session")]
+            return [node["name"] for node in self.view("cluster").get("nodes", ()) if node.get("session", {}).get("alive")]
 
         expect("all nodes have a lease", ready_nodes, lambda names: len(names) == len(self.nodes))
 
