@@ -97,9 +97,13 @@ def test_edit_closes_the_session(plc, tmp_path):
 def test_unanswered_pv_in_its_own_request_spoils_only_itself_unless_it_is_the_only_one(tmp_path):
     with peers.CaprotoIoc(tmp_path / "peer") as peer:
         text = peer.site_toml('tags.hung = { pv = "T:hung", type = "f64", poll = "200ms" }', with_tags=False)
-        with running_site(tmp_path, text) as site:
+        flag = 'tags.flag = { pv = "T:flag", type = "bool", access = "rw" }'
+        # The device works at first, because a takeover that reaches no device suppresses `comm-fault` for a minute.
+        with running_site(tmp_path, peer.site_toml(flag, with_tags=False)) as site:
+            site.lab.set("hall/dev/flag", False, wait="verified")
+            site.apply(text)
             until(lambda: active_alarms(site, "comm-fault"), "a device without any answer has failed")
-            site.apply(text + 'tags.flag = { pv = "T:flag", type = "bool", access = "rw" }')
+            site.apply(text + flag)
             until(lambda: "not for this PV" in (site.lab.get("hall/dev/hung").why or ""), "only the PV has failed")
             until(lambda: not active_alarms(site, "comm-fault"), "the device works")
             site.lab.set("hall/dev/flag", True, wait="verified")
