@@ -149,6 +149,8 @@ impl LineDriver {
         if let Some((query, error)) = state.unanswered.take().zip(cause(&errors)) {
             state.failed.record(&query, Some(error), Instant::now(), command_set.framing.timeout);
         }
+        // A late identity in the error queue means that the handshake has accepted the response to an earlier one.
+        session.select_and_sync(command_set).await?;
         session.start(command_set, permit).await?;
         state.is_started = true;
         Ok(())
