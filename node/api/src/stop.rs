@@ -173,7 +173,7 @@ impl Stop {
             }
             self.check_done(&tag).await?;
         }
-        // The readbacks are watched together, so that a stop of several axes takes no longer.
+        // The readbacks are watched together, so that a stop of several axes is as quick as that of one.
         join_all(self.stopped_tags().iter().map(|tag| self.check_still(tag))).await.into_iter().collect()
     }
 
