@@ -148,6 +148,17 @@ def test_deadlines_use_the_site_time_and_warn_once(slow_by):
     assert [warning.category for warning in warned] == [labkeeper.ClockWarning]
 
 
+def test_any_response_reveals_a_correction_of_the_site_time(monkeypatch):
+    fake_site = FakeSite(command_status("COMMITTED"))
+    fake_site.set()
+    monkeypatch.setitem(globals(), "NOW", NOW + 3600)
+    fake_site.slow_by = 3600
+    fake_site.set()
+    with pytest.warns(labkeeper.ClockWarning):
+        fake_site.set()
+    assert 9 < fake_site.time_left() < 11
+
+
 def test_nothing_is_sent_to_a_foreign_or_uninitialized_node():
     fake_site = FakeSite(DOWN)
     fake_site.statuses = {"b": {"site_id": "theirs"}, "c": {"initialised": False}}

@@ -86,6 +86,7 @@ struct PeerComparison {
     state_hash: Option<v1::WholeState>,
     clock: ClockSample,
     site_time: Option<SiteTime>,
+    start_window: Duration,
     received_at: Instant,
 }
 
@@ -103,7 +104,8 @@ impl Cluster {
         let state_hash = self.shared.replica.hourly_hash().latest();
         let applied = request.lone_voter.map_or(0, |voter| self.handle_lone_voter(voter));
         let site_time = self.shared.clock.confirmed_time();
-        let site_time = site_time.map(|site| v1::PeerSiteTime { unix_ns: site.time.0, corrections: site.corrections });
+        let start_window_s = self.shared.clock.start_window().as_secs();
+        let site_time = site_time.map(|site| v1::PeerSiteTime { unix_ns: site.time.0, corrections: site.corrections, start_window_s });
         Ok(v1::CompareResponse { hash, time_unix_ns: (self.shared.options.clock)().0, whole: state_hash, applied, site_time })
     }
 
@@ -156,6 +158,7 @@ impl Cluster {
             median: majority_time((me, own_clock), &clocks, voters, Timestamp(i64::MIN)),
             leader: responses.iter().find(|response| Some(response.id) == leader).and_then(site_time_of),
             peer: responses.iter().filter_map(site_time_of).max(),
+            start_window: responses.iter().map(|response| response.start_window).max().unwrap_or_default(),
         });
     }
 
@@ -165,7 +168,9 @@ impl Cluster {
         if self.read(Machine::feature_level) < FeatureLevel::Three {
             return self.shared.clock.accept_forward();
         }
-        let reason = if jump.ahead_ms() > 0 {
+        let reason = if jump.ahead_ms() > 0 && !self.shared.clock.start_window().is_zero() {
+            "the clocks were set after the start"
+        } else if jump.ahead_ms() > 0 {
             "the clocks stayed ahead"
         } else {
             "the clocks went back soon after the site's time had skipped ahead"
@@ -235,12 +240,27 @@ impl Cluster {
                 let v1::CompareResponse { hash, time_unix_ns, whole: state_hash, site_time, .. } = response.into_inner();
                 // Assume that the peer read its clock halfway through the round trip.
                 let on_arrival = |unix_ns| Timestamp(unix_ns).saturating_add((received_at - sent_at) / 2);
+                let start_window = Duration::from_secs(site_time.as_ref().map_or(0, |site| site.start_window_s));
                 let site_time = site_time.map(|site| SiteTime { corrections: site.corrections, time: on_arrival(site.unix_ns) });
-                Some(PeerComparison { id, hash, state_hash, clock: ClockSample::Time(on_arrival(time_unix_ns)), site_time, received_at })
+                Some(PeerComparison {
+                    id,
+                    hash,
+                    state_hash,
+                    clock: ClockSample::Time(on_arrival(time_unix_ns)),
+                    site_time,
+                    start_window,
+                    received_at,
+                })
             }
-            Err(status) if status.code() == Code::Unimplemented => {
-                Some(PeerComparison { id, hash: None, state_hash: None, clock: ClockSample::Unreported, site_time: None, received_at })
-            }
+            Err(status) if status.code() == Code::Unimplemented => Some(PeerComparison {
+                id,
+                hash: None,
+                state_hash: None,
+                clock: ClockSample::Unreported,
+                site_time: None,
+                start_window: Duration::ZERO,
+                received_at,
+            }),
             Err(_) => None,
         }
     }

@@ -11,6 +11,9 @@
 //!       └────── the clocks return, or the site time is corrected ◄┘
 //! ```
 //!
+//! A computer without a battery clock starts with an old time, and is set later. The leader therefore accepts a forward jump at once during
+//! the start window, and whenever the clocks have been behind the log since the start.
+//!
 //! Tokens, deadlines and retention depend on the site time, so one bad time server must not be able to move it. [`SiteTimeTracker`] does no
 //! I/O and reads no clock. [`SiteClock`] adds the lock and the boot clock. `majority_time` selects the clock that represents the voters.
 
@@ -37,6 +40,11 @@ const SLEW_DIVISOR: u32 = 200;
 const UNDO_WITHIN: Duration = Duration::from_secs(3_600);
 /// How long the clocks must stay behind before a skip is undone. This spans several comparisons.
 const UNDO_AFTER: Duration = Duration::from_secs(5);
+/// For this long after a restart of the whole site, clocks that jump ahead are trusted as they are at the start itself. After a power cut,
+/// the network and its time server can need ten minutes.
+const START_WINDOW: Duration = Duration::from_secs(900);
+/// How long such a jump must last. A second comparison has then seen it.
+const START_ACCEPT_AFTER: Duration = Duration::from_millis(500);
 
 /// A site time, with the number of time corrections that preceded it. Times with different correction counts are not comparable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +64,8 @@ pub(crate) struct ClockComparison {
     pub(crate) leader: Option<SiteTime>,
     /// The latest site time on any other voter.
     pub(crate) peer: Option<SiteTime>,
+    /// The longest rest of the start window on any other voter.
+    pub(crate) start_window: Duration,
 }
 
 /// A disagreement between the clocks of a majority of voters and the site time.
@@ -107,6 +117,10 @@ struct SiteTimeTracker {
     jump_since: Option<Moment>,
     /// The log's time after its latest skip, and the sum of the skips that can still be undone.
     recent_skip: Option<(Timestamp, Duration)>,
+    /// Whether the node belonged to the site before this process started.
+    is_restart: bool,
+    /// When the start window ends. It is set when the node first learns the site time.
+    start_window_end: Option<Moment>,
 }
 
 impl SiteTimeTracker {
@@ -115,16 +129,29 @@ impl SiteTimeTracker {
             return;
         }
         let skip = log.time.saturating_since(self.log.time);
+        let is_skip = self.log.time != Timestamp(0) && skip > STEP_MAX;
+        let skipped = is_skip.then(|| (log.time, self.undoable_skip().saturating_add(skip)));
         if log.corrections > self.log.corrections {
+            // A jump that was accepted without a wait can be undone, like the skip at the start.
+            self.recent_skip = skipped.filter(|_| self.is_starting(now));
             // A correction accepts the clocks. The time in the entry is only a lower bound, because it is stale if the entry is replayed
             // after a restart. The bound matters if the clocks have jumped ahead since this node's last comparison.
             self.clocks = self.clocks.map(|clocks| ClockReading(now, clocks.at(now).max(log.time)));
-            (self.site, self.jump_since, self.recent_skip) = (self.clocks, None, None);
-        } else if self.log.time != Timestamp(0) && skip > STEP_MAX {
-            self.recent_skip = Some((log.time, self.undoable_skip().saturating_add(skip)));
+            (self.site, self.jump_since, self.is_confirmed) = (self.clocks, None, self.clocks.is_some());
+        } else if is_skip {
+            self.recent_skip = skipped;
         }
         self.log = log;
         self.keep_up_with_log(now);
+    }
+
+    fn start_window(&self, now: Moment) -> Duration {
+        self.start_window_end.map_or(Duration::ZERO, |end| end.saturating_since(now))
+    }
+
+    /// Whether the site time may come from clocks that no time service had set yet.
+    fn is_starting(&self, now: Moment) -> bool {
+        self.site.is_some() && (!self.is_confirmed || !self.start_window(now).is_zero())
     }
 
     /// Returns how far the site time has skipped ahead recently, for example at startup.
@@ -145,7 +172,10 @@ impl SiteTimeTracker {
 
     fn on_comparison(&mut self, now: Moment, comparison: ClockComparison) {
         let peer = comparison.leader.or(comparison.peer.filter(|_| self.site.is_none()));
-        if let Some(peer) = peer.filter(|peer| peer.corrections >= self.log.corrections) {
+        // A running node learns of a correction only from the log, so that its clock and its stored timers move together.
+        let known = self.log.corrections;
+        if let Some(peer) = peer.filter(|peer| peer.corrections == known || (peer.corrections > known && self.site.is_none())) {
+            self.start_window_end.get_or_insert(now.saturating_add(comparison.start_window.min(START_WINDOW)));
             if peer.corrections > self.log.corrections {
                 (self.log, self.recent_skip) = (SiteTime { time: Timestamp(0), ..peer }, None);
             }
@@ -165,17 +195,20 @@ impl SiteTimeTracker {
     /// Follows the voters' clocks if they are close to the site time, or ahead of it at startup. Otherwise records a jump, and slews the
     /// site time if the clocks are only slightly behind.
     fn follow(&mut self, now: Moment, majority: Timestamp, median: Timestamp) {
-        let previous_clocks = self.clocks.replace(ClockReading(now, median));
         self.uses_own_clock = false;
+        self.start_window_end.get_or_insert(if self.is_restart { now.saturating_add(START_WINDOW) } else { now });
         let site = self.site.map_or(self.log.time, |site| site.at(now));
         let is_near = |time: &Timestamp| distance(*time, site) <= STEP_MAX;
         let after_start = (!self.is_confirmed && majority > site).then_some(majority);
-        if let Some(time) = [majority, median].into_iter().find(is_near).or(after_start) {
+        let clocks = after_start.unwrap_or(median);
+        let previous_clocks = self.clocks.replace(ClockReading(now, clocks));
+        // Once the site has run in holdover, only a correction may skip ahead. It keeps the remaining time of the timers.
+        if let Some(time) = [majority, median].into_iter().find(is_near).or(after_start.filter(|_| self.jump_since.is_none())) {
             (self.site, self.is_confirmed, self.jump_since) = (Some(ClockReading(now, time)), true, None);
             return;
         }
-        let same_jump = previous_clocks.filter(|previous| self.jump_since.is_some() && distance(previous.at(now), median) <= STEP_MAX);
-        let lead = site.saturating_since(median);
+        let same_jump = previous_clocks.filter(|previous| self.jump_since.is_some() && distance(previous.at(now), clocks) <= STEP_MAX);
+        let lead = site.saturating_since(clocks);
         let slewing = same_jump.filter(|_| lead <= SLEW_MAX);
         let slew = slewing.map_or(Duration::ZERO, |previous| lead.min(now.saturating_since(previous.0) / SLEW_DIVISOR));
         self.site = Some(ClockReading(now.saturating_add(slew), site));
@@ -192,7 +225,9 @@ impl SiteTimeTracker {
         let jump = self.jump(now)?;
         let jump_age = now.saturating_since(self.jump_since?);
         let size = distance(jump.clocks, jump.site);
-        let is_due = if jump.clocks > jump.site {
+        let is_due = if jump.clocks > jump.site && self.is_starting(now) {
+            jump_age >= START_ACCEPT_AFTER
+        } else if jump.clocks > jump.site {
             jump_age >= size.clamp(ACCEPT_AFTER_MIN, ACCEPT_AFTER_MAX)
         } else {
             // The clocks contradict only the recent skip. They agree with every time that the site recorded before it.
@@ -240,7 +275,20 @@ impl SiteClock {
     /// Makes the next comparison follow clocks that are ahead, as after startup. Used at feature levels that have no log entry for time
     /// corrections.
     pub(crate) fn accept_forward(&self) {
-        self.0.lock().is_confirmed = false;
+        let mut tracker = self.0.lock();
+        if tracker.jump(boot_clock()).is_some_and(|jump| jump.clocks > jump.site) {
+            (tracker.is_confirmed, tracker.jump_since) = (false, None);
+        }
+    }
+
+    /// Records that the node starts with existing data. If no peer has the site time, the whole site has restarted.
+    pub(crate) fn on_restart(&self) {
+        self.0.lock().is_restart = true;
+    }
+
+    /// Returns the rest of the start window, to report to a peer.
+    pub(crate) fn start_window(&self) -> Duration {
+        self.0.lock().start_window(boot_clock())
     }
 
     /// Returns the timestamp for the leader's next entry. It does not exceed the log's time until the clocks of a majority are known.

@@ -8,7 +8,13 @@ fn at(seconds: i64) -> Timestamp {
 }
 
 fn clocks_show(seconds: i64) -> ClockComparison {
-    ClockComparison { majority: MajorityTime::Time(at(seconds)), median: MajorityTime::Time(at(seconds)), leader: None, peer: None }
+    ClockComparison {
+        majority: MajorityTime::Time(at(seconds)),
+        median: MajorityTime::Time(at(seconds)),
+        leader: None,
+        peer: None,
+        start_window: Duration::ZERO,
+    }
 }
 
 /// A leader that compares the clocks and commits an entry once a second. True time is 0 when it starts.
@@ -28,6 +34,20 @@ impl Leader {
         let mut leader = Self::with_log_until(0);
         leader.run(3, 0);
         leader
+    }
+
+    /// A node that was switched off for 14 hours, and has started with the time of its shutdown.
+    fn without_battery_clock() -> Self {
+        let mut leader = Self::with_log_until(-14 * HOUR);
+        leader.tracker.is_restart = true;
+        leader.run(8, -14 * HOUR);
+        leader
+    }
+
+    /// Commits the correction that is due.
+    fn accept(&mut self) {
+        let jump = self.tracker.jump_to_accept(self.now()).expect("a correction is due");
+        self.tracker.on_applied(self.now(), SiteTime { corrections: jump.corrections + 1, time: jump.clocks });
     }
 
     fn now(&self) -> Moment {
@@ -108,6 +128,9 @@ fn startup_with_clocks_behind_the_log_continues_from_the_log() {
     let mut leader = Leader::with_log_until(-HOUR);
     assert_eq!(leader.run(11, -YEAR), -HOUR - 1);
     assert!(leader.jump().is_some());
+    leader.run(HOUR, -YEAR);
+    assert_eq!(leader.run(2, 0), -HOUR - 1, "a skip without a correction would shorten the timers");
+    leader.accept();
     assert_eq!((leader.run(1, 0), leader.jump()), (0, None));
 }
 
@@ -150,7 +173,57 @@ fn own_clock_is_used_when_peers_run_version_0_1() {
     let mut node = Leader::with_log_until(0);
     node.tracker.on_comparison(
         node.now(),
-        ClockComparison { majority: MajorityTime::Unreported, median: MajorityTime::Unreported, leader: None, peer: None },
+        ClockComparison {
+            majority: MajorityTime::Unreported,
+            median: MajorityTime::Unreported,
+            leader: None,
+            peer: None,
+            start_window: Duration::ZERO,
+        },
     );
     assert_eq!(node.tracker.stamp(node.now(), at(HOUR)).time, at(HOUR));
+}
+
+#[test]
+fn clocks_that_are_set_soon_after_a_restart_are_accepted() {
+    let mut leader = Leader::without_battery_clock();
+    // The median can take several steps, because the nodes are set one after another.
+    for error in [30 - 14 * HOUR, 0] {
+        leader.run(2, error);
+        leader.accept();
+        assert_eq!((leader.run(1, error), leader.jump()), (error, None));
+    }
+    leader.run(900, 0);
+    assert_eq!((leader.run(600, YEAR), leader.is_due()), (0, false), "the start window has ended");
+}
+
+#[test]
+fn wrong_jump_in_the_start_window_is_undone() {
+    let mut leader = Leader::without_battery_clock();
+    leader.run(2, YEAR);
+    leader.accept();
+    leader.run(6, 0);
+    leader.accept();
+    assert_eq!((leader.run(1, 0), leader.jump()), (0, None));
+    assert_eq!((leader.run(60, -YEAR), leader.is_due()), (0, false), "the window does not cover backward jumps");
+}
+
+#[test]
+fn restarted_node_uses_the_start_window_of_its_peers() {
+    for (start_window, is_due) in [(Duration::ZERO, false), (START_WINDOW, true)] {
+        let mut node = Leader::with_log_until(0);
+        node.tracker.is_restart = true;
+        let peer = Some(SiteTime { corrections: 0, time: at(0) });
+        node.tracker.on_comparison(node.now(), ClockComparison { peer, start_window, ..clocks_show(0) });
+        node.run(5, YEAR);
+        assert_eq!(node.is_due(), is_due);
+    }
+}
+
+#[test]
+fn running_node_waits_for_the_entry_of_a_correction() {
+    let mut node = Leader::running();
+    let leader = Some(SiteTime { corrections: 1, time: at(HOUR + 3) });
+    node.tracker.on_comparison(node.now(), ClockComparison { leader, ..clocks_show(HOUR + 3) });
+    assert_eq!(node.run(1, HOUR), 0);
 }

@@ -148,7 +148,9 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember,
     let mut opened = opened.map_err(|e| OpenError::NotStarted(e.to_string()))??;
     opened.check_end(&shared.dir).await?;
     let OpenedStore { log, snapshots, loaded, writers, .. } = opened;
-    if shared.dir.identity() != Some(identity) {
+    if shared.dir.identity() == Some(identity) {
+        shared.clock.on_restart();
+    } else {
         shared.dir.set_identity(identity)?;
     }
     let options = &shared.options;

@@ -123,6 +123,15 @@ pub struct ActionJob {
     reports: Vec<CommandReport>,
 }
 
+impl crate::job::Timed for ActionJob {
+    fn move_deadline(&mut self, deadline: Timestamp) {
+        if let Phase::Verifying { until } = &mut self.phase {
+            until.0 = until.0.saturating_add(deadline.0.saturating_sub(self.deadline.0));
+        }
+        self.deadline = deadline;
+    }
+}
+
 impl ActionJob {
     /// Creates the job for an action in the replicated state. If an owner has already dispatched the action, `mark` is the counter value
     /// that it read before the write.

@@ -78,8 +78,14 @@ impl Interlock {
     /// Creates the state of an interlock at the start of an ownership.
     #[must_use]
     pub fn new(spec: &InterlockSpec, now: Moment) -> Self {
-        let grace_until = now.saturating_add(spec.max_age.max(GRACE_MIN));
+        let grace_until = Self::grace_end(spec.max_age, now);
         Self { stage: spec.stage, grace_until, verdict: Verdict::Unknown, steady_since: None }
+    }
+
+    /// Returns the end of a grace period that begins at `now`.
+    #[must_use]
+    pub fn grace_end(max_age: Duration, now: Moment) -> Moment {
+        now.saturating_add(max_age.max(GRACE_MIN))
     }
 
     /// Applies a changed configuration that has the same requirement.

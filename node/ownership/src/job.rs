@@ -107,6 +107,22 @@ pub struct SetpointJob {
     reports: Vec<CommandReport>,
 }
 
+/// A job whose timers use the site time.
+pub trait Timed {
+    /// Sets the deadline to that of the replicated command. Only a correction of the site time moves it, so the job's other timers move by
+    /// the same amount.
+    fn move_deadline(&mut self, deadline: Timestamp);
+}
+
+impl Timed for SetpointJob {
+    fn move_deadline(&mut self, deadline: Timestamp) {
+        if let Phase::Verifying { until } = &mut self.phase {
+            until.0 = until.0.saturating_add(deadline.0.saturating_sub(self.deadline.0));
+        }
+        self.deadline = deadline;
+    }
+}
+
 impl SetpointJob {
     /// Creates the job for a command in the replicated state. `is_inherited` means that the command is older than this node's ownership.
     #[must_use]

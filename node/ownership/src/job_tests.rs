@@ -324,3 +324,13 @@ fn inherited_echo_waits_for_the_start_of_the_move() {
     });
     assert_eq!((has_ended, states(&mut job)), ([false, false, true], vec![CommandState::Verified]));
 }
+
+#[test]
+fn time_correction_keeps_the_remaining_time_of_a_verification() {
+    let mut job = job(CommandState::Committed, verify(), false);
+    assert_eq!(job.start(ms(0)), Next::Write(Duration::ZERO));
+    assert_eq!(job.handle(Event::Written(ms(0)), ms(0)), Next::Read(Duration::ZERO));
+    job.move_deadline(DEADLINE.saturating_add(Duration::from_secs(500)));
+    assert!(matches!(job.handle(reads(15.0, 501_900), ms(501_900)), Next::Read(_)));
+    assert_eq!(job.handle(reads(15.0, 502_100), ms(502_100)), Next::End);
+}

@@ -97,6 +97,12 @@ pub struct RampJob {
     reports: Vec<RampReport>,
 }
 
+impl crate::job::Timed for RampJob {
+    fn move_deadline(&mut self, deadline: Timestamp) {
+        self.deadline = deadline;
+    }
+}
+
 impl RampJob {
     /// Creates the job for a committed or dispatched command. Returns `None` if the target is not a finite number; such a value is written
     /// in one step.

@@ -102,6 +102,11 @@ class Clock:
         self._offset_s = skew_s if abs(skew_s) >= SKEW_MIN_S + took / 2 else 0.0
         self._origin = wall - self.monotonic()
 
+    def check(self, date: float, took: float) -> None:
+        """Marks the site time as unknown if a response's date contradicts it. Older nodes use their own clock for most responses."""
+        if abs(date + 0.5 - self.now()) >= SKEW_MIN_S + 1 + took:
+            self._origin = math.inf
+
     def warn_once(self) -> None:
         if self._offset_s and not self._has_warned:
             self._has_warned = True
@@ -236,7 +241,10 @@ class Nodes:
         return bool(status.leader)
 
     def _request(self, endpoint: str, method: str, request: bytes, timeout: float) -> Plan[Message]:
-        messages, _ = yield Call(endpoint, method, request, timeout)
+        began = self.clock.monotonic()
+        messages, date = yield Call(endpoint, method, request, timeout)
+        if date is not None:
+            self.clock.check(date, self.clock.monotonic() - began)
         return _decode_one(method, messages)
 
 

@@ -3,7 +3,7 @@
 //! A journal has one writer. A process becomes the writer by increasing the stored attempt by one, which is a compare-and-set. A delayed
 //! request of an earlier process is therefore rejected. A step only moves forward, so a repeated or delayed append changes nothing.
 
-use crate::cluster::time_correction::StepBack;
+use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
@@ -113,11 +113,11 @@ impl Run {
         }
     }
 
-    /// Keeps the time that is left of each wait when the site time is set back. The other times are records, and stay unchanged.
-    pub(crate) fn step_back(&mut self, correction: StepBack) {
+    /// Keeps the time that is left of each wait when the site time is corrected. The other times are records, and stay unchanged.
+    pub(crate) fn correct_times(&mut self, correction: TimeStep) {
         for step in self.steps.iter_mut().filter(|step| !step.has_ended()) {
             if let Some(deadline) = &mut Arc::make_mut(step).deadline {
-                correction.adjust(deadline);
+                correction.adjust_timer(deadline);
             }
         }
     }

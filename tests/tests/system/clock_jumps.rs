@@ -129,6 +129,32 @@ async fn admin_can_correct_a_site_time_that_expired_all_tokens() -> anyhow::Resu
     cluster.finish()
 }
 
+#[tokio::test]
+async fn clock_that_is_set_after_a_restart_dates_the_samples() -> anyhow::Result<()> {
+    let mut cluster = start(1).await?;
+    cluster.nodes[0].stop().await?;
+    cluster.nodes[0].start().await?;
+    set(&cluster, "1").await?;
+    let true_ms = now_ms()? + DAY_MS;
+    step_clocks(&mut cluster, DAY_MS)?;
+    wait::until("the correction", wait::SOON, || async {
+        let audit = cluster.run_as_admin(&["audit", "ls"]).await?.with_code(0)?.out;
+        ensure!(audit.contains("set forward by"), "{audit}");
+        Ok(())
+    })
+    .await?;
+    wait::until("a sample with the true time", wait::SOON, || async {
+        // Only changes are recorded, and the recorder follows the correction at its next round.
+        set(&cluster, "2").await?;
+        set(&cluster, "3").await?;
+        let history = query_tags(&cluster.nodes[0].client, TAG, true_ms..true_ms + DAY_MS).await?;
+        ensure!(history.get(TAG).is_some_and(|tag| tag.samples.iter().any(|sample| sample.time_ms > true_ms)), "{history:?}");
+        Ok(())
+    })
+    .await?;
+    cluster.finish()
+}
+
 fn sample_files(cluster: &Cluster) -> anyhow::Result<Vec<PathBuf>> {
     let files = std::fs::read_dir(cluster.nodes[0].data_dir().join("history/samples"))?.map(|entry| Ok(entry?.path()));
     files.collect()

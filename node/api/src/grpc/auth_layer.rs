@@ -90,10 +90,8 @@ where
                 request = request.map(|body| limit_body(body, bytes_max));
             }
             let mut response = authorized.caller.scope(services.call(request)).await?;
-            if call == Some(Call::GetClusterStatus) {
-                // The Python client computes deadlines from this header, which would otherwise show this host's clock.
-                response.headers_mut().extend(site_date().map(|date| (DATE, date)));
-            }
+            // The Python client computes deadlines from this header, which would otherwise show this host's clock.
+            response.headers_mut().extend(site_date().map(|date| (DATE, date)));
             Ok(if is_streaming {
                 response.map(|body| Body::new(ReauthorizingBody::new(body, authorized, error_trailers)))
             } else {

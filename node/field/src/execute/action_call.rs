@@ -41,15 +41,20 @@ impl Runner {
             return action.handle_call_end(CallEnd::Stopped(user), clock::now());
         }
         if let Some(blocked) = self.interlock_event(&value) {
-            return action.handle(blocked, clock::now());
+            let now = self.now_for(action);
+            return action.handle(blocked, now);
         }
         let started = Instant::now();
         match self.send_step(&value, ActionStep::Start(self.record.call.arguments.clone())).await {
             Ok(reply) => {
                 let end = self.run_remaining_steps(&value, reply, started).await;
-                action.handle_call_end(end, clock::now())
+                let now = self.now_for(action);
+                action.handle_call_end(end, now)
             }
-            Err(error) => action.handle(failure_event(error), clock::now()),
+            Err(error) => {
+                let now = self.now_for(action);
+                action.handle(failure_event(error), now)
+            }
         }
     }
 
@@ -140,7 +145,7 @@ impl Runner {
     }
 
     async fn send_step(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
-        let (handle, condition) = (self.handle.with_deadline(Some(self.record.deadline)), self.step_condition(value.clone()));
+        let (handle, condition) = (self.handle.with_deadline(Some(self.current_record().deadline)), self.step_condition(value.clone()));
         let receipt = handle.write_step(&self.device, &self.tag, value.clone(), Some(step), condition).await?;
         // The runtime of version 0.2 only confirms an action.
         Ok(if let Delivery::Step(reply) = receipt.delivery { reply } else { ActionReply::Returned(String::new()) })

@@ -33,7 +33,8 @@ impl Runner {
     /// Runs an action until it ends, or until this node may not execute it any more.
     pub async fn run_action(&self, action_run: ActionRun) {
         let ActionRun { mut action, probe, readback } = action_run;
-        let mut next = action.start(clock::now());
+        let now = self.now_for(&mut action);
+        let mut next = action.start(now);
         loop {
             let is_finished = next == Next::End;
             if !is_finished && !self.should_continue() {
@@ -67,7 +68,8 @@ impl Runner {
                         action.handle_call_end(CallEnd::Stopped(user), clock::now())
                     } else {
                         let written = self.write_once(action.wanted().clone()).await;
-                        action.handle(written, clock::now())
+                        let now = self.now_for(&mut action);
+                        action.handle(written, now)
                     }
                 }
             };
@@ -97,7 +99,8 @@ impl Runner {
     async fn read_after(&self, action: &mut ActionJob, tag: Option<&Name>, pause: Duration) -> Next {
         sleep_unless_zero(pause).await;
         let reading = self.read(tag).await;
-        action.handle(reading, clock::now())
+        let now = self.now_for(action);
+        action.handle(reading, now)
     }
 
     /// Reports this owner's intent to send the action, and waits until the intent is in the replicated state. Returns `false` if this node
@@ -144,7 +147,7 @@ impl Runner {
     /// of the write.
     async fn write_once(&self, value: Value) -> Event {
         let epoch = self.segment.epoch;
-        self.write_if(value, Some(self.record.deadline), move |_, record| {
+        self.write_if(value, Some(self.current_record().deadline), move |_, record| {
             has_committed_intent(record, epoch) && record.call.stop_requested_by.is_none()
         })
         .await

@@ -28,7 +28,8 @@ impl Runner {
     /// Runs a ramp until it ends, or until this node may not execute its command any more.
     pub async fn run_ramp(&self, ramp_run: RampRun) {
         let RampRun { job: mut ramp_job, target, position, verification } = ramp_run;
-        let mut next = ramp_job.start(self.ramp_control(), clock::now());
+        let now = self.now_for(&mut ramp_job);
+        let mut next = ramp_job.start(self.ramp_control(), now);
         loop {
             for ramp_event in ramp_job.take_reports() {
                 if !self.send_ramp_report(ramp_event).await {
@@ -39,25 +40,28 @@ impl Runner {
                 Next::End => return,
                 Next::Arrived(at) => {
                     let readback = verification.as_ref().map(|verify| verify.readback.clone());
-                    let job = SetpointJob::verify_only(&self.record, target, verification, self.segment.epoch, at);
+                    let job = SetpointJob::verify_only(&self.current_record(), target, verification, self.segment.epoch, at);
                     return self.run_setpoint(job, readback).await;
                 }
                 _ if !self.should_continue() => return,
                 Next::Wait(pause) => {
                     sleep_unless_zero(pause).await;
-                    ramp_job.tick(self.ramp_control(), clock::now(), clock::boot())
+                    let now = self.now_for(&mut ramp_job);
+                    ramp_job.tick(self.ramp_control(), now, clock::boot())
                 }
                 Next::Read(pause) => {
                     sleep_unless_zero(pause).await;
                     let reading = self.read(position.as_ref()).await;
-                    ramp_job.handle(reading, self.ramp_control(), clock::now(), clock::boot())
+                    let now = self.now_for(&mut ramp_job);
+                    ramp_job.handle(reading, self.ramp_control(), now, clock::boot())
                 }
                 Next::Write(step) => {
                     // The deadline applies only to the first step. A ramp that started in time may take as long as it needs.
-                    let deadline = (!ramp_job.is_dispatched()).then_some(self.record.deadline);
+                    let deadline = (!ramp_job.is_dispatched()).then_some(self.current_record().deadline);
                     let written =
                         self.write_if(step, deadline, |machine, record| ramp_control_of(machine, record) == RampControl::Run).await;
-                    ramp_job.handle(written, self.ramp_control(), clock::now(), clock::boot())
+                    let now = self.now_for(&mut ramp_job);
+                    ramp_job.handle(written, self.ramp_control(), now, clock::boot())
                 }
             };
         }

@@ -18,7 +18,7 @@ use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::OnLeaseLoss;
 use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
 use labkeeper_ownership::arrival::Motion;
-use labkeeper_ownership::job::{Event, Next, SetpointJob, current_value};
+use labkeeper_ownership::job::{Event, Next, SetpointJob, Timed, current_value};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -57,7 +57,8 @@ impl Runner {
         if is_final && readback.as_ref() == Some(&self.tag) {
             job.expect_final_readback();
         }
-        let mut next = job.start(clock::now());
+        let now = self.now_for(&mut job);
+        let mut next = job.start(now);
         loop {
             for report in job.take_reports() {
                 if !self.report(report).await {
@@ -70,16 +71,34 @@ impl Runner {
                 Next::Read(pause) => {
                     sleep_unless_zero(pause).await;
                     let (motion, reading) = self.read_evidence(readback.as_ref()).await;
-                    job.handle_motion(self.interruption(job.wanted(), &motion).unwrap_or(motion), clock::now());
+                    let now = self.now_for(&mut job);
+                    job.handle_motion(self.interruption(job.wanted(), &motion).unwrap_or(motion), now);
                     Event::Read(reading)
                 }
                 Next::Write(pause) => {
                     sleep_unless_zero(pause).await;
-                    self.send(job.wanted().clone(), Some(self.record.deadline), |_, _| true).await.unwrap_or_else(unconfirmed)
+                    self.send(job.wanted().clone(), Some(self.current_record().deadline), |_, _| true).await.unwrap_or_else(unconfirmed)
                 }
             };
-            next = job.handle(event, clock::now());
+            let now = self.now_for(&mut job);
+            next = job.handle(event, now);
         }
+    }
+
+    /// Returns the site time, and moves the job's timers if that time has been corrected. One read of the state covers both, because a
+    /// correction changes the state and the clock together.
+    pub(super) fn now_for(&self, job: &mut impl Timed) -> Timestamp {
+        self.segment.context.cluster.read(|machine| {
+            if let Some(record) = machine.command(&self.record.id) {
+                job.move_deadline(record.deadline);
+            }
+            clock::now()
+        })
+    }
+
+    /// Returns the command as it is stored now. Its times include all corrections of the site time.
+    pub(super) fn current_record(&self) -> Arc<TagCommand> {
+        self.segment.context.cluster.read(|machine| Arc::clone(machine.command(&self.record.id).unwrap_or(&self.record)))
     }
 
     /// Queues a report. Returns `false` if the queue is closed because the node is stopping.

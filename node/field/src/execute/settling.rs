@@ -9,7 +9,7 @@ use labkeeper_model::{CommandState, ErrorCode, Name, TagPath, Timestamp, Value};
 use labkeeper_ownership::arrival::{Motion, START_DELAY_MAX};
 use labkeeper_ownership::job::{Event, current_value};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// The pause between two checks. It is below the delay that a user notices.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -74,12 +74,13 @@ impl Runner {
 
     /// Returns the outcome of a stop that the device has accepted at time `at`. It waits at most until the command's deadline.
     pub(super) async fn settle_stop(&self, at: Timestamp) -> Event {
+        let until = Instant::now() + SETTLE_MAX.min(self.current_record().deadline.saturating_since(at));
         if let Some(value) = &self.record.accepted {
             self.stop_late_moves(value).await;
         }
         for tag in self.segment.site.stopped_by(&self.record.tag) {
             while is_settling(&self.segment, &tag).await {
-                if clock::now() >= self.record.deadline.min(at.saturating_add(SETTLE_MAX)) || !self.should_continue() {
+                if Instant::now() >= until || !self.should_continue() {
                     return Event::Refused(ErrorCode::NotStopped, format!("the device has accepted the stop, but {tag} is not at rest"));
                 }
                 sleep(CHECK_INTERVAL).await;

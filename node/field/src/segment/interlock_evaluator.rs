@@ -38,6 +38,8 @@ pub struct InterlockEvaluator {
     epoch: Epoch,
     inputs: TagInputs,
     config: RwLock<Arc<Config>>,
+    /// The number of corrections of the site time at the last evaluation.
+    time_corrections: Mutex<u64>,
 }
 
 /// The interlocks of one site configuration.
@@ -113,7 +115,8 @@ impl InterlockEvaluator {
     /// Creates the evaluator for a segment at the start of an epoch.
     #[must_use]
     pub fn new(cluster: Cluster, site: &Arc<SiteSpec>, segment: &str, epoch: Epoch, inputs: TagInputs) -> Self {
-        let evaluator = Self { cluster, epoch, inputs, config: RwLock::default() };
+        let time_corrections = Mutex::new(cluster.read(Machine::time_corrections));
+        let evaluator = Self { cluster, epoch, inputs, config: RwLock::default(), time_corrections };
         evaluator.reconfigure(site, segment);
         evaluator
     }
@@ -175,6 +178,21 @@ impl InterlockEvaluator {
 
     fn config(&self) -> Arc<Config> {
         Arc::clone(&self.config.read())
+    }
+
+    /// Starts a grace for all inputs if the site time has been corrected. A sample from another segment looks old until the next one arrives.
+    fn await_inputs_after_time_correction(&self) {
+        let corrections = self.cluster.read(Machine::time_corrections);
+        let mut known = self.time_corrections.lock();
+        if corrections <= *known {
+            return;
+        }
+        *known = corrections;
+        let (config, now) = (self.config(), clock::boot());
+        for interlock in &config.interlocks {
+            let times = (now, Interlock::grace_end(interlock.max_age, now));
+            interlock.awaited.lock().extend(interlock.require.iter().flat_map(Expression::tags).map(|tag| (tag, times)));
+        }
     }
 
     /// Ends the grace of the inputs that have had a good reading since their restart.
@@ -287,6 +305,7 @@ impl InterlockEvaluator {
             Err(error) => return Requirement::Indeterminate(error.clone()),
         };
         let evaluated = expression.eval(&InputsWithMaxAge { inputs: &self.inputs, max_age: interlock.max_age });
+        self.await_inputs_after_time_correction();
         match evaluated.as_bool() {
             Some(true) => Requirement::Holds,
             Some(false) => Requirement::Violated(NOT_MET.into()),

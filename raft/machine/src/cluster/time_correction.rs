@@ -1,21 +1,21 @@
 //! Corrects the site time. This is the only way in which the site time can go back.
 //!
-//! Setting the time back changes the times in the state as follows:
+//! | stored time | set forward | set back |
+//! |---|---|---|
+//! | a deadline, or the start of a timer | moves by the size of the correction | moves by the size of the correction |
+//! | the date of an event | is unchanged | is not later than the new time |
+//! | a token made before the new time | is unchanged | is unchanged, so it is valid again if only the wrong time had expired it |
+//! | a token or login made after the new time | | moves by the size of the correction |
+//! | the audit, the alarm journal, the list of takeovers | are unchanged | are unchanged |
 //!
-//! | stored time | after the correction |
-//! |---|---|
-//! | a deadline that has not passed | has the same time left |
-//! | an event or a passed deadline after the new time | is at the new time |
-//! | a token made before the new time | is unchanged, so it is valid again if only the wrong time had expired it |
-//! | a token or login made after the new time | moves back by the size of the correction |
-//! | the audit, the alarm journal, the list of takeovers | are unchanged: they are records |
+//! Below feature level 4, a forward correction moves no timer, and a backward one treats the start of a timer as a date.
 //!
-//! Every owned segment gets a new epoch with the same owner. Its readings, alarm reports and history stream then start at the new time,
-//! because each of these requires increasing times within an epoch.
+//! When the time goes back, every owned segment gets a new epoch with the same owner. Its readings, alarm reports and history stream then
+//! start at the new time, because each of these requires increasing times within an epoch.
 
 use crate::alarms::Alarms;
 use crate::audit::AuditEvent;
-use crate::commands::CommandTable;
+use crate::commands::{CommandPhase, CommandTable};
 use crate::ownership::OwnerExit;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
@@ -24,21 +24,31 @@ use labkeeper_alarm::{Ack, Alarm, Condition, Quality};
 use labkeeper_model::{ErrorCode, Timestamp};
 use std::sync::Arc;
 
-/// A correction that sets the site time back from `from` to `to`.
+/// A correction of the site time from `from` to `to`.
 #[derive(Clone, Copy)]
-pub(crate) struct StepBack {
+pub(crate) struct TimeStep {
     from: Timestamp,
     to: Timestamp,
+    level: FeatureLevel,
 }
 
-impl StepBack {
-    /// Moves a time back by the size of the step.
+impl TimeStep {
+    /// Moves a time by the size of the step.
     fn shift(self, time: &mut Timestamp) {
         time.0 = time.0.saturating_sub(self.from.0.saturating_sub(self.to.0));
     }
 
-    /// Keeps the time that is left until a future time, and keeps a past time in the past. The order of two times is preserved.
-    pub(crate) fn adjust(self, time: &mut Timestamp) {
+    /// Adjusts a deadline or the start of a timer, so that the same time is left.
+    pub(crate) fn adjust_timer(self, time: &mut Timestamp) {
+        if self.level >= FeatureLevel::Four {
+            self.shift(time);
+        } else {
+            self.adjust_date(time);
+        }
+    }
+
+    /// Keeps a past date in the past, and a future date at its distance. The order of two dates is preserved.
+    pub(crate) fn adjust_date(self, time: &mut Timestamp) {
         if *time > self.from {
             self.shift(time);
         } else {
@@ -46,29 +56,37 @@ impl StepBack {
         }
     }
 
-    fn adjust_all<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
-        times.into_iter().for_each(|time| self.adjust(time));
+    fn adjust_timers<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
+        times.into_iter().for_each(|time| self.adjust_timer(time));
     }
 
-    fn adjust_alarm(self, alarm: &mut Alarm) {
-        self.adjust_all([&mut alarm.raised, &mut alarm.since]);
+    fn adjust_dates<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
+        times.into_iter().for_each(|time| self.adjust_date(time));
+    }
+
+    fn adjust_alarm(self, alarm: &mut Alarm, has_re_alarm: bool) {
+        self.adjust_dates([&mut alarm.raised, &mut alarm.since]);
         // The next owner's reports must be accepted, even if the previous owner's clock was far ahead.
         alarm.last_report_at = alarm.last_report_at.min(self.to);
-        if let Condition::OnDelay { since, .. } | Condition::Active { since, .. } | Condition::OffDelay { since, .. } = &mut alarm.condition
-        {
-            self.adjust(since);
+        match &mut alarm.condition {
+            Condition::OnDelay { since, .. } | Condition::OffDelay { since, .. } => self.adjust_timer(since),
+            Condition::Active { since, .. } => self.adjust_date(since),
+            Condition::Normal => {}
         }
-        if let Ack::Acked { at, .. } = &mut alarm.ack {
-            self.adjust(at);
+        match &mut alarm.ack {
+            Ack::Acked { at, .. } if has_re_alarm => self.adjust_timer(at),
+            Ack::Acked { at, .. } => self.adjust_date(at),
+            Ack::Unacked => {}
         }
         if let Quality::Bad { since, .. } = &mut alarm.quality {
-            self.adjust(since);
+            self.adjust_date(since);
         }
         let overrides = &mut alarm.overrides;
-        self.adjust_all(overrides.takeover_until.iter_mut().chain(overrides.shelf.iter_mut().map(|shelf| &mut shelf.until)));
-        self.adjust_all(overrides.out_of_service.iter_mut().chain(&mut overrides.out_of_service_request).map(|record| &mut record.since));
-        self.adjust_all(&mut alarm.chatter.recent);
-        self.adjust_all(alarm.chatter.episode.iter_mut().flat_map(|episode| [&mut episode.began, &mut episode.last]));
+        self.adjust_timers(overrides.takeover_until.iter_mut().chain(overrides.shelf.iter_mut().map(|shelf| &mut shelf.until)));
+        self.adjust_dates(overrides.out_of_service.iter_mut().map(|record| &mut record.since));
+        self.adjust_timers(overrides.out_of_service_request.iter_mut().map(|record| &mut record.since));
+        self.adjust_timers(&mut alarm.chatter.recent);
+        self.adjust_timers(alarm.chatter.episode.iter_mut().flat_map(|episode| [&mut episode.began, &mut episode.last]));
     }
 }
 
@@ -104,8 +122,13 @@ impl Machine {
             format!("set forward by {} s", to.saturating_since(from).as_secs())
         };
         self.write_audit(AuditEvent { actor, action: "time", target: "site", detail, reason });
+        let step = TimeStep { from, to, level: self.feature_level };
         if to < from {
-            self.step_back(StepBack { from, to }, actor, effects);
+            self.adjust_times(step, effects);
+            self.adjust_access(step, actor, effects);
+            self.restart_epochs(step, effects);
+        } else if self.feature_level >= FeatureLevel::Four {
+            self.adjust_times(step, effects);
         } else {
             // Mark the sessions as renewed, so that the skipped time does not look like a loss of quorum.
             self.sessions.values_mut().filter(|session| session.alive).for_each(|session| session.renewed = to);
@@ -113,14 +136,20 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    fn step_back(&mut self, step: StepBack, actor: &str, effects: &mut Vec<Effect>) {
+    fn adjust_times(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {
+        // The commands come first, because their times are compared with those of the sessions.
+        self.adjust_commands(step);
         self.adjust_ownership(step);
         self.adjust_operations(step);
         self.adjust_alarms(step, effects);
-        self.restores.iter_mut().for_each(|restore| Arc::make_mut(restore).step_back(step));
-        self.notifications.step_back(step);
-        self.runs.values_mut().for_each(|run| run.step_back(step));
-        self.adjust_access(step, actor, effects);
+        self.restores.iter_mut().for_each(|restore| Arc::make_mut(restore).correct_times(step));
+        self.notifications.correct_times(step);
+        self.runs.values_mut().for_each(|run| run.correct_times(step));
+        step.adjust_timers(self.keys.invites.iter_mut().map(|invite| &mut invite.expires));
+        step.adjust_dates([&mut self.access.unauthenticated_refusals.since, &mut self.access.authenticated_refusals.since]);
+    }
+
+    fn restart_epochs(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {
         for segment in self.site.segments.keys().cloned().collect::<Vec<_>>() {
             if let Some(owner) = self.stored_ownership(segment.as_str()).owner {
                 self.grant(
@@ -134,69 +163,82 @@ impl Machine {
         self.review_placement(effects);
     }
 
-    fn adjust_ownership(&mut self, step: StepBack) {
+    fn adjust_ownership(&mut self, step: TimeStep) {
         for session in self.sessions.values_mut() {
-            step.adjust_all([&mut session.opened, &mut session.renewed].into_iter().chain(&mut session.ended));
+            step.adjust_timers([&mut session.opened, &mut session.renewed].into_iter().chain(&mut session.ended));
         }
         for ownership in self.ownerships.values_mut() {
-            step.adjust(&mut ownership.since);
-            step.adjust_all(ownership.vacancy.iter_mut().flat_map(|vacancy| [&mut vacancy.last_renewal, &mut vacancy.since]));
+            step.adjust_timer(&mut ownership.since);
+            step.adjust_timers(ownership.vacancy.iter_mut().flat_map(|vacancy| [&mut vacancy.last_renewal, &mut vacancy.since]));
         }
-        step.adjust_all(
+        step.adjust_timers(
             self.reach_reports.values_mut().flat_map(|reports| reports.values_mut()).flat_map(|report| [&mut report.at, &mut report.since]),
         );
-        step.adjust_all(self.cooldowns.values_mut().map(|cooldown| &mut cooldown.moved));
-        step.adjust_all(self.holds.values_mut().map(|hold| &mut hold.since));
-        step.adjust_all(self.drifts.values_mut().map(|drift| &mut drift.since));
-        step.adjust_all(self.quarantined.values_mut().map(|quarantine| &mut quarantine.since));
+        step.adjust_timers(self.cooldowns.values_mut().map(|cooldown| &mut cooldown.moved));
+        step.adjust_dates(self.holds.values_mut().map(|hold| &mut hold.since));
+        step.adjust_dates(self.drifts.values_mut().map(|drift| &mut drift.since));
+        step.adjust_dates(self.quarantined.values_mut().map(|quarantine| &mut quarantine.since));
     }
 
-    fn adjust_operations(&mut self, step: StepBack) {
+    /// Moves the steps of a command with its deadline, because its settling time and its retention count from them. A command that ended
+    /// before the running nodes started keeps its dates.
+    fn adjust_commands(&mut self, step: TimeStep) {
+        let started = self.sessions.values().filter(|session| session.alive).map(|session| session.opened).min().unwrap_or(step.from);
         let mut records: Vec<_> = self.commands.iter().cloned().collect();
         for record in &mut records {
-            if record.deadline > step.to || record.steps.iter().any(|(_, time)| *time > step.to) {
+            let is_current = self.command_phase(record) != CommandPhase::Ended || record.steps.iter().any(|(_, time)| *time >= started);
+            if is_current && step.level >= FeatureLevel::Four {
                 let record = Arc::make_mut(record);
-                step.adjust(&mut record.deadline);
+                step.adjust_timers(record.steps.iter_mut().map(|(_, time)| time).chain([&mut record.deadline]));
+            } else if record.deadline > step.to || record.steps.iter().any(|(_, time)| *time > step.to) {
+                let record = Arc::make_mut(record);
+                step.adjust_date(&mut record.deadline);
                 record.steps.iter_mut().for_each(|(_, time)| *time = step.to.min(*time));
             }
         }
         self.commands = CommandTable::from_records(records, |record| self.command_phase(record));
-        for lock in self.control_locks.held.values_mut() {
-            step.adjust_all(
-                [&mut lock.since, &mut lock.until].into_iter().chain(lock.handover_request.iter_mut().map(|request| &mut request.at)),
-            );
-        }
-        step.adjust_all(self.control_locks.lost.values_mut().map(|loss| &mut loss.at));
-        for state in self.interlocks.states.values_mut() {
-            step.adjust(&mut state.since);
-            step.adjust_all(state.defeat.iter_mut().flat_map(|defeat| [&mut defeat.since, &mut defeat.until]));
-        }
-        for ramp in self.operate.ramps.values_mut() {
-            step.adjust_all(ramp.start.iter_mut().map(|(_, time)| time).chain([&mut ramp.since]));
-        }
-        step.adjust_all(self.operate.selections.values_mut().map(|selection| &mut selection.until));
     }
 
-    fn adjust_alarms(&mut self, step: StepBack, effects: &mut Vec<Effect>) {
+    fn adjust_operations(&mut self, step: TimeStep) {
+        for lock in self.control_locks.held.values_mut() {
+            step.adjust_date(&mut lock.since);
+            step.adjust_timers(lock.handover_request.iter_mut().map(|request| &mut request.at).chain([&mut lock.until]));
+        }
+        step.adjust_dates(self.control_locks.lost.values_mut().map(|loss| &mut loss.at));
+        for state in self.interlocks.states.values_mut() {
+            step.adjust_date(&mut state.since);
+            if let Some(defeat) = &mut state.defeat {
+                step.adjust_date(&mut defeat.since);
+                step.adjust_timer(&mut defeat.until);
+            }
+        }
+        for ramp in self.operate.ramps.values_mut() {
+            step.adjust_timers(ramp.start.iter_mut().map(|(_, time)| time));
+            step.adjust_date(&mut ramp.since);
+        }
+        step.adjust_timers(self.operate.selections.values_mut().map(|selection| &mut selection.until));
+    }
+
+    fn adjust_alarms(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {
         let mut records = self.alarms.records().clone();
         for (id, alarm) in &mut records {
             let alarm = Arc::make_mut(alarm);
-            step.adjust_alarm(alarm);
-            if let Some(rules) = self.alarm_rules(id) {
+            let rules = self.alarm_rules(id);
+            step.adjust_alarm(alarm, rules.as_ref().is_some_and(|rules| rules.re_alarm.is_some()));
+            if let Some(rules) = rules {
                 alarm.apply_rules(&rules);
             }
             effects.push(Effect::AlarmChanged { alarm: id.clone() });
         }
         let mut floods = self.alarms.floods().clone();
         for area in floods.areas.values_mut() {
-            step.adjust_all(area.recent.iter_mut().map(|(time, _)| time).chain(area.flood.iter_mut().map(|flood| &mut flood.began)));
+            step.adjust_timers(area.recent.iter_mut().map(|(time, _)| time));
+            step.adjust_dates(area.flood.iter_mut().map(|flood| &mut flood.began));
         }
         self.alarms = Alarms::restore(records, self.alarms.journal().cloned().collect(), self.alarms.journal_next(), floods);
     }
 
-    fn adjust_access(&mut self, step: StepBack, actor: &str, effects: &mut Vec<Effect>) {
-        step.adjust_all(self.keys.invites.iter_mut().map(|invite| &mut invite.expires));
-        step.adjust_all([&mut self.access.unauthenticated_refusals.since, &mut self.access.authenticated_refusals.since]);
+    fn adjust_access(&mut self, step: TimeStep, actor: &str, effects: &mut Vec<Effect>) {
         let mut valid_again = Vec::new();
         for credential in self.access.credentials.values_mut().map(Arc::make_mut) {
             let had_expired = !credential.is_valid(step.from);
@@ -207,7 +249,7 @@ impl Machine {
                 step.shift(&mut credential.created);
                 step.shift(&mut credential.expires);
             }
-            step.adjust_all(credential.revoked.iter_mut().chain([&mut credential.last_used]));
+            step.adjust_dates(credential.revoked.iter_mut().chain([&mut credential.last_used]));
             if had_expired && (credential.is_session() || !has_user) {
                 credential.expires = credential.expires.min(step.to);
             } else if had_expired && credential.is_valid(step.to) {

@@ -99,11 +99,11 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Adjusts the times of pending notifications after the site's time was set back.
-    pub(crate) fn step_back(&mut self, step: crate::cluster::time_correction::StepBack) {
+    /// Adjusts the times of pending notifications after the site's time was corrected.
+    pub(crate) fn correct_times(&mut self, step: crate::cluster::time_correction::TimeStep) {
         for pending in self.pending.values_mut().map(Arc::make_mut) {
-            step.adjust(&mut pending.at);
-            step.adjust(&mut pending.next);
+            step.adjust_date(&mut pending.at);
+            step.adjust_timer(&mut pending.next);
         }
     }
 

@@ -14,7 +14,7 @@ mod check;
 
 use crate::access::{AuthenticatedCaller, Authentication};
 use crate::audit::{AuditEvent, AuditIdentity};
-use crate::cluster::time_correction::StepBack;
+use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
 use crate::{FeatureLevel, Machine, RampOp, RequestOrigin};
@@ -139,8 +139,8 @@ impl Restore {
         self.state == RestoreState::Running || self.results.iter().any(|result| !result.is_ended)
     }
 
-    pub(crate) fn step_back(&mut self, step: StepBack) {
-        std::iter::once(&mut self.started).chain(&mut self.ended).for_each(|time| step.adjust(time));
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        std::iter::once(&mut self.started).chain(&mut self.ended).for_each(|time| step.adjust_date(time));
     }
 }
 

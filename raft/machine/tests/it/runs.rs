@@ -134,6 +134,17 @@ fn wait_keeps_its_remaining_time_when_the_site_time_is_set_back() {
 }
 
 #[test]
+fn wait_keeps_its_remaining_time_when_the_site_time_is_set_forward() {
+    // At level 3, the result must equal that of version 0.3.
+    for (level, hours) in [(FeatureLevel::Three, 1), (FeatureLevel::Four, 15)] {
+        let mut site = Site::new(level);
+        site.append(sleep(0, "running")).expect("a sleep");
+        site.apply(Operation::CorrectTime { to: TODAY.saturating_add(14 * HOUR), corrections: 0 }).expect("a correction");
+        assert_eq!(site.run().steps[0].deadline, Some(TODAY.saturating_add(HOUR * hours)));
+    }
+}
+
+#[test]
 fn restore_from_a_backup_fails_an_unfinished_run() {
     for (source, state) in [(RecoverySource::Backup, Some("failed")), (RecoverySource::Log, None)] {
         let mut site = Site::new(FeatureLevel::Three);

@@ -147,3 +147,23 @@ fn correction_needs_admin_and_level_3_and_is_idempotent() {
     site.as_root(correction);
     assert_eq!((site.machine.time(), site.machine.time_corrections()), (site.now, 1));
 }
+
+#[test]
+fn timers_keep_their_remaining_time_in_both_directions() {
+    let mut site = Site::new(FeatureLevel::Four);
+    site.create_token("short", None, DAY);
+    site.as_root(Operation::Control(Scope::Segment(name("cryo")), ControlOp::Take { duration: 3 * MINUTE }));
+    let epoch = site.machine.ownership("cryo").epoch;
+    site.now = TODAY.saturating_add(MINUTE);
+    let check_timers = |site: &Site| {
+        assert_eq!(site.machine.next_timer(), Some(site.now.saturating_add(2 * MINUTE)));
+        let opened = site.machine.session(NodeId(1)).expect("a session").opened;
+        assert_eq!(site.now.saturating_since(opened), MINUTE, "the failback delay counts from the start of the session");
+    };
+    site.correct(TODAY.saturating_add(3 * DAY));
+    check_timers(&site);
+    assert_eq!(site.machine.ownership("cryo").epoch, epoch, "a forward correction interrupts no device");
+    assert!(!site.is_valid("short", Duration::ZERO), "a token ends on its date");
+    site.correct(TODAY.saturating_add(2 * DAY));
+    check_timers(&site);
+}
