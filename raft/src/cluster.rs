@@ -106,6 +106,14 @@ impl Shared {
         (self.options.timing.election_max * 2).max(Duration::from_secs(1))
     }
 
+    /// Publishes the current status. It is read under the channel's lock, so that a slow task cannot overwrite a newer status. A stale
+    /// status would stay until the next election or membership change.
+    pub(crate) fn publish_status(&self) {
+        if let Some(member) = self.member.get() {
+            self.status.send_modify(|status| *status = self.status_of(&member.raft));
+        }
+    }
+
     pub(crate) fn status_of(&self, raft: &Raft) -> RaftStatus {
         // Clone immediately, because a held borrow blocks the Raft core.
         let server = raft.server_metrics().borrow_watched().clone();

@@ -46,7 +46,7 @@ impl Cluster {
         let leader = findings.leader;
         let before = std::mem::replace(&mut *self.shared.findings.lock(), findings);
         if before.leader != leader {
-            self.shared.status.send_replace(self.status());
+            self.shared.publish_status();
         }
     }
 

@@ -240,7 +240,7 @@ async fn watch_status(shared: std::sync::Weak<Shared>, raft: Raft) {
             Ok(()) | Err(Fatal::Stopped) => {}
             Err(fatal) => shared.faults.report(ErrorCode::Internal, format!("consensus has stopped: {fatal}")),
         }
-        shared.status.send_replace(shared.status_of(&raft));
+        shared.publish_status();
         drop(shared);
         if ended {
             return;

@@ -31,14 +31,18 @@ impl AdminSocket {
     /// Returns any I/O error.
     pub fn bind(data_dir: &Path, node: &str) -> io::Result<Self> {
         let path = data_dir.join(ADMIN_SOCKET);
+        // Scripts wait for the file and then connect, so it gets its name only when the socket listens.
+        let temporary = path.with_extension("tmp");
         // If the file cannot be removed, `bind` reports the error.
-        let _ = fs::remove_file(&path);
+        let _ = fs::remove_file(&temporary);
         let socket = UnixSocket::new_stream()?;
-        let (socket_path, _folder) = short_path(&path)?;
+        let (socket_path, _folder) = short_path(&temporary)?;
         socket.bind(socket_path)?;
         // Restrict access before `listen` allows connections.
-        fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-        Ok(Self { listener: socket.listen(BACKLOG)?, path, node: node.to_owned() })
+        fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
+        let listener = socket.listen(BACKLOG)?;
+        fs::rename(&temporary, &path)?;
+        Ok(Self { listener, path, node: node.to_owned() })
     }
 
     pub(crate) async fn accept(&self) -> io::Result<Connection> {

@@ -243,3 +243,23 @@ fn keys_are_private_and_corrupt_keys_are_refused_unchanged() -> TestResult {
     assert_eq!(fs::read(&ring)?, bytes);
     Ok(())
 }
+
+#[tokio::test]
+async fn admin_socket_accepts_connections_as_soon_as_its_file_exists() -> TestResult {
+    let dir = tempfile::tempdir()?;
+    for _ in 0..200 {
+        let path = dir.path().join("admin.sock");
+        let (started, has_started) = std::sync::mpsc::channel();
+        let client = std::thread::spawn(move || {
+            started.send(()).expect("the test waits");
+            while !path.exists() {
+                std::thread::yield_now();
+            }
+            std::os::unix::net::UnixStream::connect(path)
+        });
+        has_started.recv()?;
+        let _socket = AdminSocket::bind(dir.path(), "cryo-a")?;
+        client.join().expect("the client does not panic")?;
+    }
+    Ok(())
+}

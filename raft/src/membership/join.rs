@@ -166,9 +166,13 @@ impl Cluster {
         let mut peer = self.peer_unpooled(to, &Route::Tls(self.keyring().client_tls_for_join(code)))?;
         let problem = match timeout(STEP_TIMEOUT, peer.get_node_state(v1::GetNodeStateRequest {})).await {
             Ok(Err(status)) if is_untrusted(&status) => "does not have the keys of the site that issued the join code",
-            Ok(Err(_)) => {
-                call_with_timeout(to, STEP_TIMEOUT, self.peer_unpooled(to, &Route::Plaintext)?.get_node_state(v1::GetNodeStateRequest {}))
-                    .await?;
+            Ok(Err(status)) => {
+                let mut plain = self.peer_unpooled(to, &Route::Plaintext)?;
+                let state = call_with_timeout(to, STEP_TIMEOUT, plain.get_node_state(v1::GetNodeStateRequest {})).await?;
+                // Only a node with keys withholds its name. The handshake has failed for another reason, such as a busy host.
+                if state.name.is_empty() {
+                    return Err(Self::from_status(to, &status));
+                }
                 "responds only without TLS, so it does not belong to a site that has keys"
             }
             _ => return Ok(peer),

@@ -75,7 +75,7 @@ impl Cluster {
         let Ok(last_contact) = member.raft.with_raft_state(openraft::RaftState::vote_last_modified).await else { return };
         let is_leaderless = last_contact.is_none_or(|at| TokioInstant::now().saturating_duration_since(at) >= SILENCE_MAX);
         if self.shared.is_leaderless.swap(is_leaderless, Ordering::Relaxed) != is_leaderless {
-            self.shared.status.send_replace(self.status());
+            self.shared.publish_status();
         }
     }
 
