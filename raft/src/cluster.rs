@@ -333,12 +333,12 @@ impl Cluster {
         }
     }
 
-    /// Shuts down gracefully: transfers leadership if another voter can take it, then stops consensus and closes the log.
+    /// Shuts down gracefully: transfers leadership if another node can take it, then stops consensus and closes the log.
     pub async fn shutdown(&self) {
         let Some(member) = self.shared.member.get() else { return };
-        if let Some(to) = self.most_up_to_date_voter() {
-            // If the transfer fails, the other nodes elect a leader, which takes longer.
-            let _ = tokio::time::timeout(SHUTDOWN_TRANSFER_TIMEOUT, self.transfer(to)).await;
+        let handed_over = tokio::time::timeout(SHUTDOWN_TRANSFER_TIMEOUT, Box::pin(self.hand_over())).await;
+        if let Err(error) = handed_over.unwrap_or(Err(ClusterError::TimedOut("transferring leadership"))) {
+            tracing::warn!(%error, "no node has taken over leadership; the other voters, if there are any, hold an election");
         }
         if let Err(error) = member.raft.shutdown().await {
             tracing::warn!(%error, "consensus did not shut down cleanly");

@@ -1,3 +1,2 @@
 # on lab-a
-labkeeper cluster transfer lab-b
 systemctl stop labkeeper

@@ -256,7 +256,7 @@ impl Cluster {
 
     /// Checks that a node responds at its advertised address. The node is identified by its instance id, or by its name if its version does
     /// not report an instance id.
-    async fn verify_address(&self, node: &NodeInfo, route: &Route) -> Result<(), ClusterError> {
+    pub(super) async fn verify_address(&self, node: &NodeInfo, route: &Route) -> Result<(), ClusterError> {
         let not_at_address = |cause: String| ClusterError::NotAtAddress { name: node.name.clone(), address: node.grpc.clone(), cause };
         let mut peer = self.peer_unpooled(&node.grpc, route).map_err(|error| not_at_address(error.to_string()))?;
         let state = call_with_timeout(&node.grpc, RESPONSE_TIMEOUT, peer.get_node_state(v1::GetNodeStateRequest {})).await;

@@ -5,7 +5,8 @@ use crate::cluster::Cluster;
 use crate::error::{ClusterError, ProposeError};
 use crate::store::data_dir::Identity;
 use futures::future::join_all;
-use labkeeper_machine::{Operation, RequestOrigin};
+use labkeeper_keys::Route;
+use labkeeper_machine::{NodeInfo, Operation, RequestOrigin};
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1;
@@ -86,6 +87,32 @@ impl Cluster {
                 return;
             }
         }
+    }
+
+    /// Transfers leadership before a shutdown, if this node is the leader. The only voter also transfers its vote.
+    pub(crate) async fn hand_over(&self) -> Result<(), ClusterError> {
+        if let Some(to) = self.most_up_to_date_voter() {
+            return self.transfer(to).await.map(drop);
+        }
+        let Some((to, node)) = self.learner_to_take_vote() else { return Ok(()) };
+        // The learner may have died within the last second. Once the change has begun, this node cannot lead without it.
+        self.verify_address(&node, &Route::Node(self.keyring().clone())).await?;
+        tracing::info!(to = %node.name, "handing over the only vote; the site now depends on that node");
+        self.transfer(to).await.map(drop)
+    }
+
+    /// Returns a learner that can keep control after this leader has stopped. A node that is stopping too has ended its session.
+    fn learner_to_take_vote(&self) -> Option<(NodeId, NodeInfo)> {
+        // After a fatal fault, this node's log and state cannot be trusted.
+        let member = self.require_leader().ok().filter(|_| self.fault().is_none())?;
+        let view = self.membership_view(member)?;
+        self.read(|machine| {
+            view.learners.intersection(&view.ready).find_map(|id| {
+                let node = machine.nodes().get(id)?;
+                let is_running = machine.session(*id).is_some_and(|session| session.alive) && machine.stall_cause(*id).is_none();
+                (is_running && !node.reach.is_empty()).then(|| (*id, node.clone()))
+            })
+        })
     }
 
     /// Transfers leadership to another node, and returns the new term. If that node is a learner, it first replaces this node as a voter.

@@ -19,7 +19,7 @@ const TERMS: LeaseTerms = LeaseTerms {
     drift_ppm: 10_000,
 };
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     for entry in std::fs::read_dir(from).expect("a directory") {
         let entry = entry.expect("an entry");
         let target = to.join(entry.file_name());
@@ -34,7 +34,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// Opens a session for `node` and renews it once the opening entry is on its disk, as a running node does. The commands are proposed
 /// through the node `proposer`.
-async fn open_and_renew_session(node: &Node, proposer: &Node) {
+pub(crate) async fn open_and_renew_session(node: &Node, proposer: &Node) {
     let id = node.id();
     let deadline = test_deadline();
     let opened = proposer
@@ -107,7 +107,7 @@ async fn cluster_recovers_when_all_nodes_lose_power_at_once() {
 }
 
 /// Starts a site of two nodes. The first is the only voter, so it can lead without the second.
-async fn two_node_site() -> (Node, Node) {
+pub(crate) async fn two_node_site() -> (Node, Node) {
     let first = single_node_site("lab-a").await;
     let second = Node::start("lab-b").await;
     second.join(&first).await;
