@@ -51,6 +51,8 @@ pub struct Cluster {
 pub(crate) struct Shared {
     pub(crate) options: Options,
     pub(crate) dir: DataDir,
+    /// A random number that distinguishes this process from one with a copy of its data directory.
+    pub(crate) process_id: u64,
     pub(crate) replica: Replica,
     pub(crate) faults: Faults,
     pub(crate) metrics: crate::ConsensusMetrics,
@@ -150,6 +152,7 @@ impl Cluster {
             options,
             site_conflict: SiteConflictState::open(dir.path()),
             dir,
+            process_id: uuid::Uuid::new_v4().as_u64_pair().0,
             faults: replica.faults(),
             metrics: crate::ConsensusMetrics::default(),
             clock: replica.clock(),

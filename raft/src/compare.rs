@@ -103,10 +103,19 @@ impl Cluster {
         let hash = self.shared.replica.hash_at(request.index);
         let state_hash = self.shared.replica.hourly_hash().latest();
         let applied = request.lone_voter.map_or(0, |voter| self.handle_lone_voter(voter));
+        let voter_address = request.lone_voter.and_then(|voter| self.address_of(NodeId(voter.node_id))).unwrap_or_default();
         let site_time = self.shared.clock.confirmed_time();
         let start_window_s = self.shared.clock.start_window().as_secs();
         let site_time = site_time.map(|site| v1::PeerSiteTime { unix_ns: site.time.0, corrections: site.corrections, start_window_s });
-        Ok(v1::CompareResponse { hash, time_unix_ns: (self.shared.options.clock)().0, whole: state_hash, applied, site_time })
+        Ok(v1::CompareResponse {
+            hash,
+            time_unix_ns: (self.shared.options.clock)().0,
+            whole: state_hash,
+            applied,
+            site_time,
+            process_id: self.shared.process_id,
+            voter_address,
+        })
     }
 
     /// Returns the result of the last state comparison.

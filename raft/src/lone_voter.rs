@@ -1,4 +1,4 @@
-//! Protects a cluster with a single voter against a rollback of that voter's disk.
+//! Protects a cluster with a single voter against a rollback of that voter's disk, and against a clone of that voter.
 //!
 //! A lone voter becomes leader without any other vote. If it started from an older copy of its disk, it would make all learners discard the
 //! entries that it has lost. It therefore queries them before it stands for election. A learner that is ahead sends it a snapshot, as a
@@ -12,6 +12,9 @@
 //!
 //! Entries that only the voter had stored are lost. At most, these are the entries that it committed after its last message to the other
 //! nodes, one heartbeat interval before it stopped.
+//!
+//! A clone also has an older log. The voter therefore calls the addresses at which the site knows it, and stops if another process responds
+//! there under its identity.
 
 use crate::cluster::{Cluster, Shared};
 use crate::network::MESSAGE_BYTES_MAX;
@@ -20,6 +23,7 @@ use crate::network::rpc_metadata::{ExpectedLog, RpcMetadata};
 use crate::network::snapshot;
 use crate::types::{Raft, StoredMembership, Vote};
 use futures::future::join_all;
+use labkeeper_keys::Route;
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::raft_service_client::RaftServiceClient;
@@ -45,9 +49,10 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
     let mut highest_applied: LogIndex = 0;
     loop {
         let state = raft.with_raft_state(move |state| {
-            (state.vote_ref().leader_id.term, learners_of_lone_voter(me, state.membership_state.effective()))
+            let membership = state.membership_state.effective();
+            (state.vote_ref().leader_id.term, membership.membership().voter_ids().eq([me]), learners_of_lone_voter(me, membership))
         });
-        let (Ok((term, others)), Some(shared)) = (state.await, shared.upgrade()) else { return false };
+        let (Ok((term, is_only_voter, others)), Some(shared)) = (state.await, shared.upgrade()) else { return false };
         // A node that knows other members has a log, so a missing index means that the Raft core has not published it yet.
         let log_end = raft.metrics().borrow_watched().last_log_index;
         if log_end.is_none() && !others.is_empty() {
@@ -57,9 +62,19 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
         let log_end = log_end.unwrap_or(0);
         let voter = v1::LoneVoter { node_id: me.0, term, log_end };
         let cluster = Cluster { shared };
-        let responses = join_all(others.iter().map(|id| cluster.query_applied_index(*id, voter))).await;
+        // This comes before the queries, because a learner of version 0.3 reacts to a clone's query by deposing the real voter.
+        let recorded_address = cluster.address_of(me).unwrap_or_default();
+        if is_only_voter && cluster.stop_if_running_at(&recorded_address).await {
+            return false;
+        }
+        let responses = join_all(others.iter().map(|id| cluster.query_learner(*id, voter))).await;
         let have_all_responded = responses.iter().all(Option::is_some);
-        highest_applied = responses.into_iter().flatten().fold(highest_applied, LogIndex::max);
+        for response in responses.into_iter().flatten() {
+            if response.voter_address != recorded_address && cluster.stop_if_running_at(&response.voter_address).await {
+                return false;
+            }
+            highest_applied = highest_applied.max(response.applied);
+        }
         let waited = started.elapsed();
         if log_end >= highest_applied && (have_all_responded || waited >= PEER_WAIT_TIMEOUT) {
             raft.runtime_config().elect(true);
@@ -84,13 +99,28 @@ fn learners_of_lone_voter(me: NodeId, membership: &StoredMembership) -> Vec<Node
 }
 
 impl Cluster {
-    /// Returns another node's applied index, which this node's log must once have reached. Returns `None` if that node does not respond.
-    async fn query_applied_index(&self, id: NodeId, lone_voter: v1::LoneVoter) -> Option<LogIndex> {
+    /// Stops this node if another process responds under its identity at an address. Returns whether it does.
+    async fn stop_if_running_at(&self, address: &str) -> bool {
+        let Some(me) = self.identity().filter(|_| !address.is_empty() && !self.is_rehearsal()) else { return false };
+        let Ok(mut peer) = self.peer_unpooled(address, &Route::Node(self.keyring().clone())) else { return false };
+        // Any other node rejects this request.
+        let request = v1::CompareRequest { index: 0, site_id: me.site_id.to_vec(), node_id: me.node_id.0, lone_voter: None };
+        let Ok(Ok(response)) = timeout(RESPONSE_TIMEOUT, peer.compare(request)).await else { return false };
+        let is_other_process = response.get_ref().process_id != self.shared.process_id;
+        if is_other_process {
+            let message = format!("{} is already running at {address}, and this data directory is a copy", self.shared.options.name);
+            self.report_fatal(ErrorCode::DataDirCopied, &message);
+        }
+        is_other_process
+    }
+
+    /// Asks a learner for its applied index, which this node's log must once have reached. Returns `None` if it does not respond.
+    async fn query_learner(&self, id: NodeId, lone_voter: v1::LoneVoter) -> Option<v1::CompareResponse> {
         let mut peer = self.peer(&self.address_of(id)?).ok()?;
         let site_id = self.identity()?.site_id.to_vec();
         let request = v1::CompareRequest { index: 0, site_id, node_id: id.0, lone_voter: Some(lone_voter) };
         let response = timeout(RESPONSE_TIMEOUT, peer.compare(request)).await.ok()?.ok()?;
-        Some(response.into_inner().applied)
+        Some(response.into_inner())
     }
 
     /// Returns this node's applied index to a lone voter, and starts sending it a snapshot if its log is shorter. Every committed entry was
@@ -98,8 +128,11 @@ impl Cluster {
     pub(crate) fn handle_lone_voter(&self, voter: v1::LoneVoter) -> LogIndex {
         let applied = self.read(labkeeper_machine::Machine::applied);
         // If the caller is not the only voter, the membership has changed since, and the current voters will update it.
-        let is_only_voter = self.status().voters == [NodeId(voter.node_id)];
-        if voter.log_end < applied && is_only_voter && !self.shared.is_restoring_lone_voter.swap(true, Ordering::Relaxed) {
+        let status = self.status();
+        let is_only_voter = status.voters == [NodeId(voter.node_id)];
+        // While the voter sends heartbeats, the caller is a clone. The snapshot would go to the real voter, and depose it.
+        let needs_snapshot = voter.log_end < applied && is_only_voter && status.leader.is_none();
+        if needs_snapshot && !self.shared.is_restoring_lone_voter.swap(true, Ordering::Relaxed) {
             let cluster = Self::clone(self);
             self.runtime().spawn(async move {
                 tracing::warn!(log_end = voter.log_end, applied, "the only voter has lost log entries; sending it a snapshot");
