@@ -22,6 +22,7 @@ use crate::start::{self, StoreWriters};
 use crate::state_watch::StateWatch;
 use crate::status::{RaftStatus, Role};
 use crate::store::data_dir::{DataDir, Identity};
+use crate::store::snapshots::Snapshots;
 use crate::types::Raft;
 use labkeeper_keys::{Keyring, Route};
 use labkeeper_machine::{Effect, Machine};
@@ -41,6 +42,8 @@ use tonic::transport::Channel;
 const THREADS: usize = 2;
 /// How long a graceful shutdown waits for the leadership transfer. A transfer takes about 20 ms.
 const SHUTDOWN_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time after the start of a graceful shutdown at which the check and repair of the snapshot are abandoned. The supervisor allows 4 s.
+const SHUTDOWN_REPAIR_TIMEOUT: Duration = Duration::from_millis(3_500);
 
 /// A handle to consensus on this node.
 #[derive(Clone)]
@@ -90,6 +93,7 @@ pub(crate) struct RunningMember {
     pub(crate) identity: Identity,
     pub(crate) raft: Raft,
     pub(crate) proposer: Proposer,
+    pub(crate) snapshots: Snapshots,
     pub(crate) writers: StoreWriters,
 }
 
@@ -336,12 +340,20 @@ impl Cluster {
         }
     }
 
-    /// Shuts down gracefully: transfers leadership if another node can take it, then stops consensus and closes the log.
+    /// Shuts down gracefully: transfers leadership if another node can take it, repairs the snapshot, then closes the log.
     pub async fn shutdown(&self) {
         let Some(member) = self.shared.member.get() else { return };
+        let repair_deadline = tokio::time::Instant::now() + SHUTDOWN_REPAIR_TIMEOUT;
         let handed_over = tokio::time::timeout(SHUTDOWN_TRANSFER_TIMEOUT, Box::pin(self.hand_over())).await;
         if let Err(error) = handed_over.unwrap_or(Err(ClusterError::TimedOut("transferring leadership"))) {
             tracing::warn!(%error, "no node has taken over leadership; the other voters, if there are any, hold an election");
+        }
+        let repair = async {
+            member.snapshots.verify().await;
+            crate::snapshot_repair::repair(&member.snapshots, &member.raft).await;
+        };
+        if self.fault().is_none() && tokio::time::timeout_at(repair_deadline, repair).await.is_err() {
+            tracing::warn!("stopping before the snapshot file has been verified");
         }
         if let Err(error) = member.raft.shutdown().await {
             tracing::warn!(%error, "consensus did not shut down cleanly");

@@ -49,6 +49,7 @@ pub mod rollback_check;
 mod run_blocking;
 mod shared_state;
 mod site_clock;
+mod snapshot_repair;
 mod start;
 mod state_hash;
 mod state_watch;

@@ -51,7 +51,7 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
     // Run on the consensus runtime, so that the tasks that the Raft core spawns stay on it.
     let member = handle.spawn(async move { open(&shared_for_task, identity).await }).await;
     let member = member.map_err(|e| OpenError::NotStarted(e.to_string()))??;
-    let raft = member.raft.clone();
+    let (raft, snapshots) = (member.raft.clone(), member.snapshots.clone());
     if shared.member.set(member).is_err() {
         return Err(OpenError::NotStarted("consensus was started twice".into()));
     }
@@ -74,6 +74,7 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
         }
     });
     handle.spawn(compare::run(Arc::downgrade(shared)));
+    handle.spawn(crate::snapshot_repair::run(snapshots, raft.clone()));
     handle.spawn(watch_recovery(Arc::downgrade(shared), raft));
     handle.spawn(reconciler::run(Arc::downgrade(shared)));
     Ok(())
@@ -154,7 +155,7 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember,
         shared.dir.set_identity(identity)?;
     }
     let options = &shared.options;
-    let machine = StateMachine::new(shared.replica.clone(), snapshots, loaded);
+    let machine = StateMachine::new(shared.replica.clone(), snapshots.clone(), loaded);
     // The checksum was valid, so a snapshot that cannot be decoded was written by a newer version.
     let newer_version_error = |e| OpenError::Newer { path: shared.dir.path().into(), detail: format!("the snapshot: {e}") };
     let machine = machine.map_err(newer_version_error)?;
@@ -163,7 +164,7 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember,
     let config = Arc::new(openraft::Config { enable_elect: false, ..(*config).clone() });
     let raft = Raft::new(identity.node_id, config, dialer(shared, identity), log, machine).await;
     let raft = raft.map_err(|e| OpenError::NotStarted(e.to_string()))?;
-    Ok(RunningMember { identity, proposer: Proposer::start(raft.clone(), shared), raft, writers })
+    Ok(RunningMember { identity, proposer: Proposer::start(raft.clone(), shared), raft, snapshots, writers })
 }
 
 fn dialer(shared: &Shared, me: Identity) -> Dialer {

@@ -110,6 +110,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 has_feature_level.then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
                 check_other_site(&context),
                 check_certificate(&context),
+                check_snapshot(&context),
                 check_links(&context),
                 connections_id.map(|id| (id, is_short, shortage)),
                 check_recording(&context).map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
@@ -176,6 +177,14 @@ fn check_other_site(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, Strin
         .cluster
         .read(|machine| machine.feature_level() >= FeatureLevel::Three)
         .then(|| (alarm, report.is_some(), report.unwrap_or_default()))
+}
+
+/// Checks whether this node has recently found its snapshot file damaged. Returns `None` below feature level 4.
+fn check_snapshot(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
+    let alarm = AlarmId::system(&Name::new("snapshot-damaged").ok()?, &context.config.name);
+    let text = context.cluster.snapshot_damage().map(|cause| format!("check its disk: its snapshot had to be rewritten ({cause})"));
+    let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Four);
+    has_feature_level.then(|| (alarm, text.is_some(), text.unwrap_or_default()))
 }
 
 /// Checks whether the certificate in `listen.http_cert` expires soon. Returns `None` below feature level 3.

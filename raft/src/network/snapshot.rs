@@ -35,6 +35,10 @@ pub(crate) async fn send(
     install_timeout: Duration,
     stall_timeout: Duration,
 ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
+    // See `Snapshots::current`. The caller tries again.
+    if snapshot.snapshot.is_empty() {
+        return Err(status_to_rpc_error(&Status::unavailable("this node is replacing its damaged snapshot")));
+    }
     let flow = FlowControl::default();
     let bytes = snapshot.snapshot.clone();
     let header = Kind::Header(rpc::header_to_wire(&vote, &snapshot.meta, bytes.len() as u64));

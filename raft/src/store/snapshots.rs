@@ -15,11 +15,12 @@ use crate::types::SnapshotMeta;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::lock::Mutex;
-use labkeeper_disk::descriptors::retry;
+use labkeeper_disk::descriptors::{is_shortage, retry};
 use labkeeper_disk::files;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 const MAGIC: &[u8; 8] = b"labsnap1";
 /// The size of the header, which holds the magic bytes, the checksum and the metadata length.
@@ -39,6 +40,9 @@ pub trait SnapshotDisk: Send + Sync + 'static {
     /// Returns I/O errors.
     fn load(&self, name: &str) -> io::Result<Bytes>;
 
+    /// Drops a file from the operating system's cache, so that the next read shows what is on the disk.
+    fn evict(&self, _name: &str) {}
+
     /// Removes all files except the named one.
     ///
     /// # Errors
@@ -57,6 +61,16 @@ pub struct Snapshots {
     /// The name and metadata of the current snapshot. The lock is held while a new snapshot is saved, so that an older one never replaces a
     /// newer one.
     current: Arc<Mutex<Option<(String, SnapshotMeta)>>>,
+    damage: Arc<parking_lot::Mutex<Option<Damage>>>,
+}
+
+/// The latest failure to read the current snapshot.
+#[derive(Clone)]
+pub(crate) struct Damage {
+    pub(crate) cause: String,
+    pub(crate) found: Instant,
+    /// The metadata of the damaged snapshot, until another one has replaced it.
+    unrepaired: Option<SnapshotMeta>,
 }
 
 impl Snapshots {
@@ -70,7 +84,7 @@ impl Snapshots {
         name: Option<String>,
     ) -> io::Result<(Self, Option<(SnapshotMeta, Bytes)>)> {
         let Some(name) = name else {
-            return Ok((Self { disk, writer, current: Arc::default() }, None));
+            return Ok((Self { disk, writer, current: Arc::default(), damage: Arc::default() }, None));
         };
         let file = match disk.load(&name) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -81,17 +95,19 @@ impl Snapshots {
         let (meta, bytes) = parse(&name, &file)?;
         disk.keep_only(&name)?;
         let current = Arc::new(Mutex::new(Some((name, meta.clone()))));
-        Ok((Self { disk, writer, current }, Some((meta, bytes))))
+        Ok((Self { disk, writer, current, damage: Arc::default() }, Some((meta, bytes))))
     }
 
-    /// Saves a snapshot and makes it current, unless the current one is at least as new. Returns the encoded bytes in either case. `encode`
-    /// may be slow, and is offloaded.
+    /// Saves a snapshot and makes it current, unless the current one is newer, or is equally new and intact. Returns the encoded bytes in
+    /// either case. `encode` may be slow, and is offloaded.
     ///
     /// # Errors
     /// Returns I/O errors.
     pub async fn save(&self, meta: SnapshotMeta, encode: impl FnOnce() -> Bytes + Send + 'static) -> io::Result<Bytes> {
         let mut current = self.current.lock().await;
-        let is_stale = current.as_ref().is_some_and(|(_, current_meta)| current_meta.last_log_id >= meta.last_log_id);
+        let is_stale = current.as_ref().is_some_and(|(_, current_meta)| {
+            current_meta.last_log_id > meta.last_log_id || (current_meta.last_log_id == meta.last_log_id && !self.needs_repair())
+        });
         let name = name_of(&meta);
         let disk = self.disk.clone();
         let file_name = name.clone();
@@ -108,6 +124,7 @@ impl Snapshots {
         if !is_stale {
             write(&*self.writer, vec![DiskOp::Mark(SNAPSHOT, name.clone().into_bytes())]).await?;
             *current = Some((name.clone(), meta));
+            self.mark_repaired();
             let disk = self.disk.clone();
             // Files that cannot be removed now are removed at the next start.
             let _ = self.run_offloaded(move || disk.keep_only(&name)).await;
@@ -115,12 +132,51 @@ impl Snapshots {
         Ok(bytes)
     }
 
-    /// Reads the current snapshot.
+    /// Reads the current snapshot. A damaged snapshot is returned without bytes, and must not be sent. An error would stop the Raft core,
+    /// and waiting for the repair would block the task that applies entries.
     pub(crate) async fn current(&self) -> io::Result<Option<(SnapshotMeta, Bytes)>> {
+        if let Some(meta) = self.damage().and_then(|damage| damage.unrepaired) {
+            return Ok(Some((meta, Bytes::new())));
+        }
         let current = self.current.lock().await;
-        let Some((name, _)) = current.clone() else { return Ok(None) };
+        let Some((name, meta)) = current.clone() else { return Ok(None) };
         let disk = self.disk.clone();
-        self.run_offloaded(move || Ok(parse(&name, &disk.load(&name)?)?)).await.map(Some)
+        match self.run_offloaded(move || Ok(read(&*disk, &name))).await? {
+            Err(error) if !is_shortage(&error) => {
+                tracing::error!(%error, "the snapshot file is damaged; writing a new one from memory. Check this node's disk");
+                *self.damage.lock() = Some(Damage { cause: error.to_string(), found: Instant::now(), unrepaired: Some(meta.clone()) });
+                Ok(Some((meta, Bytes::new())))
+            }
+            result => result.map(Some),
+        }
+    }
+
+    /// Reads the current snapshot from the disk, and records any damage.
+    pub(crate) async fn verify(&self) {
+        let Some((name, _)) = self.current.lock().await.clone() else { return };
+        let disk = self.disk.clone();
+        let verified = self.run_offloaded(move || {
+            disk.evict(&name);
+            read(&*disk, &name).map(drop)
+        });
+        if verified.await.is_err() {
+            // The slow read does not hold the lock, so a newer snapshot may have replaced the file. This read decides.
+            let _ = self.current().await;
+        }
+    }
+
+    pub(crate) fn damage(&self) -> Option<Damage> {
+        self.damage.lock().clone()
+    }
+
+    pub(crate) fn needs_repair(&self) -> bool {
+        self.damage.lock().as_ref().is_some_and(|damage| damage.unrepaired.is_some())
+    }
+
+    fn mark_repaired(&self) {
+        if let Some(damage) = &mut *self.damage.lock() {
+            damage.unrepaired = None;
+        }
     }
 
     async fn run_offloaded<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
@@ -138,6 +194,10 @@ fn save(disk: &dyn SnapshotDisk, name: &str, meta: &SnapshotMeta, bytes: &Bytes)
         hasher.update(piece);
     }
     disk.save(name, &[MAGIC, &hasher.finalize().to_le_bytes(), &length, &meta, bytes])
+}
+
+fn read(disk: &dyn SnapshotDisk, name: &str) -> io::Result<(SnapshotMeta, Bytes)> {
+    Ok(parse(name, &disk.load(name)?)?)
 }
 
 fn parse(name: &str, file: &Bytes) -> Result<(SnapshotMeta, Bytes), Corruption> {
@@ -199,6 +259,13 @@ impl SnapshotDisk for SnapshotDir {
 
     fn load(&self, name: &str) -> io::Result<Bytes> {
         retry(|| std::fs::read(self.path.join(name))).map(Into::into)
+    }
+
+    fn evict(&self, name: &str) {
+        if let Ok(file) = std::fs::File::open(self.path.join(name)) {
+            // If this fails, the cached copy is verified instead.
+            let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        }
     }
 
     fn keep_only(&self, name: &str) -> io::Result<()> {

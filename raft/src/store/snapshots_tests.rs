@@ -129,3 +129,20 @@ async fn snapshot_encoded_during_shutdown_is_not_written() {
     assert!(files.keep_only(SNAPSHOT_9).is_err());
     assert_eq!(names(dir.path()), [SNAPSHOT_5]);
 }
+
+#[tokio::test]
+async fn damaged_snapshot_is_withheld_until_it_is_replaced() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (snapshots, ..) = open(&dir, None).expect("opens without a snapshot");
+    snapshots.save(meta(9), || Bytes::from_static(b"nine")).await.expect("the write succeeds");
+    snapshots.verify().await;
+    assert!(snapshots.damage().is_none());
+    std::fs::remove_file(dir.path().join(SNAPSHOT_9)).expect("the file exists");
+    snapshots.verify().await;
+    snapshots.save(meta(5), || Bytes::from_static(b"five")).await.expect("it is ignored");
+    assert!(snapshots.needs_repair(), "an older snapshot is no repair");
+    assert_eq!(snapshots.current().await.expect("no error"), Some((meta(9), Bytes::new())));
+    snapshots.save(meta(9), || Bytes::from_static(b"nine")).await.expect("the write succeeds");
+    assert_eq!(snapshots.current().await.expect("readable"), Some((meta(9), Bytes::from_static(b"nine"))));
+    assert!(snapshots.damage().is_some(), "the damage is still reported");
+}

@@ -86,3 +86,41 @@ async fn node_catches_up_by_snapshot_after_a_long_outage() {
     wait_until_applied(&nodes, proposed.log_index).await;
     assert_eq!(state_bytes(&nodes[0].cluster), state_bytes(&nodes[1].cluster));
 }
+
+/// Starts a site of one node whose setpoint is 210, and flips one bit of its snapshot file.
+async fn site_with_damaged_snapshot() -> Node {
+    let node = Node::start_with("a", tempfile::tempdir().expect("a directory"), None, frequent_snapshots).await;
+    node.cluster.initialize(node.info()).await.expect("a site");
+    crate::harness::apply_site(&node.cluster).await;
+    for number in 1..=210 {
+        propose(&node.cluster, number).await;
+    }
+    wait_for_snapshots(&node).await;
+    let mut files = std::fs::read_dir(node.dir.path().join("snapshot")).expect("a directory");
+    let path = files.next().expect("a snapshot").expect("an entry").path();
+    let mut bytes = std::fs::read(&path).expect("a file");
+    bytes[100] ^= 1;
+    std::fs::write(path, bytes).expect("the write succeeds");
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_snapshot_is_rewritten_for_a_joining_node() {
+    let first = site_with_damaged_snapshot().await;
+    let joiner = Node::start("b").await;
+    tokio::time::timeout(TEST_TIMEOUT, joiner.join(&first)).await.expect("a join");
+    assert!(first.cluster.snapshot_damage().is_some(), "the damage must be reported");
+    let index = propose(&first.cluster, 211).await.log_index;
+    let nodes = [first, joiner];
+    wait_until_applied(&nodes, index).await;
+    assert_eq!(state_bytes(&nodes[0].cluster), state_bytes(&nodes[1].cluster));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_snapshot_is_rewritten_at_an_orderly_stop() {
+    let node = site_with_damaged_snapshot().await;
+    node.cluster.shutdown().await;
+    let (dir, address) = node.kill();
+    let node = Node::start_with("a", dir, Some(address), frequent_snapshots).await;
+    assert_eq!(setpoint_value(&node.cluster), Some(Value::F64(210.0)));
+}
