@@ -108,7 +108,7 @@ mod tests {
             drift_ppm: 10_000,
         };
         let at = Timestamp::from_millis(0);
-        Session { id, seq, alive: true, opened: at, renewed: at, ended: None, terms }
+        Session { id, seq, alive: true, opened: at, renewed: at, lapse: Duration::ZERO, ended: None, terms }
     }
 
     #[test]

@@ -142,7 +142,16 @@ mod tests {
     /// Returns a session without clock drift, for which a leader waits 1,900 ms.
     fn session(id: SessionId, seq: u64) -> Session {
         let terms = LeaseTerms { drift_ppm: 0, ..LeaseTerms::default() };
-        Session { id, seq, alive: true, opened: Timestamp::default(), renewed: Timestamp::default(), ended: None, terms }
+        Session {
+            id,
+            seq,
+            alive: true,
+            opened: Timestamp::default(),
+            renewed: Timestamp::default(),
+            lapse: Duration::ZERO,
+            ended: None,
+            terms,
+        }
     }
 
     fn leading() -> Expiry {

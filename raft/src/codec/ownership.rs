@@ -47,6 +47,7 @@ pub(super) fn sessions_to_wire(sessions: &BTreeMap<NodeId, Session>) -> Vec<v1::
         seq: session.seq,
         opened_unix_ns: session.opened.0,
         renewed_unix_ns: session.renewed.0,
+        lapse_ns: nanos(session.lapse),
         ended_unix_ns: session.ended.map(|ended| ended.0),
         terms: Some(terms_to_wire(&session.terms)),
     };
@@ -60,6 +61,7 @@ pub(super) fn session_from_wire(record: v1::SessionRecord) -> Result<(NodeId, Se
         alive: record.ended_unix_ns.is_none(),
         opened: Timestamp(record.opened_unix_ns),
         renewed: Timestamp(record.renewed_unix_ns),
+        lapse: Duration::from_nanos(record.lapse_ns),
         ended: record.ended_unix_ns.map(Timestamp),
         terms: terms_from_wire(required("sessions.terms", record.terms)?),
     };

@@ -88,7 +88,8 @@ mod tests {
     fn session(id: SessionId, seq: u64, opened: i64, renewed: i64) -> BTreeMap<NodeId, Session> {
         let second = Duration::from_secs(1);
         let terms = LeaseTerms { lease: 5 * second, renew: second, guard: second, drift_ppm: 0 };
-        [(NodeId(1), Session { id, seq, alive: true, opened: at(opened), renewed: at(renewed), ended: None, terms })].into()
+        [(NodeId(1), Session { id, seq, alive: true, opened: at(opened), renewed: at(renewed), lapse: Duration::ZERO, ended: None, terms })]
+            .into()
     }
 
     #[test]

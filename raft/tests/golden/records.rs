@@ -302,7 +302,16 @@ fn version_0_1_state() -> Dump {
 /// Returns a state that also has sessions, takeovers, reach reports, write holds, drifts and quarantines.
 fn state() -> Dump {
     let terms = terms();
-    let alive = Session { id: SessionId(8), seq: 9, alive: true, opened: Timestamp(2), renewed: Timestamp(3), ended: None, terms };
+    let alive = Session {
+        id: SessionId(8),
+        seq: 9,
+        alive: true,
+        opened: Timestamp(2),
+        renewed: Timestamp(3),
+        lapse: Duration::ZERO,
+        ended: None,
+        terms,
+    };
     let ended = Session { id: SessionId(5), alive: false, ended: Some(Timestamp(4)), ..alive };
     let vacancy = Vacancy { from: NodeId(17), cause: TakeoverCause::SessionExpired, last_renewal: Timestamp(3), since: Timestamp(4) };
     let owned = Ownership {

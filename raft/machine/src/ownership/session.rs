@@ -24,14 +24,15 @@
 //!
 //! [`LogCommand::ExpireSession`]: crate::LogCommand::ExpireSession
 
-use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::cluster::nodes::unknown_node;
 use crate::invariant::Invariant;
 use crate::ownership::{OwnerExit, reaches};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Session, TakeoverCause};
+use crate::{FeatureLevel, Machine};
 use labkeeper_model::{ErrorCode, LeaseTerms, NodeId, SessionId};
+use std::time::Duration;
 
 impl Machine {
     pub(crate) fn open_session(
@@ -56,7 +57,7 @@ impl Machine {
         // largest id, unless a dump was damaged.
         let newest = self.sessions.values().map(|current| current.id).fold(self.last_session, SessionId::max);
         let id = newest.next();
-        let session = Session { id, seq: 0, alive: true, opened: self.time, renewed: self.time, ended: None, terms };
+        let session = Session { id, seq: 0, alive: true, opened: self.time, renewed: self.time, lapse: Duration::ZERO, ended: None, terms };
         self.last_session = id;
         let earlier = self.sessions.insert(node, session);
         self.violation_log.check(
@@ -69,7 +70,11 @@ impl Machine {
         effects.push(Effect::SessionChanged { node });
         if let Some(earlier) = earlier {
             self.end_device_moves(earlier.id, u64::MAX, effects);
-            self.regrant_after_restart(node, OwnerExit { cause: TakeoverCause::Restarted, last_renewal: earlier.renewed }, effects);
+            self.regrant_after_restart(
+                node,
+                OwnerExit { cause: TakeoverCause::Restarted, last_renewal: earlier.last_timely_renewal() },
+                effects,
+            );
         }
         self.clear_node_lost(node, effects);
         self.review_placement(effects);
@@ -107,6 +112,9 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::AlreadyDecided, format!("renewal {seq} of session {session} comes after {newest}")));
         }
         if let Some(current) = self.sessions.get_mut(&node) {
+            if self.feature_level >= FeatureLevel::Four {
+                current.lapse = current.lapse_after_renewal(self.time);
+            }
             (current.seq, current.renewed) = (seq, self.time);
         }
         effects.push(Effect::SessionRenewed { node });

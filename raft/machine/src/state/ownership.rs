@@ -18,10 +18,33 @@ pub struct Session {
     pub opened: Timestamp,
     /// When the session was last renewed. Opening it counts as the first renewal.
     pub renewed: Timestamp,
+    /// If the newest renewals came too late to extend the lease, the time from the last one that did until `renewed`. Otherwise zero.
+    /// Always zero below feature level 4.
+    pub lapse: Duration,
     /// When the session ended; `None` while it is alive.
     pub ended: Option<Timestamp>,
     /// The terms from which the node computes its lease, and from which the leader computes how long to wait before it expires the session.
     pub terms: LeaseTerms,
+}
+
+impl Session {
+    /// Returns the value of `lapse` after a renewal at `now`. Renewals that have waited for a stalled log arrive together. A later
+    /// one shows that the node still uses the session.
+    pub(crate) fn lapse_after_renewal(&self, now: Timestamp) -> Duration {
+        let interval = now.saturating_since(self.renewed);
+        if interval > self.terms.lease {
+            interval
+        } else if !self.lapse.is_zero() && interval < self.terms.renew / 2 {
+            self.lapse.saturating_add(interval)
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Returns the time of the last renewal that extended the lease.
+    pub(crate) fn last_timely_renewal(&self) -> Timestamp {
+        Timestamp(self.renewed.0.saturating_sub(i64::try_from(self.lapse.as_nanos()).unwrap_or(i64::MAX)))
+    }
 }
 
 /// The ownership of a segment.
