@@ -33,6 +33,7 @@ mod interruptions;
 mod keys;
 mod logbook;
 mod measure;
+mod measure_access;
 pub mod metrics;
 pub mod notifications;
 pub mod operate;

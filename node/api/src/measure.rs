@@ -1,13 +1,14 @@
-//! Reads that involve the owner of a segment (ADR 0037). Neither kind makes a log entry.
+//! Reads that involve the owner of a segment (ADR 0037). Only the measurement of a restricted tag makes a log entry.
 //!
 //! | read | the owner | if the owner does not answer |
 //! |---|---|---|
 //! | `MeasureTags` | reads the device | retry until the deadline, at whichever node owns the segment by then |
 //! | `GetTags` of a setpoint or readback | reads the device if it was written since | the local sample, stale if a setpoint may be newer |
 
+use crate::commit::Proposals;
 use crate::error::ApiError;
 use crate::tags::{Tags, check_named_tags_exist, selectors};
-use crate::{request, wire};
+use crate::{measure_access, request, wire};
 use futures::future::{join_all, try_join_all};
 use labkeeper_field::measure::read_owned;
 use labkeeper_field::telemetry::readings::stale_after;
@@ -46,14 +47,34 @@ impl Tags {
     /// Fails if the request is malformed or selects too many tags, or if an owner is too old or does not answer before the deadline.
     pub async fn measure(&self, request: &v1::MeasureTagsRequest) -> Result<v1::MeasureTagsResponse, ApiError> {
         let until = request::wait_until(request.wait_ms_max)?;
+        self.measure_selected(self.select_for_measurement(request)?, until).await
+    }
+
+    /// Like [`Tags::measure`], for a client's request. It also fails if the caller may not measure one of the tags.
+    pub(crate) async fn measure_for_caller(
+        &self,
+        proposals: &Proposals,
+        request: &v1::MeasureTagsRequest,
+    ) -> Result<v1::MeasureTagsResponse, ApiError> {
+        let until = request::wait_until(request.wait_ms_max)?;
+        let tags = self.select_for_measurement(request)?;
+        measure_access::authorize(proposals, &tags).await?;
+        self.measure_selected(tags, until).await
+    }
+
+    fn select_for_measurement(&self, request: &v1::MeasureTagsRequest) -> Result<Vec<v1::TagReading>, ApiError> {
         if request.selectors.is_empty() {
             return Err(ApiError::new(ErrorCode::BadSelector, "selectors: name at least one tag or glob to measure"));
         }
-        let mut tags = self.readings(&selectors(&request.selectors)?);
+        let tags = self.readings(&selectors(&request.selectors)?);
         check_named_tags_exist(&request.selectors, usize::MAX, &tags)?;
         if tags.len() > MEASURE_TAGS_MAX {
             return Err(ApiError::new(ErrorCode::TooLarge, format!("too many tags to measure: {} (limit {MEASURE_TAGS_MAX})", tags.len())));
         }
+        Ok(tags)
+    }
+
+    async fn measure_selected(&self, mut tags: Vec<v1::TagReading>, until: Instant) -> Result<v1::MeasureTagsResponse, ApiError> {
         self.measure_readings(&mut tags, until).await?;
         for reading in &mut tags {
             let has_value = matches!(Quality::try_from(quality(reading)), Ok(Quality::Good | Quality::Uncertain(_)));

@@ -29,6 +29,7 @@ impl From<&TagSpec> for v1::Tag {
             safe,
             dangerous,
             setpoint_alarm,
+            measure_needs_operate,
             alarms,
             action,
             select,
@@ -63,6 +64,7 @@ impl From<&TagSpec> for v1::Tag {
             safe: safe.as_ref().map(Into::into),
             dangerous: *dangerous,
             no_setpoint_alarm: !setpoint_alarm,
+            measure_needs_operate: *measure_needs_operate,
             two_person: *two_person,
             alarms: alarms.iter().map(Into::into).collect(),
             action: action.as_ref().map(|ActionSpec { probe, within, timeout, parameters }| v1::Action {
@@ -114,6 +116,7 @@ impl TryFrom<v1::Tag> for TagSpec {
             safe: value_opt(tag.safe).map_err(|e| e.within("safe"))?,
             dangerous: tag.dangerous,
             setpoint_alarm: !tag.no_setpoint_alarm,
+            measure_needs_operate: tag.measure_needs_operate,
             two_person: tag.two_person,
             alarms: alarms.map(|(i, a)| AlarmSpec::try_from(a).map_err(|e| e.within(&format!("alarms.{i}")))).collect::<Result<_, _>>()?,
             action: tag

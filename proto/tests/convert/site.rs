@@ -206,6 +206,7 @@ fn takeover_settings_round_trip() {
         safe: Some(Value::F64(20.0)),
         dangerous: true,
         setpoint_alarm: false,
+        measure_needs_operate: true,
         action: Some(ActionSpec {
             probe: Some(name_of("starts")),
             within: Some(Duration::from_secs(3)),

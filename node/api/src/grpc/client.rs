@@ -31,7 +31,7 @@ impl TagService for Services {
     }
 
     async fn measure_tags(&self, request: Request<v1::MeasureTagsRequest>) -> Result<Response<v1::MeasureTagsResponse>, Status> {
-        Ok(Response::new(self.tags.measure(request.get_ref()).await?))
+        Ok(Response::new(self.tags.measure_for_caller(&self.cluster, request.get_ref()).await?))
     }
 
     async fn watch_tags(&self, request: Request<v1::WatchTagsRequest>) -> Result<Response<Self::WatchTagsStream>, Status> {

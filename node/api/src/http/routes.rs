@@ -84,7 +84,7 @@ pub(super) async fn tags(State(api): State<ReadOnlyApi>, query: Parameters<Vec<(
 
 pub(super) async fn measure(State(state): State<HttpState>, body: Body) -> JsonResult<v1::MeasureTagsResponse> {
     let request: v1::MeasureTagsRequest = parse(body)?;
-    Ok(Json(state.services.tags.measure(&request).await?))
+    Ok(Json(state.services.tags.measure_for_caller(&state.services.cluster, &request).await?))
 }
 
 pub(super) async fn set(State(state): State<HttpState>, body: Body) -> JsonResult<v1::SetSetpointResponse> {

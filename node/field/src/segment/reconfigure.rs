@@ -98,6 +98,7 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
         tag.display = TagDisplay::default();
         tag.alarms.clear();
         tag.setpoint_alarm = true;
+        tag.measure_needs_operate = false;
         tag.record = None;
         tag.was.clear();
     }

@@ -145,6 +145,8 @@ pub struct TagSpec {
     pub dangerous: bool,
     /// Whether the loss of a verified setpoint raises the device's `setpoint-lost` alarm.
     pub setpoint_alarm: bool,
+    /// Whether a measurement on request needs the `operate` permission, obeys control locks and is audited.
+    pub measure_needs_operate: bool,
     pub alarms: Vec<AlarmSpec>,
     /// Set if the tag is an action, whose write must not be repeated. `None` for a setpoint.
     pub action: Option<ActionSpec>,
@@ -194,6 +196,7 @@ impl Default for TagSpec {
             safe: None,
             dangerous: false,
             setpoint_alarm: true,
+            measure_needs_operate: false,
             alarms: vec![],
             action: None,
             select: None,

@@ -39,6 +39,7 @@ class TagKeys(TypedDict, total=False):
     takeover: str
     dangerous: bool
     setpoint_alarm: bool
+    measure_needs_operate: bool
     select: bool | str
     two_person: bool
     record: bool | str | Mapping[str, Any]

@@ -134,6 +134,7 @@ fn diff_covers_all_fields_of_devices_and_tags() {
         ("tags.setpoint.safe: none -> \"off\"", |_, t| t.safe = Some(Value::Text("off".into()))),
         ("tags.setpoint.two_person: false -> true", |_, t| t.two_person = true),
         ("tags.setpoint.dangerous: false -> true", |_, t| t.dangerous = true),
+        ("tags.setpoint.measure_needs_operate: false -> true", |_, t| t.measure_needs_operate = true),
         ("tags.setpoint.setpoint_alarm: true -> false", |_, t| t.setpoint_alarm = false),
         ("setpoint_alarm: true -> false", |d, _| d.setpoint_alarm = false),
         ("effect: none -> 1s", |d, _| d.effect = Some(Duration::from_secs(1))),

@@ -70,6 +70,7 @@ fn remaining_key(device: &DeviceSpec) -> Option<String> {
                 ("done", tag.done.is_some()),
                 ("max_age", tag.max_age.is_some()),
                 ("setpoint_alarm", !tag.setpoint_alarm),
+                ("measure_needs_operate", tag.measure_needs_operate),
             ];
             Some(format!("tags.{name}.{}", first(&keys)?))
         })

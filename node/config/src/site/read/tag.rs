@@ -45,6 +45,7 @@ pub(crate) fn read(table: Table<'_>, driver: Option<DriverKind>, base: u16) -> O
         safe: table.get("safe", fence::any_value),
         dangerous: table.get("dangerous", values::flag).unwrap_or_default(),
         setpoint_alarm: table.get("setpoint_alarm", values::flag).unwrap_or(true),
+        measure_needs_operate: table.get("measure_needs_operate", values::flag).unwrap_or_default(),
         alarms: table.list_of_tables("alarms").into_iter().filter_map(alarm::read).collect(),
         action: action(&table),
         select: select(&table),

@@ -200,6 +200,7 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         takeover,
         safe,
         dangerous,
+        measure_needs_operate,
         setpoint_alarm,
         alarms,
         action,
@@ -253,6 +254,9 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
     }
     if !setpoint_alarm {
         table["setpoint_alarm"] = value(false);
+    }
+    if *measure_needs_operate {
+        table["measure_needs_operate"] = value(true);
     }
     if *dangerous {
         table["dangerous"] = value(true);

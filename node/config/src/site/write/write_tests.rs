@@ -78,6 +78,7 @@ verify = { readback = "temperature_setpoint", tolerance = 0.05, relative = 0.01,
 takeover = "reassert"
 safe = 20.0
 setpoint_alarm = false
+measure_needs_operate = true
 dangerous = true
 select = "10s"
 two_person = true

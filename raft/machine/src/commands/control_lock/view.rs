@@ -35,7 +35,10 @@ impl Machine {
     }
 
     /// Checks whether the control locks allow this actor to write any value to a tag.
-    pub(crate) fn check_control_for_any_value(&self, tag: &TagPath, device: &DeviceSpec, actor: &str) -> Result<(), (ErrorCode, String)> {
+    ///
+    /// # Errors
+    /// Returns the code and message if another user holds the lock, or if the device needs a lock and has none.
+    pub fn check_control_for_any_value(&self, tag: &TagPath, device: &DeviceSpec, actor: &str) -> Result<(), (ErrorCode, String)> {
         match self.control_lock_of(tag.device()) {
             Some((scope, lock)) if lock.holder != actor => Err((ErrorCode::ControlTaken, describe_lock(scope, lock))),
             None if device.exclusive => {
