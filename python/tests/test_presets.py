@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 from conftest import LAB, LONG_LEASE
-from harness import Site, on_free_ports, until
+from harness import Site, http, on_free_ports, until
 
 import labkeeper
 from labkeeper import PresetRow
@@ -150,3 +150,9 @@ def test_review_names_missing_permissions_and_another_users_control(tmp_path):
         with furnace.control("device/rack", reason="mine"):
             assert [[refusal[:7] for refusal in row.refusals] for row in cryo.compare_preset("both")] == [[], ["LAB3040", "LAB8004"]]
         assert cryo.restore_preset("both", skip=[LEVEL]).actor == cryo.get(CHILLER).setpoint.actor == "token:c"
+
+
+@pytest.mark.parametrize("route", ["presets/save", "presets/capture", "restores/start"])
+def test_oversized_request_is_refused_before_it_is_parsed(site, route):
+    response = http(site.nodes["lab-a"].http_port, "POST", f"/api/v1/{route}", "x" * (7 << 20))[1]
+    assert "larger than the limit" in json.loads(response)["message"]

@@ -69,8 +69,8 @@ struct DocumentQuery {
     linearizable: bool,
 }
 
-/// Parses a request that may contain images.
-fn parse_large<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
+/// Parses a request that may contain a whole document. Parsing takes many times the memory of the body.
+pub(super) fn parse_large<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
     if body.as_ref().is_ok_and(|bytes| bytes.len() > REQUEST_BYTES_MAX) {
         return Err(ApiError::new(ErrorCode::TooLarge, format!("body: larger than the limit of {REQUEST_BYTES_MAX} bytes")));
     }

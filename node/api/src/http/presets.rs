@@ -1,6 +1,7 @@
 //! HTTP routes for presets and their restores. Each one delegates to its service. A query has the fields of the request message.
 
 use super::HttpState;
+use super::documents::parse_large;
 use super::route_table::Routes;
 use super::routes::{Body, JsonResult, Parameters, parameters, parse};
 use crate::presets;
@@ -33,11 +34,11 @@ async fn compare(State(state): State<HttpState>, query: Parameters<v1::ComparePr
 }
 
 async fn capture(State(state): State<HttpState>, body: Body) -> JsonResult<v1::CapturePresetResponse> {
-    Ok(Json(presets::capture::capture(&state.services, parse(body)?).await?))
+    Ok(Json(presets::capture::capture(&state.services, parse_large(body)?).await?))
 }
 
 async fn save(State(state): State<HttpState>, body: Body) -> JsonResult<v1::SavePresetResponse> {
-    Ok(Json(presets::save(&state.services.cluster, parse(body)?).await?))
+    Ok(Json(presets::save(&state.services.cluster, parse_large(body)?).await?))
 }
 
 async fn list_restores(State(state): State<HttpState>, query: Parameters<v1::ListRestoresRequest>) -> JsonResult<v1::ListRestoresResponse> {
@@ -45,7 +46,7 @@ async fn list_restores(State(state): State<HttpState>, query: Parameters<v1::Lis
 }
 
 async fn start(State(state): State<HttpState>, body: Body) -> JsonResult<v1::StartRestoreResponse> {
-    Ok(Json(presets::restores::start(&state.services, parse(body)?).await?))
+    Ok(Json(presets::restores::start(&state.services, parse_large(body)?).await?))
 }
 
 async fn cancel(State(state): State<HttpState>, body: Body) -> JsonResult<v1::CancelRestoreResponse> {
