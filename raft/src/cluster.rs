@@ -74,7 +74,7 @@ pub(crate) struct Shared {
     pub(crate) member: OnceLock<RunningMember>,
     pub(crate) status: watch::Sender<RaftStatus>,
     pub(crate) recovered: watch::Sender<bool>,
-    /// Serializes attempts to initialize or join a site.
+    /// Serializes attempts to initialize or join a site, or to raise its feature level.
     pub(crate) setup_lock: Mutex<()>,
     /// Serializes membership changes.
     pub(crate) membership_lock: Arc<Mutex<()>>,

@@ -20,6 +20,7 @@ use labkeeper_machine::{FeatureLevel, Operation, RequestOrigin};
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
@@ -51,6 +52,8 @@ impl Cluster {
     /// level. It is safe to retry.
     pub async fn raise_level(&self, actor: &str) -> Result<FeatureLevel, ClusterError> {
         let member = self.require_leader()?;
+        // A refused raise must not delete the backup of a concurrent one.
+        let _guard = self.shared.setup_lock.lock().await;
         let level = FeatureLevel::NEWEST;
         if self.read(|machine| machine.feature_level() >= level) {
             return Ok(level);
@@ -59,12 +62,20 @@ impl Cluster {
             self.read(|machine| machine.nodes().iter().map(|(id, node)| (*id, (node.name.to_string(), node.grpc.clone()))).collect());
         for write in [false, true] {
             if write {
+                // A new leader may not have applied an earlier raise yet. Its backup would already have the new level.
+                self.catch_up().await?;
+                if self.read(|machine| machine.feature_level() >= level) {
+                    return Ok(level);
+                }
                 self.back_up_before(level).await?;
             }
             let responses =
                 nodes.iter().map(|(id, (name, grpc))| self.request_prepare_level(*id == member.identity.node_id, name, grpc, level, write));
             let refusals: Vec<(ErrorCode, String)> = join_all(responses).await.into_iter().filter_map(Result::err).collect();
             if let Some((code, _)) = refusals.first() {
+                if write {
+                    self.discard_backup_before(level).await;
+                }
                 let messages: Vec<&str> = refusals.iter().map(|(_, message)| message.as_str()).collect();
                 return Err(ClusterError::Remote {
                     code: *code,
@@ -76,6 +87,9 @@ impl Cluster {
         let raise =
             command::encode(&Operation::RaiseFeatureLevel { level, members }.into_command(RequestOrigin::new(actor.to_owned(), "")));
         let proposed = member.proposer.propose_unchecked(raise, false, Instant::now() + COMMIT_TIMEOUT).await?;
+        if proposed.reply.is_err() {
+            self.discard_backup_before(level).await;
+        }
         proposed.reply.map_err(ClusterError::Rejected)?;
         Ok(level)
     }
@@ -111,10 +125,22 @@ impl Cluster {
         }
     }
 
+    fn backup_path(&self, level: FeatureLevel) -> Option<PathBuf> {
+        Some(self.shared.options.backup_dir.as_ref()?.join(format!("before-level-{level}.lkb")))
+    }
+
+    /// Deletes the backup of a refused raise. It could be mistaken for the newer backup that the next leader writes.
+    async fn discard_backup_before(&self, level: FeatureLevel) {
+        let Some(path) = self.backup_path(level).filter(|_| self.read(|machine| machine.feature_level() < level)) else { return };
+        let removal = tokio::task::spawn_blocking(move || std::fs::remove_file(path));
+        if !matches!(timeout(RESPONSE_TIMEOUT, removal).await, Ok(Ok(Ok(())))) {
+            tracing::warn!("cannot delete before-level-{level}.lkb after a refused raise; delete it from the backup directory");
+        }
+    }
+
     /// Saves a backup before the feature level is raised. Restoring it is the only way to return to the lower level.
     async fn back_up_before(&self, level: FeatureLevel) -> Result<(), ClusterError> {
-        let Some(dir) = &self.shared.options.backup_dir else { return Ok(()) };
-        let path = dir.join(format!("before-level-{level}.lkb"));
+        let Some(path) = self.backup_path(level) else { return Ok(()) };
         self.back_up_to(path.clone()).await.map_err(|error| ClusterError::Remote {
             code: ErrorCode::BackupFailed,
             message: format!(

@@ -167,3 +167,21 @@ async fn node_that_does_not_support_the_level_cannot_join() {
         "older versions must refuse this directory after the join"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_successful_raise_leaves_a_backup() {
+    let backups = tempfile::tempdir().expect("a directory");
+    let configure = |options: &mut Options| (options.level, options.backup_dir) = (FeatureLevel::One, Some(backups.path().into()));
+    let first = Node::start_with("a", tempfile::tempdir().expect("a directory"), None, configure).await;
+    first.cluster.initialize(first.info()).await.expect("a site");
+    let second = Node::start("b").await;
+    second.join(&first).await;
+    let backup = backups.path().join(format!("before-level-{}.lkb", FeatureLevel::NEWEST));
+    let obstacle = second.dir.path().join("identity.tmp");
+    std::fs::create_dir(&obstacle).expect("free disk space");
+    first.cluster.raise_level("ann").await.expect_err("b cannot mark its data directory");
+    assert!(!backup.exists());
+    std::fs::remove_dir(obstacle).expect("it is empty");
+    first.cluster.raise_level("ann").await.expect("both nodes are ready");
+    assert!(backup.exists());
+}
