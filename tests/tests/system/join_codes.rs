@@ -152,3 +152,17 @@ async fn node_that_lost_its_keys_reports_it_and_rejoins_with_a_code() -> anyhow:
     .await?;
     cluster.finish()
 }
+
+#[tokio::test]
+async fn closing_a_site_without_users_warns_and_so_does_doctor() -> anyhow::Result<()> {
+    let cluster = Cluster::uninitialised(1, Lab::for_nodes(1)?).await?;
+    for step in ["init", "secure"] {
+        cluster.run_on_admin_socket(0, &["cluster", step]).await?.with_code(0)?;
+    }
+    let closed = cluster.run_on_admin_socket(0, &["access", "close"]).await?.with_code(0)?;
+    ensure!(closed.err.contains("labkeeper user add"), "{closed:?}");
+    let config = cluster.nodes[0].config().display().to_string();
+    let doctor = cluster.run_as_admin(&["doctor", "--config", &config]).await?;
+    ensure!(doctor.out.contains("labkeeper user add"), "{doctor:?}");
+    cluster.finish()
+}

@@ -1,12 +1,15 @@
 //! `labkeeper access`: turns authentication on (`close`) or off (`open`), and lists the clients that it would lock out.
 
-use super::{call_idempotent, print_result, time};
+use super::{call_idempotent, print_result, time, who_am_i};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
-use crate::output::{Output, columns, row};
+use crate::output::{Output, columns, note, row};
 use labkeeper_proto::v1;
 use serde_json::{Value, json};
+
+pub(crate) const NO_USERS: &str = "authentication is on, but the site has no enabled user, so nobody can log in";
+pub(crate) const NO_USERS_REMEDY: &str = "run `labkeeper user add NAME admin` with a node's admin.sock as --endpoint";
 
 /// Show, enable or disable authentication
 #[derive(Debug, clap::Args)]
@@ -53,7 +56,20 @@ pub(crate) async fn run(args: AccessArgs) -> Result<(), CliError> {
     };
     let request = v1::SetAccessRequest { closed, reason, id: new_id() };
     call_idempotent(&client, async |mut node| node.set_access(request.clone()).await).await?;
+    if closed && has_no_users(&client).await {
+        note(format!("warning: {NO_USERS}; {NO_USERS_REMEDY}"));
+    }
     print_result(output, &json!({ "closed": closed }), headline(closed))
+}
+
+/// Returns whether the site requires authentication and has no enabled user. Returns false if the caller cannot find that out.
+pub(crate) async fn is_closed_without_users(client: &Client) -> bool {
+    who_am_i(client).await.is_ok_and(|identity| identity.closed) && has_no_users(client).await
+}
+
+async fn has_no_users(client: &Client) -> bool {
+    let listed = call_idempotent(client, async |mut node| node.list_people(v1::ListPeopleRequest {}).await).await;
+    listed.is_ok_and(|listed| listed.people.iter().all(|user| user.disabled))
 }
 
 const fn headline(closed: bool) -> &'static str {

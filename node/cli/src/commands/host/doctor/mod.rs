@@ -6,6 +6,7 @@ mod site;
 
 use super::node::LocalNodeArgs;
 use crate::client::local_node;
+use crate::commands::cluster::access::authentication::{NO_USERS, NO_USERS_REMEDY, is_closed_without_users};
 use crate::commands::cluster::status;
 use crate::commands::tags::alarms;
 use crate::error::CliError;
@@ -79,6 +80,9 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
             let listed = alarms::fetch(&client, v1::ListAlarmsRequest::default()).await.unwrap_or_default();
             findings.extend(site::other_sites(&status, &listed.alarms));
             findings.extend(site::findings(&status, labkeeper_host::clock::host_time().as_millis()));
+            if status.initialised && is_closed_without_users(&client).await {
+                findings.push(Finding::warning("users", NO_USERS, NO_USERS_REMEDY));
+            }
         }
         other => {
             let reason = other.map_or_else(
