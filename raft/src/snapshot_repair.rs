@@ -9,7 +9,7 @@ use openraft_rt::WatchReceiver as _;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Interval between reads of the file. An idle site replaces its snapshot after about ten intervals. The largest file takes seconds to read.
+/// Interval between reads of the file. An idle site replaces its snapshot after about ten intervals. A read can take seconds.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(600);
 /// Interval between checks for recorded damage. It equals the longest delay between the attempts to send a snapshot.
 const DAMAGE_POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -122,5 +122,6 @@ async fn damaged_snapshot_is_rewritten_at_an_orderly_stop() {
     node.cluster.shutdown().await;
     let (dir, address) = node.kill();
     let node = Node::start_with("a", dir, Some(address), frequent_snapshots).await;
+    tokio::time::timeout(TEST_TIMEOUT, node.cluster.wait_until_recovered()).await.expect("recovery");
     assert_eq!(setpoint_value(&node.cluster), Some(Value::F64(210.0)));
 }
