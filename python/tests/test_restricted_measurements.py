@@ -46,4 +46,4 @@ def test_restricted_measurement_needs_operate_obeys_locks_and_is_audited(tmp_pat
                 bob.measure(COUNTS)
             assert viewer.get(COUNTS).value is None, "a refused measurement has read the device"
             assert ann.measure(COUNTS).is_good
-        assert [row["actor"] for row in site.json("audit", "ls") if (row["action"], row["target"]) == ("permit", COUNTS)] == ["token:ann"]
+        assert [row["by"] for row in site.json("audit", "ls") if (row["action"], row["target"]) == ("permit", COUNTS)] == ["token:ann"]
