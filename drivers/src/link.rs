@@ -12,10 +12,11 @@
 
 use crate::driver::DriverError;
 use crate::gate::GateHandshake;
+use labkeeper_host::resolver;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 /// The timeout for opening a connection. The first SYN is retransmitted after 1 s, so after one lost packet another second remains for the
@@ -79,7 +80,7 @@ impl Link {
     /// Tries each address that the host name resolves to.
     async fn connect(&self) -> io::Result<TcpStream> {
         let mut last_error = io::Error::new(io::ErrorKind::InvalidInput, "the host name resolves to no usable address");
-        for peer in lookup_host(self.peer()).await? {
+        for peer in resolver::resolve(self.peer(), CONNECT_TIMEOUT).await? {
             match self.connect_to(peer).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => last_error = error,

@@ -14,12 +14,13 @@ use crate::descriptor::descriptor;
 use crate::link::CONNECT_TIMEOUT;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use labkeeper_host::resolver;
 use labkeeper_model::site::{DeviceSpec, Fencing};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use tokio::net::{TcpSocket, UdpSocket, lookup_host};
+use tokio::net::{TcpSocket, UdpSocket};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The attempts of one check. Two lost packets do not make it fail.
@@ -39,15 +40,12 @@ pub fn check(devices: &[&DeviceSpec], source: Option<IpAddr>, is_routine: bool) 
         Ok(runtime) => runtime,
         Err(error) => return vec![Err(error.kind()); devices.len()],
     };
-    let results = runtime.block_on(join_all(devices.iter().map(|device| check_device(device, source, is_routine))));
-    // Do not wait for a name server that does not respond.
-    runtime.shutdown_background();
-    results
+    runtime.block_on(join_all(devices.iter().map(|device| check_device(device, source, is_routine))))
 }
 
 /// Returns the addresses of `host:port`, or none if the look-up fails.
 pub(crate) async fn resolve(address: &str) -> Vec<SocketAddr> {
-    lookup_host(address).await.into_iter().flatten().collect()
+    resolver::resolve(address, CONNECT_TIMEOUT).await.unwrap_or_default()
 }
 
 async fn check_device(device: &DeviceSpec, source: Option<IpAddr>, is_routine: bool) -> Result<(), io::ErrorKind> {

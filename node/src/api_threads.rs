@@ -1,4 +1,4 @@
-//! The threads that serve clients. Device polling and lease renewal run on other threads, so requests cannot block them.
+//! The threads that serve clients and outputs. Device polling and lease renewal run on other threads, so these cannot block them.
 
 use labkeeper_host::StartError;
 use tokio::runtime::{Builder, Handle};
@@ -10,6 +10,8 @@ pub(crate) struct ApiThreads {
     pub(crate) clients: Handle,
     /// Serves `listen.view`. That port may be open to anonymous viewers, whose requests must not delay those of operators.
     pub(crate) view: Handle,
+    /// Sends notifications and history. Their libraries look up names on a runtime's blocking threads, and a hang could use up all of them.
+    pub(crate) outputs: Handle,
 }
 
 impl ApiThreads {
@@ -22,7 +24,7 @@ impl ApiThreads {
         let clients = runtime("api", std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2)))?;
         // One thread serves the fifty viewers that the port admits.
         let view = if has_view { runtime("view", 1)? } else { clients.clone() };
-        Ok(Self { clients, view })
+        Ok(Self { clients, view, outputs: runtime("outputs", 1)? })
     }
 }
 

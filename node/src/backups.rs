@@ -9,8 +9,10 @@ use crate::reserve;
 use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
 use labkeeper_host::clock;
+use labkeeper_host::hang::BACKUP_DISK;
 use labkeeper_machine::text::MESSAGE_LEN_MAX;
 use labkeeper_model::{CommandId, ErrorCode, Name, Timestamp};
+use labkeeper_raft::run_blocking;
 use labkeeper_supervision::{ChildError, Context};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -94,7 +96,7 @@ fn alarm_text(failures: &[String]) -> String {
 
 /// Copies history files to `dir/SITE/NODE`, so that nodes and sites can share a directory. Returns whether all files have a copy.
 async fn copy_history(dir: &Path, config: &NodeConfig, status: &StatusSource) -> io::Result<bool> {
-    if dir.starts_with(&config.data_dir) && reserve::is_low_on_space(&config.data_dir) {
+    if dir.starts_with(&config.data_dir) && run_blocking(|| reserve::is_low_on_space(&config.data_dir)) {
         return Err(io::Error::other("the remaining disk space is reserved for the log"));
     }
     let Some(site) = status.cluster.read(labkeeper_machine::Machine::first_site_id) else { return Ok(false) };
@@ -111,7 +113,7 @@ fn is_older(created: Option<Timestamp>, age: Duration) -> bool {
 /// Lists this node's backups, oldest first, and publishes the time of the newest in the node's status.
 async fn refresh_backups(config: &NodeConfig, status: &StatusSource) -> io::Result<Vec<(Timestamp, PathBuf)>> {
     let (dir, node) = (config.backup.dir.clone(), config.name.clone());
-    let backups = spawn_blocking(move || list_backups(&dir, &node, clock::now())).await??;
+    let backups = spawn_blocking(move || BACKUP_DISK.call(|| list_backups(&dir, &node, clock::now()))).await??;
     *status.last_backup.lock() = backups.last().map(|(created, _)| *created);
     Ok(backups)
 }
@@ -121,7 +123,7 @@ async fn back_up_if_due(config: &NodeConfig, status: &StatusSource) -> io::Resul
     if !is_older(backups.last().map(|(created, _)| *created), config.backup.every) {
         return Ok(());
     }
-    if config.backup.dir.starts_with(&config.data_dir) && reserve::is_low_on_space(&config.data_dir) {
+    if config.backup.dir.starts_with(&config.data_dir) && run_blocking(|| reserve::is_low_on_space(&config.data_dir)) {
         return Err(io::Error::other("the remaining disk space is reserved for the log"));
     }
     let now = clock::now();

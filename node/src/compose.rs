@@ -8,6 +8,7 @@
 //!   ├── telemetry    relay, peers, rate
 //!   ├── history      recorder, fetcher, sinks          quarantined if it keeps failing; the rest keeps running
 //!   ├── upkeep       backups, reserve, predecessors    guards against mistakes, full disks and a previous cluster's return
+//!   ├── names        looks up the host names of nodes and devices, and saves their addresses
 //!   ├── notify       sends alarm notifications while the node is the leader
 //!   ├── self-check   detects that this node is stalled, and then gives up leadership
 //!   ├── watchdog     sends keep-alive messages to systemd
@@ -105,7 +106,7 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         node.worker("recorder", NodeContext::recorder),
         node.worker("fetcher", NodeContext::fetcher),
         #[cfg(any(feature = "postgres", feature = "nats"))]
-        node.worker("sinks", |node, ctx| labkeeper_outputs::sinks::run(node.sinks(), ctx)),
+        node.output_worker("sinks", |node, ctx| labkeeper_outputs::sinks::run(node.sinks(), ctx)),
     ];
     let upkeep = vec![
         node.worker("backups", NodeContext::backups),
@@ -136,7 +137,8 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         ChildSpec::supervisor("telemetry", one_for_one(telemetry)),
         ChildSpec { on_give_up: OnGiveUp::Quarantine, ..ChildSpec::supervisor("history", one_for_one(history)) },
         ChildSpec::supervisor("upkeep", one_for_one(upkeep)),
-        node.worker("notify", |node, ctx| notify::run(node.notify(), ctx)),
+        node.worker("names", NodeContext::host_names),
+        node.output_worker("notify", |node, ctx| notify::run(node.notify(), ctx)),
         node.worker("self-check", NodeContext::self_check),
         node.worker("watchdog", NodeContext::watchdog),
         ChildSpec::supervisor("ownership", ownership),

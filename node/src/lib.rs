@@ -15,6 +15,7 @@ mod api_threads;
 mod backups;
 pub mod compose;
 pub mod disk_probe;
+mod host_names;
 mod node_context;
 pub mod observe;
 pub mod offline_data;

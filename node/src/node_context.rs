@@ -41,6 +41,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument as _;
 
 /// The workers that run in a rehearsal, which is a trial restore of a site. None of them contacts a device or another host, and all other
 /// workers stay idle. Without `session`, the node owns no segment. Without `backups`, it cannot displace the real site's backups in a
@@ -96,6 +97,7 @@ impl NodeContext {
         if let Some(address) = config.listen_metrics {
             http.push((HttpPortKind::Metrics, start::bind("listen.metrics", address)?));
         }
+        crate::host_names::load(&config.data_dir);
         let cluster = start::open_cluster(&config).await?;
         let me = start::node_info(&config, cluster.instance());
         tracing::info!(node = %me.name, grpc = me.grpc, http = me.http, version = labkeeper_host::VERSION, "started");
@@ -172,6 +174,19 @@ impl NodeContext {
         }
         let node = self.clone();
         ChildSpec::worker(id, move |ctx| run(node.clone(), ctx))
+    }
+
+    /// Like [`Self::worker`], for a worker that runs on the threads of the outputs.
+    pub(crate) fn output_worker<F, W>(&self, id: &'static str, run: F) -> ChildSpec
+    where
+        F: Fn(Self, Context) -> W + Send + Sync + 'static,
+        W: Future<Output = Result<(), ChildError>> + Send + 'static,
+    {
+        self.worker(id, move |node, ctx| {
+            let runtime = node.api_threads.outputs.clone();
+            let work = run(node, ctx);
+            async move { AbortOnDropHandle::new(runtime.spawn(work.in_current_span())).await? }
+        })
     }
 
     pub(crate) async fn grpc(self, ctx: Context) -> Result<(), ChildError> {
@@ -292,6 +307,10 @@ impl NodeContext {
 
     pub(crate) async fn backups(self, ctx: Context) -> Result<(), ChildError> {
         crate::backups::run(self.config, self.status, self.backup_alarm, ctx).await
+    }
+
+    pub(crate) async fn host_names(self, ctx: Context) -> Result<(), ChildError> {
+        crate::host_names::run(self.cluster, self.config.data_dir.clone(), ctx).await
     }
 
     pub(crate) async fn reserve(self, ctx: Context) -> Result<(), ChildError> {

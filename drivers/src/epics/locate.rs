@@ -5,11 +5,12 @@
 use crate::driver::DriverError;
 use crate::link::CONNECT_TIMEOUT;
 use labkeeper_epics::ca::search;
+use labkeeper_host::resolver;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
-use tokio::net::{UdpSocket, lookup_host};
+use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long to wait for the replies to one round of searches. A server on the lab's network replies within milliseconds.
@@ -29,7 +30,8 @@ pub(super) struct Searcher {
 impl Searcher {
     pub(super) async fn open(address: &str, source: Option<IpAddr>) -> Result<Self, DriverError> {
         let open = async {
-            let to = lookup_host(address).await?.find(SocketAddr::is_ipv4).ok_or(io::Error::other("it has no IPv4 address"))?;
+            let addresses = resolver::resolve(address, CONNECT_TIMEOUT).await?;
+            let to = addresses.into_iter().find(SocketAddr::is_ipv4).ok_or(io::Error::other("it has no IPv4 address"))?;
             let local = (source.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), 0);
             // Linux refuses a broadcast address as the peer of a socket that may not broadcast. Nothing is sent by this test.
             let is_broadcast =

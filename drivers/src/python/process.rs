@@ -5,6 +5,7 @@
 
 use super::wire::{self, FromDriverKind, pb};
 use crate::driver::DriverError;
+use labkeeper_host::ThreadLimit;
 use labkeeper_model::site::PythonOptions;
 use rustix::net::{SendFlags, Shutdown};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -29,6 +30,9 @@ const LINE_BYTES_MAX: u64 = 500;
 const LINES_PER_S_MAX: u32 = 100;
 /// How long to wait for the last output. It is available immediately, unless a child that has left the process group holds the pipe open.
 const TAIL_WAIT: Duration = Duration::from_millis(100);
+
+/// The threads that start processes, because the disk with the drivers may hang. A start takes milliseconds, so few threads are enough.
+static STARTS: ThreadLimit = ThreadLimit::new(4);
 
 /// The directory into which `labkeeper driver install` installs code. It has one environment for each digest.
 #[derive(Clone, Debug)]
@@ -96,8 +100,15 @@ pub async fn run_driver_process(installed: InstalledDrivers, digest: String, por
 async fn run(installed: &InstalledDrivers, digest: &str, port: &OwnedFd) -> io::Result<String> {
     // This socket never carries priority data, so this task wakes only when the socket is closed.
     let watched = AsyncFd::with_interest(port.try_clone()?, Interest::PRIORITY)?;
-    let mut command = installed.command(digest, "labkeeper.driver._runtime")?;
-    let mut child = command.stdin(port.try_clone()?).stdout(Stdio::null()).stderr(Stdio::piped()).process_group(0).spawn()?;
+    let (installed, code, stdin) = (installed.clone(), digest.to_owned(), port.try_clone()?);
+    let start = STARTS.run(move || {
+        let mut command = installed.command(&code, "labkeeper.driver._runtime")?;
+        command.stdin(stdin).stdout(Stdio::null()).stderr(Stdio::piped()).process_group(0).spawn()
+    });
+    let mut child = tokio::select! {
+        child = start => child?,
+        _ = watched.ready(Interest::PRIORITY) => return Err(io::Error::other("the node has closed the connection")),
+    };
     let group = KillGroupOnDrop(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
     tracing::info!(pid = child.id(), digest, "driver process started");
     let tail = tokio::spawn(log_output(child.stderr.take(), child.id()));

@@ -121,11 +121,13 @@ pub fn main(node: NodeProgram, build: Build) -> ExitCode {
     } else {
         parse(argv).and_then(|arguments| arguments.map_or(Ok(()), |arguments| run(arguments, node)))
     };
+    // A failed node must exit even if its log output is blocked, so that it can be restarted.
+    let can_write = labkeeper_host::flush_log();
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let text = error.to_string();
-            if !text.is_empty() {
+            if can_write && !text.is_empty() {
                 output::note(text);
             }
             error.exit_code()

@@ -11,13 +11,14 @@ use super::serial::{PortError, SerialPort};
 use super::settings::LineSettings;
 use super::state_file::{StateFile, StateFileError};
 use super::turn::{Turn, Turns};
+use labkeeper_host::resolver;
 use labkeeper_model::Epoch;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -146,6 +147,11 @@ impl Gate {
 
     /// Serves until the future is dropped, which closes all connections.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
+        if let GateTarget::Tcp(address) = &self.options.device
+            && let Some((name, _)) = resolver::name_and_port(address)
+        {
+            resolver::refresh(name);
+        }
         let waiting = Arc::new(Semaphore::new(WAITING_MAX));
         let mut connections = JoinSet::new();
         loop {
@@ -240,7 +246,10 @@ impl Gate {
 
     async fn connect_and_forward(&self, node: &TcpStream, turn: Turn) -> io::Result<CloseReason> {
         match &self.options.device {
-            GateTarget::Tcp(address) => self.forward(node, &timeout(self.options.connect_timeout, connect(address)).await??, turn).await,
+            GateTarget::Tcp(address) => {
+                self.forward(node, &timeout(self.options.connect_timeout, connect(address, self.options.connect_timeout)).await??, turn)
+                    .await
+            }
             GateTarget::Serial(path, settings) => self.forward_serial(node, path, *settings, turn).await,
         }
     }
@@ -286,9 +295,9 @@ async fn read_claim(node: &mut TcpStream) -> Result<Claim, String> {
 }
 
 /// Connects with zero linger. Any close, including kill -9 of the gate, then resets the connection and discards the kernel's queue.
-async fn connect(address: &str) -> io::Result<TcpStream> {
+async fn connect(address: &str, connect_timeout: Duration) -> io::Result<TcpStream> {
     let mut last_error = io::Error::new(io::ErrorKind::InvalidInput, "the host name resolves to no address");
-    for address in lookup_host(address).await? {
+    for address in resolver::resolve(address, connect_timeout).await? {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.set_zero_linger()?;
         socket.set_nodelay(true)?;

@@ -1,14 +1,18 @@
-//! The host's services for a Labkeeper process: clocks, shutdown signals and logging.
+//! The host's services for a Labkeeper process: clocks, shutdown signals, logging and name look-ups.
 
+mod blocking;
 pub mod clock;
 mod disk;
+pub mod hang;
 mod logging;
+pub mod resolver;
 mod signal;
 mod start_error;
 pub mod tail;
 
+pub use blocking::ThreadLimit;
 pub use disk::slowest_sync;
-pub use logging::init_logging;
+pub use logging::{flush_log, init_logging};
 pub use signal::{ignore_hangup, shutdown_signal};
 pub use start_error::StartError;
 

@@ -5,6 +5,8 @@
 //! The checks are level-triggered. Each result is compared with the replicated state, and reported again until the two agree.
 
 use super::clock_jump::{self, JumpWatch};
+use super::disk_usage::DiskUsage;
+use super::host_services::{self, hung_disk};
 use super::open_files::ShortageWatch;
 use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
@@ -12,16 +14,17 @@ use labkeeper_detect::{ClockMonitor, DiskMonitor, HistoryMonitor, Now, SyncMonit
 use labkeeper_field::lease::handle::LeaseHandle;
 use labkeeper_history::files::{day_of, oldest_retained_day};
 use labkeeper_host::clock;
+use labkeeper_host::hang::{BACKUP_DISK, HISTORY_DISK};
 use labkeeper_keys::ConnectionLimit;
 use labkeeper_machine::access::AccessCommand;
 use labkeeper_machine::alarms::AlarmCommand;
+use labkeeper_machine::text::MESSAGE_LEN_MAX;
 use labkeeper_machine::{FeatureLevel, LogCommand};
 use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
 use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, StateAgreement};
 use labkeeper_recorder::{Recorder, StorageUsage};
 use labkeeper_supervision::{ChildError, Context};
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,14 +89,17 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     let mut jumps = JumpWatch::default();
     let mut shortages = ShortageWatch::default();
     let connections_id = Name::new("connections").ok().map(|kind| AlarmId::system(&kind, &context.config.name));
+    let mut data_disk = DiskUsage::new(&context.config.data_dir);
+    let mut history_disk = DiskUsage::new(&context.config.history.dir);
     let check_loop = async {
         loop {
             sleep(CHECK_INTERVAL).await;
-            let fullest = fullest_disk([&context.config.data_dir, &context.config.history.dir]);
+            let fullest = fullest_disk([data_disk.read().await, history_disk.read().await]);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
             let is_slow = syncs.handle(&context.cluster.metrics().take_syncs());
             let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Two);
-            let backup_alarm = context.backup_alarm.borrow().clone().filter(|_| has_feature_level);
+            let hung_backup = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
+            let backup_alarm = hung_backup.or_else(|| context.backup_alarm.borrow().clone()).filter(|_| has_feature_level);
             let (is_short, shortage) = shortages.check(&context.connections);
             let connections_id =
                 connections_id.clone().filter(|_| context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Three));
@@ -117,7 +123,8 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 Some(context.publish_errors.iter().find_map(|error| error.borrow().clone()))
                     .map(|reason| (publish_id.clone(), reason.is_some(), reason.unwrap_or_default())),
             ];
-            report_changes(&context, session, reports.into_iter().flatten()).await;
+            let of_host = context.cluster.read(|machine| host_services::check(machine, context.me, &context.config.name));
+            report_changes(&context, session, reports.into_iter().flatten().chain(of_host)).await;
             report_listen_scope(&context).await;
         }
     };
@@ -165,7 +172,8 @@ fn check_history_quota(context: &NodeAlarmsContext, monitor: &mut HistoryMonitor
 fn check_recording(context: &NodeAlarmsContext) -> Option<(bool, String)> {
     let dir = context.config.history.dir.display();
     let text = format!("history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to");
-    context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Two).then(|| (context.recorder.is_write_failing(), text))
+    let condition = hung_disk(&HISTORY_DISK, &context.config.history.dir).unwrap_or((context.recorder.is_write_failing(), text));
+    context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Two).then_some(condition)
 }
 
 /// Checks whether this node has contacted a restored copy of its site, or the site that was replaced by this node's site. Returns `None`
@@ -247,16 +255,8 @@ fn check_disk(space: v1::DiskSpace, dir: &Path, monitor: &mut DiskMonitor) -> (b
     (monitor.handle(used_fraction(space)), format!("{:.0} % of the disk under {} is in use", used_fraction(space) * 100.0, dir.display()))
 }
 
-fn fullest_disk(dirs: [&Path; 2]) -> Option<(v1::DiskSpace, &Path)> {
-    let space = |dir| disk_space(dir).inspect_err(|error| tracing::debug!(%error, "cannot read the disk usage")).ok();
-    dirs.into_iter().filter_map(|dir| Some((space(dir)?, dir))).reduce(|a, b| if used_fraction(b.0) > used_fraction(a.0) { b } else { a })
-}
-
-fn disk_space(dir: &Path) -> io::Result<v1::DiskSpace> {
-    let disk = rustix::fs::statvfs(dir)?;
-    // Exclude the blocks that are reserved for root, because a node should not run as root.
-    let usable = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
-    Ok(v1::DiskSpace { free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize), total_bytes: usable.saturating_mul(disk.f_frsize) })
+fn fullest_disk(disks: [Option<(v1::DiskSpace, &Path)>; 2]) -> Option<(v1::DiskSpace, &Path)> {
+    disks.into_iter().flatten().reduce(|a, b| if used_fraction(b.0) > used_fraction(a.0) { b } else { a })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "disk usage needs three digits")]
@@ -266,12 +266,14 @@ fn used_fraction(space: v1::DiskSpace) -> f64 {
 
 /// Reports the alarms whose state differs from the replicated state.
 async fn report_changes(context: &NodeAlarmsContext, session: SessionId, findings: impl Iterator<Item = (AlarmId, bool, String)>) {
-    let changes: Vec<_> = findings.filter(|(alarm, is_active, _)| is_reported_active(&context.cluster, alarm) != *is_active).collect();
+    let mut changes: Vec<_> = findings.filter(|(alarm, is_active, _)| is_reported_active(&context.cluster, alarm) != *is_active).collect();
     if changes.is_empty() {
         return;
     }
-    for (alarm, is_active, text) in &changes {
-        tracing::warn!(%alarm, found = is_active, text, "node alarm changed");
+    for (alarm, is_active, text) in &mut changes {
+        // A long path or name must not make the state machine reject all reports.
+        text.truncate(text.floor_char_boundary(MESSAGE_LEN_MAX));
+        tracing::warn!(%alarm, found = *is_active, text = text.as_str(), "node alarm changed");
     }
     report(context, LogCommand::Alarm(AlarmCommand::ReportSystem { node: context.me, session, reports: changes })).await;
 }

@@ -65,7 +65,8 @@ impl Systemd {
     }
 
     fn notify(&self, message: &str) -> std::io::Result<()> {
-        self.socket.send_to_addr(message.as_bytes(), &self.address).map(drop)
+        // The call blocks while systemd does not read its socket.
+        labkeeper_raft::run_blocking(|| self.socket.send_to_addr(message.as_bytes(), &self.address)).map(drop)
     }
 }
 

@@ -4,10 +4,11 @@ use crate::connection::ByteStream;
 use crate::{Ca, Keyring, Tls, admin_socket};
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use labkeeper_host::resolver;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
@@ -78,7 +79,7 @@ impl Route {
 /// Tries each address of a host name with an equal share of the timeout, so that an address that drops packets does not prevent trying the
 /// next.
 async fn dial(address: &str, connect_timeout: Duration) -> io::Result<TcpStream> {
-    let addresses: Vec<_> = lookup_host(address).await?.collect();
+    let addresses = resolver::resolve(address, connect_timeout).await?;
     let timeout_per_address = connect_timeout / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
     let mut failure = io::ErrorKind::AddrNotAvailable.into();
     for address in addresses {

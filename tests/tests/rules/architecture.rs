@@ -33,14 +33,14 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "labkeeper-keys",
-        &["labkeeper-disk", "labkeeper-model", "labkeeper-proto"],
+        &["labkeeper-disk", "labkeeper-host", "labkeeper-model", "labkeeper-proto"],
         "it identifies a connection; authorization belongs to other crates",
     ),
     ("labkeeper-supervision", &[], "it supervises all other crates, so it must not depend on them"),
     ("labkeeper-epics", &["labkeeper-model"], "its sessions are fuzzed, so it must do no I/O and be independent of the node"),
     (
         "labkeeper-drivers",
-        &["labkeeper-epics", "labkeeper-model", "labkeeper-supervision"],
+        &["labkeeper-epics", "labkeeper-host", "labkeeper-model", "labkeeper-supervision"],
         "a driver receives a value and a write guard, and is independent of the cluster",
     ),
     ("labkeeper-ui", &[], "it only embeds the built web UI"),
@@ -67,7 +67,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         &["labkeeper-expression", "labkeeper-history", "labkeeper-model", "labkeeper-proto"],
         "configuration is parsed without a running node",
     ),
-    ("labkeeper-gate", &["labkeeper-model"], "a gate is a proxy in front of a device and is independent of the cluster"),
+    ("labkeeper-gate", &["labkeeper-host", "labkeeper-model"], "a gate is a proxy in front of a device and is independent of the cluster"),
     (
         "labkeeper-cli",
         &[
@@ -149,6 +149,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "labkeeper-cli",
             "labkeeper-config",
             "labkeeper-detect",
+            "labkeeper-disk",
             "labkeeper-drivers",
             "labkeeper-field",
             "labkeeper-history",
@@ -369,6 +370,10 @@ const FORBIDDEN_IDENTIFIERS: &[(&str, &[&str], &str)] = &[
         "the state machine validates expressions, and every node must get the same result",
     ),
     ("proto/model/src/", &["HashMap", "Instant", "SystemTime", "tokio"], "the state machine uses the domain types"),
+    ("drivers/src/", &["lookup_host", "to_socket_addrs"], "a name server can hang, so use `labkeeper_host::resolver`"),
+    ("raft/", &["lookup_host", "to_socket_addrs"], "a name server can hang, so use `labkeeper_host::resolver`"),
+    ("node/field/", &["lookup_host", "to_socket_addrs"], "a name server can hang, so use `labkeeper_host::resolver`"),
+    ("node/gate/", &["lookup_host", "to_socket_addrs"], "a name server can hang, so use `labkeeper_host::resolver`"),
     ("node/", &["openraft", "sled"], "only raft/ may use them"),
     ("drivers/src/", &["openraft", "axum", "tonic"], "drivers are independent of the cluster and serve no API"),
     (

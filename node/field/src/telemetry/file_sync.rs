@@ -8,6 +8,7 @@
 //!     one piece at a time     ────►      ...
 //! ```
 
+use super::history_sync::PEER_READS;
 use super::history_sync::{PIECE_BYTES_MIN, next_piece_size};
 use labkeeper_history::exchange::{DayDigest, StoredFile, day_digests, differing_files};
 use labkeeper_history::files::{FileName, Tier, day_of};
@@ -51,7 +52,8 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
                 }
             }
         }
-        recorder.set_complete(is_complete);
+        // This waits while the journal is replayed from the disk.
+        labkeeper_raft::run_blocking(|| recorder.set_complete(is_complete));
         // Compare again when the recorder detects missing data or the timeout expires.
         let _ = timeout(if is_complete { COMPARE_INTERVAL } else { retry_delay }, recorder.wait_for_missing_data()).await;
         retry_delay = if is_complete { RETRY_DELAY_MIN } else { (retry_delay * 2).min(COMPARE_INTERVAL) };
@@ -137,7 +139,7 @@ pub async fn compare(recorder: Arc<Recorder>, request: v1::CompareHistoryRequest
         let files = files.into_iter().map(|file| v1::HistoryFile { hours, ..stored_to_wire(file) }).collect();
         Ok(v1::CompareHistoryResponse { files, older_day: recorder.day_before(tier, from_day) })
     };
-    spawn_blocking(compare).await?
+    PEER_READS.run(compare).await
 }
 
 /// Serves a request for one piece of a file.
@@ -148,7 +150,7 @@ pub async fn serve(recorder: Arc<Recorder>, request: v1::PullHistoryFileRequest)
     let file = request.file.unwrap_or_default();
     let tier = tier(file.hours);
     let name = stored_from_wire(&file).name;
-    let piece = spawn_blocking(move || recorder.read_file_range(tier, &name, request.at, request.bytes_max as usize)).await??;
+    let piece = PEER_READS.run(move || recorder.read_file_range(tier, &name, request.at, request.bytes_max as usize)).await?;
     Ok(v1::PullHistoryFileResponse { data: piece.map(Into::into) })
 }
 

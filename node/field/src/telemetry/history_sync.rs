@@ -10,6 +10,7 @@
 use crate::peers::Peers;
 use labkeeper_history::StreamId;
 use labkeeper_history::sources::{Positions, PullOrder, choose_sources};
+use labkeeper_host::ThreadLimit;
 use labkeeper_model::{Epoch, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -18,9 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+
+/// The threads that read the history for other nodes. Each of six nodes asks for records and for a file at a time.
+pub(super) static PEER_READS: ThreadLimit = ThreadLimit::new(12);
 
 /// How often to check whether a node has records to fetch.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -150,7 +153,7 @@ pub async fn serve(recorder: Arc<Recorder>, request: v1::PullHistoryRequest) -> 
     loop {
         growth.mark_unchanged();
         let (source, wanted) = (recorder.clone(), request.clone());
-        let response = spawn_blocking(move || read_piece(&source, &wanted)).await??;
+        let response = PEER_READS.run(move || read_piece(&source, &wanted)).await?;
         let remaining = LONG_POLL_TIMEOUT.saturating_sub(received_at.elapsed());
         if !response.records.is_empty() || remaining.is_zero() {
             let waited_ms = u32::try_from(received_at.elapsed().as_millis()).unwrap_or(u32::MAX);

@@ -34,6 +34,7 @@ const CORRUPT_SUFFIX: &str = ".damaged";
 pub(crate) struct FileStore {
     pub(crate) tier: Tier,
     folder: Box<dyn Folder>,
+    /// Async tasks read this list, so its lock is never held during a disk access.
     files: RwLock<Files>,
     /// A cache of the chunks in each file, filled on demand.
     spans: Mutex<BTreeMap<FileName, Arc<Vec<ChunkSpan>>>>,
@@ -105,13 +106,14 @@ impl FileStore {
                 return Ok(Some(open[0].1.clone()));
             }
         }
-        let file = {
-            let files = self.files.read();
-            if !files.contains_key(name) {
-                return Ok(None);
-            }
-            self.folder.find(&name.to_string())?
-        };
+        if !self.files.read().contains_key(name) {
+            return Ok(None);
+        }
+        let file = self.folder.find(&name.to_string())?;
+        // A file that was removed in the meantime is not lost.
+        if !self.files.read().contains_key(name) {
+            return Ok(None);
+        }
         match file.map_or_else(|| Err(io::ErrorKind::NotFound.into()), HistoryFile::open) {
             Ok(file) => {
                 let file = Arc::new(file);
@@ -147,12 +149,8 @@ impl FileStore {
     /// # Errors
     /// Returns an I/O error.
     pub(crate) fn read_range(&self, name: &FileName, offset: u64, bytes_max: usize) -> io::Result<Option<Bytes>> {
-        let (file, size) = {
-            let files = self.files.read();
-            let Some(size) = files.get(name) else { return Ok(None) };
-            (self.folder.find(&name.to_string())?, *size)
-        };
-        let Some(file) = file else { return Ok(None) };
+        let Some(size) = self.files.read().get(name).copied() else { return Ok(None) };
+        let Some(file) = self.folder.find(&name.to_string())? else { return Ok(None) };
         let mut bytes = vec![0; usize::try_from(size.saturating_sub(offset)).unwrap_or(usize::MAX).min(bytes_max)];
         file.read(&mut bytes, offset)?;
         Ok(Some(bytes.into()))

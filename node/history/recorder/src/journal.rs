@@ -12,6 +12,7 @@ use bytes::Bytes;
 use labkeeper_disk::{AppendFile, Folder, LogFile};
 use labkeeper_history::head::RecordLocation;
 use labkeeper_history::record::{Record, RecordError};
+use labkeeper_host::hang::HISTORY_DISK;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::io;
@@ -46,9 +47,9 @@ impl HistoryJournal {
         let mut numbers: Vec<u64> = folder.names()?.iter().filter_map(|name| number_of(name)).collect();
         numbers.sort_unstable();
         for number in &numbers {
-            let file = folder.open(&name_of(*number))?;
+            let file = HISTORY_DISK.call(|| folder.open(&name_of(*number)))?;
             let mut bytes = vec![0; usize::try_from(file.size()?).unwrap_or(usize::MAX)];
-            file.read(&mut bytes, 0)?;
+            HISTORY_DISK.call(|| file.read(&mut bytes, 0))?;
             let corrupt = replay(&bytes, *number, &mut on_record);
             if corrupt > 0 {
                 tracing::warn!(

@@ -13,7 +13,7 @@ use labkeeper_history::head::{Head, RecordLocation};
 use labkeeper_history::sources::Positions;
 use labkeeper_model::Moment;
 use labkeeper_model::site::SiteSpec;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -86,7 +86,12 @@ impl Recorder {
     /// Returns this node's position in each stream. Evicted streams are included, so that they are not pulled again.
     #[must_use]
     pub fn positions(&self) -> Positions {
-        self.head.read().expected().clone()
+        self.open_head().map(|head| head.expected().clone()).unwrap_or_default()
+    }
+
+    /// Returns the head once the journal is replayed. The replay holds the lock while it reads a disk that may hang.
+    fn open_head(&self) -> Option<RwLockReadGuard<'_, Head>> {
+        self.is_open.load(Ordering::Relaxed).then(|| self.head.read())
     }
 
     /// Returns whether samples are currently being lost because the disk is full or cannot be written.
@@ -98,7 +103,8 @@ impl Recorder {
     /// Returns the positions of the streams that other nodes can pull from this node.
     #[must_use]
     pub fn available_positions(&self) -> Positions {
-        self.head.read().available_positions().map(|(stream, next)| (stream.clone(), next)).collect()
+        let Some(head) = self.open_head() else { return Positions::default() };
+        head.available_positions().map(|(stream, next)| (stream.clone(), next)).collect()
     }
 
     /// Stores encoded records from another node. Returns once they are on disk. Returns `false` if earlier records are missing or the write

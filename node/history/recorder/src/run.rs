@@ -9,6 +9,7 @@ use crate::writer::JournalWriter;
 use labkeeper_disk::{Directory, Folder};
 use labkeeper_history::files::{Tier, day_of};
 use labkeeper_host::clock;
+use labkeeper_host::hang::HISTORY_DISK;
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -76,7 +77,8 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
             () = recorder.urgent.notified() => false,
             () = recorder.urgent_import.notified() => false,
         };
-        let has_space = has_free_space(&path);
+        let dir = path.clone();
+        let has_space = spawn_blocking(move || HISTORY_DISK.call(|| has_free_space(&dir))).await?;
         if !has_space && !was_full {
             tracing::warn!("less than 2 GiB are free on the disk of {}: history recording is paused until space is freed", path.display());
         }
@@ -84,7 +86,7 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
         // Detect a stall before writing any sample that was taken after it.
         recorder.stall_detector.tick(clock::boot());
         writer = spawn_blocking(move || {
-            writer.round(clock::boot(), clock::now(), has_space);
+            HISTORY_DISK.call(|| writer.round(clock::boot(), clock::now(), has_space));
             writer
         })
         .await?;
@@ -108,7 +110,7 @@ async fn run_stall_detector(recorder: Arc<Recorder>) {
 async fn open(recorder: &Arc<Recorder>, config: &RecorderConfig) -> io::Result<(JournalWriter, [Directory; 2])> {
     let (recorder, config) = (recorder.clone(), config.clone());
     let open = move || {
-        let [journal, samples, hours] = folder::open(&config.path, &config.site)?;
+        let [journal, samples, hours] = HISTORY_DISK.call(|| folder::open(&config.path, &config.site))?;
         Ok((JournalWriter::open(recorder, Box::new(journal), clock::boot(), clock::now())?, [samples, hours]))
     };
     spawn_blocking(open).await.map_err(io::Error::other)?

@@ -43,7 +43,10 @@ impl<'j> MakeWriter<'j> for SystemdJournal {
 impl Write for EntryWriter<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let entry = self.0.0.lock().format_entry(&String::from_utf8_lossy(line), self.1, Instant::now());
-        io::stderr().write_all(entry.unwrap_or_default().as_bytes()).map(|()| line.len())
+        if let Some(entry) = entry {
+            super::QUEUE.push(entry.into_bytes());
+        }
+        Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -20,6 +20,7 @@
 //! | `system/connections/NODE` | the node reports that a port is full, or that it has no file descriptors; from feature level 3 on |
 //! | `system/certificate/NODE` | the node reports that its `http_cert` expires soon; from feature level 3 on |
 //! | `system/link/NODE` | the node reports that it gets the samples of another node through a third one; from feature level 4 on |
+//! | `system/name-lookup/NODE`, `system/log-output/NODE` | the node reports that this service of its host hangs; from feature level 4 on |
 //!
 //! The alarms about interlocks, notifications, access, ramps, restores and the logbook are raised by their own modules.
 //! So are those that a segment's owner reports (`owner` and `lease_loss`).
@@ -69,7 +70,7 @@ const OTHER_SITE: &str = "other-site";
 /// The alarms that a node may report about itself from feature level 3 on.
 const NODE_KINDS_LEVEL_3: [&str; 3] = [OTHER_SITE, "connections", "certificate"];
 /// The alarms that a node may report about itself from feature level 4 on.
-const NODE_KINDS_LEVEL_4: [&str; 2] = ["link", "snapshot-damaged"];
+const NODE_KINDS_LEVEL_4: [&str; 4] = ["link", "snapshot-damaged", "name-lookup", "log-output"];
 
 /// Returns the kind of a system alarm; empty for any other alarm.
 fn kind(id: &AlarmId) -> &str {
