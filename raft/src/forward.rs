@@ -12,6 +12,7 @@
 
 pub(crate) mod batched;
 mod batcher;
+mod upload;
 
 use crate::cluster::{Cluster, RunningMember};
 use crate::codec::{command, reply};
@@ -19,12 +20,12 @@ use crate::error::ProposeError;
 use crate::network::errors::{from_status, never_sent};
 use crate::network::pool::Lane;
 use crate::options::READ_POLICY;
-use crate::propose::{COMMAND_BYTES_MAX, check_level};
+use crate::propose::{BATCH_BYTES_MAX, COMMAND_BYTES_MAX, check_level};
 use crate::run_blocking::{LARGE_COMMAND_BYTES, run_blocking};
 use crate::types::{ProposalOutcome, ReadKind};
 use bytes::Bytes;
 use futures::future::{join, join_all};
-use labkeeper_machine::LogCommand;
+use labkeeper_machine::{FeatureLevel, LogCommand};
 use labkeeper_model::time::max_transfer_time;
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
 use labkeeper_proto::v1;
@@ -51,7 +52,8 @@ enum LeaderLocation {
 }
 
 impl Cluster {
-    /// Proposes a command from any node and waits for its outcome, until `deadline`.
+    /// Proposes a command from any node and waits for its outcome, until `deadline`. A large command is committed in parts, and each part
+    /// gets that much time.
     ///
     /// # Errors
     /// Returns [`ProposeError`]. A command that may have been proposed is never retried.
@@ -68,6 +70,14 @@ impl Cluster {
         } else {
             check()?
         }
+        if command.len() > BATCH_BYTES_MAX && self.read(|machine| machine.feature_level() >= FeatureLevel::Four) {
+            // The box keeps the future of every other proposal small.
+            return Box::pin(self.upload(&command, deadline.saturating_duration_since(Instant::now()))).await;
+        }
+        self.propose_encoded(command, is_from_client, deadline).await
+    }
+
+    async fn propose_encoded(&self, command: Bytes, is_from_client: bool, deadline: Instant) -> Result<ProposalOutcome, ProposeError> {
         loop {
             let outcome = match self.locate_leader()? {
                 LeaderLocation::Local => self.propose_local(command.clone(), deadline).await,

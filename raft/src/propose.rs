@@ -1,7 +1,7 @@
 //! Batches proposals on the leader: the queued commands are written as one log entry.
 //!
 //! ```text
-//!   propose --> queue --> batch (<= 256 commands, <= 240 KiB) --> consensus, 2 to 4 entries in flight --> reply to each
+//!   propose --> queue --> batch (<= 256 commands, <= 16 KiB) --> consensus, 2 to 4 entries in flight --> reply to each
 //! ```
 //!
 //! At low load, each command gets its own entry without delay. Lease renewals are the exception. All nodes send them at the same time, and
@@ -9,6 +9,8 @@
 //! flight, so batches grow until the disk and the network are used efficiently.
 //!
 //! Renewals have their own queue, which is served first. A backlog of client commands neither delays them nor causes them to be rejected.
+
+mod parts;
 
 use crate::cluster::Shared;
 use crate::codec::command::{decode, encode_stamped_batch};
@@ -36,8 +38,9 @@ pub const COMMAND_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Maximum number of commands in one entry. Applying a command takes a few microseconds, so an entry blocks readers for at most a
 /// millisecond.
 const BATCH_COMMANDS_MAX: usize = 256;
-/// Maximum size of the commands in one entry, unless a single command is larger. Sending this much takes 20 ms on a 100 Mbit/s network.
-const BATCH_BYTES_MAX: usize = 240 * 1024;
+/// Maximum size of the commands in one entry, not counting renewals. From feature level 4 on, a larger command is split. A renewal waits for
+/// the entries in flight and its own. Sending those five to two followers takes 0.66 s at 2 Mbit/s, and the default lease allows 0.9 s.
+pub(crate) const BATCH_BYTES_MAX: usize = 16 * 1024;
 /// Maximum number of entries in flight: one being written locally, one being written on a follower, one in transit and one being built. A
 /// higher limit would only make the batches smaller.
 const IN_FLIGHT_MAX: usize = 4;
@@ -57,9 +60,12 @@ const CLOCKS_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Submits commands to the log on the leader. Clones share the queues.
 #[derive(Clone)]
 pub(crate) struct Proposer {
+    raft: Raft,
     replica: Replica,
     renewals: Queue,
     commands: Queue,
+    /// Keeps one part of a large command in flight at a time, so that other commands do not queue behind many.
+    part_turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The sending end of a queue that is bounded in proposals and in bytes.
@@ -113,8 +119,8 @@ impl Proposer {
         let (commands, command_receiver) = Queue::new();
         let receivers = QueueReceivers { renewals: renewal_receiver, commands: command_receiver };
         let replica = shared.replica.clone();
-        tokio::spawn(run(raft, receivers, shared.clock.clone(), shared.options.clock));
-        Self { replica, renewals, commands }
+        tokio::spawn(run(raft.clone(), receivers, shared.clock.clone(), shared.options.clock));
+        Self { raft, replica, renewals, commands, part_turn: Arc::default() }
     }
 
     /// Proposes an encoded command on this node and waits for its outcome.
@@ -122,14 +128,24 @@ impl Proposer {
         if command.len() > COMMAND_BYTES_MAX {
             return Err(ProposeError::TooLarge { bytes: command.len(), bytes_max: COMMAND_BYTES_MAX });
         }
-        // Everything in the log must be decodable, at least by the version that wrote it.
         let check = || {
-            let decoded = decode(&command).map_err(|e| ProposeError::Malformed(e.to_string()))?;
-            check_level(&self.replica, &command)?;
-            Ok::<_, ProposeError>(matches!(decoded, LogCommand::RenewSession { .. }))
+            self.check(&command).map(|decoded| match decoded {
+                LogCommand::Part(part) => (false, Some(part)),
+                other => (matches!(other, LogCommand::RenewSession { .. }), None),
+            })
         };
-        let is_renewal = if command.len() >= LARGE_COMMAND_BYTES { run_blocking(check)? } else { check()? };
-        self.propose_unchecked(command, is_renewal, deadline).await
+        let (is_renewal, part) = if command.len() >= LARGE_COMMAND_BYTES { run_blocking(check)? } else { check()? };
+        match part {
+            Some(part) => Box::pin(self.propose_part(part, command, deadline)).await,
+            None => self.propose_unchecked(command, is_renewal, deadline).await,
+        }
+    }
+
+    /// Decodes a command and checks its feature level. Everything in the log must be decodable, at least by the version that wrote it.
+    fn check(&self, command: &[u8]) -> Result<LogCommand, ProposeError> {
+        let decoded = decode(command).map_err(|e| ProposeError::Malformed(e.to_string()))?;
+        check_level(&self.replica, command)?;
+        Ok(decoded)
     }
 
     /// Proposes a command without validating it or checking its feature level. The entry that raises the level needs this, once every node
@@ -268,6 +284,8 @@ fn take_batch(taken: &mut VecDeque<Proposal>, receivers: &mut QueueReceivers) ->
         if proposal.deadline <= now {
             // Sending fails only if the caller has already timed out or cancelled.
             let _ = proposal.reply.send(Err(ProposeError::TimedOut { in_doubt: false }));
+        } else if proposal.is_renewal {
+            batch.push(proposal);
         } else if !batch.is_empty() && bytes + proposal.command.len() > BATCH_BYTES_MAX {
             taken.push_front(proposal);
             break;
@@ -339,6 +357,15 @@ mod tests {
     async fn a_renewal_overtakes_a_full_queue_of_commands() {
         let (_queues, mut receivers) = enqueue_all((0..QUEUE_LEN_MAX).map(|_| proposal(false)).chain([proposal(true)]));
         assert!(take_batch(&mut VecDeque::new(), &mut receivers)[0].is_renewal);
+    }
+
+    #[tokio::test]
+    async fn entries_ahead_of_a_renewal_cross_a_slow_link_within_the_lease() {
+        let note = || Proposal { command: vec![0_u8; 4_096].into(), ..proposal(false) };
+        let (_queues, mut receivers) = enqueue_all((0..100).map(|_| note()));
+        let bytes: usize = take_batch(&mut VecDeque::new(), &mut receivers).iter().map(|proposal| proposal.command.len()).sum();
+        let (followers, bytes_per_ms) = (2, 250);
+        assert!(bytes * (IN_FLIGHT_MAX + 1) * followers / bytes_per_ms < 900, "an entry has {bytes} bytes");
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@
 //!
 //! The state is held in memory only. At startup it is loaded from the snapshot, and openraft replays the log from there.
 
-use crate::codec::{CodecError, command, snapshot};
+use crate::codec::{CodecError, command, snapshot, uploads};
 use crate::fault::Faults;
 use crate::rollback_check::DurableIndexes;
 use crate::run_blocking::{LARGE_COMMAND_BYTES, run_blocking, run_low_priority};
@@ -17,6 +17,7 @@ use crate::store::snapshots::Snapshots;
 use crate::types::{Entry, LogId, Payload, Replies, Snapshot, SnapshotMeta, StoredMembership, Types};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
+use labkeeper_machine::uploads::CommandPart;
 use labkeeper_machine::{ApplyResult, Effect, EntryStamp, LogCommand, Machine, Rejection, Reply};
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -224,7 +225,40 @@ impl Replica {
         // Decode the whole batch before its first command changes the state.
         let (batch_time, commands) = command::decode_stamped_batch(batch.0.clone())?;
         let commands = commands.iter().map(|bytes| command::decode(bytes)).collect::<Result<Vec<_>, _>>()?;
+        if commands.iter().any(|command| matches!(command, LogCommand::Part(part) if part.is_last)) {
+            self.applying_large.store(true, Ordering::Relaxed);
+            return run_blocking(|| self.apply_joined(log_id, batch_time, commands, &batch.0));
+        }
         Ok(self.machine.change(|machine| self.apply_commands(machine, log_id, batch_time, commands, &batch.0)))
+    }
+
+    /// Returns the encoded command that a last part completes, or `None` if its earlier parts are not stored.
+    pub(crate) fn join_parts(&self, last: &CommandPart) -> Option<Vec<u8>> {
+        uploads::join(&self.read(|machine| machine.uploaded_parts(&last.id)), last)
+    }
+
+    /// Applies an entry with each last part replaced by its whole command. Only the parts of earlier entries count.
+    fn apply_joined(
+        &self,
+        log_id: &LogId,
+        batch_time: SiteTime,
+        mut commands: Vec<LogCommand>,
+        entry: &[u8],
+    ) -> Result<Replies, CodecError> {
+        let mut completed = vec![];
+        for slot in &mut commands {
+            if let LogCommand::Part(part) = &*slot
+                && part.is_last
+                && let Some(joined) = self.join_parts(part)
+            {
+                completed.push(part.id);
+                *slot = command::decode(&joined)?;
+            }
+        }
+        Ok(self.machine.change(|machine| {
+            completed.iter().for_each(|id| machine.end_upload(id));
+            self.apply_commands(machine, log_id, batch_time, commands, entry)
+        }))
     }
 
     fn apply_commands(
@@ -427,6 +461,35 @@ mod tests {
         };
         assert_eq!((1..).zip(entries).map(apply).collect::<Vec<_>>(), [100, 100, 102]);
         assert_eq!(snapshot::decode(&snapshot::encode(&replica.read(Machine::dump))).expect("a snapshot").time_corrections, 1);
+    }
+
+    #[test]
+    fn command_in_parts_survives_a_snapshot_and_takes_effect_once() {
+        use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, hash};
+        use labkeeper_machine::{Dump, FeatureLevel, Operation, RequestOrigin};
+        use sha2::{Digest as _, Sha256};
+        let photo: Vec<u8> = (0..2_000_u32).flat_map(|number| Sha256::digest(number.to_be_bytes())).collect();
+        let content = Some(Content { text: "cards = []".into(), images: BTreeMap::from([("rig.png".to_owned(), hash(&photo))]) });
+        let new_images = BTreeMap::from([(hash(&photo), Arc::<[u8]>::from(photo))]);
+        let change = DocumentChange { kind: DocumentKind::Screen, name: "rig".into(), expected_revision: None, content, new_images };
+        let save = Operation::ChangeDocument(change).into_command(RequestOrigin::new("ann", ""));
+        let parts = uploads::split(&command::encode(&save)).expect("parts");
+        let replica = Replica::default();
+        replica.replace(Machine::restore(Dump { feature_level: FeatureLevel::Four, site_id: Some([1; 16]), ..Dump::default() }));
+        let apply = |part: &CommandPart| {
+            let batch = command::encode_batch(Timestamp(5), vec![command::encode(&LogCommand::Part(part.clone()))]);
+            assert!(batch.len() <= crate::propose::BATCH_BYTES_MAX);
+            let id = LogId { leader_id: LeaderId { term: 1, node_id: NodeId(1) }, index: replica.read(Machine::applied) + 1 };
+            let replies = replica.apply(&id, &Payload::Normal(EncodedBatch(batch))).expect("a known command");
+            replica.replace(Machine::restore(snapshot::decode(&snapshot::encode(&replica.read(Machine::dump))).expect("a snapshot")));
+            (replies.0[0].is_ok(), replica.read(|machine| machine.documents().version))
+        };
+        let (last, earlier) = parts.split_last().expect("a last part");
+        for part in earlier {
+            assert_eq!([apply(last), apply(part), apply(part)], [(false, 0), (true, 0), (true, 0)]);
+        }
+        assert_eq!([apply(last), apply(last)], [(true, 1), (false, 1)]);
+        assert!(replica.read(Machine::dump).uploads.is_empty());
     }
 
     /// A replica that skipped the entry would diverge undetected.

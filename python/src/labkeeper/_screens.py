@@ -83,7 +83,9 @@ def save_screen(
     """
     files = {file: data.encode() if isinstance(data, str) else data for file, data in (images or {}).items()}
     fields = {"name": name, "text": text, "images": files, "expected_revision": expected_revision, "reason": reason}
-    response = yield from session.mutate("DocumentService/SaveDocument", id=make_id(key), kind="screen", **fields)
+    # The images travel to a node, to the leader, and to the followers. Timeouts allow for links of 1 Mbit/s.
+    waits = 3 * sum(map(len, files.values())) / 125_000
+    response = yield from session.mutate("DocumentService/SaveDocument", waits=waits, id=make_id(key), kind="screen", **fields)
     return SavedScreen(response.revision, tuple(response.warnings))
 
 

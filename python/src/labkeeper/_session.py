@@ -46,9 +46,9 @@ class Session:
         yield from self.nodes.switch_if_partitioned(self.nodes.order[0])
         return (yield from self.call(method, **fields))
 
-    def mutate(self, method: str, **fields: Any) -> Plan[Message]:
+    def mutate(self, method: str, *, waits: float = 0.0, **fields: Any) -> Plan[Message]:
         """Makes a call that changes state. Its request id makes retries at any node idempotent."""
-        return self.nodes.call(method, {"id": make_id(None), "actor": self.actor, **fields}, self.until(), is_write=True)
+        return self.nodes.call(method, {"id": make_id(None), "actor": self.actor, **fields}, self.until(), waits=waits, is_write=True)
 
 
 def make_id(key: str | None) -> str:

@@ -26,7 +26,7 @@ pub const EARLIER_BYTES_MAX: usize = 8 << 20;
 pub const DELETED_MAX: usize = 50;
 /// Maximum size of an image. It fits a detailed SVG, or a JPEG that fills a monitor.
 pub const IMAGE_BYTES_MAX: usize = 512 << 10;
-/// Maximum number of images of one document. They are proposed in one log entry, which therefore has at most 4 MiB.
+/// Maximum number of images of one document. They are proposed as one command, which therefore has at most 4 MiB.
 pub const DOCUMENT_IMAGES_MAX: usize = 8;
 /// Maximum size of all images together. Every snapshot and backup contains them.
 pub const IMAGES_BYTES_MAX: usize = 16 << 20;

@@ -69,6 +69,8 @@ pub struct Dump {
     pub operate: crate::commands::operate::OperateState,
     /// Screens, presets and their images.
     pub documents: Arc<crate::documents::Documents>,
+    /// The parts of large commands that are not complete yet.
+    pub uploads: crate::uploads::Uploads,
     /// The restores of presets, oldest first.
     pub restores: crate::restores::Restores,
     /// The outbox of notifications.

@@ -13,7 +13,7 @@
 //!        dedup         idempotent operations          feature_level  the format of log and state
 //!        request       client requests                access         users, tokens and permissions
 //!        logbook       the notes of users
-//!        documents     screens, presets and images
+//!        documents     screens, presets and images    uploads        the parts of large commands
 //!        runs          the run journals of programs   restores       restores of presets
 //! ```
 //!
@@ -56,6 +56,7 @@ mod snapshot;
 pub mod state;
 pub mod text;
 mod timers;
+pub mod uploads;
 mod view;
 mod violations;
 
@@ -137,6 +138,7 @@ pub struct Machine {
     logbook: logbook::Logbook,
     operate: commands::operate::OperateState,
     documents: std::sync::Arc<documents::Documents>,
+    uploads: uploads::Uploads,
     notifications: notifications::Outbox,
     runs: runs::Runs,
     restores: restores::Restores,
@@ -175,6 +177,7 @@ impl Machine {
         self.update_system_alarms(&mut effects);
         self.update_route_alarms(&mut effects);
         self.commands.evict(self.time);
+        self.evict_uploads();
         let is_forward = position == (self.applied, self.time) || corrections < self.time_corrections;
         self.violation_log.check(is_forward, Invariant::TimeForward, self.applied, || format!("{position:?}"));
         ApplyResult { reply, effects }
@@ -222,6 +225,7 @@ impl Machine {
             LogCommand::Notification(command) => self.notifications_command(command),
             LogCommand::Access(command) => self.access_command(command, effects),
             LogCommand::Keys(command) => self.keys_command(command, effects),
+            LogCommand::Part(part) => self.store_part(part),
             LogCommand::FireTimers => Ok(self.fire_timers(effects)),
             LogCommand::ConfirmSite { node, session, version } => self.confirm_site(node, session, version, effects),
         }

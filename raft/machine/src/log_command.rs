@@ -207,6 +207,8 @@ pub enum LogCommand {
     Keys(crate::cluster::keys::KeyCommand),
     /// Logins and other access events.
     Access(AccessCommand),
+    /// A part of a command that is too large for one log entry.
+    Part(crate::uploads::CommandPart),
     /// Fires all timers that are due.
     FireTimers,
     /// An owner confirms that it runs this version of the site configuration or a later one, and has released the devices that left its

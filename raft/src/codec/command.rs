@@ -139,6 +139,7 @@ fn to_wire(command: &LogCommand) -> Kind {
         LogCommand::Access(command) => Kind::Access(access::command_to_wire(command)),
         LogCommand::Keys(command) => keys::command_to_wire(command),
         LogCommand::FireTimers => Kind::FireTimers(v1::Blank {}),
+        LogCommand::Part(part) => Kind::Part(super::uploads::part_to_wire(part)),
         LogCommand::ConfirmSite { node, session, version } => Kind::ConfirmSite(ownership::confirmation_to_wire(*node, *session, *version)),
         LogCommand::Alarm(command) => Kind::Alarm(alarms::command_to_wire(command)),
         LogCommand::Interlock(command) => Kind::Interlock(interlocks::command_to_wire(command)),
@@ -239,6 +240,7 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::AccessDeed(record) => access::op_from_wire(record)?,
         Kind::Access(record) => LogCommand::Access(access::command_from_wire(record)?),
         Kind::FireTimers(_) => LogCommand::FireTimers,
+        Kind::Part(record) => LogCommand::Part(super::uploads::part_from_wire(record)?),
         Kind::ConfirmSite(site) => {
             LogCommand::ConfirmSite { node: NodeId(site.node_id), session: SessionId(site.session_id), version: site.version }
         }

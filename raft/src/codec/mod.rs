@@ -30,6 +30,7 @@ pub mod rpc;
 pub mod runs;
 mod site;
 pub mod snapshot;
+pub(crate) mod uploads;
 
 pub use operate::{ramp_state_to_wire, steer_from_wire};
 

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 
 /// Maximum number of commands in one call. It equals the number of commands in one log entry.
 pub(super) const COMMANDS_MAX: usize = 256;
-/// Maximum size of a command that shares a call. A setpoint has about 200 bytes, and a full call is about as large as a full log entry.
+/// Maximum size of a command that shares a call. A setpoint has about 200 bytes, so this leaves space for a long reason.
 const COMMAND_BYTES_MAX: usize = 1_024;
 /// One call is in transit while the leader commits the other. More calls would only make the batches smaller.
 const COMMAND_LIMITS: Limits = Limits { calls_max: 2, requests_max: COMMANDS_MAX };
@@ -37,11 +37,18 @@ pub(crate) struct Batchers {
     commands: Batcher<(Bytes, Instant), BatchOutcome>,
     local_reads: Batcher<(), ReadOutcome>,
     remote_reads: Batcher<(), ReadOutcome>,
+    /// Lets a node send one part of a large command at a time, because its renewals use the same connection.
+    pub(super) part_turn: tokio::sync::Mutex<()>,
 }
 
 impl Default for Batchers {
     fn default() -> Self {
-        Self { commands: Batcher::new(COMMAND_LIMITS), local_reads: Batcher::new(READ_LIMITS), remote_reads: Batcher::new(READ_LIMITS) }
+        Self {
+            commands: Batcher::new(COMMAND_LIMITS),
+            local_reads: Batcher::new(READ_LIMITS),
+            remote_reads: Batcher::new(READ_LIMITS),
+            part_turn: tokio::sync::Mutex::default(),
+        }
     }
 }
 

@@ -114,14 +114,14 @@ impl JoinedMessage {
     }
 }
 
-fn deflate(message: &[u8]) -> io::Result<Vec<u8>> {
+pub(crate) fn deflate(message: &[u8]) -> io::Result<Vec<u8>> {
     let mut deflated = Vec::new();
     DeflateEncoder::new(message, Compression::fast()).read_to_end(&mut deflated)?;
     Ok(deflated)
 }
 
 /// Inflates at most one byte more than the announced size, which is enough to detect an oversized message.
-fn inflate(deflated: &[u8], bytes: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn inflate(deflated: &[u8], bytes: u64) -> io::Result<Vec<u8>> {
     let mut message = Vec::new();
     DeflateDecoder::new(deflated).take(bytes + 1).read_to_end(&mut message)?;
     Ok(message)

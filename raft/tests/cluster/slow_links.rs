@@ -99,7 +99,9 @@ async fn large_config_crosses_slow_links_without_an_election() {
     let leader_index = wait_for_leader(&nodes).await;
     let term = nodes[leader_index].cluster.status().term;
     let started_at = Instant::now();
+    let before = nodes[leader_index].cluster.status().applied;
     let index = apply_large_site(&nodes[leader_index]).await;
+    assert!(index - before > 50, "a renewal would wait for one of only {} entries", index - before);
     assert!(started_at.elapsed() > Duration::from_secs(5), "the link was not slow: {:?}", started_at.elapsed());
     wait_until_applied(&nodes, index).await;
     assert_eq!(nodes[leader_index].cluster.status().term, term, "an election took place");

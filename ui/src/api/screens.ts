@@ -12,8 +12,8 @@ import {
 } from '../gen/labkeeper/v1/screen_pb.js';
 import type { Client } from './client';
 
-/** A save gets 1 ms of timeout for this many bytes of new images, which is an upload at 1 Mbit/s. */
-const BYTES_PER_MS = 100;
+/** A save gets 1 ms of timeout for this many bytes of new images, which cross up to three links of 1 Mbit/s. */
+const BYTES_PER_MS = 40;
 /** Timeout for a save without images, in ms. A screen has up to 64 KiB, which take half a second at that speed. */
 const SAVE_MS = 2_000;
 

@@ -3,10 +3,13 @@
 use crate::client::{Client, Retry};
 use crate::error::CliError;
 use labkeeper_machine::documents::DocumentKind;
+use labkeeper_model::time::max_transfer_time;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::document_service_client::DocumentServiceClient;
 use labkeeper_proto::v1::screen_service_client::ScreenServiceClient;
+use prost::Message as _;
 use std::collections::BTreeMap;
+use tokio::time::Instant;
 
 /// The documents of one kind in a site.
 #[derive(Clone, Copy)]
@@ -40,7 +43,9 @@ impl Remote<'_> {
     pub(crate) async fn save(self, request: v1::SaveDocumentRequest) -> Result<v1::SaveDocumentResponse, CliError> {
         let request = v1::SaveDocumentRequest { kind: self.kind.to_string(), id: uuid::Uuid::now_v7().to_string(), ..request };
         let call = async |channel, _| DocumentServiceClient::new(channel).save_document(request.clone()).await;
-        Ok(self.client.call(Retry::Idempotent, call).await?.into_inner())
+        // The images travel to a node, to the leader, and to the followers.
+        let deadline = Instant::now() + self.client.timeout() + max_transfer_time(request.encoded_len()) * 3;
+        Ok(self.client.call_until(deadline, Retry::Idempotent, call).await?.into_inner())
     }
 
     pub(crate) async fn delete(self, name: &str, actor: &str, reason: &str) -> Result<(), CliError> {
