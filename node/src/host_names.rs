@@ -27,9 +27,8 @@ pub(crate) fn load(data_dir: &Path) {
 /// Returns the names to which this node may have to connect.
 pub(crate) fn configured(machine: &Machine, me: NodeId) -> BTreeSet<String> {
     let nodes = machine.nodes().iter().filter(|(id, _)| **id != me).map(|(_, node)| &node.grpc);
-    let site = machine.site();
-    let in_reach: BTreeSet<_> = site.segments.keys().filter(|segment| machine.reach_view(me, segment.as_str()).is_some()).collect();
-    let devices = site.devices.values().filter(|device| in_reach.contains(&device.segment) && capabilities(device).has_address);
+    let devices =
+        machine.site().devices.values().filter(|device| machine.is_in_reach(me, &device.segment) && capabilities(device).has_address);
     let devices = devices.map(|device| if let Fencing::Gate { address } = &device.fencing { address } else { &device.address });
     nodes.chain(devices).filter_map(|address| resolver::name_and_port(address)).map(|(name, _)| name.to_owned()).collect()
 }

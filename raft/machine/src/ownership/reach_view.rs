@@ -41,6 +41,12 @@ impl ReachView {
 }
 
 impl Machine {
+    /// Returns whether a node is configured to reach a segment.
+    #[must_use]
+    pub fn is_in_reach(&self, node: NodeId, segment: &labkeeper_model::Name) -> bool {
+        self.nodes.get(&node).is_some_and(|node| reaches(node, segment))
+    }
+
     /// Returns a node's view of a segment. Returns `None` if the node's reach cannot affect placement, because it is not configured to
     /// reach the segment, or no other node is.
     #[must_use]
