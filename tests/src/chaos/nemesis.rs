@@ -119,7 +119,10 @@ pub enum Step {
     PauseApply(Victim),
     /// Prevents the node from opening files or sockets. Also resets its connections to the devices, so that it needs new ones.
     ExhaustFiles(Victim),
-    /// Undoes `PauseApply` and `ExhaustFiles` on all nodes.
+    /// Makes these of the [`crate::harness::node::HOST_SERVICES`] hang on all nodes. This is not recorded as a fault, so it excuses
+    /// nothing. Needs [`crate::Setup::with_partial_faults`].
+    HangServices(&'static [&'static str]),
+    /// Undoes `PauseApply`, `ExhaustFiles` and `HangServices` on all nodes.
     RepairProcesses,
     /// Drains the node, so that it owns no segments.
     Drain(Victim),
@@ -302,7 +305,10 @@ impl Nemesis {
             Step::Kill(_) => {
                 self.frozen.remove(&index);
                 cluster.nodes[index].kill9()?;
-                if let Some(old_disks) = &mut self.old_disks {
+                // A copy needs the latest session, which is read from the node's log.
+                if let Some(old_disks) = &mut self.old_disks
+                    && !cluster.nodes[index].is_service_hung("log")
+                {
                     old_disks.copy(cluster, index)?;
                 }
             }
@@ -415,7 +421,9 @@ impl Nemesis {
                 cluster.nodes.iter_mut().try_for_each(|node| node.set_disk_hung(false))?;
                 self.small_disks.values().try_for_each(SmallDisk::grow)?;
             }
+            Step::HangServices(services) => cluster.nodes.iter().try_for_each(|node| node.set_hung_services(services))?,
             Step::RepairProcesses => {
+                cluster.nodes.iter().try_for_each(|node| node.set_hung_services(&[]))?;
                 cluster.nodes.iter().try_for_each(|node| node.set_apply_paused(false))?;
                 for index in &self.out_of_files {
                     // Nodes inherit the test's own limit.
@@ -527,7 +535,7 @@ impl Step {
             | Self::ExhaustFiles(victim)
             | Self::Drain(victim)
             | Self::Undrain(victim) => Some(*victim),
-            Self::Restart | Self::Unfreeze | Self::Partition(_) | Self::OneWay { .. } | Self::Heal => None,
+            Self::Restart | Self::Unfreeze | Self::Partition(_) | Self::OneWay { .. } | Self::Heal | Self::HangServices(_) => None,
             Self::OldDisk | Self::ReplaceOldDisks | Self::RollingRestart | Self::Join | Self::RepairProcesses => None,
             Self::RepairDisks | Self::SlowDevices(_) | Self::RepairDevices | Self::Wait(_) | Self::Settle => None,
         }

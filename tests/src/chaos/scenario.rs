@@ -1,6 +1,7 @@
 //! Generates random fault scenarios: the kind of fault, its victim, its duration, and whether a second fault overlaps it.
 
 use crate::chaos::nemesis::{Step, Victim};
+use crate::harness::node::HOST_SERVICES;
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt as _};
 use std::time::Duration;
@@ -26,6 +27,8 @@ pub const LONG: Duration = Duration::from_secs(15);
 const LONG_DOUBLE: Duration = Duration::from_secs(11);
 /// Writes per second of a very slow disk. One sync takes several writes, and so about as long as a lease.
 pub const VERY_SLOW: u32 = 2;
+/// The pause after a hang of the history disks: one round to write the waiting samples, and one to copy them.
+const HISTORY_CATCH_UP: Duration = Duration::from_secs(2);
 /// The segments of the standard lab.
 const SEGMENTS: [&str; 3] = ["cryo", "furnace", "vacuum"];
 
@@ -41,6 +44,19 @@ pub fn chaos_scenario(rng: &mut StdRng) -> Vec<Step> {
     }
     steps.extend(repair());
     steps
+}
+
+/// Returns a scenario in which the services of all hosts hang, first alone and then during a random fault. The history disks are repaired
+/// before that fault, because a kill would lose the samples that wait for them.
+///
+/// Needs [`crate::Setup::with_partial_faults`].
+#[must_use]
+pub fn hung_services_scenario(rng: &mut StdRng) -> Vec<Step> {
+    let duration = Duration::from_millis(rng.random_range(DISRUPTIVE_FAULT_DURATION_MS));
+    let alone = [Step::HangServices(&HOST_SERVICES), Step::Wait(duration), Step::RepairProcesses, Step::Wait(HISTORY_CATCH_UP)];
+    let with_fault = [Step::HangServices(&["names", "log", "backup"]), random_fault(rng), random_wait(rng)];
+    // A node with an old disk exits at once, and the nemesis needs its log.
+    alone.into_iter().chain(with_fault).filter(|step| *step != Step::OldDisk).chain(repair()).collect()
 }
 
 /// Returns a scenario that isolates an owner until it has done read-only polling alongside its successor for a while. The isolation covers

@@ -12,6 +12,9 @@ use rustix::process::Signal;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+/// The services of a host that can hang: name look-ups, log output, and the disks of the history and the backups.
+pub const HOST_SERVICES: [&str; 4] = ["names", "log", "history", "backup"];
+
 /// A node, whether or not its process is currently running.
 #[derive(Debug)]
 pub struct Node {
@@ -143,6 +146,42 @@ impl Node {
         let file = self.config.with_extension("apply-paused");
         self.set_environment("LABKEEPER_APPLY_PAUSE_FILE", &file.display().to_string());
         self.apply_pause = Some(file);
+    }
+
+    fn hang_dir(&self) -> PathBuf {
+        self.config.with_extension("hung")
+    }
+
+    /// Allows the test to make the host's services hang. Call this before starting the node.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be created.
+    pub fn allow_service_hangs(&mut self) -> anyhow::Result<()> {
+        let dir = self.hang_dir();
+        self.set_environment("LABKEEPER_HANG_DIR", &dir.display().to_string());
+        Ok(std::fs::create_dir_all(dir)?)
+    }
+
+    /// Returns whether one of [`HOST_SERVICES`] hangs.
+    #[must_use]
+    pub fn is_service_hung(&self, service: &str) -> bool {
+        self.hang_dir().join(service).exists()
+    }
+
+    /// Makes these services hang, and repairs the others.
+    ///
+    /// # Errors
+    /// Fails if a service should hang and that was not enabled.
+    pub fn set_hung_services(&self, hung: &[&str]) -> anyhow::Result<()> {
+        for service in HOST_SERVICES {
+            let file = self.hang_dir().join(service);
+            if hung.contains(&service) {
+                std::fs::write(file, "").context("services cannot hang: use `Setup::with_partial_faults`")?;
+            } else if file.exists() {
+                std::fs::remove_file(file)?;
+            }
+        }
+        Ok(())
     }
 
     /// Pauses or resumes applying log entries.

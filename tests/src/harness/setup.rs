@@ -204,6 +204,7 @@ impl Setup {
             }
             if partial_faults {
                 node.allow_apply_pause();
+                node.allow_service_hangs()?;
                 if LoopDisk::allowed().is_ok() {
                     node.use_loop_disk()?;
                 }

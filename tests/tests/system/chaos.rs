@@ -73,6 +73,7 @@ async fn random_faults_cause_no_dual_control_and_no_lost_writes() -> anyhow::Res
         let steps = match round % READ_ONLY_POLLING_EVERY {
             0 => scenario::read_only_polling_scenario(&mut rng),
             1 | 3 | 5 | 7 if is_optimised => scenario::long_faults(&mut rng),
+            4 => scenario::hung_services_scenario(&mut rng),
             _ => scenario::chaos_scenario(&mut rng),
         };
         if let Err(error) = steps.iter().try_for_each(Step::allowed) {
