@@ -104,7 +104,7 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
         raft: &RaftOf<Rt>,
         request: VoteRequest<Types<Rt>>,
     ) -> Result<VoteResponse<Types<Rt>>, RaftError<Types<Rt>>> {
-        let is_from_monitor = request.leadership_transfer;
+        let is_from_monitor = request.leadership_transfer_from.is_some();
         let candidate_log = request.last_log_id;
         let mut response = raft.pre_vote(request).await?;
         if is_from_monitor && !response.vote_granted && candidate_log >= response.last_log_id {
@@ -175,6 +175,21 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
         }
         *suspicion == Some(contact)
     }
+}
+
+/// Handles a vote request. An early election or a planned transfer overrides the lease of whichever leader this node follows. openraft
+/// requires the request to name that leader, but the protocol between nodes has only a flag (ADR 0068).
+///
+/// # Errors
+/// Fails if the Raft core has stopped.
+pub async fn handle_vote<Rt: AsyncRuntime>(
+    raft: &RaftOf<Rt>,
+    mut request: VoteRequest<Types<Rt>>,
+) -> Result<VoteResponse<Types<Rt>>, RaftError<Types<Rt>>> {
+    if request.leadership_transfer_from.is_some() {
+        request.leadership_transfer_from = Some(raft.with_raft_state(|state| *state.vote_ref()).await?);
+    }
+    raft.vote(request).await
 }
 
 /// Decides the next step from the time since the leader's last message.
@@ -265,10 +280,10 @@ async fn win_pre_vote<Rt: AsyncRuntime, N: RaftNetworkFactory<Types<Rt>>>(
     false
 }
 
-/// Builds a pre-vote request. The flag `leadership_transfer` marks it as a monitor's request. openraft ignores that flag in a pre-vote.
+/// Builds a pre-vote request. `leadership_transfer_from` marks it as a monitor's request. openraft ignores that field in a pre-vote.
 fn pre_vote_request<Rt: AsyncRuntime>(follower: &Follower<Rt::Instant>) -> VoteRequest<Types<Rt>> {
     let vote = Vote::new(follower.contact.vote.leader_id.term.saturating_add(1), follower.id);
-    VoteRequest { vote, last_log_id: follower.last_log_id, leadership_transfer: true }
+    VoteRequest { vote, last_log_id: follower.last_log_id, leadership_transfer_from: Some(follower.contact.vote) }
 }
 
 /// Sends one pre-vote request. A grant counts only if the voter still follows `leader_vote`. Otherwise another election has begun.

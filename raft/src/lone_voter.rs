@@ -95,7 +95,7 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
 /// Returns the learners if this node is the only voter. Otherwise returns an empty list, because an election consults the other voters.
 fn learners_of_lone_voter(me: NodeId, membership: &StoredMembership) -> Vec<NodeId> {
     let membership = membership.membership();
-    if membership.voter_ids().eq([me]) { membership.learner_ids().collect() } else { vec![] }
+    if membership.voter_ids().eq([me]) { membership.non_write_voter_ids().collect() } else { vec![] }
 }
 
 impl Cluster {

@@ -95,8 +95,8 @@ pub fn config(timing: Timing, snapshot_every: u64, snapshot_keep: u64) -> Result
         heartbeat_interval: ms(timing.heartbeat),
         election_timeout_min: ms(timing.election_min),
         election_timeout_max: ms(timing.election_max),
-        // A leader may lose power before its last entries reach its own disk. It must not resume in the same term without an election: it
-        // would reuse their indexes for other entries, and replicas would diverge permanently.
+        // With leader restore, a restarted leader campaigns at once, even while elections are disabled. It would skip the checks of
+        // `lone_voter`, and the pre-vote that protects its successor.
         enable_leader_restore: Some(false),
         // A follower that has lost its newest entries receives them again. Without this setting, the leader's Raft core would treat the
         // loss as its own fault and stop, or would stop replicating to that follower. A follower that has lost more than that refuses to
@@ -118,7 +118,7 @@ pub fn config(timing: Timing, snapshot_every: u64, snapshot_keep: u64) -> Result
         // Sending a snapshot of 100 MB at 100 Mbit/s takes 8 s, and installing it takes about as long.
         install_snapshot_timeout: 60_000,
         // An unreachable node is retried after 20 ms. The delay then grows to one second.
-        backoff: "20ms 50ms 100ms 200ms ...1s".to_owned(),
+        backoff: Some("20ms 50ms 100ms 200ms ...1s".to_owned()),
         ..Config::default()
     };
     config.validate().map(Arc::new).map_err(|e| OpenError::BadOptions(e.to_string()))

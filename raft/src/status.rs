@@ -73,7 +73,7 @@ impl RaftStatus {
             term: server.vote.leader_id.term,
             leader: server.current_leader,
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             is_membership_changing: membership.get_joint_config().len() > 1
                 || server.committed_membership_config != server.membership_config,
             last_log: metrics.last_log_index.unwrap_or(0),

@@ -26,6 +26,8 @@ impl<Rt: AsyncRuntime> RaftTypeConfig for Types<Rt> {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Member>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Rt;
@@ -48,16 +50,16 @@ pub type Vote = openraft::Vote<LeaderId>;
 /// Identifies a log entry.
 pub type LogId = openraft::LogId<LeaderId>;
 /// The contents of a log entry.
-pub type Payload = openraft::EntryPayload<EncodedBatch, NodeId, Member>;
+pub type Payload = openraft::EntryPayload<EncodedBatch, Membership>;
 pub type Entry = openraft::Entry<LeaderId, Payload>;
 /// The voters and learners.
 pub type Membership = openraft::Membership<NodeId, Member>;
 /// The voters and learners with the entry that set them.
-pub type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Member>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 /// A snapshot's last log id and membership.
-pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, NodeId, Member>;
+pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 /// A snapshot's metadata and bytes.
-pub type Snapshot = openraft::Snapshot<LeaderId, NodeId, Member, Bytes>;
+pub type Snapshot = openraft::Snapshot<LeaderId, Membership, Bytes>;
 /// openraft's metrics.
 pub type Metrics<Rt> = openraft::RaftMetrics<Types<Rt>>;
 /// openraft's metrics about role, leader and membership.

@@ -1,7 +1,7 @@
 use super::*;
 use crate::codec::rpc;
 use labkeeper_proto::v1::AppendRequest;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest};
 use openraft_rt_tokio::TokioRuntime;
 
 type Types = crate::types::Types<TokioRuntime>;
@@ -63,11 +63,11 @@ fn append_requests_and_responses_round_trip() {
     let decoded = rpc::append_from_wire::<TokioRuntime>(rpc::append_to_wire(&request)).expect("the encoded message decodes");
     assert_eq!((decoded.vote, decoded.prev_log_id, decoded.leader_commit), (request.vote, request.prev_log_id, request.leader_commit));
     assert_eq!(decoded.entries, request.entries);
-    let responses: [StreamAppendResult<Types>; 4] = [
+    let responses: [AppendResult<Types>; 4] = [
         Ok(None),
         Ok(Some(id(1, 2, 3))),
-        Err(StreamAppendError::Conflict(id(1, 1, 1))),
-        Err(StreamAppendError::HigherVote(Vote::new(9, NodeId(3)))),
+        Err(AppendError::Conflict { log_id: id(1, 1, 1), hint: None }),
+        Err(AppendError::HigherVote(Vote::new(9, NodeId(3)))),
     ];
     for response in responses {
         assert_eq!(rpc::append_response_from_wire::<TokioRuntime>(rpc::append_response_to_wire(&response)), Ok(response));

@@ -6,8 +6,8 @@ use labkeeper_model::NodeId;
 use labkeeper_proto::convert::{ConvertError, required};
 use labkeeper_proto::v1;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft_rt::AsyncRuntime;
 use v1::append_response::Kind;
@@ -47,11 +47,12 @@ pub fn append_from_wire<Rt: AsyncRuntime>(request: v1::AppendRequest) -> Result<
 }
 
 #[must_use]
-pub fn append_response_to_wire<Rt: AsyncRuntime>(result: &StreamAppendResult<Types<Rt>>) -> v1::AppendResponse {
+pub fn append_response_to_wire<Rt: AsyncRuntime>(result: &AppendResult<Types<Rt>>) -> v1::AppendResponse {
     let kind = match result {
         Ok(last) => Kind::Stored(v1::AppendStored { last: last.map(id_to_wire) }),
-        Err(StreamAppendError::Conflict(id)) => Kind::Conflict(id_to_wire(*id)),
-        Err(StreamAppendError::HigherVote(vote)) => Kind::HigherVote(vote_to_wire(vote)),
+        // The hint only shortens the search for the last common entry, and is not sent.
+        Err(AppendError::Conflict { log_id, hint: _ }) => Kind::Conflict(id_to_wire(*log_id)),
+        Err(AppendError::HigherVote(vote)) => Kind::HigherVote(vote_to_wire(vote)),
     };
     v1::AppendResponse { kind: Some(kind) }
 }
@@ -66,11 +67,11 @@ pub fn fatal_to_wire(message: String) -> v1::AppendResponse {
 ///
 /// # Errors
 /// Returns [`ConvertError`] if a field is missing, or with the follower's error message if its Raft core has stopped.
-pub fn append_response_from_wire<Rt: AsyncRuntime>(response: v1::AppendResponse) -> Result<StreamAppendResult<Types<Rt>>, ConvertError> {
+pub fn append_response_from_wire<Rt: AsyncRuntime>(response: v1::AppendResponse) -> Result<AppendResult<Types<Rt>>, ConvertError> {
     Ok(match required("kind", response.kind)? {
         Kind::Stored(stored) => Ok(stored.last.map(id_from_wire)),
-        Kind::Conflict(id) => Err(StreamAppendError::Conflict(id_from_wire(id))),
-        Kind::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_from_wire(vote))),
+        Kind::Conflict(id) => Err(AppendError::Conflict { log_id: id_from_wire(id), hint: None }),
+        Kind::HigherVote(vote) => Err(AppendError::HigherVote(vote_from_wire(vote))),
         Kind::Fatal(message) => return Err(ConvertError::new("fatal", message)),
         Kind::Arrived(_) => return Err(ConvertError::new("arrived", "is not an append result".to_owned())),
     })
@@ -81,19 +82,21 @@ pub fn vote_request_to_wire<Rt: AsyncRuntime>(request: &VoteRequest<Types<Rt>>) 
     v1::VoteRequest {
         vote: Some(vote_to_wire(&request.vote)),
         last_log_id: request.last_log_id.map(id_to_wire),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-/// Decodes a vote request.
+/// Decodes a vote request. The message does not name the leader of a transfer, so the candidate's vote is a placeholder for it.
+/// [`crate::leader_monitor::handle_vote`] replaces the placeholder.
 ///
 /// # Errors
 /// Returns [`ConvertError`] if a field is missing.
 pub fn vote_request_from_wire<Rt: AsyncRuntime>(request: v1::VoteRequest) -> Result<VoteRequest<Types<Rt>>, ConvertError> {
+    let vote = vote_from_wire(required("vote", request.vote)?);
     Ok(VoteRequest {
-        vote: vote_from_wire(required("vote", request.vote)?),
+        vote,
         last_log_id: request.last_log_id.map(id_from_wire),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer_from: request.leadership_transfer.then_some(vote),
     })
 }
 

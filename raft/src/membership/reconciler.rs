@@ -144,7 +144,7 @@ impl Cluster {
         Some(MembershipView {
             leader: metrics.id,
             voter_sets: membership.get_joint_config().clone(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             site: self.read(|machine| machine.nodes().keys().copied().collect()),
             ready: ready_nodes(&metrics),
         })

@@ -15,7 +15,6 @@ use futures::{Stream, StreamExt as _};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::append_response::Kind;
-use openraft::raft::StreamAppendResult;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -28,9 +27,8 @@ use tonic::{Status, Streaming};
 
 /// Requests up to this size are sent unsplit. This size holds 64 small commands, and takes 13 ms on a 10 Mbit/s link.
 const UNSPLIT_BYTES_MAX: usize = 16 * 1024;
-/// Delay after a failure to open a stream. openraft applies its own backoff when a stream's first request is pulled, which never happens on
-/// a refused connection. Without this delay, a dead node would be dialled thousands of times a second. It is half a heartbeat interval, so
-/// that a returning node is detected promptly.
+/// Delay after a failure to open a stream. It limits how often a dead node is dialled where openraft applies no backoff, as for heartbeats.
+/// It is half a heartbeat interval, so that a returning node is detected promptly.
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 /// Interval between the keep-alives that a node sends while it processes a message. It is a quarter of the shortest stall timeout.
 pub(crate) const BUSY_KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(250);
@@ -191,7 +189,7 @@ impl Incoming {
     }
 }
 
-type AppendOutcome = Result<StreamAppendResult<crate::types::TypeConfig>, openraft::errors::Fatal<crate::types::TypeConfig>>;
+type AppendOutcome = Result<openraft::raft::AppendResult<crate::types::TypeConfig>, openraft::errors::Fatal<crate::types::TypeConfig>>;
 
 struct ResponseWriter {
     responses: BoxStream<'static, AppendOutcome>,

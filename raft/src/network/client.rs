@@ -17,7 +17,7 @@ use labkeeper_proto::v1::raft_service_client::RaftServiceClient;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption};
-use openraft::raft::{SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
+use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
 use openraft::{OptionalSend, RaftNetworkFactory};
 use std::future::Future;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 pub(crate) type Client = RaftServiceClient<InterceptedService<Channel, RpcMetadata>>;
-pub(crate) type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
+pub(crate) type AppendResult = Result<openraft::raft::AppendResult<TypeConfig>, RpcError>;
 
 /// Creates a [`Link`] for each target node and lane.
 #[derive(Clone)]

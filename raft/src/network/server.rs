@@ -3,7 +3,7 @@
 
 use crate::codec::rpc;
 use crate::fault::Faults;
-use crate::leader_monitor::LeaderMonitor;
+use crate::leader_monitor::{LeaderMonitor, handle_vote};
 use crate::network::errors::to_status;
 use crate::network::rpc_metadata::{self, AddressBook, ExpectedLog};
 use crate::network::{MESSAGE_BYTES_MAX, append, snapshot};
@@ -115,7 +115,7 @@ impl RaftService for RaftRpc {
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
         let raft = self.check_request(&request)?;
         let request = rpc::vote_request_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
-        let response = raft.vote(request).await.map_err(consensus_stopped)?;
+        let response = handle_vote(&raft, request).await.map_err(consensus_stopped)?;
         Ok(Response::new(rpc::vote_response_to_wire::<TokioRuntime>(&response)))
     }
 

@@ -5,13 +5,13 @@
 //!                                                                   never read or write again
 //! ```
 
+use crate::runtime::SimRuntime;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use labkeeper_raft::store::disk::{Disk, DiskOp};
 use labkeeper_raft::store::snapshots::SnapshotDisk;
 use labkeeper_raft::store::writer::{Submission, Writer, build_round};
 use openraft_rt::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt as _;
 use std::collections::{BTreeMap, VecDeque};

@@ -1,12 +1,12 @@
 //! Scenarios with a single fault, which check when the followers replace the leader. All times are virtual.
 
 use crate::disk::random;
+use crate::runtime::{SimInstant, SimRuntime};
 use crate::site::initialize_command;
 use crate::world::{NODES, PlantedBugs, TIMING, World};
 use labkeeper_raft::options::READ_POLICY;
 use openraft::ReadPolicy;
 use openraft_rt::{AsyncRuntime as _, Instant as _, WatchReceiver as _};
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use std::time::Duration;
 
 /// The number of seeds for each scenario. The seeds vary the delays and the time of the fault.
@@ -49,7 +49,7 @@ fn find_leader(world: &World, nodes: &[u64]) -> Option<(u64, u64)> {
 }
 
 impl Scenario {
-    /// Kills the leader's process. The followers see their connections break after its last messages, which take up to 3 ms.
+    /// Kills the leader's process. The followers see their connections break after its last messages, which take up to 4 ms.
     async fn kill_leader(&self) {
         self.world.switch_off(self.leader);
         SimRuntime::sleep(Duration::from_millis(5)).await;
@@ -146,5 +146,17 @@ fn replaced_leader_confirms_no_read_although_its_lease_is_valid() {
         let replaced = scenario.world.raft(scenario.leader);
         assert!(replaced.ensure_linearizable(ReadPolicy::LeaseRead).await.is_ok(), "seed {}: the lease has ended", scenario.seed);
         assert!(replaced.ensure_linearizable(READ_POLICY).await.is_err(), "seed {}: a stale read was confirmed", scenario.seed);
+    });
+}
+
+/// A leader that resumed in its term could reuse the ids of entries that its disk has lost.
+#[test]
+fn restarted_leader_does_not_resume_in_its_term() {
+    run_scenario(false, async |scenario: Scenario| {
+        scenario.world.switch_off(scenario.leader);
+        scenario.world.start(scenario.leader).await;
+        SimRuntime::sleep(ELECTION_TIMEOUT).await;
+        let (_, term) = find_leader(&scenario.world, &NODES).expect("a leader");
+        assert!(term > scenario.term, "seed {}", scenario.seed);
     });
 }

@@ -2,10 +2,10 @@
 //! configurations, and the rollback of a disk to an older copy.
 
 use crate::disk::random;
+use crate::runtime::SimRuntime;
 use crate::site::apply_site_command;
 use crate::world::{NODES, World};
 use openraft_rt::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use std::time::Duration;
 
 /// The number of conditions in a large site configuration. They bring its size to 55 kB.

@@ -11,6 +11,9 @@ mod effort;
 
 automod::dir!("tests/sim");
 
+use labkeeper_machine::EntryStamp;
+use labkeeper_model::Timestamp;
+use labkeeper_raft::replica::Replica;
 use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,11 +26,10 @@ fn seeds_from_env() -> Option<Range<u64>> {
     Some(from.parse().expect("a seed")..to.parse().expect("a seed"))
 }
 
-/// Returns the bug given by `LABKEEPER_SIM_PLANTED`: `leader-restore`, `acknowledge-before-sync` or `trust-disks`. Use it to find seeds
+/// Returns the bug given by `LABKEEPER_SIM_PLANTED`: `acknowledge-before-sync` or `trust-disks`. Use it to find seeds
 /// that detect the bug.
 fn planted_bugs_from_env() -> PlantedBugs {
     match std::env::var("LABKEEPER_SIM_PLANTED").as_deref() {
-        Ok("leader-restore") => PlantedBugs { leader_restore: true, ..PlantedBugs::default() },
         Ok("acknowledge-before-sync") => PlantedBugs { acknowledge_before_sync: true, ..PlantedBugs::default() },
         Ok("trust-disks") => PlantedBugs { trust_disks: true, ..PlantedBugs::default() },
         Ok(other) => panic!("LABKEEPER_SIM_PLANTED is {other:?}"),
@@ -123,6 +125,10 @@ fn oracle_detects_data_loss_without_the_rollback_check() {
 }
 
 #[test]
-fn oracle_detects_leader_resuming_without_an_election() {
-    assert_detected(11, PlantedBugs { leader_restore: true, ..PlantedBugs::default() }, &["differs", "lost"]);
+fn oracle_detects_different_states_at_one_index() {
+    let (mut oracle, replica) = (oracle::Oracle::default(), Replica::default());
+    oracle.check_replica(1, &replica);
+    replica.corrupt(|machine| machine.advance(EntryStamp { index: 0, time: Timestamp(1), term: 0 }));
+    oracle.check_replica(2, &replica);
+    assert_eq!(oracle.violations, ["node 2 differs from another at index 0"]);
 }

@@ -2,21 +2,21 @@
 //! checks the receiver's log against what the sender knows it has stored.
 
 use crate::disk::{SimDisk, random};
+use crate::runtime::SimRuntime;
 use bytes::Bytes;
 use labkeeper_model::{LogIndex, NodeId};
 use labkeeper_raft::codec::rpc;
-use labkeeper_raft::leader_monitor::LeaderMonitor;
+use labkeeper_raft::leader_monitor::{LeaderMonitor, handle_vote};
 use labkeeper_raft::replica::Replica;
 use labkeeper_raft::rollback_check::{detect_rollback, log_reaches};
 use labkeeper_raft::types::{Member, RaftOf, Snapshot, Types, Vote};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -173,31 +173,22 @@ impl SimLink {
 impl RaftNetworkV2<Config> for SimLink {
     type SnapshotData = Bytes;
 
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<Config>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Config>, RpcError> {
+    async fn append_entries(&mut self, request: AppendEntriesRequest<Config>, option: RPCOption) -> Result<AppendResult<Config>, RpcError> {
         let sent = rpc::append_to_wire(&request);
         let bytes = sent.encoded_len();
         let sent = over_the_wire(&sent);
         let request = rpc::append_from_wire::<SimRuntime>(sent).map_err(failed)?;
-        let (previous, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id));
         self.call(&option, bytes, |target| async move {
             let response = target.append_entries(request).await.map_err(failed)?;
-            let is_complete = response.is_success();
-            let wire = over_the_wire(&rpc::append_response_to_wire::<SimRuntime>(&response.into_stream_result(previous, last)));
-            Ok(match rpc::append_response_from_wire::<SimRuntime>(wire).map_err(failed)? {
-                Ok(stored) if !is_complete => AppendEntriesResponse::PartialSuccess(stored),
-                other => other.into(),
-            })
+            let wire = over_the_wire(&rpc::append_response_to_wire::<SimRuntime>(&response));
+            rpc::append_response_from_wire::<SimRuntime>(wire).map_err(failed)
         })
         .await
     }
 
     async fn vote(&mut self, request: VoteRequest<Config>, option: RPCOption) -> Result<VoteResponse<Config>, RpcError> {
         let request = rpc::vote_request_from_wire(over_the_wire(&rpc::vote_request_to_wire(&request))).map_err(failed)?;
-        self.call(&option, 0, |target| async move { target.vote(request).await.map_err(failed) }).await
+        self.call(&option, 0, |target| async move { handle_vote(&target, request).await.map_err(failed) }).await
     }
 
     async fn pre_vote(&mut self, request: VoteRequest<Config>, option: RPCOption) -> Result<VoteResponse<Config>, RpcError> {

@@ -2,11 +2,11 @@
 //! disk is occasionally copied, for a later rollback.
 
 use crate::disk::random;
+use crate::runtime::SimRuntime;
 use crate::world::World;
 use labkeeper_machine::{LogCommand, Reply};
 use labkeeper_model::{LeaseTerms, LogIndex, NodeId, SessionId};
 use openraft_rt::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use std::time::Duration;
 
 /// Much shorter than the default terms, because a whole run lasts only a few seconds.

@@ -3,6 +3,7 @@
 //! revoked token by itself.
 
 use crate::disk::random;
+use crate::runtime::SimRuntime;
 use crate::world::World;
 use labkeeper_machine::access::{AccessOp, AuthenticatedCaller, Authentication, TOKEN_LIFETIME_DEFAULT, digest};
 use labkeeper_machine::cluster::keys::KeyCommand;
@@ -10,7 +11,6 @@ use labkeeper_machine::{FeatureLevel, LogCommand, Machine, Operation, RequestOri
 use labkeeper_model::access::{CredentialId, Role};
 use labkeeper_model::{CommandId, LogIndex, Name};
 use openraft_rt::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use std::time::Duration;
 
 /// The log index at which each token's revocation was acknowledged, by token number. The token after the last revoked one is current.

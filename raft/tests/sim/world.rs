@@ -4,6 +4,7 @@
 use crate::disk::{DiskImage, SimDisk, random};
 use crate::network::{NetworkState, Raft, SimNetwork};
 use crate::oracle::Oracle;
+use crate::runtime::{SimInstant, SimRuntime};
 use crate::site::{admit_command, apply_site_command, initialize_command, setpoint_command};
 use bytes::Bytes;
 use labkeeper_machine::{LogCommand, Machine, Reply};
@@ -17,7 +18,6 @@ use labkeeper_raft::store::snapshots::Snapshots;
 use labkeeper_raft::types::{EncodedBatch, Member};
 use labkeeper_raft::{ProposalOutcome, Timing};
 use openraft_rt::{AsyncRuntime as _, Instant as _};
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -36,8 +36,6 @@ pub(crate) const TIMING: Timing =
 pub(crate) struct PlantedBugs {
     /// Disks acknowledge writes before they are durable.
     pub(crate) acknowledge_before_sync: bool,
-    /// A restarted leader resumes without an election. This is openraft's default, which `options::config` turns off.
-    pub(crate) leader_restore: bool,
     /// No node checks whether a disk has been rolled back.
     pub(crate) trust_disks: bool,
 }
@@ -151,13 +149,10 @@ impl World {
         let (snapshots, loaded) = Snapshots::open(shared.clone(), shared, name).expect("an intact snapshot");
         let machine = StateMachine::new(replica.clone(), snapshots, loaded).expect("an intact snapshot");
         // Take snapshots after few entries, so that nodes often have to use them.
-        let mut config = openraft::Config::clone(&config(TIMING, 40, 10).expect("valid timing"));
-        if self.planted.leader_restore {
-            config.enable_leader_restore = None;
-        }
+        let config = config(TIMING, 40, 10).expect("valid timing");
         let network =
             SimNetwork { state: self.network.clone(), me: id, disk, replica: replica.clone(), trusts_disks: self.planted.trust_disks };
-        let raft = Raft::new(NodeId(id), Arc::new(config), network.clone(), log, machine).await.expect("a Raft instance");
+        let raft = Raft::new(NodeId(id), config, network.clone(), log, machine).await.expect("a Raft instance");
         if self.old_node != Some(id) {
             let monitor = Arc::new(LeaderMonitor::<SimRuntime>::default());
             self.network.lock().monitors.insert(id, monitor.clone());

@@ -216,10 +216,9 @@ const EXTERNAL_DEPENDENCY_LIMITS: &[(&str, &[&str], &str)] = &[
 
 /// `(external crate, the only workspace crates that may depend on it, reason)`.
 const RESTRICTED_EXTERNAL_CRATES: &[(&str, &[&str], &str)] = &[
-    ("openraft", &["labkeeper-raft"], "its API changes between pre-releases, so only one crate should need porting"),
+    ("openraft", &["labkeeper-raft"], "its API changes between releases, so only one crate should need porting"),
     ("openraft-rt", &["labkeeper-raft"], "same reason as openraft"),
     ("openraft-rt-tokio", &["labkeeper-raft"], "same reason as openraft"),
-    ("openraft-rt-sim", &["labkeeper-raft"], "same reason as openraft"),
     ("sled", &["labkeeper-raft"], "its flush alone is not durable, so one crate handles it"),
     ("parquet", &["labkeeper-parquet"], "it has four major versions a year, so one crate wraps it"),
     ("zstd", &["labkeeper-history", "labkeeper-parquet"], "one crate compresses records, and one compresses Parquet pages"),
