@@ -112,6 +112,7 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         node.worker("backups", NodeContext::backups),
         node.worker("reserve", NodeContext::reserve),
         node.worker("predecessors", NodeContext::predecessors),
+        node.worker("outage", NodeContext::outage_checks),
     ];
     let membership = ChildSpec { start_timeout: Duration::MAX, ..node.worker("membership", NodeContext::membership) };
     let ownership = vec![

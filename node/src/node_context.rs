@@ -297,6 +297,12 @@ impl NodeContext {
         Ok(())
     }
 
+    pub(crate) async fn outage_checks(self, ctx: Context) -> Result<(), ChildError> {
+        ctx.ready();
+        ctx.token().run_until_cancelled(labkeeper_api::outage::check_forever(&self.tags)).await;
+        Ok(())
+    }
+
     pub(crate) async fn self_check(self, ctx: Context) -> Result<(), ChildError> {
         labkeeper_field::health::check_node(self.cluster, &self.peers, &self.status.health, self.config.timing.lease, ctx).await
     }

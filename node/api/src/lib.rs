@@ -37,6 +37,7 @@ mod measure_access;
 pub mod metrics;
 pub mod notifications;
 pub mod operate;
+pub mod outage;
 mod pagination;
 mod presets;
 pub mod ramp;

@@ -1,25 +1,27 @@
 //! Converts a ramp to its protobuf message.
 
 use labkeeper_host::clock;
-use labkeeper_machine::{Machine, Ramp};
+use labkeeper_machine::outage::Work;
+use labkeeper_machine::{Machine, Ramp, RampState};
 use labkeeper_model::{TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::codec::ramp_state_to_wire;
 
 /// Converts a ramp. The time to the target is omitted while the tag has a write hold or its segment has no owner, because the ramp does not
-/// move then.
+/// move then. A ramp that is paused after an outage is shown as held.
 #[must_use]
 pub fn to_wire(machine: &Machine, tag: &TagPath, ramp: &Ramp) -> v1::Ramp {
-    let is_moving = machine.hold(tag).is_none() && machine.ownership(tag.segment()).owner.is_some();
+    let is_paused = machine.is_paused_by_outage(&Work::Ramp(tag.clone()));
+    let is_moving = !is_paused && machine.hold(tag).is_none() && machine.ownership(tag.segment()).owner.is_some();
     v1::Ramp {
-        state: ramp_state_to_wire(ramp.state).into(),
+        state: ramp_state_to_wire(if is_paused { RampState::Paused } else { ramp.state }).into(),
         target: Some((&ramp.target).into()),
         rate_per_s: ramp.rate_per_s,
         start: ramp.start.as_ref().map(|(value, _)| value.into()),
         at: ramp.position.as_ref().map(Into::into),
         time_to_target_s: time_to_target_s(ramp, clock::now()).filter(|_| is_moving),
         since_unix_ms: ramp.since.as_millis(),
-        by: ramp.by.clone(),
+        by: if is_paused { "an outage".to_owned() } else { ramp.by.clone() },
     }
 }
 
@@ -32,7 +34,6 @@ fn time_to_target_s(ramp: &Ramp, now: Timestamp) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_machine::RampState;
     use labkeeper_model::Revision;
     use labkeeper_model::{CommandId, Value};
 

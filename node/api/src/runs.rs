@@ -3,6 +3,7 @@
 use crate::commit::{Proposals, commit_and_wait};
 use crate::error::ApiError;
 use crate::pagination::PageBudget;
+use labkeeper_machine::outage::Work;
 use labkeeper_machine::runs::Run;
 use labkeeper_machine::{Operation, RequestOrigin};
 use labkeeper_model::ErrorCode;
@@ -33,7 +34,8 @@ pub(crate) async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Resu
     let limit = if request.limit == 0 { PAGE_STEPS_MAX } else { request.limit.min(PAGE_STEPS_MAX) };
     let found = cluster.read(|machine| machine.program_run(&device).map(|run| (page(run, request.from, limit), run.steps.len())));
     let Some((run, step_count)) = found else { return Ok(v1::GetRunResponse::default()) };
-    Ok(v1::GetRunResponse { run: Some(run_to_wire(&device, &run)), step_count: u32::try_from(step_count).unwrap_or(u32::MAX) })
+    let suspended = cluster.read(|machine| machine.suspension(&Work::Program(device.clone())).is_some());
+    Ok(v1::GetRunResponse { suspended, run: Some(run_to_wire(&device, &run)), step_count: u32::try_from(step_count).unwrap_or(u32::MAX) })
 }
 
 /// Returns a copy of a run that has only the steps of one page.
@@ -55,6 +57,7 @@ pub(crate) async fn append(cluster: &Proposals, request: v1::AppendRunRequest) -
     commit_and_wait(cluster, Operation::AppendRun(change).into_command(RequestOrigin::new(actor, ""))).await?;
     Ok(cluster.read(|machine| v1::AppendRunResponse {
         time_unix_ns: machine.time().0,
+        suspended: machine.suspension(&Work::Program(device.clone())).is_some(),
         full: machine.program_run(&device).is_some_and(|run| run.is_full),
     }))
 }

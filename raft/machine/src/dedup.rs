@@ -127,6 +127,7 @@ fn accepts_request_id(operation: &Operation) -> bool {
         | Operation::Interlock(..)
         | Operation::Logbook(_)
         | Operation::Ramp { .. }
+        | Operation::ResolveOutage { .. }
         | Operation::SetDraining { .. }
         | Operation::ReleaseHold { .. } => true,
         Operation::Access(_) | Operation::Permit { .. } => true,

@@ -73,6 +73,8 @@ pub struct Dump {
     pub uploads: crate::uploads::Uploads,
     /// The restores of presets, oldest first.
     pub restores: crate::restores::Restores,
+    /// The work that an outage has interrupted.
+    pub outages: crate::outage::Outages,
     /// The outbox of notifications.
     pub notifications: crate::notifications::Outbox,
     /// The run journals of programs.

@@ -15,6 +15,7 @@
 //!        logbook       the notes of users
 //!        documents     screens, presets and images    uploads        the parts of large commands
 //!        runs          the run journals of programs   restores       restores of presets
+//!        outage        work that waits after an outage
 //! ```
 //!
 //! **Deterministic.** The same entries give a bit-identical state on every node and at every replay. The crate reads no clock (time comes
@@ -45,6 +46,7 @@ pub mod invariant;
 pub mod log_command;
 pub mod logbook;
 pub mod notifications;
+pub mod outage;
 pub mod ownership;
 pub mod reply;
 mod request;
@@ -142,6 +144,7 @@ pub struct Machine {
     notifications: notifications::Outbox,
     runs: runs::Runs,
     restores: restores::Restores,
+    outages: outage::Outages,
     access: access::AccessState,
     /// The authenticated caller of the command that is being applied; `None` between commands.
     audit_identity: Option<audit::AuditIdentity>,
@@ -174,6 +177,7 @@ impl Machine {
             self.record_quorum_loss(since, &mut effects);
         }
         self.update_restores(&mut effects);
+        self.update_outages(&mut effects);
         self.update_system_alarms(&mut effects);
         self.update_route_alarms(&mut effects);
         self.commands.evict(self.time);
@@ -196,7 +200,14 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::NotInitialised, "the site has not been founded"));
         }
         match command {
-            LogCommand::Request(request) => self.handle_request(*request, effects),
+            LogCommand::Request(request) => {
+                let sender = self.sending_program(&request);
+                let reply = self.handle_request(*request, effects)?;
+                if let Some((program, command)) = sender {
+                    self.record_program_command(program, command);
+                }
+                Ok(reply)
+            }
             LogCommand::InitializeSite { site_id, node, level } => self.initialize_site(site_id, node, level, effects),
             LogCommand::AdmitNode { node, level } => self.check_ticket(&node, None).and_then(|()| self.admit_node(node, level, effects)),
             LogCommand::UpdateNode { id, node } => self.update_node(id, node, effects),
@@ -226,6 +237,7 @@ impl Machine {
             LogCommand::Access(command) => self.access_command(command, effects),
             LogCommand::Keys(command) => self.keys_command(command, effects),
             LogCommand::Part(part) => self.store_part(part),
+            LogCommand::ReportOutageCheck(check) => Ok(self.report_outage_check(check, effects)),
             LogCommand::FireTimers => Ok(self.fire_timers(effects)),
             LogCommand::ConfirmSite { node, session, version } => self.confirm_site(node, session, version, effects),
         }

@@ -209,6 +209,8 @@ pub enum LogCommand {
     Access(AccessCommand),
     /// A part of a command that is too large for one log entry.
     Part(crate::uploads::CommandPart),
+    /// The leader reports whether the setpoints of suspended work still hold.
+    ReportOutageCheck(crate::outage::OutageCheck),
     /// Fires all timers that are due.
     FireTimers,
     /// An owner confirms that it runs this version of the site configuration or a later one, and has released the devices that left its

@@ -91,6 +91,8 @@ pub enum Operation {
     StartRestore(crate::restores::RestoreRequest),
     /// Cancels a restore.
     CancelRestore { id: CommandId },
+    /// Resumes or ends work that waits after an outage.
+    ResolveOutage { work: crate::outage::Work, resume: bool },
     /// Sends a test notification through a route.
     TestRoute { route: Name },
     /// Changes a program's run journal.
@@ -222,7 +224,12 @@ impl Machine {
             Operation::Setpoint(request) => self.submit_setpoint(request, origin, effects),
             Operation::Action(request) => self.submit_action(request, origin, effects),
             Operation::Cancel { id } => self.cancel_command(&id, actor, reason, effects),
-            Operation::Ramp { tag, op } => self.ramp_op(&tag, op, (actor, reason), effects),
+            Operation::Ramp { tag, op } => {
+                if op == RampOp::Resume {
+                    self.resume_paused_ramp(&tag, &origin, effects)?;
+                }
+                self.ramp_op(&tag, op, (actor, reason), effects)
+            }
             Operation::Select(request) => self.select(request, origin, effects),
             Operation::Countersign(request) => self.countersign(&request, actor, effects),
             Operation::Deselect { id, tag } => self.deselect(&id, &tag, actor, effects),
@@ -234,6 +241,7 @@ impl Machine {
             Operation::ChangeDocument(change) => self.change_document(change, actor, reason),
             Operation::StartRestore(request) => self.start_restore(request, origin, effects),
             Operation::CancelRestore { id } => self.cancel_restore(&id, &origin, effects),
+            Operation::ResolveOutage { work, resume } => self.resolve_outage(&work, resume, &origin, effects),
             Operation::TestRoute { route } => self.test_route(&route, actor, reason),
             Operation::AppendRun(append) => self.append_run(append, actor),
             Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, actor, reason, effects),

@@ -113,6 +113,9 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
         Operation::AppendRun(append) => Kind::AppendRun(super::runs::append_to_wire(append, actor)),
         Operation::StartRestore(request) => Kind::StartRestore(super::restores::start_to_wire(request, actor, reason)),
         Operation::CancelRestore { id } => Kind::CancelRestore(super::restores::cancel_to_wire(id, actor, reason)),
+        Operation::ResolveOutage { work, resume } => {
+            Kind::ResolveOutage(v1::ResolveOutageRecord { work: work.to_string(), resume: *resume, actor, reason })
+        }
         Operation::RemoveNode { id } => Kind::RemoveNode(v1::RemoveNode { node_id: id.0, actor }),
         Operation::RaiseFeatureLevel { level, members } => {
             Kind::RaiseLevel(v1::RaiseLevel { level: level_to_wire(*level), member_ids: members.iter().map(|id| id.0).collect(), actor })

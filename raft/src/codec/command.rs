@@ -138,6 +138,7 @@ fn to_wire(command: &LogCommand) -> Kind {
         }
         LogCommand::Access(command) => Kind::Access(access::command_to_wire(command)),
         LogCommand::Keys(command) => keys::command_to_wire(command),
+        LogCommand::ReportOutageCheck(check) => Kind::OutageCheck(super::outage::check_to_wire(check)),
         LogCommand::FireTimers => Kind::FireTimers(v1::Blank {}),
         LogCommand::Part(part) => Kind::Part(super::uploads::part_to_wire(part)),
         LogCommand::ConfirmSite { node, session, version } => Kind::ConfirmSite(ownership::confirmation_to_wire(*node, *session, *version)),
@@ -168,6 +169,8 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::ChangeDocument(record) => super::documents::change_from_wire(record)?,
         Kind::StartRestore(record) => super::restores::start_from_wire(record)?,
         Kind::CancelRestore(record) => super::restores::cancel_from_wire(record)?,
+        Kind::OutageCheck(record) => super::outage::check_from_wire(record)?,
+        Kind::ResolveOutage(record) => super::outage::resolve_from_wire(record)?,
         Kind::CorrectTime(v1::CorrectTimeRecord { to_unix_ns, corrections, actor, reason }) => {
             Operation::CorrectTime { to: Timestamp(to_unix_ns), corrections }.into_command(RequestOrigin::new(actor, reason))
         }

@@ -23,6 +23,7 @@ pub mod log;
 pub mod logbook;
 mod notifications;
 mod operate;
+mod outage;
 mod ownership;
 pub mod reply;
 mod restores;

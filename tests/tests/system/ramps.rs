@@ -54,6 +54,34 @@ async fn takeover_during_a_ramp_continues_from_the_reading() -> anyhow::Result<(
     cluster.finish()
 }
 
+#[tokio::test]
+async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    let endpoints = cluster.endpoints();
+    // The ramp would take 50 minutes.
+    let request = v1::SetSetpointRequest { ramp_per_s: Some(0.01), ..setpoint(TAG, Kind::Number(30.0)) };
+    let id = cluster.set(0, request).await?.id;
+    wait_for_ramp(&cluster.nodes[0].client, |ramp| ramp.start.is_some()).await?;
+    wait_for_state(&cluster.clients(), &id, CommandState::Dispatched).await?;
+    let address = address(&cluster.nodes[0].client).await?;
+    cluster.nodes[0].stop().await?;
+    write_directly(&address, 40.0).await?;
+    let before = steps(&cluster).await?;
+    cluster.nodes[0].start().await?;
+
+    crate::backups::wait_for_transition(&cluster.nodes[0].client, "system/outage/site", "RAISED").await?;
+    let listed = cli::run(&endpoints, &["outage", "--json"]).await?.with_code(0)?.json()?;
+    let (item, name) = (&listed["work"][0], format!("ramp/{TAG}"));
+    assert_eq!((&item["name"], &item["state"], &item["differences"][0]["tag"]), (&json!(name), &json!("paused"), &json!(TAG)));
+    assert_eq!(steps(&cluster).await?, before);
+
+    cli::run(&endpoints, &["outage", "resume", &name]).await?.with_code(0)?;
+    let first =
+        wait::until("the next step", wait::SOON, || async { Ok(steps(&cluster).await?.get(before.len()).context("a step")?.1) }).await?;
+    assert!((39.0..40.0).contains(&first), "the ramp must continue from the reading: {first}");
+    cluster.finish()
+}
+
 /// The reassertion is ramped too: its mean slope over any interval stays within the configured rate.
 #[tokio::test]
 async fn value_changed_at_the_device_is_reasserted_at_the_ramp_rate() -> anyhow::Result<()> {

@@ -20,6 +20,11 @@ export function alarmTargetOf(alarm: AlarmStatus, site: Site | undefined): Alarm
   return alarm.alarm.startsWith('system/') ? 'cluster' : undefined;
 }
 
+/** Returns whether this is the alarm about work that is paused after an outage. */
+export function isOutageAlarm({ alarm }: AlarmStatus): boolean {
+  return alarm === 'system/outage/site';
+}
+
 /** Returns the preset that an alarm about a failed restore names; undefined for any other alarm. */
 export function presetOfAlarm({ alarm }: AlarmStatus): string | undefined {
   return /^system\/restore-failed\/(.+)/.exec(alarm)?.[1];

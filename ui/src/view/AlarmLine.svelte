@@ -1,7 +1,7 @@
 <!-- The first unacknowledged alarm, shown below every page that does not list the live alarms itself. -->
 <script lang="ts">
   import { isAnnunciated } from '../data/alarms';
-  import { alarmTargetOf, presetOfAlarm } from '../data/alarm-target';
+  import { alarmTargetOf, isOutageAlarm, presetOfAlarm } from '../data/alarm-target';
   import { describeAlarm, priorityOf, tagOfAlarm } from '../format/alarm';
   import { formatUnit } from '../format/number';
   import { formatAge } from '../format/time';
@@ -32,7 +32,9 @@
       {alarm.active ? `for ${age}` : `${age} ago, now normal`}
     </span>
     {#if !isReplay && page.isOperable}<Acknowledge {page} {alarm} />{/if}
-    {#if presetOfAlarm(alarm)}
+    {#if isOutageAlarm(alarm)}
+      <Link {page} to={{ page: 'overview', past: '' }} class="button">Go</Link>
+    {:else if presetOfAlarm(alarm)}
       <Link {page} to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '', past: '' }} class="button">Go</Link>
     {:else if target === 'cluster'}
       <Link {page} to={{ page: 'cluster', past: '' }} class="button">Go</Link>

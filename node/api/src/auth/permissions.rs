@@ -89,7 +89,7 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         Logout | RenewSession | IssueTicket | SetPassword | ListTokens | CreateToken | RevokeToken => (AccessRequirement::Authenticated, Always),
 
         MeasureTags | GetArray
-        | ListPresets | GetPreset | CapturePreset | ComparePreset | ListRestores
+        | ListPresets | GetPreset | CapturePreset | ComparePreset | ListRestores | ListSuspendedWork
         | GetTags | WatchTags | GetCommand | ListCommands | ListAlarms | WatchAlarms | ListAlarmJournal | ListAudit | GetClusterStatus
         | ListControl | ListInterlocks | ExplainTag | ListNotices | GetSite | PlanSite | GetTree | WatchTree | GetTask | GetRun
         | GetMetrics | QueryHistory | FollowHistory | ExportHistory | CheckHistory | GetLogEnd => (AccessRequirement::Permission(Permission::View, Anywhere), IfAuthOn),
@@ -104,7 +104,7 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         | AcknowledgeAlarm | CommentAlarm | ShelveAlarm | UnshelveAlarm => (AccessRequirement::Permission(Permission::Acknowledge, Anywhere), IfAuthOn),
 
         SetSetpoint | RunAction | CancelCommand | SteerRamp | SelectTag | DeselectTag | CountersignSelection
-        | SavePreset | StartRestore | CancelRestore
+        | SavePreset | StartRestore | CancelRestore | ResumeWork | EndWork
         | TakeControl | RenewControl | GiveControl | AskForControl | AppendRun
         | ResetAlarm | ResetInterlock | ConfirmHold | IngestHistory => (AccessRequirement::Permission(Permission::Operate, Anywhere), IfAuthOn),
 

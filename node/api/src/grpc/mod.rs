@@ -14,6 +14,7 @@ mod history;
 mod logbook;
 mod notifications;
 mod offload;
+mod outage;
 mod peer;
 mod pre_encoded;
 mod presets;
@@ -44,6 +45,7 @@ use labkeeper_proto::v1::interlock_service_server::InterlockServiceServer;
 use labkeeper_proto::v1::key_service_server::KeyServiceServer;
 use labkeeper_proto::v1::logbook_service_server::LogbookServiceServer;
 use labkeeper_proto::v1::notice_service_server::NoticeServiceServer;
+use labkeeper_proto::v1::outage_service_server::OutageServiceServer;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
 use labkeeper_proto::v1::preset_service_server::PresetServiceServer;
 use labkeeper_proto::v1::recovery_service_server::RecoveryServiceServer;
@@ -146,6 +148,7 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
         .add_service(AuditServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(LogbookServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(NoticeServiceServer::new(services.clone()).accept_compressed(Gzip))
+        .add_service(OutageServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(RunServiceServer::new(services.clone()).accept_compressed(Gzip))
         .add_service(
             HistoryServiceServer::new(services.clone())

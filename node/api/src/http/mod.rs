@@ -20,6 +20,7 @@
 //! | `/api/v1/presets`, `restores` | presets and their restores; `proto/rights.json` lists the routes |
 //! | `GET /api/v1/notices`, `POST /api/v1/notices/test` | alarm notifications, and sending a test |
 //! | `GET /api/v1/runs?device=NAME&from=N&limit=N`, `POST /api/v1/runs/append` | a program's run journal |
+//! | `GET /api/v1/outage`, `POST /api/v1/outage/resume`, `POST /api/v1/outage/end` | the work that waits after an outage |
 //! | `GET /api/v1/array?tag=TAG` | the latest array of an array tag: a line of JSON, then the raw bytes |
 //! | `GET /api/v1/history?selector=GLOB&from=MS&to=MS&points=N&format=csv` | history queries |
 //! | `GET /api/v1/history?selector=GLOB&from=MS&to=MS&format=wide&every=MS` | CSV with one column per tag and one row per interval |
@@ -49,6 +50,7 @@ mod logbook;
 mod middleware;
 mod notifications;
 mod operate;
+mod outage;
 mod presets;
 mod read_only;
 mod route_table;
@@ -155,6 +157,7 @@ fn api_routes() -> Routes<HttpState> {
         .merge(notifications::router())
         .merge(presets::router())
         .merge(operate::router())
+        .merge(outage::router())
         .merge(runs::router())
         .get("/array", Call::GetArray, arrays::get)
         .get("/history", Call::QueryHistory, history::query)

@@ -73,6 +73,8 @@ fn without_tags(site: &SiteSpec) -> SiteSpec {
         failback: site.failback,
         timezone: site.timezone.clone(),
         phone_writes: site.phone_writes,
+        resume_within: site.resume_within,
+        resume_unattended: site.resume_unattended,
         segments: site.segments.clone(),
         devices: devices.collect(),
         groups: site.groups.clone(),

@@ -11,6 +11,7 @@ use crate::stop::Stop;
 use futures::future::join_all;
 use labkeeper_config::PresetRow;
 use labkeeper_host::clock;
+use labkeeper_machine::outage::Work;
 use labkeeper_machine::restores::{RESTORE_ROWS_MAX, Restore, RestoreRequest, RestoreRow};
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RampState, RequestOrigin};
 use labkeeper_model::{CommandId, ErrorCode, Name, TagPath};
@@ -166,6 +167,9 @@ fn read(cluster: &Proposals, id: &CommandId) -> Option<v1::PresetRestore> {
 /// Returns the state of a command's ramp and the time left, in milliseconds.
 fn ramp_progress(machine: &Machine, tag: &TagPath, command: &CommandId) -> Option<(String, u64)> {
     let ramp = machine.ramp(tag).filter(|ramp| ramp.command == *command && ramp.state != RampState::Done)?;
+    if machine.is_paused_by_outage(&Work::Ramp(tag.clone())) {
+        return Some((RampState::Paused.as_str().to_owned(), 0));
+    }
     if ramp.state == RampState::Ramping && machine.hold(tag).is_some() {
         return Some(("stalled".to_owned(), 0));
     }

@@ -19,7 +19,7 @@ use labkeeper_ownership::job::SetpointJob;
 use labkeeper_ownership::ramp::RampProfile;
 use labkeeper_ownership::ramp_job::{RampJob, RampPlan};
 use ramp_runner::RampRun;
-use runner::Runner;
+use runner::{Runner, SUSPENSION_CHECK_INTERVAL};
 
 /// One command, with the state machine that executes it.
 pub enum Execution {
@@ -63,7 +63,13 @@ impl Execution {
         match self {
             Self::Setpoint(job, readback) => runner.run_setpoint(*job, readback).await,
             Self::Ramp(ramp_run) => runner.run_ramp(*ramp_run).await,
-            Self::Action(action_run) => runner.run_action(*action_run).await,
+            Self::Action(action_run) => {
+                // An action waits before its intent is committed. After its deadline, the job ends it without sending it.
+                while runner.is_suspended() && runner.should_continue() && clock::now() < runner.current_record().deadline {
+                    tokio::time::sleep(SUSPENSION_CHECK_INTERVAL).await;
+                }
+                runner.run_action(*action_run).await;
+            }
         }
     }
 }

@@ -2,13 +2,13 @@
 //!
 //! Before each step, the runner reads from the replicated state whether a user has paused or stopped the ramp. The job makes all decisions.
 
-use super::runner::{Runner, sleep_unless_zero};
+use super::runner::{Runner, SUSPENSION_CHECK_INTERVAL, sleep_unless_zero};
 use labkeeper_host::clock;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_machine::{LogCommand, Machine, OperateCommand, RampProgress, RampState};
 use labkeeper_model::site::Verify;
 use labkeeper_model::{Name, Value};
-use labkeeper_ownership::job::SetpointJob;
+use labkeeper_ownership::job::{Event, SetpointJob};
 use labkeeper_ownership::ramp::RampControl;
 use labkeeper_ownership::ramp_job::{Next, RampJob, RampReport};
 
@@ -44,6 +44,15 @@ impl Runner {
                     return self.run_setpoint(job, readback).await;
                 }
                 _ if !self.should_continue() => return,
+                // A trip also ends a suspended ramp. Otherwise the ramp restarts from a new reading, because the device may have changed.
+                _ if self.is_suspended() => {
+                    sleep_unless_zero(SUSPENSION_CHECK_INTERVAL).await;
+                    let now = self.now_for(&mut ramp_job);
+                    match self.interlock_event(&target) {
+                        Some(refusal @ Event::Refused(..)) => ramp_job.handle(refusal, self.ramp_control(), now, clock::boot()),
+                        _ => ramp_job.start(self.ramp_control(), now),
+                    }
+                }
                 Next::Wait(pause) => {
                     sleep_unless_zero(pause).await;
                     let now = self.now_for(&mut ramp_job);

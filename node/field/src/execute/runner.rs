@@ -26,6 +26,8 @@ use tokio::time::{Instant, sleep};
 /// How often to check whether a device reports a value that was written through an intermediary, such as an MQTT broker. Such a device
 /// pushes its values, so a check sends no request.
 const CONFIRM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How often a command that waits after an outage checks whether it may continue. It adds about 2% to a takeover.
+pub(super) const SUSPENSION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Performs the I/O for one command.
 pub struct Runner {
@@ -223,6 +225,11 @@ impl Runner {
         !self.must_end() && self.is_owned()
     }
 
+    /// Returns whether the command belongs to work that waits after an outage.
+    pub(super) fn is_suspended(&self) -> bool {
+        is_suspended(&self.segment, &self.record)
+    }
+
     /// Returns whether the device is stopping. A stop command is still sent while a handover waits for other jobs.
     fn must_end(&self) -> bool {
         let is_bus_open = || !self.segment.handover.is_cancelled() && self.segment.current().continues(&self.segment, &self.device);
@@ -245,6 +252,9 @@ impl Runner {
             if let Some((_, reason)) = segment.overrides.refusal(&record.tag, &value, record.log_index) {
                 return Err(reason);
             }
+            if is_suspended(&segment, &record) {
+                return Err("it waits after an outage; see `labkeeper outage`".into());
+            }
             if may_execute(&segment, &record, &precondition) {
                 Ok(())
             } else {
@@ -266,6 +276,10 @@ pub(super) fn failure_event(error: WriteError) -> Event {
         WriteError::MayHaveReached(error) => Event::MayHaveReached(error.to_string()),
         error => Event::NotSent(error.to_string()),
     }
+}
+
+fn is_suspended(segment: &Segment, record: &TagCommand) -> bool {
+    segment.context.cluster.read(|machine| machine.command(&record.id).is_some_and(|record| machine.is_suspended(record)))
 }
 
 fn unconfirmed() -> Event {

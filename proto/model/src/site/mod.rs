@@ -69,6 +69,10 @@ pub struct SiteSpec {
     pub timezone: String,
     /// Whether the web UI offers setpoints and actions on a phone.
     pub phone_writes: bool,
+    /// The longest outage after which ramps, restores and programs may continue by themselves.
+    pub resume_within: Duration,
+    /// Whether they continue after any outage, without a check of their setpoints.
+    pub resume_unattended: bool,
     pub segments: BTreeMap<Name, SegmentSpec>,
     /// Device names are unique within the site.
     pub devices: BTreeMap<Name, DeviceSpec>,
@@ -106,6 +110,8 @@ impl Default for SiteSpec {
             failback: Some(Self::FAILBACK_DEFAULT),
             timezone: String::new(),
             phone_writes: false,
+            resume_within: Self::RESUME_WITHIN_DEFAULT,
+            resume_unattended: false,
             segments: BTreeMap::new(),
             devices: BTreeMap::new(),
             groups: BTreeMap::new(),
@@ -124,6 +130,8 @@ impl SiteSpec {
     /// The default failback delay. A node in a crash loop fails again within half a minute, and should not interrupt control of its devices
     /// at each restart.
     pub const FAILBACK_DEFAULT: Duration = Duration::from_secs(30);
+    /// The default for `resume_within`. It covers the reboot of a computer.
+    pub const RESUME_WITHIN_DEFAULT: Duration = Duration::from_secs(300);
 
     /// Returns the configuration of a tag and of its device.
     #[must_use]

@@ -63,6 +63,12 @@ impl Machine {
             // Screens and presets belong to no area. They write nothing themselves, and their earlier revisions can be brought back.
             Operation::ChangeDocument(_) => caller.require(Permission::Operate, &AccessTarget::Anywhere),
             Operation::CancelRestore { .. } => caller.require(Permission::Operate, &AccessTarget::Anywhere),
+            Operation::ResolveOutage { work, resume } => {
+                caller.require(Permission::Operate, &AccessTarget::Anywhere)?;
+                // Any operator may stop a ramp or a restore. The cleanup of a program writes to devices.
+                let may_write = *resume || matches!(work, crate::outage::Work::Program(_));
+                if may_write { self.tags_to_start(work).iter().try_for_each(operate) } else { Ok(()) }
+            }
             Operation::StartRestore(request) => {
                 caller.require(Permission::Operate, &AccessTarget::Anywhere)?;
                 request.rows.iter().filter(|row| !self.is_safe_value(&row.tag, &row.value)).try_for_each(|row| operate(&row.tag))

@@ -137,6 +137,8 @@ impl Machine {
         if unchanged {
             return Ok(false);
         }
+        let was_active = stored.is_some_and(|stored| stored.condition.is_active());
+        let (is_active, raised) = (alarm.condition.is_active(), alarm.raised);
         for row in outcome.rows {
             self.write_journal_row(id, &alarm, row);
         }
@@ -146,6 +148,9 @@ impl Machine {
             self.alarms.insert(id.clone(), Arc::new(alarm));
         }
         effects.push(Effect::AlarmChanged { alarm: id.clone() });
+        if is_active != was_active {
+            self.suspend_for_fault(id, is_active, raised, effects);
+        }
         Ok(true)
     }
 

@@ -22,7 +22,7 @@
 //! | `system/link/NODE` | the node reports that it gets the samples of another node through a third one; from feature level 4 on |
 //! | `system/name-lookup/NODE`, `system/log-output/NODE` | the node reports that this service of its host hangs; from feature level 4 on |
 //!
-//! The alarms about interlocks, notifications, access, ramps, restores and the logbook are raised by their own modules.
+//! The alarms about interlocks, notifications, access, ramps, restores, outages and the logbook are raised by their own modules.
 //! So are those that a segment's owner reports (`owner` and `lease_loss`).
 
 use super::health::{NODE_STALLED, NOT_CONTROLLED};

@@ -60,6 +60,7 @@ fn audit_fields(operation: &Operation) -> Option<(&'static str, String, &'static
         }
         Operation::StartRestore(request) => ("preset", request.audit_target(), "restore"),
         Operation::CancelRestore { id } => ("preset", format!("restore {id}"), "cancel"),
+        Operation::ResolveOutage { work, resume } => ("outage", work.audit_target(), if *resume { "resume" } else { "end" }),
         Operation::TestRoute { route } => ("notify", route.to_string(), "test"),
         Operation::AppendRun(append) => ("program", format!("device/{}", append.device), "append to the run journal"),
         Operation::ApplySite { .. } => ("site", "site".to_owned(), "apply"),

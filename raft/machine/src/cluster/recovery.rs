@@ -111,6 +111,7 @@ impl Machine {
             (self.control_locks, self.operate) = (ControlLocks::default(), OperateState::default());
         }
         self.update_restores(effects);
+        self.update_outages(effects);
         self.update_system_alarms(effects);
     }
 

@@ -122,6 +122,7 @@ impl Machine {
             format!("set forward by {} s", to.saturating_since(from).as_secs())
         };
         self.write_audit(AuditEvent { actor, action: "time", target: "site", detail, reason });
+        self.correct_outages(from, to, effects);
         let step = TimeStep { from, to, level: self.feature_level };
         if to < from {
             self.adjust_times(step, effects);

@@ -130,6 +130,7 @@ impl Machine {
         self.end_quarantines(segment, effects);
         if let Some(to) = owner {
             self.begin_takeover(segment, to, vacancy);
+            self.suspend_for_takeover(effects);
             let same_process = before.owner == owner && vacancy.is_some_and(|vacancy| vacancy.cause != TakeoverCause::Restarted);
             if !same_process {
                 self.hold_tags(segment, before.epoch, vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause), effects);

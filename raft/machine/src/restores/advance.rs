@@ -6,6 +6,7 @@ use super::{Restore, RestoreState, RowResult};
 use crate::access::{Authentication, Credential, Identity};
 use crate::alarms::RESTORE_FAILED;
 use crate::audit::{AuditIdentity, SYSTEM_ACTOR};
+use crate::outage::Work;
 use crate::reply::{Effect, Rejection};
 use crate::text::{MESSAGE_LEN_MAX, REASON_LEN_MAX, truncate};
 use crate::{Machine, Operation, RequestOrigin, SetpointRequest};
@@ -76,6 +77,9 @@ impl Machine {
                 let (code, cause) = result.error.clone().unwrap_or_else(|| (ErrorCode::OutcomeUnknown, result.state.to_string()));
                 let message = if cause.contains(row.tag.as_str()) { cause } else { format!("{}: {cause}", row.tag) };
                 self.fail_restore(index, (code, message), effects);
+                return;
+            }
+            if self.suspension(&Work::Restore(restore.request.id)).is_some() {
                 return;
             }
             if results.len() >= rows.len() {

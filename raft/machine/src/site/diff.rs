@@ -117,6 +117,8 @@ fn site_fields(site: &SiteSpec) -> Vec<Field> {
         failback,
         timezone,
         phone_writes,
+        resume_within,
+        resume_unattended,
         segments: _,
         devices: _,
         groups: _,
@@ -133,6 +135,8 @@ fn site_fields(site: &SiteSpec) -> Vec<Field> {
         ("failback", failback.map_or_else(|| "off".to_owned(), duration)),
         ("timezone", quoted(timezone)),
         ("phone_writes", phone_writes.to_string()),
+        ("resume_within", duration(*resume_within)),
+        ("resume_unattended", resume_unattended.to_string()),
     ]
 }
 

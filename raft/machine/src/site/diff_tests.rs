@@ -91,6 +91,8 @@ fn changed_fields_show_both_values() {
     check(|site, _, _| site.failback = None, &["~ site.failback: 30s -> off"]);
     check(|site, _, _| site.timezone = "Asia/Tokyo".into(), &["~ site.timezone: \"\" -> \"Asia/Tokyo\""]);
     check(|site, _, _| site.phone_writes = true, &["~ site.phone_writes: false -> true"]);
+    check(|site, _, _| site.resume_within *= 2, &["~ site.resume_within: 300s -> 600s"]);
+    check(|site, _, _| site.resume_unattended = true, &["~ site.resume_unattended: false -> true"]);
     check(|_, _, tag| tag.display.digits = Some(5), &["~ devices.chiller-1.tags.setpoint.digits: none -> 5"]);
     let home = |site: &mut SiteSpec| site.segments.get_mut("cryo").expect("cryo").home = Some(name("cryo-a"));
     check(|site, _, _| home(site), &["~ segments.cryo.home: none -> cryo-a"]);

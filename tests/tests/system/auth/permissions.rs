@@ -86,6 +86,7 @@ fn targeted_request(call: &str, command: &Value) -> anyhow::Result<String> {
         "SetSetpoint" | "RunAction" | "SelectTag" | "CountersignSelection" => json!({ "id": id, "tag": TAG, "value": { "unsigned": 7 } }),
         "DeselectTag" | "ConfirmHold" => json!({ "id": id, "tag": TAG }),
         "AppendRun" => json!({ "device": "pump" }),
+        "ResumeWork" | "EndWork" => json!({ "name": "program/pump" }),
         "AddNote" | "EditNote" => json!({ "content": { "text": "refilled", "about": [TAG] } }),
         "StartRestore" => json!({ "id": id, "name": "night", "rows": [{ "tag": TAG, "value": { "unsigned": 7 } }] }),
         "CancelCommand" => json!({ "id": command["id"] }),

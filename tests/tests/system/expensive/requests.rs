@@ -191,6 +191,8 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         StartRestore => request!(StartRestoreRequest { id: id(), name: "large".into(), rows: preset_rows() }),
         ListRestores => request!(ListRestoresRequest { name: long_text() }),
         CancelRestore => request!(CancelRestoreRequest { id: id(), reason: long_text() }),
+        ListSuspendedWork => Request::of(&v1::ListSuspendedWorkRequest {}).succeeds(),
+        ResumeWork | EndWork => request!(ResolveWorkRequest { name: long_text() }),
         GetTask => request!(GetTaskRequest { path: long_text() }),
         ControlChild => request!(ControlChildRequest { path: long_text() }),
         JoinCluster => request!(JoinClusterRequest { replaces: long_text() }),

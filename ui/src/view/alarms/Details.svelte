@@ -1,6 +1,6 @@
 <!-- The details of the selected alarm: guidance, response time and consequence, followed by its operations. -->
 <script lang="ts">
-  import { alarmTargetOf, presetOfAlarm } from '../../data/alarm-target';
+  import { alarmTargetOf, isOutageAlarm, presetOfAlarm } from '../../data/alarm-target';
   import { numberOf } from '../../data/store';
   import { exceededLimit } from '../../format/limit';
   import { formatClock } from '../../format/time';
@@ -78,7 +78,9 @@
       <dd>{by}: {text}</dd>
     {/each}
   </dl>
-  {#if presetOfAlarm(alarm)}
+  {#if isOutageAlarm(alarm)}
+    <Link {page} to={{ page: 'overview' }}>Go to the paused work</Link>
+  {:else if presetOfAlarm(alarm)}
     <Link {page} to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '' }}>Go to the preset</Link>
   {:else if !tag && target}
     <Link {page} to={target === 'cluster' ? { page: 'cluster' } : { page: 'devices', subject: target.path }}

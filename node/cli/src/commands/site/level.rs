@@ -17,6 +17,9 @@ pub(super) const LEVEL_UNCHANGED: u32 = 4;
 /// # Errors
 /// Fails if another key needs level 4.
 pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliError> {
+    if site.resume_unattended || site.resume_within != SiteSpec::RESUME_WITHIN_DEFAULT {
+        return Err(CliError::failed(ErrorCode::LevelNeeded, "site.resume_within and site.resume_unattended require feature level 4"));
+    }
     let mut warnings = Vec::new();
     for (name, device) in &mut site.devices {
         let changes = [remove_move_keys(device), remove_relative_tolerances(device)];

@@ -10,6 +10,7 @@ pub(crate) mod history;
 pub(crate) mod interlocks;
 pub(crate) mod list_commands;
 pub(crate) mod logbook;
+pub(crate) mod outage;
 pub(crate) mod outcome;
 pub(crate) mod ramp;
 pub(crate) mod run;

@@ -108,20 +108,22 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
 
 fn read_site(source: &TomlSource<'_>) -> SiteSpec {
     let root = source.root();
-    let (name, failback, timezone, phone_writes) = match root.table("site") {
+    let (name, failback, timezone, phone_writes, resume_within, resume_unattended) = match root.table("site") {
         Some(table) => {
             let name = table.require("name", "\"the lab's name\"", values::text);
             let failback = table.get("failback", fence::failback);
             let timezone = table.get("timezone", display::timezone);
             let phone_writes = table.get("phone_writes", values::flag);
+            let resume_within = table.get("resume_within", values::duration);
+            let resume_unattended = table.get("resume_unattended", values::flag);
             table.finish();
-            (name, failback, timezone, phone_writes)
+            (name, failback, timezone, phone_writes, resume_within, resume_unattended)
         }
         None => {
             if !root.has("site") {
                 root.error("site", InvalidValue::new("is missing", "add a table [site] with name = \"the lab's name\""));
             }
-            (None, None, None, None)
+            (None, None, None, None, None, None)
         }
     };
     let segments = root.tables("segments").into_iter().map(|(name, table)| (name, read_segment(table))).collect();
@@ -132,6 +134,8 @@ fn read_site(source: &TomlSource<'_>) -> SiteSpec {
         failback: failback.unwrap_or(Some(SiteSpec::FAILBACK_DEFAULT)),
         timezone: timezone.unwrap_or_default(),
         phone_writes: phone_writes.unwrap_or_default(),
+        resume_within: resume_within.unwrap_or(SiteSpec::RESUME_WITHIN_DEFAULT),
+        resume_unattended: resume_unattended.unwrap_or_default(),
         segments,
         devices,
         groups: root.tables("groups").into_iter().filter_map(|(name, table)| Some((name, sections::group(table)?))).collect(),

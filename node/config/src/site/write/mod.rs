@@ -28,6 +28,8 @@ pub fn to_toml(site: &SiteSpec) -> String {
         failback,
         timezone,
         phone_writes,
+        resume_within,
+        resume_unattended,
         segments,
         devices,
         groups,
@@ -45,6 +47,12 @@ pub fn to_toml(site: &SiteSpec) -> String {
         site_table["failback"] = value(failback.map_or_else(|| "off".to_owned(), duration));
     }
     set_text(&mut site_table, "timezone", timezone);
+    if *resume_within != SiteSpec::RESUME_WITHIN_DEFAULT {
+        site_table["resume_within"] = value(duration(*resume_within));
+    }
+    if *resume_unattended {
+        site_table["resume_unattended"] = value(true);
+    }
     if *phone_writes {
         site_table["phone_writes"] = value(true);
     }

@@ -233,7 +233,7 @@ impl Machine {
     }
 
     /// Returns a tag's outstanding setpoint command and its ramp, if that setpoint is approached in steps.
-    fn active_ramp(&self, tag: &TagPath) -> Option<(Arc<TagCommand>, Ramp)> {
+    pub(crate) fn active_ramp(&self, tag: &TagPath) -> Option<(Arc<TagCommand>, Ramp)> {
         let (_, spec) = self.site.tag(tag)?;
         let record = self.commands.get(&self.outstanding_setpoint_command(tag)?)?;
         let is_in_progress = matches!(record.state(), CommandState::Committed | CommandState::Dispatched);

@@ -1,5 +1,6 @@
 //! Checks how a single log entry may change restores.
 
+use labkeeper_machine::outage::Work;
 use labkeeper_machine::restores::{Restore, RestoreState};
 use labkeeper_machine::{Dump, Machine, TagCommand};
 use labkeeper_model::CommandState;
@@ -40,8 +41,9 @@ fn check_state(restore: &Restore, machine: &Machine) -> Result<(), TestCaseError
     }
     let is_waiting = results.iter().any(|result| !result.is_ended);
     let has_failed = results.iter().any(|result| result.is_failure());
+    let is_suspended = machine.suspension(&Work::Restore(restore.request.id)).is_some();
     match restore.state {
-        RestoreState::Running => prop_assert!(is_waiting && !has_failed, "a restore is stuck: {:?}", restore),
+        RestoreState::Running => prop_assert!((is_waiting || is_suspended) && !has_failed, "a restore is stuck: {:?}", restore),
         RestoreState::Done => prop_assert!(results.len() == rows.len() && !is_waiting && !has_failed, "{:?}", restore),
         RestoreState::Failed | RestoreState::Cancelled => prop_assert!(restore.error.is_some(), "{:?}", restore),
     }

@@ -1,0 +1,123 @@
+//! Compares suspended work with readings. This module does no I/O.
+
+use labkeeper_field::capabilities;
+use labkeeper_field::telemetry::setpoint_loss::VerifiedSetpoint;
+use labkeeper_machine::outage::Work;
+use labkeeper_machine::{Machine, Ramp, RampState, ReconcileOutcome};
+use labkeeper_model::site::{DeviceSpec, TagSpec};
+use labkeeper_model::{CommandId, CommandState, Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A ramp has taken its first step after this time and two polls. It covers a write that is retried once.
+const FIRST_STEP_WITHIN: Duration = Duration::from_secs(2);
+
+pub(super) type Samples = BTreeMap<TagPath, Sample>;
+
+/// A tag that does not have the value on which work relies.
+pub(super) struct Difference {
+    pub(super) tag: TagPath,
+    pub(super) expected: String,
+    /// `None` without a usable reading.
+    pub(super) actual: Option<String>,
+}
+
+/// Returns the tags whose samples [`differences`] needs.
+pub(super) fn tags_to_read(machine: &Machine, work: &Work) -> BTreeSet<TagPath> {
+    let mut tags = BTreeSet::new();
+    for tag in machine.commands_of(work).into_keys() {
+        if let Some((device, spec)) = machine.site().tag(&tag).filter(|(_, spec)| spec.action.is_none()) {
+            tags.extend(readback(&tag, device, spec));
+            tags.insert(tag);
+        }
+    }
+    tags
+}
+
+fn readback(tag: &TagPath, device: &DeviceSpec, spec: &TagSpec) -> Option<TagPath> {
+    Some(TagPath::new(&device.segment, &Name::new(tag.device()).ok()?, &spec.verify.as_ref()?.readback))
+}
+
+/// Returns how the devices differ from the setpoints and ramps of work whose control was lost at `since`.
+pub(super) fn differences(machine: &Machine, work: &Work, since: Timestamp, samples: &Samples) -> Vec<Difference> {
+    machine.commands_of(work).iter().filter_map(|(tag, command)| difference(machine, tag, command, since, samples)).collect()
+}
+
+fn difference(machine: &Machine, tag: &TagPath, command: &CommandId, since: Timestamp, samples: &Samples) -> Option<Difference> {
+    let (device, spec) = machine.site().tag(tag).filter(|(device, _)| !capabilities(device).is_program)?;
+    let setpoint = machine.setpoint(tag)?;
+    let usable = |tag: &TagPath| {
+        samples.get(tag).filter(|sample| matches!(sample.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange))).cloned()
+    };
+    let show = |value: &Value| format!("{value} {}", spec.unit).trim_end().to_owned();
+    let differs = |expected: String, actual: Option<String>| Some(Difference { tag: tag.clone(), expected, actual });
+    let readback = readback(tag, device, spec).unwrap_or_else(|| tag.clone());
+
+    if let Some(ramp) = machine.ramp(tag).filter(|ramp| ramp.command == *command && ramp.state == RampState::Ramping) {
+        let expected = format!("on its way from {} to {}", show(&ramp.start.as_ref()?.0), show(&ramp.target));
+        let position = usable(if spec.access.is_readable() { tag } else { &readback }).and_then(|sample| sample.value);
+        let Some(position) = position else { return differs(expected, None) };
+        let name = Name::new(tag.tag()).ok()?;
+        let tolerance = spec.verification(&name, &ramp.target)?.tolerance.max(spec.verification(&name, &position)?.tolerance);
+        let step = if spec.value_type.is_integer() { spec.scale.abs() } else { 0.0 };
+        // A separate readback can lag by any amount, so it does not show where the ramp was.
+        let is_lost = spec.access.is_readable() && has_left_ramp(ramp, position.as_f64()?, tolerance.max(step), since, device.poll)?;
+        return if is_lost { differs(expected, Some(show(&position))) } else { None };
+    }
+    // A failed attempt to set the value again must not hide its loss. The work itself knows the outcome of its own command.
+    let has_failed =
+        matches!(setpoint.state, CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired | CommandState::Unknown);
+    if has_failed && setpoint.command_id != *command {
+        return differs(show(&setpoint.value), Some(format!("unconfirmed ({})", setpoint.state)));
+    }
+    let verified = VerifiedSetpoint::of(machine, tag)?;
+    if usable(&readback).is_none() {
+        return differs(show(&setpoint.value), None);
+    }
+    // A tag that is ramped to its safe value still reads as its setpoint at first.
+    let is_made_safe = machine.drift(tag).is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+    let loss = verified.loss(usable).or_else(|| verified.loss(|_| None).filter(|_| is_made_safe))?;
+    differs(show(&setpoint.value), Some(show(&loss.actual)))
+}
+
+/// Returns whether a device is outside the range of a ramp, or back at its start. The steps of a ramp are not replicated, and can be
+/// slower than its rate, so its exact position is not known.
+fn has_left_ramp(ramp: &Ramp, position: f64, tolerance: f64, since: Timestamp, poll: Duration) -> Option<bool> {
+    let (start, started) = ramp.start.as_ref()?;
+    let (start, target) = (start.as_f64()?, ramp.target.as_f64()?);
+    let is_outside = position < start.min(target) - tolerance || position > start.max(target) + tolerance;
+    let moving = since.saturating_since(*started).saturating_sub(FIRST_STEP_WITHIN.saturating_add(poll.saturating_mul(2)));
+    let distance = (moving.as_secs_f64() * ramp.rate_per_s).min((target - start).abs());
+    Some(is_outside || (distance > 2.0 * tolerance && (position - start).abs() <= tolerance))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::Revision;
+
+    #[test]
+    fn ramp_is_lost_outside_its_range_or_back_at_its_start() {
+        let has_left = |start: f64, target: f64, position: f64, after_s: i64| {
+            let ramp = Ramp {
+                command: CommandId([1; 16]),
+                revision: Revision(1),
+                target: Value::F64(target),
+                rate_per_s: 1.0,
+                start: Some((Value::F64(start), Timestamp(0))),
+                position: None,
+                state: RampState::Ramping,
+                since: Timestamp(0),
+                by: String::new(),
+                reason: String::new(),
+            };
+            has_left_ramp(&ramp, position, 0.5, Timestamp::from_millis(after_s * 1_000), Duration::from_millis(500)).expect("numbers")
+        };
+        assert!(has_left(0.0, 800.0, 0.0, 60));
+        assert!(has_left(20.0, 800.0, 0.0, 1));
+        assert!(has_left(800.0, 400.0, 0.0, 60));
+        assert!(!has_left(0.0, 800.0, 0.0, 1), "it had just started");
+        assert!(!has_left(0.0, 800.0, 10.0, 60), "a slow device lags");
+        assert!(!has_left(800.0, 400.0, 400.0, 600), "it arrived before the report");
+    }
+}

@@ -1,0 +1,244 @@
+//! Decides whether ramps, preset restores and programs continue after an outage (ADR 0062). All of this applies from feature level 4 on.
+//!
+//! ```text
+//!             takeover, or           in time, and its setpoints hold
+//!   running ─ device fault ─► checking ────────────────────────────► continued
+//!                                │ too late, or a setpoint differs       │ a correction of the time shows that it was too late
+//!                                ▼                                       │
+//!                              paused, with an alarm ◄───────────────────┘
+//!                                └─► a user resumes or ends it
+//! ```
+//!
+//! Work that is being checked or is paused is *suspended*: none of its commands is written. Other commands and safe values are not
+//! affected. The state machine has no readings, so the leader reads the devices and reports the result.
+
+mod resolve;
+mod work;
+
+pub use work::{ProgramCommands, Work};
+
+use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::reply::{Effect, Reply};
+use crate::text::{MESSAGE_LEN_MAX, duration, truncate};
+use crate::{CommandKind, FeatureLevel, Machine, RampState, TagCommand};
+use labkeeper_alarm::Ack;
+use labkeeper_model::site::Priority;
+use labkeeper_model::{AlarmId, CommandState, LogIndex, Name, TagPath, Timestamp};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const ALARM: &str = "system/outage/site";
+const ALARM_TEXT: &str = "Work is paused after an outage. Resume or end it on the Overview page, or with `labkeeper outage`.";
+
+/// The outage part of the state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outages {
+    /// At most one record for each ramp, restore and run in progress.
+    pub work: BTreeMap<Work, Outage>,
+    /// The commands of each running program, by the name of its device.
+    pub programs: BTreeMap<Name, ProgramCommands>,
+}
+
+/// The latest outage of one ramp, restore or run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outage {
+    /// The id of the ramp's command, the restore or the run. Later work of the same name does not inherit the record.
+    pub id: String,
+    /// When control was lost.
+    pub since: Timestamp,
+    /// The log entry that requested the check.
+    pub index: LogIndex,
+    /// Whether an owner was started during an outage of this work. Its clock may not have counted the time without power.
+    pub follows_restart: bool,
+    pub state: OutageState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OutageState {
+    Checking,
+    /// The work waits for a user, for this reason.
+    Paused(String),
+    /// The work has continued after an outage that seemed to have this length.
+    Continued(Duration),
+}
+
+/// The leader's comparison of suspended work with the devices.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutageCheck {
+    pub work: Work,
+    /// The [`Outage::index`] before the devices were read.
+    pub index: LogIndex,
+    /// Why the work must pause; empty if its setpoints hold.
+    pub problem: String,
+}
+
+impl Machine {
+    /// Returns the work that is being checked or is paused.
+    pub fn suspended_work(&self) -> impl Iterator<Item = (&Work, &Outage)> {
+        self.outages.work.iter().filter(|(_, outage)| !matches!(outage.state, OutageState::Continued(_)))
+    }
+
+    /// Returns the outage for which work is suspended.
+    #[must_use]
+    pub fn suspension(&self, work: &Work) -> Option<&Outage> {
+        self.outages.work.get(work).filter(|outage| !matches!(outage.state, OutageState::Continued(_)))
+    }
+
+    /// Returns whether work waits for a user.
+    #[must_use]
+    pub fn is_paused_by_outage(&self, work: &Work) -> bool {
+        self.outages.work.get(work).is_some_and(|outage| matches!(outage.state, OutageState::Paused(_)))
+    }
+
+    /// Returns whether a command must not be written now. A stop, an action that has started, and a ramp that a user has paused or stopped
+    /// follow their own rules.
+    #[must_use]
+    pub fn is_suspended(&self, record: &TagCommand) -> bool {
+        if self.outages.work.is_empty() {
+            return false;
+        }
+        let is_exempt = match record.kind {
+            CommandKind::Action => record.state() != CommandState::Committed || self.is_stop(record),
+            CommandKind::Setpoint => self.ramp_of(record).is_some_and(|ramp| ramp.state != RampState::Ramping),
+        };
+        !is_exempt && (self.suspension(&Work::Ramp(record.tag.clone())).is_some() || self.suspended_sender(record).is_some())
+    }
+
+    /// Suspends the work that uses the segment of the newest takeover.
+    pub(crate) fn suspend_for_takeover(&mut self, effects: &mut Vec<Effect>) {
+        let Some(takeover) = self.takeovers.back().filter(|takeover| takeover.from.is_some()).cloned() else { return };
+        let since = takeover.began();
+        let follows_restart = self.sessions.get(&takeover.to).is_some_and(|session| session.opened >= since);
+        for work in self.work_using(|tag| tag.segment() == takeover.segment) {
+            self.suspend(work, since, follows_restart, effects);
+        }
+    }
+
+    /// Handles the start or the end of a device's communication fault. A ramp is suspended at the start, so that it takes no step when the
+    /// device returns. Other work is suspended only at the end, so that a program can still react to the fault.
+    pub(crate) fn suspend_for_fault(&mut self, alarm: &AlarmId, is_active: bool, since: Timestamp, effects: &mut Vec<Effect>) {
+        let Some((segment, device)) = alarm.as_str().strip_suffix("/comm-fault").and_then(|path| path.split_once('/')) else { return };
+        for work in self.work_using(|tag| tag.segment() == segment && tag.device() == device) {
+            if !is_active || matches!(work, Work::Ramp(_)) {
+                self.suspend(work, since, false, effects);
+            }
+        }
+    }
+
+    fn work_using(&self, is_affected: impl Fn(&TagPath) -> bool) -> Vec<Work> {
+        if self.feature_level < FeatureLevel::Four || self.site.resume_unattended {
+            return Vec::new();
+        }
+        self.work_in_progress().into_iter().filter(|work| self.tags_used_by(work).iter().any(&is_affected)).collect()
+    }
+
+    fn suspend(&mut self, work: Work, since: Timestamp, follows_restart: bool, effects: &mut Vec<Effect>) {
+        let Some((id, started)) = self.identify_work(&work).filter(|_| !self.is_paused_by_outage(&work)) else { return };
+        // An outage lasts until a check has passed, however often the owner changes.
+        let since = self.suspension(&work).map_or(since, |earlier| earlier.since.min(since)).max(started);
+        let follows_restart = follows_restart || self.outages.work.get(&work).is_some_and(|earlier| earlier.follows_restart);
+        self.outages.work.insert(work.clone(), Outage { id, since, index: self.applied, follows_restart, state: OutageState::Checking });
+        self.pause_if_too_long(&work, self.time.saturating_since(since), effects);
+    }
+
+    /// Applies the result of a check, unless a newer outage or a user has made it obsolete.
+    pub(crate) fn report_outage_check(&mut self, check: OutageCheck, effects: &mut Vec<Effect>) -> Reply {
+        let OutageCheck { work, index, problem } = check;
+        let current = self.outages.work.get_mut(&work).filter(|outage| outage.index == index && outage.state == OutageState::Checking);
+        let Some(outage) = current else { return Reply::Done };
+        let length = self.time.saturating_since(outage.since);
+        outage.state = OutageState::Continued(length);
+        if problem.is_empty() {
+            self.pause_if_too_long(&work, length, effects);
+        } else {
+            self.pause_work(&work, &truncate(problem, MESSAGE_LEN_MAX), effects);
+        }
+        self.advance_restores(effects);
+        Reply::Done
+    }
+
+    /// Handles a correction of the site time. After a restart, the time that a forward correction skips was spent without power.
+    pub(crate) fn correct_outages(&mut self, from: Timestamp, to: Timestamp, effects: &mut Vec<Effect>) {
+        if to > from {
+            // The correction moves the last renewals, which would hide the skipped time from a takeover that is still to come.
+            for work in self.work_using(|tag| !self.has_lease_at(tag.segment(), from)) {
+                self.suspend(work, from, true, effects);
+            }
+        }
+        let mut lengths = Vec::new();
+        for (work, outage) in &mut self.outages.work {
+            if to < from || !outage.follows_restart {
+                outage.since.0 = outage.since.0.saturating_add(to.0.saturating_sub(from.0));
+            } else if let OutageState::Continued(length) = &mut outage.state {
+                *length = length.saturating_add(to.saturating_since(from));
+                lengths.push((work.clone(), *length));
+            } else {
+                lengths.push((work.clone(), to.saturating_since(outage.since)));
+            }
+        }
+        for (work, length) in lengths {
+            self.pause_if_too_long(&work, length, effects);
+        }
+    }
+
+    fn has_lease_at(&self, segment: &str, time: Timestamp) -> bool {
+        let session = self.stored_ownership(segment).owner.and_then(|owner| self.sessions.get(&owner));
+        session.is_some_and(|session| time <= session.renewed.saturating_add(session.terms.lease))
+    }
+
+    fn pause_if_too_long(&mut self, work: &Work, length: Duration, effects: &mut Vec<Effect>) {
+        if length > self.site.resume_within && !self.site.resume_unattended {
+            let cause = format!("control did not return within {}", duration(self.site.resume_within));
+            self.pause_work(work, &cause, effects);
+        }
+    }
+
+    /// Pauses work. Its ramps get their own records, so that they stay paused if the restore fails or the run ends.
+    fn pause_work(&mut self, work: &Work, cause: &str, effects: &mut Vec<Effect>) {
+        let Some(outage) = self.outages.work.get(work).filter(|_| !self.is_paused_by_outage(work)) else { return };
+        let paused = Outage { state: OutageState::Paused(cause.to_owned()), ..outage.clone() };
+        for record in self.unwritten_commands_of(work) {
+            let ramp = Work::Ramp(record.tag.clone());
+            if let Some((id, _)) = self.identify_work(&ramp) {
+                self.outages.work.insert(ramp, Outage { id, ..paused.clone() });
+                effects.push(Effect::TagChanged { tag: record.tag.clone() });
+            }
+        }
+        self.outages.work.insert(work.clone(), paused);
+        let detail = format!("paused: {cause}");
+        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "outage", target: &work.audit_target(), detail, reason: "" });
+        // An earlier acknowledgement does not cover this work, so the alarm gets a new occurrence at the end of the entry.
+        if AlarmId::parse(ALARM).and_then(|id| self.alarms.get(&id)).is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. })) {
+            self.set_outage_alarm(false, effects);
+        }
+    }
+
+    /// Drops the records of work that has ended, and updates the alarm. It runs after every command.
+    pub(crate) fn update_outages(&mut self, effects: &mut Vec<Effect>) {
+        let runs = &self.runs;
+        self.outages.programs.retain(|device, sent| runs.get(device).is_some_and(|run| run.id == sent.run && run.end.is_none()));
+        if self.outages.work.is_empty() {
+            return;
+        }
+        let obsolete = self.outages.work.iter().filter(|(work, outage)| self.is_obsolete(work, outage));
+        for work in obsolete.map(|(work, _)| work.clone()).collect::<Vec<Work>>() {
+            if self.suspension(&work).is_some() && matches!(work, Work::Program(_)) {
+                self.cancel_single_writes(&work, SYSTEM_ACTOR, effects);
+            }
+            self.outages.work.remove(&work);
+        }
+        let is_paused = self.outages.work.values().any(|outage| matches!(outage.state, OutageState::Paused(_)));
+        self.set_outage_alarm(is_paused, effects);
+    }
+
+    fn is_obsolete(&self, work: &Work, outage: &Outage) -> bool {
+        let is_settled = matches!(outage.state, OutageState::Continued(_)) && !outage.follows_restart;
+        is_settled || self.identify_work(work).is_none_or(|(id, _)| id != outage.id) || self.has_received_stop(work, outage.index)
+    }
+
+    fn set_outage_alarm(&mut self, is_active: bool, effects: &mut Vec<Effect>) {
+        if let Some(alarm) = AlarmId::parse(ALARM) {
+            self.set_internal_alarm(&alarm, is_active, Priority::High, ALARM_TEXT, effects);
+        }
+    }
+}

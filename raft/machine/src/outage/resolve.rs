@@ -1,0 +1,127 @@
+//! Executes a user's decision about suspended work: resume it, or end it.
+
+use super::{OutageState, Work};
+use crate::audit::AuditEvent;
+use crate::reply::{Effect, Rejection, Reply};
+use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
+use crate::{Machine, RampOp, RequestOrigin, SetpointRequest};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, TagPath, Value};
+use sha2::{Digest as _, Sha256};
+use std::time::Duration;
+
+/// The time within which a program must receive its stop. It covers the start of a Python process on a computer that has just booted.
+const STOP_DEADLINE: Duration = Duration::from_secs(120);
+
+impl Machine {
+    pub(crate) fn resolve_outage(
+        &mut self,
+        work: &Work,
+        resume: bool,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        let RequestOrigin { actor, reason, .. } = origin;
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+        check_len("the reason", reason, REASON_LEN_MAX)?;
+        if self.suspension(work).is_none() {
+            let message = format!("{work} is not waiting after an outage; `labkeeper outage` lists the work that is");
+            return Err(Rejection::new(ErrorCode::BadRequest, message));
+        }
+        if resume {
+            self.resume_work(work, actor, effects)?;
+        } else {
+            self.end_work(work, origin, effects)?;
+        }
+        let detail = if resume { "resumed" } else { "ended" }.to_owned();
+        self.write_audit(AuditEvent { actor, action: "outage", target: &work.audit_target(), detail, reason });
+        self.advance_restores(effects);
+        Ok(Reply::Done)
+    }
+
+    /// Lets the ordinary resume of a ramp also end its pause after an outage.
+    pub(crate) fn resume_paused_ramp(&mut self, tag: &TagPath, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+        let work = Work::Ramp(tag.clone());
+        if self.is_paused_by_outage(&work) {
+            return self.resolve_outage(&work, true, origin, effects).map(drop);
+        }
+        self.check_parent(&work)
+    }
+
+    fn check_parent(&self, work: &Work) -> Result<(), Rejection> {
+        let Some(parent) = self.suspended_parent(work).filter(|parent| self.is_paused_by_outage(parent)) else { return Ok(()) };
+        let message = format!("{work} is part of work that is paused after an outage; run `labkeeper outage resume {parent}`");
+        Err(Rejection::new(ErrorCode::BadRequest, message))
+    }
+
+    fn resume_work(&mut self, work: &Work, actor: &str, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+        self.check_parent(work)?;
+        self.check_work_may_write(work, actor).map_err(|(code, message)| Rejection::new(code, message))?;
+        let tags: Vec<TagPath> = self.unwritten_commands_of(work).iter().map(|record| record.tag.clone()).collect();
+        for resumed in tags.iter().cloned().map(Work::Ramp).chain([work.clone()]) {
+            if let Some(outage) = self.outages.work.get_mut(&resumed) {
+                // The user has seen the lab, so a later correction of the time changes nothing.
+                (outage.state, outage.follows_restart) = (OutageState::Continued(Duration::ZERO), false);
+            }
+        }
+        effects.extend(tags.into_iter().map(|tag| Effect::TagChanged { tag }));
+        Ok(())
+    }
+
+    /// Refuses a resume that would fail at a write hold or an interlock, or that would pass another user's control lock.
+    fn check_work_may_write(&self, work: &Work, actor: &str) -> Result<(), (ErrorCode, String)> {
+        if let Some(message) = self.tags_used_by(work).iter().find_map(|tag| self.describe_hold(tag)) {
+            return Err((ErrorCode::Held, message));
+        }
+        let mut writer = Some(actor);
+        if let Work::Program(device) = work {
+            self.running_tag(device).map_or(Ok(()), |tag| self.check_control_lock(&tag, &Value::Bool(true), actor))?;
+            // A program writes under its own name, and may have control of its devices.
+            writer = None;
+        }
+        for record in self.unwritten_commands_of(work) {
+            if let Some(value) = &record.accepted {
+                self.check_control_and_interlocks(&record.tag, value, writer.unwrap_or(&record.actor))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn end_work(&mut self, work: &Work, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+        match work {
+            Work::Program(device) => self.stop_program(device, origin, effects)?,
+            Work::Restore(id) => drop(self.cancel_restore(id, origin, effects)?),
+            Work::Ramp(_) => {}
+        }
+        self.cancel_single_writes(work, &origin.actor, effects);
+        for record in self.unwritten_commands_of(work) {
+            // This is rejected for an action that has started, which runs to its end.
+            let _ = self.ramp_op(&record.tag, RampOp::Stop, (origin.actor.as_str(), origin.reason.as_str()), effects);
+        }
+        Ok(())
+    }
+
+    /// Cancels the suspended commands of work, except for ramps that have started or are suspended themselves.
+    pub(super) fn cancel_single_writes(&mut self, work: &Work, actor: &str, effects: &mut Vec<Effect>) {
+        for record in self.unwritten_commands_of(work) {
+            let has_started_ramp = self.ramp_of(&record).is_some() || self.suspension(&Work::Ramp(record.tag.clone())).is_some();
+            if self.is_suspended(&record) && !has_started_ramp {
+                let error = (ErrorCode::Cancelled, format!("ended by {actor} after an outage"));
+                self.end_command(&record.id, CommandState::Cancelled, error, effects);
+            }
+        }
+    }
+
+    /// Sets a program's tag `running` to false. The program stays suspended until its process has that value.
+    fn stop_program(&mut self, device: &Name, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+        let unknown = || Rejection::new(ErrorCode::UnknownTag, format!("{device} has no tag running; add it with `labkeeper driver tags`"));
+        let tag = self.running_tag(device).ok_or_else(unknown)?;
+        let (_, spec) = self.site.tag(&tag).ok_or_else(unknown)?;
+        let value =
+            self.admit_write((&tag, spec), &Value::Bool(false), &origin.actor).map_err(|(code, text)| Rejection::new(code, text))?;
+        let hash = Sha256::new().chain_update(tag.as_str()).chain_update(self.applied.to_be_bytes()).finalize();
+        let (id, deadline) = (CommandId(std::array::from_fn(|index| hash[index])), self.time.saturating_add(STOP_DEADLINE));
+        self.check_selection((&tag, spec), &id, &value, &origin.actor).map_err(|(code, text)| Rejection::new(code, text))?;
+        let request = SetpointRequest { id, tag, value, expected_revision: None, deadline, ramp_per_s: None };
+        self.submit_setpoint(request, origin.clone(), effects).map(drop)
+    }
+}

@@ -1,0 +1,178 @@
+//! Gives ramps, restores and runs one interface: whether they are in progress, which tags they use, and which commands they have sent.
+
+use crate::{ClientRequest, FeatureLevel, Machine, Operation, RampState, TagCommand};
+use labkeeper_model::{CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+/// Something that keeps writing to devices without a user.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Work {
+    Program(Name),
+    Restore(CommandId),
+    Ramp(TagPath),
+}
+
+impl Work {
+    /// Parses `program/DEVICE`, `restore/ID` or `ramp/TAG`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        match text.split_once('/')? {
+            ("program", device) => Name::new(device).ok().map(Self::Program),
+            ("restore", id) => CommandId::parse(id).map(Self::Restore),
+            ("ramp", tag) => TagPath::parse(tag).ok().map(Self::Ramp),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn audit_target(&self) -> String {
+        match self {
+            Self::Program(device) => format!("device/{device}"),
+            Self::Restore(id) => format!("restore {id}"),
+            Self::Ramp(tag) => tag.to_string(),
+        }
+    }
+}
+
+impl fmt::Display for Work {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Program(device) => write!(f, "program/{device}"),
+            Self::Restore(id) => write!(f, "restore/{id}"),
+            Self::Ramp(tag) => write!(f, "ramp/{tag}"),
+        }
+    }
+}
+
+/// The commands that a run has sent to other devices.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProgramCommands {
+    pub run: String,
+    /// The latest accepted command for each tag.
+    pub commands: BTreeMap<TagPath, CommandId>,
+}
+
+impl Machine {
+    pub(super) fn work_in_progress(&self) -> Vec<Work> {
+        let programs = self.runs.keys().cloned().map(Work::Program);
+        let restores = self.restores.iter().map(|restore| Work::Restore(restore.request.id));
+        let ramps = self.commands.all_outstanding().map(|record| Work::Ramp(record.tag.clone()));
+        programs.chain(restores).chain(ramps).filter(|work| self.identify_work(work).is_some()).collect()
+    }
+
+    /// Returns the id and the start of work; `None` if it is not in progress.
+    pub(super) fn identify_work(&self, work: &Work) -> Option<(String, Timestamp)> {
+        match work {
+            Work::Program(device) => self.runs.get(device).filter(|run| run.end.is_none()).map(|run| (run.id.clone(), run.started)),
+            Work::Restore(id) => {
+                self.find_restore(id).filter(|restore| restore.is_active()).map(|restore| (id.to_string(), restore.started))
+            }
+            Work::Ramp(tag) => {
+                let (record, _) = self.active_ramp(tag).filter(|(_, ramp)| ramp.state == RampState::Ramping)?;
+                Some((record.id.to_string(), record.steps.first()?.1))
+            }
+        }
+    }
+
+    /// Returns the latest command that work has sent to each tag.
+    #[must_use]
+    pub fn commands_of(&self, work: &Work) -> BTreeMap<TagPath, CommandId> {
+        match work {
+            Work::Program(device) => self.outages.programs.get(device).map(|sent| sent.commands.clone()).unwrap_or_default(),
+            Work::Restore(id) => {
+                let Some(restore) = self.find_restore(id) else { return BTreeMap::new() };
+                let started = restore.request.rows.iter().take(restore.results.len()).enumerate();
+                started.map(|(number, row)| (row.tag.clone(), restore.request.command_id(number))).collect()
+            }
+            Work::Ramp(tag) => self.outstanding_setpoint_command(tag).map(|id| (tag.clone(), id)).into_iter().collect(),
+        }
+    }
+
+    pub(super) fn unwritten_commands_of(&self, work: &Work) -> Vec<Arc<TagCommand>> {
+        let records = self.commands_of(work).into_iter().filter_map(|(tag, id)| self.commands.get(&id).filter(|record| record.tag == tag));
+        records.filter(|record| matches!(record.state(), CommandState::Committed | CommandState::Dispatched)).cloned().collect()
+    }
+
+    /// Returns the tags that a user must be allowed to operate in order to start this work.
+    #[must_use]
+    pub fn tags_to_start(&self, work: &Work) -> Vec<TagPath> {
+        match work {
+            Work::Program(device) => self.running_tag(device).into_iter().collect(),
+            Work::Restore(id) => {
+                self.find_restore(id).into_iter().flat_map(|restore| &restore.request.rows).map(|row| row.tag.clone()).collect()
+            }
+            Work::Ramp(tag) => vec![tag.clone()],
+        }
+    }
+
+    pub(super) fn tags_used_by(&self, work: &Work) -> Vec<TagPath> {
+        self.tags_to_start(work).into_iter().chain(self.commands_of(work).into_keys()).collect()
+    }
+
+    pub(super) fn running_tag(&self, program: &Name) -> Option<TagPath> {
+        Some(TagPath::new(&self.site.devices.get(program)?.segment, program, &Name::new("running").ok()?))
+    }
+
+    /// Returns the suspended restore or program that has sent a command.
+    pub(super) fn suspended_sender(&self, record: &TagCommand) -> Option<&Work> {
+        // Ramps are ordered last.
+        let mut senders = self.suspended_work().map(|(work, _)| work).take_while(|work| !matches!(work, Work::Ramp(_)));
+        senders.find(|work| match work {
+            Work::Program(device) => {
+                self.outages.programs.get(device).is_some_and(|sent| sent.commands.get(&record.tag) == Some(&record.id))
+            }
+            Work::Restore(id) => self.find_restore(id).is_some_and(|restore| {
+                let row = restore.request.rows.iter().position(|row| row.tag == record.tag);
+                row.is_some_and(|row| restore.request.command_id(row) == record.id)
+            }),
+            Work::Ramp(_) => false,
+        })
+    }
+
+    /// Returns the suspended restore or program of which a ramp is a part.
+    #[must_use]
+    pub fn suspended_parent(&self, work: &Work) -> Option<&Work> {
+        let Work::Ramp(tag) = work else { return None };
+        self.suspended_sender(self.commands.get(&self.outstanding_setpoint_command(tag)?)?)
+    }
+
+    /// Returns whether a program's process has received a stop that was requested after the log entry `after`. If the program were released
+    /// before it knows of the stop, it would execute its next step instead of its cleanup.
+    pub(super) fn has_received_stop(&self, work: &Work, after: LogIndex) -> bool {
+        let Work::Program(device) = work else { return false };
+        let Some(setpoint) = self.running_tag(device).and_then(|tag| self.setpoints.get(&tag)) else { return false };
+        setpoint.value == Value::Bool(false)
+            && matches!(setpoint.state, CommandState::Written | CommandState::Verified)
+            && self.commands.get(&setpoint.command_id).is_some_and(|record| record.log_index > after)
+    }
+
+    /// Returns the program that a new command claims to come from. Programs of every version use the actor `program SEGMENT/DEVICE`. With
+    /// authentication, the caller must also be allowed to operate that program.
+    pub(crate) fn sending_program(&self, request: &ClientRequest) -> Option<(Name, CommandId)> {
+        let (_, device) = request.origin.actor.strip_prefix("program ")?.split_once('/')?;
+        let id = match &request.operation {
+            Operation::Setpoint(setpoint) => setpoint.id,
+            Operation::Action(action) => action.id,
+            _ => return None,
+        };
+        let device = Name::new(device).ok().filter(|_| self.feature_level >= FeatureLevel::Four && self.commands.get(&id).is_none())?;
+        if let Some(caller) = self.identify_caller(request, self.time).ok()? {
+            let resume = Operation::ResolveOutage { work: Work::Program(device.clone()), resume: true };
+            self.authorize_operation(&caller, &resume, self.time).ok()?;
+        }
+        Some((device, id))
+    }
+
+    /// Records an accepted command as part of a program's run.
+    pub(crate) fn record_program_command(&mut self, device: Name, id: CommandId) {
+        let Some(record) = self.commands.get(&id).filter(|record| record.accepted.is_some() && record.tag.device() != device.as_str())
+        else {
+            return;
+        };
+        let Some(run) = self.runs.get(&device).filter(|run| run.end.is_none()) else { return };
+        let sent = self.outages.programs.entry(device).or_default();
+        sent.run.clone_from(&run.id);
+        sent.commands.insert(record.tag.clone(), id);
+    }
+}

@@ -1,0 +1,299 @@
+//! Tests which ramps, restores and programs continue after an outage, and how a user resumes or ends the others.
+
+use labkeeper_alarm::AlarmReport;
+use labkeeper_machine::outage::{OutageCheck, Work};
+use labkeeper_machine::restores::{RestoreRequest, RestoreRow, RestoreState};
+use labkeeper_machine::runs::RunAppend;
+use labkeeper_machine::{
+    AlarmCommand, CommandReport, ConditionReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RampOp, RampState,
+    RequestOrigin, SetpointRequest,
+};
+use labkeeper_model::site::{
+    Access, DeviceSpec, DriverKind, PythonOptions, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
+};
+use labkeeper_model::{
+    AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Revision, SessionId, TagPath, Timestamp, Value,
+};
+use std::sync::Arc;
+use std::time::Duration;
+
+const NODE: NodeId = NodeId(1);
+const RESTORE: Work = Work::Restore(CommandId([0xff; 16]));
+const DAYS_S: u64 = 3 * 86_400;
+
+fn name(text: &str) -> Name {
+    Name::new(text).expect("a name")
+}
+
+fn path(tag: &str) -> TagPath {
+    TagPath::parse(&format!("hall/{}/{tag}", if tag == "running" { "anneal" } else { "psu" })).expect("a path")
+}
+
+fn program() -> Work {
+    Work::Program(name("anneal"))
+}
+
+fn all_work() -> [Work; 3] {
+    [program(), RESTORE, Work::Ramp(path("field"))]
+}
+
+fn site(takeover: Takeover) -> SiteSpec {
+    let tag = |value_type, ramp_per_s| TagSpec {
+        source: Register { table: Table::Holding, address: 0 }.into(),
+        access: Access::ReadWrite,
+        value_type,
+        ramp_per_s,
+        takeover,
+        ..TagSpec::default()
+    };
+    let rates = [("cooling", None), ("heater", Some(1.0)), ("gas", None), ("pump", None), ("voltage", None), ("field", Some(1.0))];
+    let tags = rates.into_iter().map(|(text, rate)| (name(text), tag(ValueType::F32, rate))).collect();
+    let psu = DeviceSpec { segment: name("hall"), address: "127.0.0.1:502".into(), tags, ..DeviceSpec::default() };
+    let anneal = DeviceSpec {
+        segment: name("hall"),
+        driver: DriverKind::Python,
+        python: Some(PythonOptions::default()),
+        tags: [(name("running"), tag(ValueType::Bool, None))].into_iter().collect(),
+        ..DeviceSpec::default()
+    };
+    let devices = [(name("psu"), psu), (name("anneal"), anneal)].into();
+    SiteSpec { segments: [(name("hall"), SegmentSpec::default())].into(), devices, ..SiteSpec::default() }
+}
+
+struct Lab {
+    machine: Machine,
+    now: Timestamp,
+}
+
+impl Lab {
+    fn new() -> Self {
+        Self::with(FeatureLevel::Four, site(Takeover::Adopt))
+    }
+
+    /// A program has switched the pump on, a restore ramps the heater, and a user ramps the field.
+    fn with(level: FeatureLevel, site: SiteSpec) -> Self {
+        let mut lab = Self { machine: Machine::new(), now: Timestamp::from_millis(1_000_000) };
+        let (grpc, http) = ("host:1".into(), "http://host:2".into());
+        let node = NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach: vec!["*".into()], driver_digests: [].into() };
+        lab.apply(LogCommand::InitializeSite { level, site_id: [1; 16], node }).expect("initialized");
+        let mut dump = lab.machine.dump();
+        dump.site = Arc::new(site);
+        dump.nodes.get_mut(&NODE).expect("the node").driver_digests.insert(PythonOptions::default().digest);
+        lab.machine = Machine::restore(dump);
+        lab.restart_after(0);
+
+        let run =
+            RunAppend { device: name("anneal"), run: "1".into(), attempt: 1, writer: "a".into(), code: "v1".into(), step: None, end: None };
+        lab.request(Operation::AppendRun(run)).expect("a run");
+        lab.set("pump", "program hall/anneal");
+        lab.report("pump", CommandState::Verified);
+        let row = |tag| RestoreRow {
+            tag: path(tag),
+            value: Value::F64(5.0),
+            unit: String::new(),
+            wait: true,
+            before: None,
+            revision: Revision(0),
+        };
+        let rows = ["cooling", "heater", "gas"].map(row).into();
+        let restore = RestoreRequest { id: CommandId([0xff; 16]), preset: name("heat"), undoes: None, deadline: lab.after(10), rows };
+        lab.request(Operation::StartRestore(restore)).expect("a restore");
+        lab.report("cooling", CommandState::Verified);
+        lab.report("heater", CommandState::Dispatched);
+        lab.set("field", "ann");
+        lab.report("field", CommandState::Dispatched);
+        lab
+    }
+
+    fn after(&self, seconds: u64) -> Timestamp {
+        self.now.saturating_add(Duration::from_secs(seconds))
+    }
+
+    fn apply(&mut self, command: LogCommand) -> Result<(), ErrorCode> {
+        self.machine = Machine::restore(self.machine.dump());
+        let stamp = EntryStamp { index: self.machine.applied() + 1, time: self.now, term: 1 };
+        self.machine.apply(stamp, command).reply.map(drop).map_err(|rejection| rejection.code)
+    }
+
+    fn request(&mut self, operation: Operation) -> Result<(), ErrorCode> {
+        self.apply(operation.into_command(RequestOrigin::new("ann", "")))
+    }
+
+    fn set(&mut self, tag: &str, actor: &str) {
+        let (id, deadline) = (CommandId(u128::from(self.machine.applied()).to_be_bytes()), self.after(10));
+        let request = SetpointRequest { id, tag: path(tag), value: Value::F64(5.0), expected_revision: None, deadline, ramp_per_s: None };
+        self.apply(Operation::Setpoint(request).into_command(RequestOrigin::new(actor, ""))).expect("a command");
+    }
+
+    fn command_of(&self, tag: &str) -> CommandId {
+        self.machine.setpoint(&path(tag)).expect("a setpoint").command_id
+    }
+
+    fn report(&mut self, tag: &str, state: CommandState) {
+        let (id, epoch) = (self.command_of(tag), self.machine.ownership("hall").epoch);
+        let report = CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new() };
+        self.apply(LogCommand::ReportCommands { node: NODE, reports: vec![report] }).expect("a report");
+    }
+
+    fn report_fault(&mut self, report: AlarmReport) {
+        let reports = vec![ConditionReport { alarm: AlarmId::comm_fault(&name("hall"), &name("psu")), at: self.now, report }];
+        let epoch = self.machine.ownership("hall").epoch;
+        self.apply(LogCommand::Alarm(AlarmCommand::Report { node: NODE, segment: "hall".into(), epoch, reports })).expect("a report");
+        self.now = self.after(60);
+        self.apply(LogCommand::FireTimers).expect("timers");
+    }
+
+    fn restart_after(&mut self, seconds: u64) {
+        self.now = self.after(seconds);
+        let after = self.machine.session(NODE).map_or(SessionId(0), |session| session.id);
+        self.apply(LogCommand::OpenSession { node: NODE, after, terms: LeaseTerms::default() }).expect("a session");
+    }
+
+    fn correct_time_by(&mut self, seconds: u64) {
+        self.request(Operation::CorrectTime { to: self.after(seconds), corrections: 0 }).expect("corrected");
+        self.now = self.after(seconds);
+    }
+
+    fn checks(&self, problem: &str) -> Vec<OutageCheck> {
+        self.machine
+            .suspended_work()
+            .map(|(work, outage)| OutageCheck { work: work.clone(), index: outage.index, problem: problem.into() })
+            .collect()
+    }
+
+    fn report_checks(&mut self, checks: Vec<OutageCheck>) {
+        for check in checks {
+            self.apply(LogCommand::ReportOutageCheck(check)).expect("a report");
+        }
+    }
+
+    fn resolve(&mut self, work: Work, resume: bool) -> Result<(), ErrorCode> {
+        self.request(Operation::ResolveOutage { work, resume })
+    }
+
+    fn is_blocked(&self, tag: &str) -> bool {
+        self.machine.is_suspended(self.machine.command(&self.command_of(tag)).expect("a command"))
+    }
+
+    fn has_alarm(&self) -> bool {
+        self.machine.alarm(&AlarmId::parse("system/outage/site").expect("an id")).is_some_and(|alarm| alarm.condition.is_active())
+    }
+
+    fn is_all_paused(&self) -> bool {
+        all_work().iter().all(|work| self.machine.is_paused_by_outage(work)) && self.has_alarm() && self.is_blocked("heater")
+    }
+
+    fn is_all_running(&self) -> bool {
+        self.machine.suspended_work().next().is_none() && !self.has_alarm()
+    }
+}
+
+#[test]
+fn long_outage_pauses_all_work_until_it_is_resumed() {
+    let mut lab = Lab::new();
+    lab.restart_after(DAYS_S);
+    lab.restart_after(1);
+    lab.report_checks(lab.checks(""));
+    assert!(lab.is_all_paused());
+    lab.set("cooling", "ann");
+    assert!(!lab.is_blocked("cooling"), "a user can prepare the lab");
+    assert_eq!(lab.request(Operation::Ramp { tag: path("heater"), op: RampOp::Resume }), Err(ErrorCode::BadRequest));
+    lab.request(Operation::Ramp { tag: path("field"), op: RampOp::Resume }).expect("resumed");
+    lab.resolve(RESTORE, true).expect("resumed");
+    assert!(lab.has_alarm() && !lab.is_blocked("heater"));
+    lab.resolve(program(), true).expect("resumed");
+    assert!(lab.is_all_running());
+}
+
+#[test]
+fn short_outage_continues_only_after_a_current_check() {
+    let mut lab = Lab::new();
+    lab.restart_after(2);
+    let outdated = lab.checks("");
+    lab.restart_after(2);
+    lab.report_checks(outdated);
+    lab.report("heater", CommandState::Verified);
+    assert!(lab.is_blocked("field") && !lab.has_alarm() && lab.machine.setpoint(&path("gas")).is_none());
+    lab.report_checks(lab.checks(""));
+    assert!(lab.is_all_running() && !lab.is_blocked("gas"));
+}
+
+#[test]
+fn lost_setpoint_pauses_after_a_short_outage() {
+    let mut lab = Lab::new();
+    assert!(lab.machine.commands_of(&program()).into_keys().eq([path("pump")]));
+    lab.restart_after(2);
+    lab.report_checks(lab.checks("it is off"));
+    assert!(lab.is_all_paused());
+}
+
+#[test]
+fn outages_without_a_check_between_them_add_up() {
+    let mut lab = Lab::new();
+    lab.restart_after(200);
+    lab.restart_after(200);
+    assert!(lab.is_all_paused());
+}
+
+#[test]
+fn long_fault_of_a_device_is_an_outage() {
+    let mut lab = Lab::new();
+    lab.now = lab.after(1);
+    lab.report_fault(AlarmReport::Active { severity: 1, value: None });
+    assert!(lab.is_blocked("heater") && lab.machine.suspension(&program()).is_none());
+    lab.now = lab.after(DAYS_S);
+    lab.report_fault(AlarmReport::Clear { value: None });
+    assert!(lab.is_all_paused());
+}
+
+#[test]
+fn clock_that_is_set_late_reveals_a_long_outage() {
+    let mut lab = Lab::new();
+    lab.restart_after(2);
+    lab.report_checks(lab.checks(""));
+    lab.correct_time_by(DAYS_S);
+    assert!(lab.is_all_paused());
+
+    let mut lab = Lab::new();
+    lab.now = lab.after(5);
+    lab.correct_time_by(DAYS_S);
+    assert!(lab.is_all_paused(), "the clock was set before the takeover");
+
+    let mut lab = Lab::new();
+    lab.correct_time_by(DAYS_S);
+    assert!(lab.is_all_running(), "there was no outage");
+}
+
+#[test]
+fn ended_work_writes_nothing_more() {
+    let mut lab = Lab::new();
+    lab.restart_after(DAYS_S);
+    lab.set("voltage", "program hall/anneal");
+    assert!(lab.is_blocked("voltage"));
+    for work in all_work() {
+        lab.resolve(work, false).expect("ended");
+    }
+    assert_eq!(lab.machine.restores()[0].state, RestoreState::Cancelled);
+    assert_eq!(["heater", "field"].map(|tag| lab.machine.ramp(&path(tag)).map(|ramp| ramp.state)), [Some(RampState::Stopping); 2]);
+    assert_eq!(lab.machine.setpoint(&path("voltage")).expect("a setpoint").state, CommandState::Cancelled);
+    assert!(lab.machine.is_paused_by_outage(&program()), "its process does not know of the stop yet");
+    lab.report("running", CommandState::Written);
+    assert!(lab.machine.suspension(&program()).is_none());
+}
+
+#[test]
+fn write_hold_refuses_the_resume() {
+    let mut lab = Lab::with(FeatureLevel::Four, site(Takeover::Hold));
+    lab.restart_after(DAYS_S);
+    assert_eq!(all_work().map(|work| lab.resolve(work, true)), [Err(ErrorCode::Held); 3]);
+    assert!(lab.is_all_paused());
+}
+
+#[test]
+fn nothing_waits_if_unattended_or_below_level_four() {
+    for (level, resume_unattended) in [(FeatureLevel::Four, true), (FeatureLevel::Three, false)] {
+        let mut lab = Lab::with(level, SiteSpec { resume_unattended, ..site(Takeover::Adopt) });
+        lab.restart_after(DAYS_S);
+        assert!(lab.is_all_running());
+    }
+}

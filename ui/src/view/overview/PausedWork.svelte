@@ -1,0 +1,81 @@
+<!-- The ramps, restores and programs that wait after an outage, with their differences and the buttons that resume or end them. -->
+<script lang="ts">
+  import { outageApi } from '../../api/outage';
+  import { formatMoment } from '../../format/time';
+  import type { AppState } from '../../state/page.svelte';
+  import { Query } from '../../state/query.svelte';
+  import GuardedButton from '../parts/GuardedButton.svelte';
+  import Link from '../parts/Link.svelte';
+  import { canOperate } from '../parts/phone';
+  import QueryResult from '../parts/QueryResult.svelte';
+  import Review from '../parts/Review.svelte';
+
+  let { page }: { page: AppState } = $props();
+
+  /** Refresh interval, in ms. A value that the user has set again leaves the list before the next click. */
+  const EVERY_MS = 1_000;
+
+  const query = $derived(new Query(outageApi(page.client).list, page.timer, EVERY_MS));
+  $effect(() => query.start());
+
+  let review = $state<{ name: string; decision: 'resume' | 'end' }>();
+</script>
+
+<section class="card" aria-label="Paused after an outage">
+  <h2>Paused after an outage</h2>
+  <QueryResult {query} subject="The list of paused work">
+    {#snippet children({ work, total })}
+      {#each work as { name, description, state: phase, cause, sinceUnixMs, differences, differenceCount } (name)}
+        <article aria-label={description}>
+          <b>{description}</b>
+          <p>Interrupted at {formatMoment(Number(sinceUnixMs), page.site.ms)}. {phase === 'paused' ? 'Paused' : 'Waiting'}: {cause}.</p>
+          {#each differences as { tag, expected, actual } (tag)}
+            <p><Link {page} to={{ page: 'tags', subject: tag }}>{tag}</Link> is <b>{actual}</b>, and should be {expected}.</p>
+          {:else}
+            <p class="quiet">No checked value differs now.</p>
+          {/each}
+          {#if differenceCount > differences.length}<p>{differenceCount - differences.length} more tags differ.</p>{/if}
+          {#if review?.name === name}
+            {@const decision = review.decision}
+            <Review
+              {page}
+              title={decision === 'resume' ? 'Resume' : 'End'}
+              call={decision === 'resume' ? 'ResumeWork' : 'EndWork'}
+              send={(id, reason) => outageApi(page.client).resolve(decision, { id, name, actor: page.operator.actor, reason })}
+              onclose={() => (review = undefined)}
+            >
+              {#if decision === 'end'}
+                <p>Ramps stay at their present values, and no further step starts. A program runs its cleanup.</p>
+              {:else if differenceCount > 0}
+                <p class="error-text">Values still differ. The work continues without setting them again.</p>
+              {:else}
+                <p>The work continues from where it was interrupted.</p>
+              {/if}
+            </Review>
+          {:else if page.isOperable}
+            <div class="toolbar">
+              {#if canOperate(page)}
+                <GuardedButton {page} call="ResumeWork" onclick={() => (review = { name, decision: 'resume' })}>Resume …</GuardedButton>
+              {/if}
+              <GuardedButton {page} call="EndWork" onclick={() => (review = { name, decision: 'end' })}>End …</GuardedButton>
+            </div>
+          {/if}
+        </article>
+      {:else}
+        <p class="quiet">No work is paused any more.</p>
+      {/each}
+      {#if total > work.length}<p>{total - work.length} more items are waiting.</p>{/if}
+    {/snippet}
+  </QueryResult>
+</section>
+
+<style>
+  article {
+    display: grid;
+    gap: 6px;
+    margin-top: 8px;
+    padding-left: 8px;
+    border-left: 4px solid var(--p2);
+    overflow-wrap: anywhere;
+  }
+</style>
