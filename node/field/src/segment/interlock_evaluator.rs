@@ -180,7 +180,7 @@ impl InterlockEvaluator {
         Arc::clone(&self.config.read())
     }
 
-    /// Starts a grace for all inputs if the site time has been corrected. A sample from another segment looks old until the next one arrives.
+    /// Starts a grace for all inputs if the site time has been corrected. Samples from other segments look old until new ones arrive.
     fn await_inputs_after_time_correction(&self) {
         let corrections = self.cluster.read(Machine::time_corrections);
         let mut known = self.time_corrections.lock();

@@ -147,6 +147,7 @@ impl Machine {
         self.notifications.correct_times(step);
         self.runs.values_mut().for_each(|run| run.correct_times(step));
         step.adjust_timers(self.keys.invites.iter_mut().map(|invite| &mut invite.expires));
+        step.adjust_timers(self.uploads.values_mut().map(|upload| &mut upload.updated));
         step.adjust_dates([&mut self.access.unauthenticated_refusals.since, &mut self.access.authenticated_refusals.since]);
     }
 
