@@ -34,6 +34,7 @@ const FILES: &[&str] = &[
     "record",
     "record_access",
     "record_alarm",
+    "record_audit",
     "record_authority",
     "record_document",
     "record_interlock",

@@ -42,6 +42,7 @@ pub(crate) async fn run(config: Arc<NodeConfig>, status: Arc<StatusSource>, alar
     let backup_loop = async {
         let _ = timeout(CHECK_INTERVAL, refresh_backups(&config, &status)).await;
         let mut last_complete = Instant::now();
+        let mut audit_copied_for = None;
         loop {
             sleep(CHECK_INTERVAL.min(interval / 2)).await;
             if status.cluster.read(|machine| machine.site_id().is_none()) {
@@ -49,6 +50,8 @@ pub(crate) async fn run(config: Arc<NodeConfig>, status: Arc<StatusSource>, alar
             }
             let result = report_if_hung(back_up_if_due(&config, &status), &config.backup.dir, &alarm).await;
             let backup_error = result.err().map(|error| format!("cannot create a backup in {dir}: {error}"));
+            let result = report_if_hung(copy_audit(&config, &status, &mut audit_copied_for), &config.backup.dir, &alarm).await;
+            let audit_error = result.err().map(|error| format!("cannot copy the audit archive to {dir}: {error}"));
             let copy_error = match &config.backup.history_dir {
                 Some(dir) => {
                     let copied = report_if_hung(copy_history(dir, &config, &status), dir, &alarm).await;
@@ -62,9 +65,13 @@ pub(crate) async fn run(config: Arc<NodeConfig>, status: Arc<StatusSource>, alar
                 }
                 None => None,
             };
-            backup_error.iter().chain(&copy_error).for_each(|error| tracing::warn!(code = %ErrorCode::BackupFailed, "{error}"));
+            backup_error
+                .iter()
+                .chain(&audit_error)
+                .chain(&copy_error)
+                .for_each(|error| tracing::warn!(code = %ErrorCode::BackupFailed, "{error}"));
             let is_old = is_older(*status.last_backup.lock(), interval.saturating_mul(2));
-            let failures: Vec<String> = backup_error.filter(|_| is_old).into_iter().chain(copy_error).collect();
+            let failures: Vec<String> = backup_error.filter(|_| is_old).into_iter().chain(audit_error).chain(copy_error).collect();
             alarm.send_replace(Some((!failures.is_empty(), alarm_text(&failures))));
         }
     };
@@ -92,6 +99,17 @@ fn alarm_text(failures: &[String]) -> String {
         text.pop();
     }
     text
+}
+
+/// Copies the audit archive once after each backup. `copied_for` is the time of the backup for which that has succeeded.
+async fn copy_audit(config: &NodeConfig, status: &StatusSource, copied_for: &mut Option<Timestamp>) -> io::Result<()> {
+    let newest = *status.last_backup.lock();
+    if newest != *copied_for {
+        let (cluster, config) = (status.cluster.clone(), config.clone());
+        spawn_blocking(move || crate::audit::back_up(&cluster, &config)).await??;
+        *copied_for = newest;
+    }
+    Ok(())
 }
 
 /// Copies history files to `dir/SITE/NODE`, so that nodes and sites can share a directory. Returns whether all files have a copy.

@@ -9,6 +9,7 @@
 //!   ├── history      recorder, fetcher, sinks          quarantined if it keeps failing; the rest keeps running
 //!   ├── upkeep       backups, reserve, predecessors    guards against mistakes, full disks and a previous cluster's return
 //!   ├── names        looks up the host names of nodes and devices, and saves their addresses
+//!   ├── audit        writes, checks and repairs the audit archive
 //!   ├── notify       sends alarm notifications while the node is the leader
 //!   ├── self-check   detects that this node is stalled, and then gives up leadership
 //!   ├── watchdog     sends keep-alive messages to systemd
@@ -139,6 +140,7 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         ChildSpec { on_give_up: OnGiveUp::Quarantine, ..ChildSpec::supervisor("history", one_for_one(history)) },
         ChildSpec::supervisor("upkeep", one_for_one(upkeep)),
         node.worker("names", NodeContext::host_names),
+        node.worker("audit", NodeContext::audit),
         node.output_worker("notify", |node, ctx| notify::run(node.notify(), ctx)),
         node.worker("self-check", NodeContext::self_check),
         node.worker("watchdog", NodeContext::watchdog),

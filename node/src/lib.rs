@@ -12,6 +12,7 @@
 //! (`telemetry/deadband.rs`) that do no I/O. The remaining code performs the I/O for them.
 
 mod api_threads;
+mod audit;
 mod backups;
 pub mod compose;
 pub mod disk_probe;

@@ -46,8 +46,8 @@ use tracing::Instrument as _;
 /// The workers that run in a rehearsal, which is a trial restore of a site. None of them contacts a device or another host, and all other
 /// workers stay idle. Without `session`, the node owns no segment. Without `backups`, it cannot displace the real site's backups in a
 /// shared directory.
-const REHEARSAL_WORKERS: [&str; 12] =
-    ["grpc", "http", "door", "keys", "consensus", "rate", "recorder", "reserve", "self-check", "watchdog", "membership", "leader"];
+const REHEARSAL_WORKERS: [&str; 13] =
+    ["grpc", "http", "door", "keys", "consensus", "rate", "recorder", "reserve", "audit", "self-check", "watchdog", "membership", "leader"];
 
 /// The shared state of a node. Cheap to clone.
 #[derive(Clone)]
@@ -61,6 +61,7 @@ pub(crate) struct NodeContext {
     /// The reason why the tags that the site publishes over EPICS are not served, if any.
     epics_error: PublishErrorSender,
     backup_alarm: crate::backups::BackupAlarm,
+    audit_findings: tokio::sync::watch::Sender<crate::audit::alarms::AuditFindings>,
     config: Arc<NodeConfig>,
     me: NodeInfo,
     listeners: Arc<Listeners>,
@@ -138,6 +139,7 @@ impl NodeContext {
             publish_error: PublishErrorSender::default(),
             epics_error: PublishErrorSender::default(),
             backup_alarm: crate::backups::BackupAlarm::default(),
+            audit_findings: tokio::sync::watch::Sender::default(),
             config: Arc::new(config),
             listeners: Arc::new(Listeners { grpc, http }),
             connections,
@@ -311,6 +313,10 @@ impl NodeContext {
         crate::observe::watchdog::run(self.cluster.runtime(), &self.status.health, ctx).await
     }
 
+    pub(crate) async fn audit(self, ctx: Context) -> Result<(), ChildError> {
+        crate::audit::run(self.cluster, self.config, self.audit_findings, ctx).await
+    }
+
     pub(crate) async fn backups(self, ctx: Context) -> Result<(), ChildError> {
         crate::backups::run(self.config, self.status, self.backup_alarm, ctx).await
     }
@@ -403,6 +409,7 @@ impl NodeContext {
             recorder: self.history.recorder().clone(),
             lease_handle: self.lease_handle.clone(),
             publish_errors: [self.publish_error.subscribe(), self.epics_error.subscribe()],
+            audit_findings: self.audit_findings.subscribe(),
             backup_alarm: self.backup_alarm.subscribe(),
             connections: self.connections.clone(),
         }

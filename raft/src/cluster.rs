@@ -152,6 +152,7 @@ impl Cluster {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(THREADS).thread_name("raft").enable_all().build();
         let runtime = runtime.map_err(|e| OpenError::NotStarted(e.to_string()))?;
         let replica = Replica::default();
+        replica.audit_archive().enable(dir.path().to_owned());
         let shared = Arc::new(Shared {
             options,
             site_conflict: SiteConflictState::open(dir.path()),

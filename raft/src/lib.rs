@@ -24,6 +24,7 @@
 //! Only this crate depends on openraft, and only `types.rs` spells out openraft's type parameters. The crate does not depend on devices,
 //! clients or the meaning of commands.
 
+mod audit_transfer;
 pub mod backup;
 mod cluster;
 pub mod codec;

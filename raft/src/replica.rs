@@ -17,6 +17,7 @@ use crate::store::snapshots::Snapshots;
 use crate::types::{Entry, LogId, Payload, Replies, Snapshot, SnapshotMeta, StoredMembership, Types};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
+use labkeeper_audit::Archive;
 use labkeeper_machine::uploads::CommandPart;
 use labkeeper_machine::{ApplyResult, Effect, EntryStamp, LogCommand, Machine, Rejection, Reply};
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
@@ -59,6 +60,7 @@ pub struct Replica {
     durable_indexes: Arc<Mutex<DurableIndexes>>,
     clock: SiteClock,
     applying_large: Arc<AtomicBool>,
+    audit_archive: Arc<Archive>,
 }
 
 /// The truncated running hashes of the most recent entries.
@@ -100,6 +102,7 @@ impl Default for Replica {
             durable_indexes: Arc::default(),
             clock: SiteClock::default(),
             applying_large: Arc::default(),
+            audit_archive: Arc::default(),
         }
     }
 }
@@ -162,6 +165,10 @@ impl Replica {
         &self.hourly_hash
     }
 
+    pub(crate) fn audit_archive(&self) -> Arc<Archive> {
+        Arc::clone(&self.audit_archive)
+    }
+
     /// Returns the site clock, which this replica updates with the time in the log.
     pub(crate) fn clock(&self) -> SiteClock {
         self.clock.clone()
@@ -198,6 +205,7 @@ impl Replica {
 
     fn replace(&self, machine: Machine) {
         self.record_hash(&machine);
+        self.audit_archive.record(&machine);
         self.clock.on_snapshot(site_time(&machine));
         let index = machine.applied();
         self.cache_node_addresses(&machine);
@@ -298,6 +306,7 @@ impl Replica {
         let replies = Replies(replies.collect());
         self.clock.on_applied(site_time(machine));
         self.hash_entry(machine, entry, &replies);
+        self.audit_archive.record(machine);
         if machine.running_hash().is_some() && state_hash::crosses_hour(previous_time, machine.time()) {
             self.hourly_hash.capture(machine);
         }
@@ -389,7 +398,12 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
         // commands, 10,000 audit entries and 10,000 setpoints.
         let AppliedPosition { applied, membership } = self.position.lock().clone();
         let meta = SnapshotMeta { last_log_id: applied, last_membership: membership };
-        SnapshotEncoder { dump: Some(Arc::new(self.replica.read(Machine::dump))), meta, snapshots: self.snapshots.clone() }
+        SnapshotEncoder {
+            dump: Some(Arc::new(self.replica.read(Machine::dump))),
+            meta,
+            snapshots: self.snapshots.clone(),
+            audit_archive: self.replica.audit_archive(),
+        }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> Result<(), io::Error> {
@@ -425,6 +439,7 @@ pub struct SnapshotEncoder {
     dump: Option<Arc<labkeeper_machine::Dump>>,
     meta: SnapshotMeta,
     snapshots: Snapshots,
+    audit_archive: Arc<Archive>,
 }
 
 impl<Rt: AsyncRuntime> RaftSnapshotBuilder<Types<Rt>> for SnapshotEncoder {
@@ -432,7 +447,14 @@ impl<Rt: AsyncRuntime> RaftSnapshotBuilder<Types<Rt>> for SnapshotEncoder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let dump = self.dump.take().ok_or_else(|| io::Error::other("this snapshot builder has already been used"))?;
-        let bytes = self.snapshots.save(self.meta.clone(), move || run_low_priority(move || snapshot::encode(&dump))).await?;
+        let audit_archive = Arc::clone(&self.audit_archive);
+        let encode = move || {
+            // A restart does not replay the log before a snapshot, so its audit entries must reach the archive first. A failure must not
+            // stop consensus. The node retries the write, and raises an alarm.
+            let _ = audit_archive.flush();
+            run_low_priority(move || snapshot::encode(&dump))
+        };
+        let bytes = self.snapshots.save(self.meta.clone(), encode).await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot: bytes })
     }
 }

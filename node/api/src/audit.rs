@@ -3,49 +3,145 @@
 //!
 //! Engineers of the whole site can read all entries, operators the entries of their area, and every user their own.
 
-use crate::auth::Caller;
+use crate::auth::{Caller, caller};
+use crate::error::ApiError;
 use crate::watch::parts::PART_BYTES_MAX;
+use labkeeper_audit::file::{Header, target_filter};
+use labkeeper_audit::{Block, Part, View};
 use labkeeper_machine::{AuditEntry, Machine};
 use labkeeper_model::access::{AccessTarget, Permission};
-use labkeeper_model::{Name, Scope};
+use labkeeper_model::site::SiteSpec;
+use labkeeper_model::{ErrorCode, Name, Scope};
 use labkeeper_proto::v1;
+use labkeeper_raft::Cluster;
 use prost::Message as _;
 use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
 
 /// The number of entries returned if the client sets no limit. They fill about three screens.
 const LIST_DEFAULT: usize = 100;
 /// The maximum number of entries per response. The longest entries take 4 KB, so a response takes at most 4 MB, the default message limit
 /// of gRPC clients.
 const LIST_MAX: usize = 1_000;
+/// The most archive files that one request reads. At a few milliseconds each, a small node stays well within a client's timeout.
+pub(crate) const FILES_PER_REQUEST_MAX: usize = if cfg!(test) { 3 } else { 100 };
 
-/// Returns a page of the audit log. Entry numbers have no gaps, so entries are found by index. Only filters by action, target or time need
-/// a scan.
-#[must_use]
-pub(crate) fn list(machine: &Machine, request: &v1::ListAuditRequest, reader: &Caller) -> v1::ListAuditResponse {
-    let limit = if request.limit == 0 { LIST_DEFAULT } else { (request.limit as usize).min(LIST_MAX) };
-    let is_in_time = |entry: &AuditEntry| request.until_unix_ms.is_none_or(|until| entry.time.as_millis() <= until);
-    let last_number = machine.audit().rfind(|entry| is_in_time(entry)).map_or(0, |entry| entry.number);
-    let oldest = machine.audit().next();
-    let first_number = oldest.map_or(1, |entry| entry.number);
-    let entry_at = |number: u64| machine.audit().nth(usize::try_from(number.checked_sub(first_number)?).ok()?);
+/// Limits the queries that run at once. A search of the archive keeps a core busy, and a small node has four cores.
+static QUERIES: Semaphore = Semaphore::const_new(2);
 
-    let (is_action, is_target) = (any_of(&request.actions), any_of(&request.targets));
-    let matching = (request.from.max(first_number)..=last_number).filter_map(entry_at);
-    let matching = matching.filter(|entry| request.since_unix_ms.is_none_or(|since| entry.time.as_millis() >= since));
-    let partial = !reader.has_permission(Permission::Configure);
-    let name = reader.name("");
-    let matching = matching.filter(|entry| !partial || entry.actor == name || is_in_area(machine, entry, reader));
-    let matching = matching.filter(|entry| is_action(&entry.action) && is_target(&entry.target)).map(|entry| to_wire(entry));
-    let mut entries: Vec<_> = if request.from == 0 { matching.rev().take(limit).collect() } else { matching.take(limit).collect() };
-    entries.sort_by_key(|entry| entry.number);
-    if partial {
-        entries.iter_mut().for_each(redact_routes);
+/// Returns a page of the audit log. The state is locked only to copy references to its entries.
+///
+/// # Errors
+/// Fails if the archive cannot be read.
+pub(crate) async fn list(cluster: &Cluster, request: v1::ListAuditRequest) -> Result<v1::ListAuditResponse, ApiError> {
+    let permit = QUERIES.acquire().await.ok();
+    let (state, site) = cluster.read(|machine| (Block::of_state(machine), Arc::clone(machine.site())));
+    let (archive, reader) = (cluster.audit_archive(), caller());
+    let query = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        page(&archive.view(state), &site, &request, &reader)
+    });
+    query.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?.map_err(archive_error)
+}
+
+pub(crate) fn archive_error(error: io::Error) -> ApiError {
+    ApiError::new(ErrorCode::DataDirUnusable, format!("cannot read the audit archive in this node's data directory: {error}"))
+}
+
+/// Returns the number and the hash of the newest entry up to a time.
+fn newest_until(view: &View, until_ms: i64) -> io::Result<(u64, Vec<u8>)> {
+    for part in view.parts.iter().rev().filter(|part| part.header().is_none_or(|header| header.earliest_unix_ms <= until_ms)) {
+        let block = part.load()?;
+        if let Some(entry) = block.entries.iter().rfind(|entry| entry.time.as_millis() <= until_ms) {
+            return Ok((entry.number, entry.hash.unwrap_or_default().to_vec()));
+        }
     }
+    Ok((0, labkeeper_machine::chain::GENESIS.to_vec()))
+}
 
-    let preceding = entry_at(entries.first().map_or(last_number, |entry| entry.number.saturating_sub(1)));
-    let hash_before = preceding.map_or(Some(machine.audit_anchor()), |entry| entry.hash).map_or_else(Vec::new, |hash| hash.to_vec());
-    let kept_from_unix_ms = oldest.filter(|entry| entry.number > 1).map(|entry| entry.time.as_millis());
-    v1::ListAuditResponse { hash_before, entries, last_number, kept_from_unix_ms, partial }
+fn page(view: &View, site: &SiteSpec, request: &v1::ListAuditRequest, reader: &Caller) -> io::Result<v1::ListAuditResponse> {
+    let (last_number, hash_before) = newest_until(view, request.until_unix_ms.unwrap_or(i64::MAX))?;
+    let mut response = v1::ListAuditResponse {
+        hash_before,
+        last_number,
+        kept_from_unix_ms: view.parts.first().filter(|part| part.first > 1).map(Part::start_unix_ms),
+        partial: !reader.has_permission(Permission::Configure),
+        expected_from: view.expected_from,
+        ..Default::default()
+    };
+    let since = request.since_unix_ms.unwrap_or(i64::MIN);
+    let (is_action, is_target, is_visible) = (any_of(&request.actions), any_of(&request.targets), visible_to(site, reader));
+    let targets = target_filter(request.targets.iter());
+    let may_match = |header: &Header| {
+        header.latest_unix_ms >= since
+            && header.actions.iter().any(|action| is_action(action))
+            && (request.targets.is_empty() || header.target_filter.iter().zip(&targets).any(|(a, b)| a & b != 0))
+    };
+    let matches = |entry: &AuditEntry| {
+        (request.from..=last_number).contains(&entry.number)
+            && entry.time.as_millis() >= since
+            && is_action(&entry.action)
+            && is_target(&entry.target)
+            && is_visible(entry)
+    };
+    let parts = view.parts.iter().filter(|part| part.last >= request.from && part.first <= last_number);
+    let parts = parts.filter(|part| part.header().is_none_or(&may_match)).collect();
+    add_entries(&mut response, request, parts, matches)?;
+    if response.partial {
+        response.entries.iter_mut().for_each(redact_routes);
+    }
+    Ok(response)
+}
+
+/// Adds the matching entries to a response, until the page is full or the request has read enough files.
+fn add_entries(
+    response: &mut v1::ListAuditResponse,
+    request: &v1::ListAuditRequest,
+    mut parts: Vec<&Part>,
+    matches: impl Fn(&AuditEntry) -> bool,
+) -> io::Result<()> {
+    let limit = if request.limit == 0 { LIST_DEFAULT } else { (request.limit as usize).min(LIST_MAX) };
+    let is_forward = request.from > 0;
+    let is_chain = !response.partial && request.actions.is_empty() && request.targets.is_empty() && request.since_unix_ms.is_none();
+    if !is_forward {
+        parts.reverse();
+    }
+    let mut files = 0;
+    for part in parts {
+        let room = limit - response.entries.len();
+        if room == 0 {
+            break;
+        }
+        files += usize::from(part.header().is_some());
+        // The entries after a gap need their own `hash_before`, so they start a new page.
+        let follows_gap = is_chain && response.entries.last().is_some_and(|last| last.number + 1 != part.first);
+        if is_forward && (follows_gap || files > FILES_PER_REQUEST_MAX) {
+            response.next_from = part.first;
+            break;
+        }
+        if files > FILES_PER_REQUEST_MAX {
+            response.kept_from_unix_ms = part.header().map(|header| header.latest_unix_ms);
+            break;
+        }
+        let block = part.load()?;
+        let matching = block.entries.iter().filter(|entry| matches(entry)).map(|entry| to_wire(entry));
+        let found: Vec<_> = if is_forward { matching.take(room).collect() } else { matching.rev().take(room).collect() };
+        if let Some(oldest) = found.iter().map(|entry| entry.number).min().filter(|_| !is_forward || response.entries.is_empty()) {
+            response.hash_before = block.hash_preceding(oldest).to_vec();
+        }
+        response.entries.extend(found);
+    }
+    response.entries.sort_by_key(|entry| entry.number);
+    Ok(())
+}
+
+/// Returns a predicate for the entries that a user may read.
+pub(crate) fn visible_to(site: &SiteSpec, reader: &Caller) -> impl Fn(&AuditEntry) -> bool {
+    let sees_all = reader.has_permission(Permission::Configure);
+    let name = reader.name("");
+    move |entry| sees_all || entry.actor == name || is_in_area(site, entry, reader)
 }
 
 /// Truncates the detail of a site change at the point where the notification routes begin. Rejections, and entries written at feature level
@@ -58,7 +154,7 @@ fn redact_routes(entry: &mut v1::AuditEntry) {
 
 /// Checks whether an entry concerns something that the reader may operate. Access control entries belong to no area. Ownership entries
 /// belong to every area.
-pub(crate) fn is_in_area(machine: &Machine, entry: &AuditEntry, reader: &Caller) -> bool {
+fn is_in_area(site: &SiteSpec, entry: &AuditEntry, reader: &Caller) -> bool {
     const ACCESS_ACTIONS: [&str; 6] = ["access", "person", "token", "secret", "login", "refusal"];
     if matches!(entry.action.as_str(), "ownership" | "takeover") {
         return true;
@@ -68,7 +164,7 @@ pub(crate) fn is_in_area(machine: &Machine, entry: &AuditEntry, reader: &Caller)
         let mut names = entry.target.split('/');
         let segment = names.next()?;
         let device = Name::new(names.next()?).ok()?;
-        (machine.site().devices.get(&device)?.segment.as_str() == segment).then_some(Scope::Device(device))
+        (site.devices.get(&device)?.segment.as_str() == segment).then_some(Scope::Device(device))
     };
     let target = Scope::parse(&entry.target).or_else(device).map_or(AccessTarget::Site, AccessTarget::Scope);
     !ACCESS_ACTIONS.contains(&entry.action.as_str()) && reader.has_permission_at(Permission::Operate, &target)
@@ -93,7 +189,12 @@ pub(crate) fn since(machine: &Machine, from: u64, reader: &Caller) -> Option<v1:
     if from > last_number {
         return None;
     }
-    let mut response = list(machine, &v1::ListAuditRequest { from, ..Default::default() }, reader);
+    // A live socket never waits for the disk. A client that is further behind lists the older entries.
+    let (hash_before, entries) = machine.audit_after(from - 1);
+    let view = View::of_state(Block { hash_before, entries });
+    let mut response = page(&view, machine.site(), &v1::ListAuditRequest { from, ..Default::default() }, reader).ok()?;
+    response.kept_from_unix_ms = machine.audit().next().filter(|entry| entry.number > 1).map(|entry| entry.time.as_millis());
+    response.expected_from = 0;
     let mut bytes = 0;
     let fitting = response.entries.iter().take_while(|entry| {
         bytes += entry.encoded_len();
@@ -129,13 +230,13 @@ fn to_wire(entry: &AuditEntry) -> v1::AuditEntry {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use labkeeper_machine::{AUDIT_MAX, EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin};
     use labkeeper_model::{Name, NodeId, Timestamp};
 
     fn list(machine: &Machine, request: &v1::ListAuditRequest) -> v1::ListAuditResponse {
-        super::list(machine, request, &Caller::unrestricted())
+        page(&View::of_state(Block::of_state(machine)), machine.site(), request, &Caller::unrestricted()).expect("a page")
     }
 
     fn since(machine: &Machine, from: u64) -> Option<v1::ListAuditResponse> {
@@ -232,5 +333,44 @@ mod tests {
             from = numbers.len() as u64 + 1;
         }
         assert_eq!(numbers, (1..=89).collect::<Vec<u64>>());
+    }
+
+    /// Returns entries 1 to 100, of which the state has those from 85. Files have ten entries, and the one from `lost` is absent. Entry n
+    /// has the time n ms. Entry 5 defeats an interlock.
+    pub(crate) fn archived(lost: u64) -> (tempfile::TempDir, View) {
+        let mut all = Block::default();
+        for number in 1..=100_u64 {
+            let (action, reason) = if number == 5 { ("interlock", "loose") } else { ("setpoint", "sweep") };
+            let (time_unix_ns, actor) = (number as i64 * 1_000_000, "ann".to_owned());
+            let record =
+                v1::AuditRecord { number, time_unix_ns, actor, action: action.into(), target: action.into(), ..Default::default() };
+            let mut entry = AuditEntry { reason: reason.into(), ..labkeeper_audit::record::from_wire(record).expect("an entry") };
+            entry.hash = Some(labkeeper_machine::chain::hash_of(&all.hash_preceding(number), &entry));
+            all.entries.push(Arc::new(entry));
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let archive = labkeeper_audit::Archive::default();
+        archive.enable(dir.path().to_owned());
+        archive.record(&machine());
+        for first in (1..100).step_by(10).filter(|first| *first != lost) {
+            archive.store().expect("a store").add(&all.slice(first, first + 9)).expect("a file");
+        }
+        (dir, archive.view(all.slice(85, 100)))
+    }
+
+    #[test]
+    fn queries_cover_the_archive_and_say_where_they_ended() {
+        let (_dir, view) = archived(41);
+        let query = |request: v1::ListAuditRequest| page(&view, &SiteSpec::default(), &request, &Caller::unrestricted()).expect("a page");
+        let from = |from| v1::ListAuditRequest { from, ..Default::default() };
+        let extent = |page: v1::ListAuditResponse| (page.entries[0].number, page.entries.len(), page.next_from);
+        assert_eq!([1, 31, 41, 81].map(|number| extent(query(from(number)))), [(1, 30, 31), (31, 10, 51), (51, 30, 81), (81, 20, 0)]);
+        assert_eq!(query(from(12)).hash_before, query(from(11)).entries[0].hash);
+        assert_eq!((extent(query(from(0))), query(from(0)).kept_from_unix_ms), ((61, 40, 0), Some(60)));
+        assert_eq!(extent(query(v1::ListAuditRequest { actions: vec!["interlock".into()], ..from(0) })), (5, 1, 0));
+        assert_eq!(extent(query(v1::ListAuditRequest { targets: vec!["interlock".into()], ..from(0) })), (5, 1, 0));
+        assert_eq!(extent(query(v1::ListAuditRequest { since_unix_ms: Some(18), until_unix_ms: Some(22), ..from(0) })), (18, 5, 0));
+        let without_grants = page(&view, &SiteSpec::default(), &from(1), &caller()).expect("a page");
+        assert_eq!((without_grants.partial, without_grants.entries.len(), without_grants.next_from), (true, 0, 31));
     }
 }

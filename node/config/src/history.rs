@@ -34,7 +34,7 @@ impl HistoryConfig {
 }
 
 /// Parses the retention period. It must be at least a day, because history files cover whole days.
-fn retention(value: &DeValue<'_>) -> Result<Duration, InvalidValue> {
+pub(super) fn retention(value: &DeValue<'_>) -> Result<Duration, InvalidValue> {
     let time = values::duration(value).map_err(|invalid| InvalidValue { remedy: "write it like \"30d\"".into(), ..invalid })?;
     if time < DAY { Err(InvalidValue::new("is less than a day", "write it like \"30d\"")) } else { Ok(time) }
 }

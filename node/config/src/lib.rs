@@ -8,6 +8,7 @@
 //! If a file is invalid, all its errors are reported with their lines, and no part of it takes effect. This crate opens no connections,
 //! writes no files and does not depend on a running node.
 
+mod audit;
 mod backup;
 pub mod documents;
 mod drivers;
@@ -26,6 +27,7 @@ mod spreadsheet;
 mod timing;
 mod values;
 
+pub use audit::AuditConfig;
 pub use backup::BackupConfig;
 pub use drivers::DriversConfig;
 pub use encoding::{Encoding, read_text};

@@ -2,6 +2,7 @@
 //!
 //! A [`NodeConfig`] needs no further validation. It is independent of the site configuration, so segments are only names here.
 
+use super::audit::AuditConfig;
 use super::backup::BackupConfig;
 use super::drivers::DriversConfig;
 use super::encoding::read_text;
@@ -69,6 +70,8 @@ pub struct NodeConfig {
     pub mqtt_ca_file: Option<PathBuf>,
     /// Heartbeat, election and lease timing.
     pub timing: Timing,
+    /// Settings for the audit archive.
+    pub audit: AuditConfig,
     /// Settings for automatic backups.
     pub backup: BackupConfig,
     /// Settings for Python drivers.
@@ -164,6 +167,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
     let drivers = DriversConfig::read(&root);
     let history_table = root.table("history");
     let history = HistoryConfig::read(history_table.as_ref(), Path::new(data_dir.as_deref().unwrap_or_default()));
+    let audit = AuditConfig::read(root.table("audit"));
     let backup = BackupConfig::read(root.table("backup"), Path::new(data_dir.as_deref().unwrap_or_default()));
 
     [node, listen, advertise, cluster, timing_table, field, history_table, Some(root)].into_iter().flatten().for_each(Table::finish);
@@ -193,6 +197,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
         mqtt_password_file,
         mqtt_ca_file,
         timing,
+        audit,
         backup,
         drivers,
         history,

@@ -53,6 +53,7 @@ pub struct NodeAlarmsContext {
     pub config: Arc<NodeConfig>,
     /// The current errors of publishing to MQTT and over EPICS, if any.
     pub publish_errors: [tokio::sync::watch::Receiver<Option<String>>; 2],
+    pub audit_findings: tokio::sync::watch::Receiver<crate::audit::alarms::AuditFindings>,
     /// Whether the backup alarm is active, and its text.
     pub backup_alarm: tokio::sync::watch::Receiver<Option<(bool, String)>>,
     /// Reports whether the node's ports have reached their connection limits.
@@ -124,7 +125,10 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                     .map(|reason| (publish_id.clone(), reason.is_some(), reason.unwrap_or_default())),
             ];
             let of_host = context.cluster.read(|machine| host_services::check(machine, context.me, &context.config.name));
-            report_changes(&context, session, reports.into_iter().flatten().chain(of_host)).await;
+            let mut reports: Vec<_> = reports.into_iter().flatten().chain(of_host).collect();
+            let audit = context.audit_findings.borrow().clone();
+            audit.add_to(&mut reports, context.cluster.read(labkeeper_machine::Machine::feature_level), &context.config.name);
+            report_changes(&context, session, reports.into_iter()).await;
             report_listen_scope(&context).await;
         }
     };

@@ -9,11 +9,13 @@ use super::ownership::{
     cooldown_from_wire, cooldown_to_wire, ownership_from_wire, ownership_to_wire, reach_reports_from_wire, reach_reports_to_wire,
     session_from_wire, sessions_to_wire, takeover_from_wire, takeover_to_wire,
 };
-use super::reply::{command_from_wire, command_to_wire, error_code};
+use super::reply::{command_from_wire, command_to_wire};
 use super::{access, alarms, control_lock, interlocks, keys, notifications, operate, site};
 use bytes::Bytes;
-use labkeeper_machine::chain::{GENESIS, Hash};
-use labkeeper_machine::{AuditEntry, DeviceMoves, Dump, FeatureLevel, PreviousCluster, Setpoint};
+pub(super) use labkeeper_audit::record::hash;
+use labkeeper_audit::record::{from_wire as audit_from_wire, to_wire as audit_to_wire};
+use labkeeper_machine::chain::GENESIS;
+use labkeeper_machine::{DeviceMoves, Dump, FeatureLevel, PreviousCluster, Setpoint};
 use labkeeper_model::{NodeId, Revision, SessionId, TagPath, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id, command_state, required, tag_path, uuid};
 use labkeeper_proto::v1;
@@ -219,52 +221,6 @@ fn setpoint_from_wire(record: v1::SetpointRecord) -> Result<(TagPath, Arc<Setpoi
         time: record.set_unix_ns.map(Timestamp),
     };
     Ok((tag_path("setpoints.tag", &record.tag)?, Arc::new(setpoint)))
-}
-
-fn audit_to_wire(entry: &AuditEntry) -> v1::AuditRecord {
-    v1::AuditRecord {
-        number: entry.number,
-        log_index: entry.log_index,
-        time_unix_ns: entry.time.0,
-        actor: entry.actor.clone(),
-        action: entry.action.clone(),
-        target: entry.target.clone(),
-        detail: entry.detail.clone(),
-        reason: entry.reason.clone(),
-        command_id: entry.command_id.map_or_else(Vec::new, |id| id.0.to_vec()),
-        error_code: entry.refused.map_or(0, |code| code.number().into()),
-        before: entry.before.clone(),
-        after: entry.after.clone(),
-        proof: entry.auth_method.clone(),
-        from: entry.from.clone(),
-        hash: entry.hash.map_or_else(Vec::new, |hash| hash.to_vec()),
-    }
-}
-
-/// Decodes a SHA-256 hash. Returns `None` for an empty field, which versions without hashes wrote.
-pub(super) fn hash(field: &'static str, bytes: &[u8]) -> Result<Option<Hash>, ConvertError> {
-    let wrong_length = |_| ConvertError::new(field, format!("a SHA-256 hash has 32 bytes, not {}", bytes.len()));
-    (!bytes.is_empty()).then(|| bytes.try_into().map_err(wrong_length)).transpose()
-}
-
-fn audit_from_wire(record: v1::AuditRecord) -> Result<AuditEntry, ConvertError> {
-    Ok(AuditEntry {
-        number: record.number,
-        log_index: record.log_index,
-        time: Timestamp(record.time_unix_ns),
-        actor: record.actor,
-        action: record.action,
-        target: record.target,
-        detail: record.detail,
-        reason: record.reason,
-        command_id: (!record.command_id.is_empty()).then(|| command_id("audit.command_id", &record.command_id)).transpose()?,
-        refused: (record.error_code != 0).then(|| error_code("audit.error_code", record.error_code)).transpose()?,
-        before: record.before,
-        after: record.after,
-        auth_method: record.proof,
-        from: record.from,
-        hash: hash("audit.hash", &record.hash)?,
-    })
 }
 
 fn device_moves_to_wire(device_moves: &DeviceMoves) -> Vec<v1::DepartureRecord> {

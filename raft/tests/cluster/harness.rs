@@ -451,6 +451,10 @@ impl PeerService for TestPeerService {
         Err(Status::unimplemented("no devices here"))
     }
 
+    async fn pull_audit(&self, request: Request<v1::PullAuditRequest>) -> Result<Response<v1::PullAuditResponse>, Status> {
+        self.0.serve_pull_audit(request.into_inner()).await.map(Response::new)
+    }
+
     async fn pull_history(&self, _: Request<v1::PullHistoryRequest>) -> Result<Response<v1::PullHistoryResponse>, Status> {
         Err(status(&ClusterError::Remote { code: ErrorCode::BadRequest, message: "no devices here".into() }))
     }

@@ -27,8 +27,21 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     ("labkeeper-disk", &[], "crash-safe file handling is independent of the data that is written"),
     (
+        "labkeeper-audit",
+        &["labkeeper-disk", "labkeeper-machine", "labkeeper-model", "labkeeper-proto"],
+        "the CLI reads and writes archives without a running node",
+    ),
+    (
         "labkeeper-raft",
-        &["labkeeper-alarm", "labkeeper-disk", "labkeeper-keys", "labkeeper-machine", "labkeeper-model", "labkeeper-proto"],
+        &[
+            "labkeeper-alarm",
+            "labkeeper-audit",
+            "labkeeper-disk",
+            "labkeeper-keys",
+            "labkeeper-machine",
+            "labkeeper-model",
+            "labkeeper-proto",
+        ],
         "consensus is independent of devices, drivers and the node",
     ),
     (
@@ -71,6 +84,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "labkeeper-cli",
         &[
+            "labkeeper-audit",
             "labkeeper-config",
             "labkeeper-drivers",
             "labkeeper-gate",
@@ -106,6 +120,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "labkeeper-api",
         &[
             "labkeeper-alarm",
+            "labkeeper-audit",
             "labkeeper-config",
             "labkeeper-expression",
             "labkeeper-field",
@@ -146,6 +161,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         &[
             "labkeeper-outputs",
             "labkeeper-api",
+            "labkeeper-audit",
             "labkeeper-cli",
             "labkeeper-config",
             "labkeeper-detect",

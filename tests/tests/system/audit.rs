@@ -4,6 +4,7 @@ use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::value::Kind;
 use labkeeper_tests::Cluster;
 use labkeeper_tests::harness::client::setpoint;
+use labkeeper_tests::harness::procedure::run_line;
 use labkeeper_tests::harness::{cli, wait};
 
 /// Sends an accepted and a rejected command, kills the leader, and then compares the audit logs of all nodes.
@@ -57,5 +58,47 @@ async fn failed_write_is_audited_and_csv_export_escapes_formulas() -> anyhow::Re
     let file = cluster.dir().join("audit.csv").display().to_string();
     std::fs::write(&file, csv)?;
     cli::run(&endpoints, &["audit", "verify", &file]).await?.with_code(0)?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn reason_survives_a_sweep_a_damaged_file_and_a_restore() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(2).await?;
+    let endpoints = cluster.endpoints();
+    cli::run(&endpoints, &["set", "cryo/bank-cryo/s01", "7", "--reason", "thermocouple is loose"]).await?.with_code(0)?;
+    // Rejected setpoints are audited too, and need no device.
+    let mut log_index = 0;
+    for _ in 0..110 {
+        let sweep = (0..100).map(|_| cluster.set(0, setpoint("cryo/bank-cryo/gain", Kind::Number(1e6))));
+        let commands = futures::future::try_join_all(sweep).await?;
+        log_index = commands.iter().map(|command| command.log_index).max().context("a command")?;
+    }
+    cluster.wait_applied(log_index).await?;
+    for query in [&["audit", "export", "--format", "csv"][..], &["logbook", "search", "loose"][..]] {
+        ensure!(cli::run(&endpoints, query).await?.with_code(0)?.out.contains("thermocouple"), "{query:?}");
+    }
+
+    let backup = run_line(&mut cluster, 0, "labkeeper backup site.lkb --json").await?.with_code(0)?.json()?;
+    let archive = cluster.nodes[0].data_dir().join(format!("audit-{}", backup["site_id"].as_str().context("a site id")?));
+    let file = archive.join("000000000001-000000001000.lka");
+    let next = archive.join("000000001001-000000002000.lka");
+    wait::until("two archive files", wait::SOON, || async { next.exists().then_some(()).context("not written") }).await?;
+    std::fs::write(&file, "damage")?;
+    wait::until("the repair from the other node", wait::SOON, || async {
+        let oldest = cluster.nodes[0].client.get("/api/v1/audit?from=1&limit=1000").await?.1;
+        oldest.contains("thermocouple").then_some(()).context("the entry is missing")
+    })
+    .await?;
+    ensure!(file.with_extension("lka.damaged").exists());
+    let verified = cli::run(&endpoints, &["audit", "verify"]).await?.with_code(0)?.out;
+    ensure!(verified.matches(": entries 1 to ").count() == 2, "{verified}");
+
+    cluster.nodes.iter_mut().try_for_each(|node| node.kill9())?;
+    std::fs::remove_dir_all(cluster.nodes[0].data_dir())?;
+    let restored = run_line(&mut cluster, 0, "labkeeper backup verify site.lkb && labkeeper restore site.lkb --yes").await?.with_code(0)?;
+    ensure!(restored.err.contains("the archive of the audit entries 1 to "), "{}", restored.err);
+    cluster.nodes[0].start().await?;
+    let export = "labkeeper audit export > all.jsonl && labkeeper audit verify all.jsonl && grep thermocouple all.jsonl";
+    run_line(&mut cluster, 0, export).await?.with_code(0)?;
     cluster.finish()
 }

@@ -18,9 +18,10 @@ async fn cli_sends_no_credentials_to_an_untrusted_site() -> anyhow::Result<()> {
     let declined = bob.run_interactive(&endpoints, &["login", "bob"], |_| "n".into()).await?.expect_error("untrusted_certificate")?;
     ensure!(!declined.err.contains("password of"), "{}", declined.err);
     bob.run_with_input(&endpoints, &["secret", "set", "pager"], "x").await?.expect_error("labkeeper login")?;
-    for command in ["audit", "history"] {
-        bob.run(&cluster.nodes[0].admin_sock().to_string_lossy(), &[command, "verify"]).await?.expect_error("proof_needed")?;
-    }
+    let socket = cluster.nodes[0].admin_sock().display().to_string();
+    bob.run(&socket, &["history", "verify"]).await?.expect_error("proof_needed")?;
+    let audit = bob.run(&socket, &["audit", "verify"]).await?.with_code(0)?.out;
+    ensure!(audit.starts_with("lab-a: entries 1 to "), "{audit}");
 
     cluster.log_in("bob").await?;
     assert_eq!(std::fs::metadata(cluster.credentials_path("bob"))?.permissions().mode() & 0o777, 0o600);

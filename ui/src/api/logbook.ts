@@ -46,7 +46,9 @@ export class LogbookApi {
       Object.entries(filter).flatMap(([name, value]) => (value === undefined ? [] : [[name, `${value}`]])),
     );
     const list = { entries: [] as LogbookEntry[], hasMore: true, timeMs: 0 };
-    for (let fetched = 0; list.hasMore && fetched < pages; fetched++) {
+    // A node ends a page early after a long search of the audit archive.
+    const isSearching = () => Boolean(params.get('search')) && list.entries.length === 0;
+    for (let fetched = 0; list.hasMore && (fetched < pages || isSearching()); fetched++) {
       const call = { method: 'GET', path: `api/v1/logbook?${params}`, waitMs: SEARCH_MS_MAX } as const;
       const page = await this.client.call(ListLogbookResponseSchema, call).catch((error: unknown) => {
         // A node of an earlier version has no logbook, so its site has no notes.

@@ -120,7 +120,7 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
 
         Append | Vote | PreVote | Transfer | InstallSnapshot | SendSnapshot
         | Propose | ReadIndex | Admit | Promote | Remove | TransferTo | PrepareLevel | RaiseLevelTo | Compare | GetNodeState
-        | ReadOwned
+        | ReadOwned | PullAudit
         | CompareSites | FetchKeys | WatchOwned | PullHistory | CompareHistory | PullHistoryFile => (AccessRequirement::Node, Always),
     }
 }

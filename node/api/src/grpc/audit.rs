@@ -2,7 +2,6 @@
 
 use super::Services;
 use crate::audit;
-use crate::auth::caller;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::audit_service_server::AuditService;
 use tonic::{Request, Response, Status};
@@ -10,6 +9,6 @@ use tonic::{Request, Response, Status};
 #[tonic::async_trait]
 impl AuditService for Services {
     async fn list_audit(&self, request: Request<v1::ListAuditRequest>) -> Result<Response<v1::ListAuditResponse>, Status> {
-        Ok(Response::new(self.cluster.read(|machine| audit::list(machine, request.get_ref(), &caller()))))
+        Ok(Response::new(audit::list(&self.cluster, request.into_inner()).await?))
     }
 }

@@ -106,6 +106,10 @@ impl PeerService for Services {
         Ok(Response::new(self.tags.serve_read_owned(request.get_ref()).await?))
     }
 
+    async fn pull_audit(&self, request: Request<v1::PullAuditRequest>) -> Result<Response<v1::PullAuditResponse>, Status> {
+        self.cluster.serve_pull_audit(request.into_inner()).await.map(Response::new)
+    }
+
     async fn pull_history(&self, request: Request<v1::PullHistoryRequest>) -> Result<Response<v1::PullHistoryResponse>, Status> {
         let serving = history_sync::serve(self.history.recorder().clone(), request.into_inner());
         let stopped = || Status::unavailable("the node is shutting down");

@@ -125,7 +125,7 @@ pub(super) async fn audit(State(state): State<HttpState>, query: Parameters<Audi
     let split_list = |list: &str| list.split_terminator(',').map(str::to_owned).collect();
     let request =
         v1::ListAuditRequest { from, limit, actions: split_list(&actions), targets: split_list(&targets), since_unix_ms, until_unix_ms };
-    Ok(Json(state.services.cluster.read(|machine| crate::audit::list(machine, &request, &crate::auth::caller()))))
+    Ok(Json(crate::audit::list(&state.services.cluster, request).await?))
 }
 
 #[derive(Deserialize)]

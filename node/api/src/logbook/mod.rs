@@ -5,12 +5,13 @@
 
 mod query;
 
+use crate::audit::{archive_error, visible_to};
 use crate::auth::caller;
 use crate::commit::{Proposals, commit_and_wait, with_request_id};
 use crate::error::ApiError;
+use labkeeper_audit::Block;
 use labkeeper_machine::logbook::{LOGBOOK_ALARM_BYTES, LOGBOOK_BYTES_MAX, Logbook, Note};
-use labkeeper_machine::{AuditEntry, LogCommand, Machine, Operation};
-use labkeeper_model::access::Permission;
+use labkeeper_machine::{LogCommand, Operation};
 use labkeeper_model::{ErrorCode, LogIndex};
 use labkeeper_proto::v1;
 use labkeeper_raft::codec::logbook::{add_from_wire, edit_from_wire, prune_from_wire};
@@ -21,26 +22,28 @@ use tokio::sync::Semaphore;
 /// Limits the scans of the logbook that run at once. A search of a full logbook keeps a core busy, and a small node has four cores.
 static SCANS: Semaphore = Semaphore::const_new(2);
 
-/// Returns one page of entries. The state is locked only to copy references: one for the logbook, and one for each audit entry with a
-/// reason.
+/// Returns one page of entries. The state is locked only to copy references: one for the logbook, and one for each audit entry.
 ///
 /// # Errors
-/// Fails if the request is malformed or exceeds a limit.
+/// Fails if the request is malformed or exceeds a limit, or if the audit archive cannot be read.
 pub(crate) async fn list(cluster: &Proposals, request: v1::ListLogbookRequest) -> Result<v1::ListLogbookResponse, ApiError> {
     let mut query = Query::new(request)?;
     // Setpoint reviews must not wait behind searches. Their scan is short, because it skips each note that is not pinned.
     let permit = if query.is_pinned_only() { None } else { SCANS.acquire().await.ok() };
-    let (logbook, reasons, site, log_index, time) = cluster.read(|machine| {
-        let reasons = if query.is_notes_only() { Vec::new() } else { visible_reasons(machine) };
-        (machine.logbook().clone(), reasons, Arc::clone(machine.site()), machine.applied(), machine.time())
+    let (logbook, audit, site, log_index, time) = cluster.read(|machine| {
+        let audit = if query.is_notes_only() { Block::default() } else { Block::of_state(machine) };
+        (machine.logbook().clone(), audit, Arc::clone(machine.site()), machine.applied(), machine.time())
     });
     query.add_former_names(&site);
     let used_bytes = logbook.bytes() as u64;
+    let (archive, reader) = (cluster.audit_archive(), caller());
     let scan = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        query.page(&logbook, &reasons)
+        let reasons = query.find_reasons(&archive.view(audit), visible_to(&site, &reader));
+        reasons.map(|reasons| query.page(&logbook, &reasons))
     });
-    let (entries, next_page_token) = scan.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    let (entries, next_page_token) =
+        scan.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?.map_err(archive_error)?;
     Ok(v1::ListLogbookResponse {
         entries,
         next_page_token,
@@ -50,15 +53,6 @@ pub(crate) async fn list(cluster: &Proposals, request: v1::ListLogbookRequest) -
         alarm_bytes: LOGBOOK_ALARM_BYTES as u64,
         max_bytes: LOGBOOK_BYTES_MAX as u64,
     })
-}
-
-/// Returns the audit entries that belong in the logbook and that the caller may read.
-fn visible_reasons(machine: &Machine) -> Vec<Arc<AuditEntry>> {
-    let reader = caller();
-    let sees_all = reader.has_permission(Permission::Configure);
-    let name = reader.name("");
-    let reasons = machine.audit().filter(|entry| query::has_reason(entry));
-    reasons.filter(|entry| sees_all || entry.actor == name || crate::audit::is_in_area(machine, entry, &reader)).cloned().collect()
 }
 
 /// Adds a note.

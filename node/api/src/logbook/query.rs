@@ -1,7 +1,10 @@
-//! Selects, orders and paginates logbook entries. It works on copies of the state, and does no I/O.
+//! Selects, orders and paginates logbook entries. It works on copies of the state, and on a view of the audit log.
 
+use crate::audit::FILES_PER_REQUEST_MAX;
 use crate::error::ApiError;
 use crate::pagination::PageBudget;
+use labkeeper_audit::file::Header;
+use labkeeper_audit::{Part, View};
 use labkeeper_machine::AuditEntry;
 use labkeeper_machine::logbook::{Logbook, Note};
 use labkeeper_model::site::SiteSpec;
@@ -10,6 +13,7 @@ use labkeeper_proto::v1;
 use labkeeper_raft::codec::logbook::{content_to_wire, version_to_wire};
 use prost::Message as _;
 use std::cmp::Reverse;
+use std::io;
 use std::sync::Arc;
 
 const NOTE: &str = "note";
@@ -30,7 +34,7 @@ const SEARCH_BYTES_MAX: usize = 200;
 type Position = (i64, bool, u64);
 
 /// Checks whether an audit entry is an accepted command or alarm operation for which the user gave a reason.
-pub(super) fn has_reason(entry: &AuditEntry) -> bool {
+fn has_reason(entry: &AuditEntry) -> bool {
     !entry.reason.is_empty() && entry.refused.is_none() && ACTIONS_WITH_REASONS.contains(&entry.action.as_str())
 }
 
@@ -118,6 +122,14 @@ fn parse_position(token: &str) -> Option<Position> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
+/// The audit entries for one page.
+#[derive(Default)]
+pub(super) struct Reasons {
+    entries: Vec<Arc<AuditEntry>>,
+    /// The position before which the archive was not searched, if the search ended early.
+    searched_from: Option<Position>,
+}
+
 /// A validated request.
 pub(super) struct Query {
     request: v1::ListLogbookRequest,
@@ -194,20 +206,65 @@ impl Query {
             && (self.words.is_empty() || has_words())
     }
 
+    fn limit(&self) -> u32 {
+        if self.request.limit == 0 { LIMIT_DEFAULT } else { self.request.limit.min(LIMIT_MAX) }
+    }
+
+    fn may_match(&self, file: &Header) -> bool {
+        let request = &self.request;
+        let is_wanted = |action: &str| {
+            let kind = if action == ALARM { ALARM } else { COMMAND };
+            ACTIONS_WITH_REASONS.contains(&action) && (request.kinds.is_empty() || request.kinds.iter().any(|wanted| wanted == kind))
+        };
+        file.actions_with_reason.iter().any(|action| is_wanted(action))
+            && self.previous.is_none_or(|previous| (file.earliest_unix_ms, false, file.first) < previous)
+            && request.from_unix_ms.is_none_or(|from| file.latest_unix_ms >= from)
+            && request.to_unix_ms.is_none_or(|to| file.earliest_unix_ms < to)
+            && request.written_after_unix_ms.is_none_or(|after| file.latest_unix_ms > after)
+    }
+
+    /// Searches the audit log from its latest time backwards, until the page is full or the request has read enough files.
+    pub(super) fn find_reasons(&self, view: &View, is_visible: impl Fn(&AuditEntry) -> bool) -> io::Result<Reasons> {
+        // All entries of a part are before this position.
+        let end = |part: &Part| (part.header().map_or(i64::MAX, |file| file.latest_unix_ms), false, part.last + 1);
+        let mut parts: Vec<&Part> = view.parts.iter().filter(|part| part.header().is_none_or(|file| self.may_match(file))).collect();
+        parts.sort_by_key(|part| Reverse(end(part)));
+        let limit = self.limit() as usize;
+        let mut entries: Vec<Arc<AuditEntry>> = Vec::new();
+        let mut files = 0;
+        for part in parts {
+            files += usize::from(part.header().is_some());
+            let is_full = entries.get(limit).is_some_and(|entry| Entry::Reason(entry).position() >= end(part));
+            let has_advanced = self.previous.is_none_or(|previous| end(part) < previous);
+            if is_full || (files > FILES_PER_REQUEST_MAX && has_advanced) {
+                return Ok(Reasons { entries, searched_from: Some(end(part)) });
+            }
+            let block = part.load()?;
+            let matching =
+                block.entries.iter().filter(|entry| has_reason(entry) && self.matches(Entry::Reason(entry)) && is_visible(entry));
+            entries.extend(matching.cloned());
+            entries.sort_by_key(|entry| Reverse(Entry::Reason(entry).position()));
+            // One entry more than the page shows that another page follows.
+            entries.truncate(limit + 1);
+        }
+        Ok(Reasons { entries, searched_from: None })
+    }
+
     /// Returns the entries of the requested page, newest first, and the token of the next page.
-    pub(super) fn page(&self, logbook: &Logbook, reasons: &[Arc<AuditEntry>]) -> (Vec<v1::LogbookEntry>, String) {
+    pub(super) fn page(&self, logbook: &Logbook, reasons: &Reasons) -> (Vec<v1::LogbookEntry>, String) {
         let request = &self.request;
         let notes =
             logbook.notes().filter(|note| (note.pinned || !request.pinned) && (request.number == 0 || request.number == note.number));
-        let all = notes.map(Entry::Note).chain(reasons.iter().map(|reason| Entry::Reason(reason)));
+        let all = notes.map(Entry::Note).chain(reasons.entries.iter().map(|reason| Entry::Reason(reason)));
+        let all = all.filter(|entry| reasons.searched_from.is_none_or(|from| entry.position() >= from));
         let mut matching: Vec<Entry<'_>> = all.filter(|entry| self.matches(*entry)).collect();
         // Most notes are written in the order of their times, so this stable sort merges a few long runs.
         matching.sort_by_key(|entry| Reverse(entry.position()));
 
-        let mut budget = PageBudget::new(if request.limit == 0 { LIMIT_DEFAULT } else { request.limit.min(LIMIT_MAX) });
+        let mut budget = PageBudget::new(self.limit());
         let page: Vec<_> = matching.iter().map(|entry| entry.to_wire()).take_while(|entry| budget.try_add(entry.encoded_len())).collect();
         let last = matching[..page.len()].last().filter(|_| page.len() < matching.len()).map(|entry| entry.position());
-        (page, last.map_or_else(String::new, |(time, is_note, number)| format!("{time}_{is_note}_{number}")))
+        (page, last.or(reasons.searched_from).map_or_else(String::new, |(time, is_note, number)| format!("{time}_{is_note}_{number}")))
     }
 }
 
@@ -236,7 +293,7 @@ mod tests {
         let mut request = v1::ListLogbookRequest { limit: 1, ..request };
         let mut found = vec![];
         loop {
-            let (entries, token) = Query::new(request.clone()).expect("a valid query").page(&logbook, &[]);
+            let (entries, token) = Query::new(request.clone()).expect("a valid query").page(&logbook, &Reasons::default());
             found.extend(entries.iter().map(|entry| entry.number));
             if token.is_empty() {
                 return found;
@@ -275,5 +332,28 @@ mod tests {
         assert_eq!(search("REFILLED"), [1, 4]);
         assert_eq!(search("ann pump refilled"), [4]);
         assert_eq!(search("\u{fc}bung"), [3]);
+    }
+
+    #[test]
+    fn pages_list_each_archived_reason_once_and_in_order_with_the_notes() {
+        let (_dir, view) = crate::audit::tests::archived(0);
+        let logbook = Logbook::restore(vec![note(1, (2, None), &[], "loose cable")], 1);
+        let search = |words: &str, limit| {
+            let mut request = v1::ListLogbookRequest { search: words.into(), limit, ..Default::default() };
+            let mut found = vec![];
+            loop {
+                let query = Query::new(request.clone()).expect("a valid query");
+                let (entries, token) = query.page(&logbook, &query.find_reasons(&view, |entry| entry.number != 50).expect("reasons"));
+                found.extend(entries.iter().map(|entry| entry.number));
+                if token.is_empty() {
+                    return found;
+                }
+                request.page_token = token;
+            }
+        };
+        for limit in [1, 7, 100] {
+            assert_eq!(search("loose", limit), [5, 1]);
+            assert_eq!(search("sweep", limit), (1..=100).rev().filter(|number| ![5, 50].contains(number)).collect::<Vec<u64>>());
+        }
     }
 }

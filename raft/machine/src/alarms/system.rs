@@ -70,7 +70,7 @@ const OTHER_SITE: &str = "other-site";
 /// The alarms that a node may report about itself from feature level 3 on.
 const NODE_KINDS_LEVEL_3: [&str; 3] = [OTHER_SITE, "connections", "certificate"];
 /// The alarms that a node may report about itself from feature level 4 on.
-const NODE_KINDS_LEVEL_4: [&str; 4] = ["link", "snapshot-damaged", "name-lookup", "log-output"];
+const NODE_KINDS_LEVEL_4: [&str; 6] = ["link", "snapshot-damaged", "name-lookup", "log-output", "audit-archive", "audit-budget"];
 
 /// Returns the kind of a system alarm; empty for any other alarm.
 fn kind(id: &AlarmId) -> &str {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// Maximum number of audit entries; the oldest are dropped first. An entry typically takes about 300 bytes, and at most 3 KB (128 bytes for
 /// the actor, 194 for the target, 2,000 for the detail, 500 for the reason, and 250 each for the values before and after). A full log
-/// therefore takes 4 MB, and at most 35 MB. At one change a minute, it covers a week.
+/// therefore takes 4 MB, and at most 35 MB. Each node keeps older entries in its archive.
 pub const AUDIT_MAX: usize = 10_000;
 /// Maximum length of the values before and after a change, in bytes. A longer value is truncated. It equals the longest text that any tag
 /// accepts.
@@ -62,6 +62,9 @@ pub(crate) struct AuditLog {
     last: u64,
     /// The hash that precedes the oldest stored entry.
     anchor: Hash,
+    /// The entries that the latest log entry has displaced, each with the hash that precedes it. One log entry can write more than
+    /// [`AUDIT_MAX`] entries, and the archive needs them all. They are not part of the replicated state.
+    evicted: Vec<(Hash, Arc<AuditEntry>)>,
 }
 
 impl AuditLog {
@@ -85,6 +88,9 @@ impl AuditLog {
     }
 
     pub(crate) fn push(&mut self, mut entry: AuditEntry) {
+        if self.entries.back().is_some_and(|last| last.log_index != entry.log_index) {
+            self.evicted.clear();
+        }
         let previous_hash = self.entries.back().map_or(self.anchor, |last| last.hash.unwrap_or(GENESIS));
         entry.hash = Some(hash_of(&previous_hash, &entry));
         self.last = entry.number;
@@ -96,7 +102,8 @@ impl AuditLog {
 
     fn drop_oldest(&mut self) {
         if let Some(oldest) = self.entries.pop_front() {
-            self.anchor = oldest.hash.unwrap_or(GENESIS);
+            let hash_before = std::mem::replace(&mut self.anchor, oldest.hash.unwrap_or(GENESIS));
+            self.evicted.push((hash_before, oldest));
         }
     }
 
@@ -107,11 +114,29 @@ impl AuditLog {
         let anchor = from.checked_sub(1).map_or(anchor, |dropped| entries[dropped].hash.unwrap_or(GENESIS));
         let entries: VecDeque<_> = entries.into_iter().skip(from).collect();
         let last = entries.back().map_or(next.saturating_sub(1), |entry| entry.number);
-        Self { entries, last, anchor }
+        Self { entries, last, anchor, evicted: Vec::new() }
     }
 }
 
 impl Machine {
+    /// Returns the audit entries after `number`, oldest first, and the hash that precedes them. They include all those of the latest log
+    /// entry.
+    #[must_use]
+    pub fn audit_after(&self, number: u64) -> (Hash, Vec<Arc<AuditEntry>>) {
+        let log = &self.audit;
+        let mut hash_before = log.evicted.first().map_or(log.anchor, |(hash, _)| *hash);
+        let mut entries = Vec::new();
+        for entry in log.evicted.iter().map(|(_, entry)| entry).chain(&log.entries).rev() {
+            if entry.number <= number {
+                hash_before = entry.hash.unwrap_or(GENESIS);
+                break;
+            }
+            entries.push(Arc::clone(entry));
+        }
+        entries.reverse();
+        (hash_before, entries)
+    }
+
     /// Runs `operation` so that each audit entry under this actor's name records how the actor authenticated. Follow-up entries that the
     /// state machine writes under another name do not record it.
     pub(crate) fn with_audit_identity<T>(&mut self, identity: AuditIdentity, operation: impl FnOnce(&mut Self) -> T) -> T {
@@ -234,5 +259,16 @@ mod tests {
         assert_eq!(audit.next_number(), 6);
         assert_eq!(AuditLog::restore(vec![], 42, GENESIS).next_number(), 42);
         assert_eq!(AuditLog::restore(vec![], 0, GENESIS).next_number(), 1);
+    }
+
+    #[test]
+    fn archive_gets_all_entries_of_one_large_log_entry() {
+        let mut machine = machine_with(AUDIT_MAX + 5);
+        let (hash_before, entries) = machine.audit_after(0);
+        assert_eq!((hash_before, entries.len()), (GENESIS, AUDIT_MAX + 5));
+        assert_eq!(Some(machine.audit_after(2).0), entries[1].hash);
+        machine.applied += 1;
+        machine.write_audit(AuditEvent { actor: "ann", action: "site", target: "site", detail: String::new(), reason: "" });
+        assert_eq!(machine.audit_after(0).1.len(), AUDIT_MAX + 1, "the next log entry releases them");
     }
 }

@@ -1,9 +1,10 @@
 //! Reads the audit entries of one scenario.
 //!
-//! A site retains 10,000 entries, and a long scenario writes more. The entries are therefore also copied while the scenario runs.
+//! A node of an older version retains only 10,000 entries. The entries are therefore also copied while the scenario runs.
 
 use super::{ATTEMPT_TIMEOUT, pause_and_continue};
 use crate::Client;
+use crate::harness::wait;
 use anyhow::ensure;
 use labkeeper_proto::v1::{AuditEntry, ListAuditRequest, audit_service_client::AuditServiceClient};
 use std::time::Duration;
@@ -30,9 +31,13 @@ pub(super) async fn copy_until(nodes: &[Client], mut done: watch::Receiver<bool>
 
 /// Returns a node's entries from number `from` onwards. Entries that the node has dropped are taken from `copied`.
 pub(super) async fn read(client: &Client, from: u64, copied: &[AuditEntry]) -> anyhow::Result<Vec<AuditEntry>> {
-    let mut retained = Vec::new();
-    append_pages(client, from, &mut retained).await?;
-    prepend_dropped(from, copied, retained)
+    // A node that was away fills the gap in its archive in the background.
+    wait::until("an audit log without a gap", wait::SOON, || async {
+        let mut retained = Vec::new();
+        append_pages(client, from, &mut retained).await?;
+        prepend_dropped(from, copied, retained)
+    })
+    .await
 }
 
 /// Appends the entries that follow the last one in `entries`, or those from number `from` if it is empty.

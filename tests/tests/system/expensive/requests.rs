@@ -224,7 +224,7 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         // Only nodes may make these calls. A client is refused before its message is read.
         Append | Vote | PreVote | Transfer | InstallSnapshot | SendSnapshot | Propose | ReadIndex | Promote | Remove | TransferTo
         | PrepareLevel | RaiseLevelTo | Compare | CompareSites | WatchOwned | ReadOwned | PullHistory | CompareHistory
-        | PullHistoryFile => {
+        | PullHistoryFile | PullAudit => {
             request!(RaiseLevelRequest { actor: short_text() })
         }
     })

@@ -36,6 +36,13 @@ describe('the loaded entries', () => {
     expect(withNewer(restricted, response(31, 32))).toBe(EMPTY);
   });
 
+  it('reach into the archive for a restricted reader, and continue after a long search', () => {
+    const part = { ...response(20, 20, 900_000), partial: true, expectedFrom: 1n };
+    const restricted = withNewer(EMPTY, part);
+    expect(withOlder(restricted, 10n, part).isComplete).toBe(false);
+    expect(nextEntryNumber(withNewer(restricted, { ...part, entries: [], nextFrom: 100_001n }))).toBe(100_001n);
+  });
+
   it('page back to the oldest retained entry, and are then complete', () => {
     expect([olderPageStart(newest, 3), olderPageStart(newest, 100)]).toEqual([4n, 1n]);
     const more = withOlder(newest, 4n, response(4, 8));

@@ -1,5 +1,6 @@
 //! `labkeeper backup`: downloads a backup from any node, verifies a backup file, or shows its contents.
 
+use super::audit::archive;
 use super::recovery::keys;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::host::node::{Backup, LocalNodeArgs, NodeProgram};
@@ -68,7 +69,11 @@ struct FileArgs {
 /// Fails if no node responds, the file cannot be written or read, or the backup is invalid.
 pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), CliError> {
     match args.command {
-        Some(BackupCommand::Verify(FileArgs { file, json })) => print_summary(Output { json }, &file, &read(&file, program)?),
+        Some(BackupCommand::Verify(FileArgs { file, json })) => {
+            let backup = read(&file, program)?;
+            archive::verify(&file, &backup.1)?;
+            print_summary(Output { json }, &file, &backup)
+        }
         Some(BackupCommand::Show(FileArgs { file, json })) => show(Output { json }, &file, &read(&file, program)?),
         None => {
             let file = args.file.unwrap_or_default();
@@ -79,6 +84,8 @@ pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
                 backup.0.sealed_keys = keys::encrypt_for_backup(&args.node.load()?, &backup.1)?;
             }
             (program.save_backup)(&file, &backup.0).map_err(|error| file_error(&file, &error))?;
+            let downloaded = archive::download(&Client::new(&args.client)?, &file, &backup.1).await;
+            downloaded.inspect_err(|_| note(format!("{} was saved, but its audit archive is incomplete", file.display())))?;
             print_summary(Output { json: args.client.json }, &file, &backup)
         }
     }

@@ -10,6 +10,7 @@ use labkeeper_model::csv_escape::escape_cell;
 use labkeeper_model::{CommandId, ErrorCode, Timestamp};
 use labkeeper_proto::v1;
 use serde::{Deserialize, Serialize};
+use std::io::BufRead;
 
 /// An exported audit entry. Its keys and their order are stable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,9 +189,16 @@ pub(super) fn to_jsonl(rows: &[AuditRow]) -> Result<String, CliError> {
 /// # Errors
 /// Fails only if serialization fails, which no row can cause.
 pub(super) fn to_csv(rows: &[AuditRow]) -> Result<String, CliError> {
+    write_csv(rows, true, rows.iter().any(AuditRow::has_auth_details))
+}
+
+/// Formats one batch of a CSV export.
+///
+/// # Errors
+/// As [`to_csv`].
+pub(super) fn write_csv(rows: &[AuditRow], has_header: bool, needs_all_columns: bool) -> Result<String, CliError> {
     let csv_error = |error: &dyn std::fmt::Display| CliError::internal(format!("writing CSV: {error}"));
-    let mut writer = csv::Writer::from_writer(vec![]);
-    let needs_all_columns = rows.iter().any(AuditRow::has_auth_details);
+    let mut writer = csv::WriterBuilder::new().has_headers(has_header).from_writer(vec![]);
     rows.iter()
         .map(|row| if needs_all_columns { row.with_all_columns() } else { row.clone() })
         .try_for_each(|row| writer.serialize(row.map_texts(escape)))
@@ -199,15 +207,27 @@ pub(super) fn to_csv(rows: &[AuditRow]) -> Result<String, CliError> {
     String::from_utf8(bytes).map_err(|error| csv_error(&error))
 }
 
-/// Parses an export in either format.
-///
-/// # Errors
-/// Fails if the text is not a valid export. The error names the position.
-pub(super) fn parse(text: &str) -> Result<Vec<AuditRow>, String> {
-    if text.starts_with('{') || text.is_empty() {
-        let line = |(i, line): (usize, &str)| serde_json::from_str(line).map_err(|error| format!("line {}: {error}", i + 1));
-        return text.lines().enumerate().map(line).collect();
+/// Parses an export in either format, row by row. An error names its position.
+pub(super) fn read<'a>(mut input: impl BufRead + 'a) -> Box<dyn Iterator<Item = Result<AuditRow, String>> + 'a> {
+    let start = match input.fill_buf() {
+        Ok(start) => start,
+        Err(error) => return Box::new(std::iter::once(Err(error.to_string()))),
+    };
+    if start.is_empty() || start.starts_with(b"{") {
+        return Box::new(input.lines().enumerate().map(|(i, line)| {
+            let line = line.map_err(|error| format!("line {}: {error}", i + 1))?;
+            serde_json::from_str::<AuditRow>(&line).map_err(|error| format!("line {}: {error}", i + 1))
+        }));
     }
-    let mut reader = csv::Reader::from_reader(text.as_bytes());
-    reader.deserialize().map(|row| row.map(AuditRow::unescaped)).collect::<Result<_, _>>().map_err(|error| error.to_string())
+    // A disk image that is given by mistake would otherwise be read into memory as one line.
+    if !start.contains(&b'\n') {
+        return Box::new(std::iter::once(Err("line 1: it is neither a JSON object nor a CSV header".to_owned())));
+    }
+    let rows = csv::Reader::from_reader(input).into_deserialize::<AuditRow>();
+    Box::new(rows.map(|row| row.map(AuditRow::unescaped).map_err(|error| error.to_string())))
+}
+
+#[cfg(test)]
+pub(super) fn parse(text: &str) -> Result<Vec<AuditRow>, String> {
+    read(text.as_bytes()).collect()
 }

@@ -2,22 +2,23 @@
 
 use super::super::status;
 use super::row::{self, AuditRow};
-use super::{VerifyArgs, fetch_all};
+use super::{Pages, VerifyArgs};
 use crate::client::Client;
+use crate::client::connection::is_socket;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
-use labkeeper_machine::chain;
+use labkeeper_audit::BLOCK_ENTRIES;
+use labkeeper_machine::{AUDIT_MAX, chain};
 use labkeeper_model::ErrorCode;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The largest accepted file. All retained entries, at 5 KB each, take 50 MB. An archive of many exports must be verified one export at a
-/// time.
-const FILE_BYTES_MAX: u64 = 256 << 20;
+/// Maps an entry number to the first node that returned the entry, and to the entry's hash on that node.
+type Seen = BTreeMap<u64, (String, Option<String>)>;
 
 /// The verification result of one file or node. Its keys are stable.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 struct VerifyResult {
     /// The file or the node.
     place: String,
@@ -30,6 +31,42 @@ struct VerifyResult {
     error: Option<String>,
     /// Whether the node responded.
     asked: bool,
+    /// Whether the node was left out because it requires a login.
+    #[serde(skip)]
+    needs_login: bool,
+    /// The hash that the next entry must continue.
+    #[serde(skip)]
+    anchor: Option<chain::Hash>,
+}
+
+impl VerifyResult {
+    fn new(place: String) -> Self {
+        Self { place, asked: true, ..Self::default() }
+    }
+
+    /// Verifies the next entry. Only the first problem is kept.
+    ///
+    /// # Errors
+    /// Fails if the entry cannot be parsed.
+    fn add(&mut self, row: &AuditRow) -> Result<(), CliError> {
+        let file_error = |message: String| CliError::failed(ErrorCode::BadAuditFile, format!("{}: {message}", self.place));
+        let anchor = self.anchor.map_or_else(|| row.previous_hash(), Ok).map_err(file_error)?;
+        let entry = row.entry().map_err(file_error)?;
+        let number = self.last.map_or(row.number, |last| last.saturating_add(1));
+        let out_of_order = chain::ChainBreak { number, kind: chain::ChainBreakKind::OutOfOrder { found: row.number } };
+        let problem = if row.number == number { chain::verify(anchor, [&entry]).err() } else { Some(out_of_order) };
+        self.report(problem.map(|problem| problem.to_string()));
+        self.anchor = Some(entry.hash.unwrap_or(anchor));
+        self.entries += 1;
+        self.first = self.first.or(Some(row.number));
+        self.last = Some(row.number);
+        self.hash.clone_from(&row.hash);
+        Ok(())
+    }
+
+    fn report(&mut self, problem: Option<String>) {
+        self.error = self.error.take().or(problem);
+    }
 }
 
 /// Runs the command.
@@ -39,8 +76,8 @@ struct VerifyResult {
 pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let output = Output { json: args.client.json };
     let results = match &args.file {
-        Some(file) => vec![verify_chain(file.display().to_string(), &read(file)?)?],
-        None => verify_all_nodes(&Client::new(&args.client)?).await?,
+        Some(file) => vec![verify_file(file, args.from)?],
+        None => verify_all_nodes(&Client::new(&args.client)?, args.from).await?,
     };
     if output.json {
         output.json(&results, JsonLayout::Document)?;
@@ -68,56 +105,63 @@ fn incomplete_warning(results: &[VerifyResult]) -> Result<Option<String>, CliErr
     }
 }
 
-fn read(file: &Path) -> Result<Vec<AuditRow>, CliError> {
+fn verify_file(file: &Path, from: u64) -> Result<VerifyResult, CliError> {
     let file_error = |message: String| {
         CliError::usage(ErrorCode::BadAuditFile, format!("{}: {message}", file.display()), ErrorCode::BadAuditFile.remedy())
     };
-    let size = std::fs::metadata(file).map_err(|error| file_error(error.to_string()))?.len();
-    if size > FILE_BYTES_MAX {
-        return Err(file_error(format!("the file has {size} bytes; the limit is {FILE_BYTES_MAX}")));
-    }
-    let text = std::fs::read_to_string(file).map_err(|error| file_error(error.to_string()))?;
-    row::parse(&text).map_err(file_error)
-}
-
-/// Verifies the hash chain of one file or node.
-///
-/// # Errors
-/// Fails if an entry cannot be parsed.
-fn verify_chain(place: String, rows: &[AuditRow]) -> Result<VerifyResult, CliError> {
-    let file_error = |message: String| CliError::failed(ErrorCode::BadAuditFile, format!("{place}: {message}"));
-    let anchor = rows.first().map_or(Ok(chain::GENESIS), AuditRow::previous_hash).map_err(file_error)?;
-    let entries = rows.iter().map(AuditRow::entry).collect::<Result<Vec<_>, _>>().map_err(file_error)?;
-    let error = chain::verify(anchor, &entries).err().map(|breach| breach.to_string());
-    let (first, last) = (rows.first().map(|row| row.number), rows.last().map(|row| row.number));
-    let hash = rows.last().and_then(|row| row.hash.clone());
-    Ok(VerifyResult { place, entries: rows.len(), first, last, hash, error, asked: true })
-}
-
-async fn verify_all_nodes(client: &Client) -> Result<Vec<VerifyResult>, CliError> {
-    let nodes = status::fetch(client).await?.nodes;
-    // Maps each entry number to the first node that returned the entry, and to the entry's hash on that node.
-    let mut seen: BTreeMap<u64, (String, Option<String>)> = BTreeMap::new();
-    let mut results = vec![];
-    for node in nodes {
-        match fetch_all(&Client::with_endpoints(vec![node.grpc], client.timeout())?).await {
-            Ok(rows) => {
-                let mut result = verify_chain(node.name.clone(), &rows)?;
-                result.error = result.error.or_else(|| first_difference(&mut seen, &node.name, &rows));
-                results.push(result);
-            }
-            Err(error) if error.is_access_error() => return Err(error),
-            Err(_) => {
-                results.push(VerifyResult { place: node.name, entries: 0, first: None, last: None, hash: None, error: None, asked: false });
-            }
+    let input = std::fs::File::open(file).map_err(|error| file_error(error.to_string()))?;
+    let mut result = VerifyResult::new(file.display().to_string());
+    for row in row::read(std::io::BufReader::new(input)) {
+        let row = row.map_err(file_error)?;
+        if result.entries > 0 || !(1..from).contains(&row.number) {
+            result.add(&row)?;
         }
+    }
+    Ok(result)
+}
+
+async fn verify_all_nodes(client: &Client, from: u64) -> Result<Vec<VerifyResult>, CliError> {
+    let status = status::fetch(client).await?;
+    // admin.sock needs no login, but reaches only its own node.
+    let is_at_socket = client.single_endpoint().is_ok_and(is_socket);
+    let mut seen = Seen::new();
+    let mut results = vec![];
+    for node in status.nodes {
+        let remote = Client::with_endpoints(vec![node.grpc], client.timeout())?;
+        let is_local = is_at_socket && node.name == status.answered_by;
+        let mut result = VerifyResult::new(node.name.clone());
+        match verify_node(Pages::new(if is_local { client } else { &remote }, from), &mut result, &mut seen).await {
+            Ok(()) => {}
+            Err(error) if error.is_access_error() && (is_local || !is_at_socket) => return Err(error),
+            Err(error)
+                if result.error.is_some() || error.has_code(ErrorCode::DataDirUnusable) || error.has_code(ErrorCode::BadAuditFile) =>
+            {
+                result.report(Some(error.to_string()));
+            }
+            Err(error) => result = VerifyResult { place: node.name, needs_login: error.is_access_error(), ..VerifyResult::default() },
+        }
+        results.push(result);
     }
     Ok(results)
 }
 
+async fn verify_node(mut pages: Pages<'_>, result: &mut VerifyResult, seen: &mut Seen) -> Result<(), CliError> {
+    while !pages.is_done {
+        let (gap, mut rows) = pages.fetch().await?;
+        result.report(gap);
+        rows.iter().try_for_each(|row| result.add(row))?;
+        // A hash covers all earlier entries, so one for each file is enough to compare archives.
+        let recent_from = pages.end.unwrap_or(0).saturating_sub(AUDIT_MAX as u64);
+        rows.retain(|row| row.number >= recent_from || row.number.is_multiple_of(BLOCK_ENTRIES));
+        let difference = first_difference(seen, &result.place, &rows);
+        result.report(difference);
+    }
+    Ok(())
+}
+
 /// Finds the first entry whose hash differs from another node's. A recomputed chain is valid in itself, but differs from the other nodes'
 /// chains.
-fn first_difference(seen: &mut BTreeMap<u64, (String, Option<String>)>, node: &str, rows: &[AuditRow]) -> Option<String> {
+fn first_difference(seen: &mut Seen, node: &str, rows: &[AuditRow]) -> Option<String> {
     let mut found = None;
     for row in rows {
         let (other, hash) = seen.entry(row.number).or_insert_with(|| (node.to_owned(), row.hash.clone()));
@@ -130,6 +174,9 @@ fn first_difference(seen: &mut BTreeMap<u64, (String, Option<String>)>, node: &s
 
 fn describe(result: &VerifyResult) -> String {
     let place = &result.place;
+    if result.needs_login {
+        return format!("{place}: not verified or compared; run `labkeeper login` as an engineer, or use that node's admin.sock");
+    }
     if !result.asked {
         return format!("{place}: unreachable, so its audit log was not verified or compared");
     }
@@ -174,6 +221,12 @@ mod tests {
             before = hash;
         }
         rows
+    }
+
+    fn verify_chain(place: String, rows: &[AuditRow]) -> Result<VerifyResult, CliError> {
+        let mut result = VerifyResult::new(place);
+        rows.iter().try_for_each(|row| result.add(row))?;
+        Ok(result)
     }
 
     fn error_of(rows: &[AuditRow]) -> Option<String> {

@@ -63,13 +63,13 @@ pub(crate) fn refuse_rehearsal(data: &dyn NodeData, config: &NodeConfig) -> Resu
 async fn write_recovered_site(
     data: Box<dyn NodeData>,
     mut state: Machine,
+    site_id: [u8; 16],
     (source, level): (RecoverySource, FeatureLevel),
     keys: Option<v1::SiteKeys>,
     is_rehearsal: bool,
     args: &ClientArgs,
 ) -> Result<(), CliError> {
     let node = data.node();
-    let site_id = uuid::Uuid::new_v4().into_bytes();
     let old_data = data
         .create_recovered_site(&mut state, Recovery { source, site_id, node: node.clone(), level, actor: args.actor() }, keys, is_rehearsal)
         .await?;

@@ -92,7 +92,8 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
         RecoverySource::Log
     };
     args.consent.require()?;
-    write_recovered_site(data, log.machine, (source, FeatureLevel::NEWEST), keys, false, &args.client).await
+    let site_id = uuid::Uuid::new_v4().into_bytes();
+    write_recovered_site(data, log.machine, site_id, (source, FeatureLevel::NEWEST), keys, false, &args.client).await
 }
 
 /// Resolves the names in `--lost` to nodes.

@@ -2,7 +2,7 @@
 
 use super::{check_nodes_are_down, keys, refuse_rehearsal, write_recovered_site};
 use crate::client::ClientArgs;
-use crate::commands::cluster::backup;
+use crate::commands::cluster::{audit, backup};
 use crate::commands::host::node::{LocalNodeArgs, NodeProgram};
 use crate::error::CliError;
 use crate::output::consent::Consent;
@@ -81,5 +81,7 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
     }
     let keys = args.keys.then(|| keys::keys_for_restore(&config, &backup)).transpose()?;
     args.consent.require()?;
-    write_recovered_site(data, backup.1, (RecoverySource::Backup, level), keys, args.rehearsal, &args.client).await
+    let site_id = uuid::Uuid::new_v4().into_bytes();
+    audit::archive::restore(&args.file, state, &config.data_dir, site_id);
+    write_recovered_site(data, backup.1, site_id, (RecoverySource::Backup, level), keys, args.rehearsal, &args.client).await
 }

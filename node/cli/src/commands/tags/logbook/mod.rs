@@ -127,7 +127,15 @@ pub(crate) async fn run(args: LogbookArgs) -> Result<(), CliError> {
 async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
     let request = v1::ListLogbookRequest { search, limit: args.limit, ..args.filter.into_request() };
     let client = Client::new(&args.client)?;
-    let response = fetch_page(&client, &request).await?;
+    let mut response = fetch_page(&client, &request).await?;
+    // A node ends a page early after a long search of the audit archive.
+    while !response.next_page_token.is_empty() && response.entries.len() < request.limit as usize {
+        let limit = request.limit - response.entries.len() as u32;
+        let next = v1::ListLogbookRequest { limit, page_token: response.next_page_token.clone(), ..request.clone() };
+        let page = fetch_page(&client, &next).await?;
+        response.entries.extend(page.entries);
+        response.next_page_token = page.next_page_token;
+    }
     warn_of_unknown_names(&client, &request.about).await;
     if !response.next_page_token.is_empty() {
         note("older entries are not shown; raise --limit, or use `labkeeper logbook export`");

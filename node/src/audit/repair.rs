@@ -1,0 +1,85 @@
+//! Fills the gaps of the audit archive from other directories and other nodes, and keeps its backup.
+
+use super::{INTERVAL, last_evicted};
+use labkeeper_audit::{Numbers, Store, copies};
+use labkeeper_config::NodeConfig;
+use labkeeper_machine::Machine;
+use labkeeper_raft::Cluster;
+use std::io;
+use std::time::Duration;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+/// The longest pause before the other nodes are asked for the same entries again. Entries that an older version has dropped are never
+/// found, so this is the permanent rate of requests on an upgraded site.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Looks for missing entries for as long as the node runs. Entries that stay missing are reported as a gap.
+pub(super) async fn run(cluster: &Cluster, config: &NodeConfig) {
+    let mut previous = Vec::new();
+    let mut pause = INTERVAL;
+    let mut tried = Instant::now();
+    loop {
+        sleep(INTERVAL).await;
+        let missing = find_missing(cluster).await.unwrap_or_default();
+        let is_new = missing != previous;
+        previous = missing;
+        if previous.is_empty() || (!is_new && tried.elapsed() < pause) {
+            continue;
+        }
+        if is_new {
+            import_local(cluster, config).await;
+        }
+        pull_from_others(cluster, config).await;
+        pause = if is_new { INTERVAL } else { (pause * 2).min(RETRY_PAUSE_MAX) };
+        tried = Instant::now();
+    }
+}
+
+async fn find_missing(cluster: &Cluster) -> io::Result<Vec<Numbers>> {
+    let evicted = last_evicted(cluster);
+    if evicted == 0 {
+        return Ok(Vec::new());
+    }
+    let archive = cluster.audit_archive();
+    // The node's own entries are written first, because older files are verified against them.
+    let store = spawn_blocking(move || archive.flush().and_then(|()| archive.store())).await??;
+    Ok(store.index().missing(1, evicted))
+}
+
+/// Imports the other archives in the data directory, which a restore, a recovery or an administrator has left there.
+async fn import_local(cluster: &Cluster, config: &NodeConfig) {
+    let (archive, dir) = (cluster.audit_archive(), config.data_dir.clone());
+    if let Ok(Ok(failures)) = spawn_blocking(move || archive.store().map(|store| store.import_all(&dir))).await {
+        for failure in failures {
+            tracing::warn!("cannot import audit entries from {failure}");
+        }
+    }
+}
+
+async fn pull_from_others(cluster: &Cluster, config: &NodeConfig) {
+    let others: Vec<String> =
+        cluster.read(|machine| machine.nodes().values().filter(|node| node.name != config.name).map(|node| node.grpc.clone()).collect());
+    for address in others {
+        let missing = find_missing(cluster).await.unwrap_or_default();
+        for numbers in missing.into_iter().rev() {
+            if let Err(error) = cluster.pull_audit(&address, numbers, config.audit.disk).await {
+                tracing::debug!(%error, %address, "cannot fetch audit entries; will retry");
+            }
+        }
+    }
+}
+
+/// Brings the copy in the backup directory up to date, and repairs the archive from it. Waits for both disks.
+pub(crate) fn back_up(cluster: &Cluster, config: &NodeConfig) -> io::Result<()> {
+    let Some(site_id) = cluster.read(Machine::site_id).filter(|_| last_evicted(cluster) > 0) else { return Ok(()) };
+    let archive = cluster.audit_archive();
+    archive.flush()?;
+    let store = archive.store()?;
+    let copy = Store::at(&config.backup.dir.join(format!("{}-{}", copies::dir_name(site_id), config.name)))?;
+    copy.delete_before(store.index().start())?;
+    if config.backup.dir.starts_with(&config.data_dir) && crate::reserve::is_low_on_space(&config.data_dir) {
+        return Err(io::Error::other("the remaining disk space is reserved for the log"));
+    }
+    copy.copy_from(&store, u64::MAX).and(store.import(&copy))
+}

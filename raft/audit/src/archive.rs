@@ -1,0 +1,117 @@
+//! A node's own archive. Applied entries wait in a queue, so that the state machine never waits for the disk.
+
+use crate::block::{BLOCK_ENTRIES, Block};
+use crate::copies::dir_name;
+use crate::store::Store;
+use crate::view::View;
+use labkeeper_machine::Machine;
+use labkeeper_machine::chain::GENESIS;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+/// The most blocks that wait for the disk. They typically take 80 MB, and hold twice the entries of an operation on every tag of the
+/// largest site. Beyond that, the oldest block is dropped, and must come from another node.
+const QUEUE_BLOCKS_MAX: usize = 200;
+
+#[derive(Default)]
+struct Queue {
+    /// The blocks to write, oldest first.
+    complete: VecDeque<Arc<Block>>,
+    /// The newest entries. The replicated state also has them.
+    tail: Block,
+    /// The number of the last recorded entry.
+    last: u64,
+}
+
+impl Queue {
+    fn close_tail(&mut self) {
+        if !self.tail.entries.is_empty() {
+            self.complete.push_back(Arc::new(std::mem::take(&mut self.tail)));
+        }
+        if self.complete.len() > QUEUE_BLOCKS_MAX {
+            self.complete.pop_front();
+        }
+    }
+}
+
+/// The archive of one replica. It records nothing until it is enabled.
+#[derive(Default)]
+pub struct Archive {
+    data_dir: OnceLock<PathBuf>,
+    dir: OnceLock<PathBuf>,
+    /// Never locked during I/O.
+    queue: Mutex<Queue>,
+    store: Mutex<Option<Arc<Store>>>,
+}
+
+impl Archive {
+    /// Sets the directory in which the archive's directory is created.
+    pub fn enable(&self, data_dir: PathBuf) {
+        self.data_dir.get_or_init(|| data_dir);
+    }
+
+    /// Queues the state's new entries. Must be called after each log entry and each installed snapshot. Does no I/O.
+    pub fn record(&self, machine: &Machine) {
+        let (Some(data_dir), Some(site_id)) = (self.data_dir.get(), machine.site_id()) else { return };
+        self.dir.get_or_init(|| data_dir.join(dir_name(site_id)));
+        let mut queue = self.queue.lock();
+        let (mut hash_before, entries) = machine.audit_after(queue.last);
+        for entry in entries {
+            if entry.number != queue.last + 1 {
+                queue.close_tail();
+            }
+            if queue.tail.entries.is_empty() {
+                queue.tail.hash_before = hash_before;
+            }
+            hash_before = entry.hash.unwrap_or(GENESIS);
+            queue.last = entry.number;
+            queue.tail.entries.push(entry);
+            if queue.last.is_multiple_of(BLOCK_ENTRIES) {
+                queue.close_tail();
+            }
+        }
+    }
+
+    /// Returns the files. The first call opens the directory.
+    ///
+    /// # Errors
+    /// Fails if the node has no site, or the directory cannot be opened.
+    pub fn store(&self) -> io::Result<Arc<Store>> {
+        let mut slot = self.store.lock();
+        if let Some(store) = &*slot {
+            return Ok(Arc::clone(store));
+        }
+        let dir = self.dir.get().ok_or_else(|| io::Error::other("this node belongs to no site"))?;
+        let store = Arc::new(Store::at(dir)?);
+        *slot = Some(Arc::clone(&store));
+        Ok(store)
+    }
+
+    /// Writes the queued blocks.
+    ///
+    /// # Errors
+    /// Returns the first error. That block and the later ones stay in the queue.
+    pub fn flush(&self) -> io::Result<()> {
+        let blocks = self.queue.lock().complete.clone();
+        for block in blocks {
+            self.store()?.add_committed(&block)?;
+            self.queue.lock().complete.retain(|queued| !Arc::ptr_eq(queued, &block));
+        }
+        Ok(())
+    }
+
+    /// Returns the audit log that ends with the entries of a state. May wait for the disk. If the directory cannot be opened, the view
+    /// has only the entries in memory.
+    #[must_use]
+    pub fn view(&self, state: Block) -> View {
+        if state.first() == 1 {
+            return View::of_state(state);
+        }
+        // A block enters the index before it leaves the queue, so the queue must be read first.
+        let queued = self.queue.lock().complete.iter().cloned().collect();
+        View::new(self.store().ok(), queued, state)
+    }
+}
