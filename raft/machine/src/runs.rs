@@ -82,7 +82,8 @@ pub struct Run {
     pub steps: Vec<Arc<RunStep>>,
     /// The sum of [`RunStep::bytes`].
     pub bytes: usize,
-    /// Whether a step did not fit. All later steps are then ignored, so that the journal has no gaps.
+    /// Whether a step did not fit. All later steps are then ignored, so that the journal has no gaps. It is also set for
+    /// a finished run whose steps were dropped.
     pub is_full: bool,
     pub end: Option<RunEnd>,
 }
@@ -194,6 +195,12 @@ impl Machine {
         let stored = self.runs.remove(&device).filter(|run| run.id == id);
         let mut run = Run { attempt, writer, ..stored.unwrap_or_else(|| Run { id, code, started: now, ..Run::default() }) };
         if run.end.is_none() {
+            if let Some(step) = &step
+                && !run.is_full
+                && self.feature_level >= FeatureLevel::Four
+            {
+                self.drop_finished_journals(run.bytes.saturating_add(step.bytes()).min(RUN_BYTES_MAX));
+            }
             let other_bytes: usize = self.runs.values().map(|other| other.bytes).sum();
             let bytes_max = RUN_BYTES_MAX.min(ALL_RUNS_BYTES_MAX.saturating_sub(other_bytes));
             if let Some(step) = step {
@@ -203,6 +210,17 @@ impl Machine {
         }
         self.runs.insert(device, run);
         Ok(Reply::Done)
+    }
+
+    /// Drops the steps of finished runs, oldest first, until `needed_bytes` are free. Each run keeps its outcome and its attempt.
+    fn drop_finished_journals(&mut self, needed_bytes: usize) {
+        while self.runs.values().map(|run| run.bytes).sum::<usize>().saturating_add(needed_bytes) > ALL_RUNS_BYTES_MAX {
+            let finished = self.runs.values_mut().filter(|run| run.end.is_some() && run.bytes > 0);
+            let Some(oldest) = finished.min_by_key(|run| run.end.as_ref().map(|end| end.time)) else { return };
+            oldest.steps = Vec::new();
+            oldest.bytes = 0;
+            oldest.is_full = true;
+        }
     }
 
     /// Fails the unfinished runs after a restore. The lost cluster may have executed steps that their journals do not have.

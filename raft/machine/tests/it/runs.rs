@@ -39,11 +39,12 @@ struct Site {
 }
 
 impl Site {
-    /// A site with the program `anneal`.
+    /// A site with the program `anneal` and four others.
     fn new(feature_level: FeatureLevel) -> Self {
         let python = Some(PythonOptions::default());
         let program = DeviceSpec { segment: name("hall"), driver: DriverKind::Python, python, ..DeviceSpec::default() };
-        let site = Arc::new(SiteSpec { devices: [(name("anneal"), program)].into(), ..site_without_devices() });
+        let devices = ["anneal", "p1", "p2", "p3", "p4"].map(|device| (name(device), program.clone())).into();
+        let site = Arc::new(SiteSpec { devices, ..site_without_devices() });
         Self { machine: Machine::restore(Dump { feature_level, site_id: Some([1; 16]), site, ..Dump::default() }), now: TODAY }
     }
 
@@ -141,6 +142,28 @@ fn wait_keeps_its_remaining_time_when_the_site_time_is_set_forward() {
         site.append(sleep(0, "running")).expect("a sleep");
         site.apply(Operation::CorrectTime { to: TODAY.saturating_add(14 * HOUR), corrections: 0 }).expect("a correction");
         assert_eq!(site.run().steps[0].deadline, Some(TODAY.saturating_add(HOUR * hours)));
+    }
+}
+
+#[test]
+fn oldest_finished_run_gives_its_space_to_a_running_one_from_level_4() {
+    let fitting = RUN_BYTES_MAX / 16_200;
+    for (level, steps) in [(FeatureLevel::Three, (1, fitting)), (FeatureLevel::Four, (fitting, 0))] {
+        let mut site = Site::new(level);
+        for (device, has_ended) in [("p4", false), ("p3", true), ("p2", true), ("p1", true), ("anneal", false)] {
+            site.now = site.now.saturating_add(HOUR);
+            for number in 0..u32::try_from(fitting).expect("a small number") {
+                let step = Some(RunStep { number, result: "x".repeat(16_000), ..RunStep::default() });
+                site.append(RunAppend { device: name(device), step, ..claim(1, "a") }).expect("an append");
+            }
+            if has_ended {
+                site.append(RunAppend { device: name(device), ..end() }).expect("the end");
+            }
+        }
+        let run = |device: &str| site.machine.program_run(&name(device)).expect("a run").clone();
+        assert_eq!((run("anneal").steps.len(), run("p3").steps.len()), steps);
+        assert_eq!(["p1", "p2", "p4"].map(|device| run(device).steps.len()), [fitting; 3]);
+        assert_eq!((run("p3").is_full, run("p3").end.is_some()), (level == FeatureLevel::Four, true));
     }
 }
 

@@ -32,7 +32,7 @@
   const toMs = (ns: bigint) => Number(ns / 1_000_000n);
 
   function timing({ startedUnixNs, endedUnixNs, deadlineUnixNs, kind }: RunStep): string {
-    if (kind === 'resume' || kind === 'keep') return '';
+    if (['resume', 'keep', 'parameter', 'failure'].includes(kind)) return '';
     if (endedUnixNs !== undefined) return formatSpan(toMs(endedUnixNs - startedUnixNs));
     return deadlineUnixNs === undefined ? '' : `${kind === 'sleep' ? 'until' : 'times out'} ${formatDate(toMs(deadlineUnixNs))}`;
   }
@@ -48,7 +48,11 @@
           Started {formatDate(toMs(run.startedUnixNs))}{run.end ? `, ended ${formatDate(toMs(run.end.timeUnixNs))}` : ''}.
         </p>
         {#if run.end?.message}<p class="wrong">{run.end.message}</p>{/if}
-        {#if run.full}<p class="wrong">The run journal is full. Later steps are not shown, and a resumed run repeats their waits.</p>{/if}
+        {#if run.full && run.end && stepCount === 0}
+          <p class="quiet">The steps are not stored, because other programs needed the space.</p>
+        {:else if run.full}
+          <p class="wrong">The run journal is full. Later steps are not shown, and a resumed run repeats their waits.</p>
+        {/if}
         <ol aria-label="Steps">
           {#each run.steps as step (step.number)}
             {@const startedMs = toMs(step.startedUnixNs)}
