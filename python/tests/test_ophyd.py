@@ -96,23 +96,24 @@ def test_interrupting_a_plan_stops_its_ramp_and_resuming_continues_it(site, lab,
 
 
 @pytest.mark.parametrize("is_repeated", [False, True])
-def test_warning_is_logged_if_a_resumed_plan_does_not_repeat_its_move(site, lab, caplog, is_repeated):
+def test_resumed_plan_reaches_the_target_of_its_paused_move(site, lab, is_repeated):
     engine = RunEngine()
     with init_devices(timeout=60):
         magnet = signal_rw(labkeeper.aio.connect(site.endpoints, timeout=60), float, MAGNET)
+    target = round(float(lab.read(MAGNET))) + 2
 
     def plan():
-        yield from bps.abs_set(magnet, 119, group="ramp")
+        yield from bps.abs_set(magnet, target, group="ramp")
         if not is_repeated:
             yield from bps.checkpoint()
         yield from bps.pause()
-        if not is_repeated:
-            yield from bps.wait("ramp")
+        yield from bps.wait("ramp")
 
     with pytest.raises(RunEngineInterrupted):
         engine(plan())
     engine.resume()
-    assert ("has not reached 119" in caplog.text) != is_repeated
+    setpoint = lab.read(MAGNET).setpoint
+    assert (setpoint.value, setpoint.state) == (target, "verified")
 
 
 def test_failed_plan_stops_its_own_ramp_but_not_that_of_another_client(site, lab):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import Any, TypeVar
 
 from numpy.typing import NDArray
@@ -19,10 +18,11 @@ from ophyd_async.core import (
 )
 
 from ..aio import Lab
+from ..errors import Superseded
 from ._arrays import ArrayBackend, ArraySignal
 from ._backends import ActionBackend, TagBackend, V
 from ._measured import MeasuredBackend
-from ._move import UNLIMITED
+from ._move import UNLIMITED, Interruption
 
 __all__ = [
     "ActionBackend",
@@ -43,37 +43,67 @@ TIMEOUT_S = 60.0
 MEASURE_AGAIN_AFTER_S = 0.5
 
 R = TypeVar("R", bound="bool | int | float | str | NDArray[Any]")
-_log = logging.getLogger(__name__)
 
 
 class StoppableSignalW(SignalW[V]):
     """A signal with Bluesky's `Stoppable` protocol. The RunEngine stops it when a plan that has set it is paused or ends."""
 
     def __init__(self, backend: TagBackend[V], timeout: float = TIMEOUT_S, name: str = "") -> None:
-        self._tag_backend, self._has_resumed = backend, False
+        self._tag_backend, self._sets = backend, 0
+        self._interruption: Interruption | None = None
         super().__init__(backend, timeout=timeout, name=name)
 
     def set(self, value: V, timeout: CalculatableTimeout = "CALCULATE_TIMEOUT") -> AsyncStatus[None]:
-        """Sets the value, and returns a status that completes when the setpoint is verified."""
+        """Sets the value, and returns a status that completes when the setpoint is verified. After a pause, `timeout` starts again."""
+        self._sets += 1
+        return AsyncStatus(self._follow(self._start(value, timeout), self._sets, value, timeout), name=self.name)
+
+    def _start(self, value: V, timeout: CalculatableTimeout) -> AsyncStatus[None]:
+        self._replace_interruption(None)
         self._tag_backend._stopped_with = self._tag_backend._unreached = None
-        self._has_resumed = False
         return super().set(value, timeout)
+
+    async def _follow(self, first: AsyncStatus[None], number: int, value: V, timeout: CalculatableTimeout) -> None:
+        """Waits for a move, and sends it again after each pause that interrupts it."""
+        await first
+        while number == self._sets and self._tag_backend._unreached is not None and (interruption := self._interruption):
+            is_resumed = await interruption.is_resumed()
+            if interruption is not self._interruption:
+                continue
+            if not is_resumed:
+                return
+            try:
+                await self._start(value, timeout)
+            except Superseded:
+                # A plan that is repeated from its checkpoint replaces this move with its own.
+                if number == self._sets:
+                    raise
+
+    def _replace_interruption(self, interruption: Interruption | None) -> None:
+        if self._interruption:
+            self._interruption.end(is_resumed=False)
+        self._interruption = interruption
 
     async def stop(self, *, success: bool = False) -> None:
         """Stops this signal's ramp at its current value. Without `success`, the interrupted `set` fails with `Cancelled`."""
-        backend = self._tag_backend
-        if self._has_resumed and backend._unreached is not None:
-            remedy = "The plan has not repeated the move, because it has a checkpoint between the `set` and its `wait`."
-            _log.warning("%s was stopped by a pause, and has not reached %s. %s", backend._write, backend._unreached, remedy)
-        self._has_resumed = False
-        await backend._stop(success)
+        self._replace_interruption(interruption := Interruption() if success else None)
+        try:
+            await self._tag_backend._stop(success)
+        finally:
+            if interruption:
+                interruption.expect_pause()
 
     async def pause(self) -> None:
-        """Does nothing, because the RunEngine has already called `stop`. It calls `resume` only if both methods exist."""
+        """Keeps the status of an interrupted `set` open. The RunEngine has already called `stop`."""
+        if self._interruption:
+            self._interruption.pause()
 
     async def resume(self) -> None:
-        """Notes that the plan continues. The next `stop` logs a warning if the plan has not repeated an interrupted `set`."""
-        self._has_resumed = True
+        """Continues the move that the pause has interrupted."""
+        interruption, target = self._interruption, self._tag_backend._unreached
+        if interruption and interruption.is_paused and not interruption.end(is_resumed=True) and target is not None:
+            # The pause came so long after the stop that the status has completed. The plan would not wait for the move.
+            await self.set(target)
 
 
 class StoppableSignalRW(StoppableSignalW[V], SignalRW[V]):

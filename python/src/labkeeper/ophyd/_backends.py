@@ -76,7 +76,7 @@ class TagBackend(SignalBackend[V]):
                 self._unreached = value
                 return
             raise Cancelled(f"{self._write} was stopped before its setpoint was sent", "LAB3016", "Set it again if it is still needed.")
-        move = Move(self._lab, self._write, self._type(value))
+        move = Move(self._lab, self._write, self._type(value), self._moves[-1] if self._moves else None)
         self._moves = [*(earlier for earlier in self._moves if not earlier.has_ended), move]
         done = await move.wait()
         if done is None and move is self._moves[-1]:

@@ -20,14 +20,47 @@ _NO_RAMP, _UNKNOWN_COMMAND = "LAB3026", "LAB3014"
 # How long a setpoint that cannot be stopped may take to arrive instead. It is the default verify timeout.
 _ARRIVAL_S = 2.0
 _TOO_LATE_TO_CANCEL = ("LAB3019", "LAB3024")
+# The RunEngine announces a pause after it has stopped all devices. Most of them stop within a second or two.
+_PAUSE_WITHIN_S = 5.0
+
+
+class Interruption:
+    """A planned stop. The RunEngine makes one both for a pause and at the end of a plan, and only a later call tells them apart."""
+
+    def __init__(self) -> None:
+        self._plan, self.is_paused = asyncio.current_task(), False
+        self._outcome: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+
+    def expect_pause(self) -> None:
+        asyncio.get_running_loop().call_later(_PAUSE_WITHIN_S, lambda: self.is_paused or self.end(is_resumed=False))
+
+    def pause(self) -> None:
+        # Each plan runs in its own task. The pause of a later plan must not continue this move.
+        self.is_paused = asyncio.current_task() is self._plan
+
+    def end(self, *, is_resumed: bool) -> bool:
+        """Returns false if it has already ended."""
+        if self._outcome.done():
+            return False
+        self._outcome.set_result(is_resumed)
+        return True
+
+    async def is_resumed(self) -> bool:
+        return await self._outcome
 
 
 class Move:
-    def __init__(self, lab: Lab, tag: str, value: Value) -> None:
+    def __init__(self, lab: Lab, tag: str, value: Value, previous: Move | None) -> None:
         self._lab, self._tag = lab, tag
         # The commit is a task of its own, so that `stop` learns the command's id even if `wait` has timed out or was cancelled.
-        self._commit = asyncio.create_task(lab.set(tag, value, check=False))
+        self._commit: asyncio.Task[Outcome] = asyncio.create_task(self._send(value, previous))
         self.has_ended = self._is_stop_planned = False
+
+    async def _send(self, value: Value, previous: Move | None) -> Outcome:
+        if previous and not previous._commit.done():
+            # Concurrent commits have no order, and the earlier setpoint must not replace this one.
+            await asyncio.wait([previous._commit])
+        return await self._lab.set(self._tag, value, check=False)
 
     async def wait(self) -> datetime | None:
         """Returns the site time at which the setpoint was verified, or `None` after a planned stop."""
@@ -44,7 +77,7 @@ class Move:
             raise
         self.has_ended = outcome.state not in (*_PENDING, *_UNVERIFIED, "in_doubt")
         if self._is_stop_planned and isinstance(outcome.error, Cancelled):
-            # An error would fail a paused plan when it resumes. The RunEngine repeats the move from its last checkpoint.
+            # An error would fail a paused plan when it resumes. The signal then sends the setpoint again.
             return None
         return outcome.check().steps[outcome.state]
 
