@@ -267,14 +267,14 @@ def test_run_in_progress_is_readable_and_deploy_refuses_to_fail_it(start, instru
     good(lab, "hall/steps/pid")
     assert lab.program_run("hall/steps") is None
     lab.set("hall/steps/running", True)
-    until(lambda: (run := lab.program_run("hall/steps")) and len(run.steps) == 2, "the program sleeps")
+    until(lambda: (run := lab.program_run("hall/steps")) and len(run.steps) == 5, "the program sleeps")
 
     async def read_run():
         async with labkeeper.aio.Lab(site.endpoints) as client:
             return await client.program_run("hall/steps")
 
     run = asyncio.run(read_run())
-    assert (run.state, run.ended, [step.state for step in run.steps]) == ("running", None, ["done", "running"])
+    assert (run.state, run.ended, [step.state for step in run.steps]) == ("running", None, ["done"] * 4 + ["running"])
 
     def deploy(name, *flags, status):
         # The installation fails, because its directory is a file. That shows that the check has passed, and leaves the site unchanged.

@@ -506,11 +506,11 @@ def test_many_kills_in_one_run_change_nothing(run):
 
 
 def test_loop_that_starts_at_a_kept_tag_skips_no_dwell():
-    report = resumed(program(counted_from_a_local, count=Kept(0)), "middle of step 5")
+    report = resumed(program(counted_from_a_local, count=Kept(0)), "middle of step 6")
     assert report.duration == pytest.approx(6 * HOUR)
 
 
-def test_commands_outside_once_are_repeated_with_their_waits_and_the_bench_reports_it():
+def test_commands_outside_once_are_repeated_only_inside_a_step_and_the_bench_reports_it():
     def run(self, lab):
         for level in (1, 2, 3):
             lab.set(TARGET, level)
@@ -518,6 +518,8 @@ def test_commands_outside_once_are_repeated_with_their_waits_and_the_bench_repor
             self.sleep("1h")
 
     report = resumed(program(run), "middle of step 3", downtime=0)
+    assert (report.state, values(report)) == ("failed", [1, 2])
+    report = resumed(program(lambda self, lab: self.step("loop", run, self, lab)), "middle of step 4", downtime=0)
     assert timeline(report) == [(0, 1), (HOUR, 2), (5_400, 1), (9_000, 2), (12_600, 3)]
     with pytest.raises(ReplayMismatch, match=r"killed before step 0 \(until .*write 2 is furnace/oven/target = 1 instead of .* = 2"):
         run_program(program(run), kill_at="each step")

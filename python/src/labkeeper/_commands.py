@@ -126,6 +126,14 @@ def command(
     return outcome.check() if check else outcome
 
 
+def status(session: Session, id: str) -> Plan[tuple[Outcome, bool, bool]]:
+    """Returns a command's outcome without waiting, whether that is final, and whether the command is a running long action."""
+    found = (yield from session.call("CommandService/GetCommand", id=id, wait=_level("committed"))).command
+    outcome = _outcome(session, found)
+    is_final = _has_reached(found, "verified") or (outcome.state == "written" and not (yield from _is_verifiable(session, found)))
+    return outcome, is_final, outcome.state == "dispatched" and found.action_timeout_ms > 0
+
+
 def wait_on(session: Session, known: Outcome, wait: Wait, timeout: Duration | None, check: bool) -> Plan[Outcome]:
     """Like `command`, but a failed or rejected status query never turns a known outcome into "nothing was written"."""
     try:

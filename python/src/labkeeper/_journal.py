@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import threading
@@ -11,11 +12,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NoReturn, TypeVar
 
-from ._core import Call
+from ._core import Call, Plan
 from ._sync import Lab
 from ._until import HoldTimer
 from ._wire import Message
-from .errors import InDoubt, Rejected, StillGoing, Unreachable
+from .errors import InDoubt, LabError, Rejected, StillGoing, Unreachable
+from .types import Outcome
 
 T = TypeVar("T")
 
@@ -28,13 +30,17 @@ STALE_WRITER = "LAB3070"
 _UNKNOWN_CALL, _LEVEL_NEEDED = "LAB5001", "LAB4015"
 # A wait of more than 100 years has no meaningful deadline, and must still fit into 64 bits.
 _WAIT_MS_MAX = 100 * 365 * 86_400_000
+# Two readings of the site time that differ by more than this have a correction between them. The site ignores smaller clock steps.
+_TIME_STEP_MIN_S = 2.0
 
 
 class ProgramLab(Lab):
     """A program's client. It also provides the program's clock, so that the bench can replace both."""
 
-    on_request: Callable[[str], None] | None = None
-    """Called with the name of the method before each request."""
+    on_request: Callable[[Call], None] | None = None
+    """Called before each request."""
+    on_outcome: Callable[[Outcome], None] | None = None
+    """Called with each outcome that a method returns or raises."""
 
     def _monotonic(self) -> float:
         return self._session.nodes.clock.monotonic()
@@ -49,9 +55,24 @@ class ProgramLab(Lab):
     def _hold_timer(self, lasting_s: float) -> HoldTimer:
         return HoldTimer(lasting_s)
 
+    def _execute(self, plan: Plan[T]) -> T:
+        outcome: object = None
+        try:
+            outcome = result = self._drive(plan)
+            return result
+        except LabError as error:
+            outcome = error.command
+            raise
+        finally:
+            if self.on_outcome and isinstance(outcome, Outcome):
+                self.on_outcome(outcome)
+
+    def _drive(self, plan: Plan[T]) -> T:
+        return super()._execute(plan)
+
     def _request(self, step: Call) -> tuple[list[bytes], float | None]:
         if self.on_request:
-            self.on_request(step.method)
+            self.on_request(step)
         return self._exchange(step)
 
     def _exchange(self, step: Call) -> tuple[list[bytes], float | None]:
@@ -81,6 +102,13 @@ def truncate(text: str, bytes_max: int) -> str:
     return text.encode(errors="replace")[:bytes_max].decode(errors="ignore")
 
 
+def shorten(name: str) -> str:
+    """Shortens a name that does not fit into the journal, and keeps it unique."""
+    if truncate(name, NAME_BYTES_MAX) == name:
+        return name
+    return f"{truncate(name, NAME_BYTES_MAX - 17)} {hashlib.sha256(ascii(name).encode()).hexdigest()[:16]}"
+
+
 @dataclass(eq=False)
 class Step:
     """One step of a run, as in `RunStep`. `started` and `deadline` are times of this process's monotonic clock."""
@@ -107,15 +135,13 @@ class Journal:
     def __init__(self, lab: ProgramLab, device: str, run: str, code: str, *, is_resumed: bool) -> None:
         """Makes this process the journal's only writer, and reads the steps of earlier processes."""
         self._lab, self._lock = lab, threading.RLock()
-        self._deferred: Step | None = None
+        self._deferred: dict[int, Step] = {}
         self.steps: list[Step] = []
         """The steps of earlier processes."""
         self.code = code
         """The code with which the run started."""
         self.ending: tuple[str, str] | None = None
         """The final state and message, if an earlier process has ended the run."""
-        self.last: Step | None = None
-        """The step that this process added last."""
         self.is_stored = self.is_full = False
         self.written_at = lab._monotonic()
         try:
@@ -123,14 +149,18 @@ class Journal:
             if is_resumed and stored.id != run:
                 return  # The run started before the site had journals.
             self._identity = {"device": device, "run": run, "attempt": stored.attempt + 1, "writer": os.urandom(8).hex()}
-            site_time_ns = self._append(code=code).time_unix_ns
+            offset = self._clock_offset(self._append(code=code))
         except Rejected as error:
             if error.code not in (_UNKNOWN_CALL, _LEVEL_NEEDED):
                 raise
             return
         self.is_stored = True
-        if stored.id == run:
-            self._load(device, offset=lab._monotonic() - site_time_ns / 1e9)
+        while stored.id == run:
+            self._load(device, offset)
+            # A correction of the site time moves the deadlines, so they must be read between two equal offsets.
+            before, offset = offset, self._clock_offset(self._append())
+            if abs(offset - before) < _TIME_STEP_MIN_S:
+                break
         self._count = len(self.steps)
 
     @property
@@ -139,15 +169,13 @@ class Journal:
         return self.is_stored and not self.is_full
 
     def write(self, step: Step, *, defer: bool = False) -> None:
-        """Stores a new or changed step. With `defer`, it is stored only before the next step, so a crash may lose it."""
+        """Stores a new or changed step. With `defer`, it is stored only with the next write without it, so a crash may lose it."""
         with self._lock:
             if not self.is_complete:
                 return
-            if self._deferred and self._deferred.number != step.number:
-                self._flush()
             if step.number < 0:
-                step.number, self._count, self.last = self._count, self._count + 1, step
-            self._deferred = step
+                step.number, self._count = self._count, self._count + 1
+            self._deferred[step.number] = step
             if not defer:
                 self._flush()
 
@@ -164,11 +192,11 @@ class Journal:
                 self._append_or_exit(end={"state": state, "message": truncate(message, MESSAGE_BYTES_MAX), "traceback": tail})
 
     def _flush(self) -> None:
-        step, self._deferred = self._deferred, None
-        if step:
+        steps, self._deferred = self._deferred, {}
+        for step in steps.values():
             fields = {name: getattr(step, name) for name in ("number", "kind", "name", "state", "result", "repeats")}
             wait_ms = None if step.wait is None else min(round(step.wait * 1e3), _WAIT_MS_MAX)
-            replay = json.dumps(step.replay, separators=(",", ":"), ensure_ascii=False).encode(errors="replace").decode()
+            replay = json.dumps(step.replay.copy(), separators=(",", ":"), ensure_ascii=False).encode(errors="replace").decode()
             self._append_or_exit(step=fields | {"replay": replay, "wait_ms": wait_ms})
 
     def _append_or_exit(self, **fields: Any) -> None:
@@ -188,8 +216,12 @@ class Journal:
         plan = partial(self._lab._session.call, "RunService/GetRun", **fields)
         return retry(lambda: self._lab._execute(plan()))
 
+    def _clock_offset(self, response: Message) -> float:
+        return float(self._lab._monotonic() - response.time_unix_ns / 1e9)
+
     def _load(self, device: str, offset: float) -> None:
         """Reads all steps. `offset` converts the site time to the monotonic clock."""
+        self.steps = []
         while True:
             page = self._read(device=device, linearizable=True, **{"from": len(self.steps)})
             for stored in page.run.steps:

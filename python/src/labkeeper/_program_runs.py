@@ -17,7 +17,8 @@ class ProgramStep:
 
     number: int
     kind: str
-    """once, step, until or sleep; keep for an assignment to a kept tag; resume for a restart or takeover."""
+    """once, step, until or sleep; parameter for a kept tag's value at the start; keep for an assignment to a kept tag; resume for a
+    restart or takeover; failure for a cause that stopped the run."""
     name: str
     state: str
     """running, done, failed or stopped."""
@@ -39,7 +40,7 @@ class ProgramRun:
     started: datetime
     ended: datetime | None
     is_journal_full: bool
-    """Whether later steps are missing, because the journal has reached a limit."""
+    """Whether steps are missing, because the journal has reached a limit, or because running programs needed its space."""
     steps: tuple[ProgramStep, ...] = field(repr=False)
 
 

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, ParamSpec, Protocol, TypeVar, cast, overload
 
+from ._core import Call
 from ._journal import POLL_EVERY_S, STALE_WRITER, ProgramLab, retry, truncate
 from ._run import Failed, Run
 from ._sync import Lab
@@ -21,6 +22,7 @@ from ._until import Condition
 from .driver._class import Driver, Kept, Tag, Value, members, tag
 from .driver._port import ConfigError
 from .errors import LabError, Rejected, Superseded, Unreachable
+from .types import Outcome
 
 __all__ = ["Computed", "Failed", "Kept", "Program"]
 
@@ -31,6 +33,7 @@ T = TypeVar("T")
 KEEP_EVERY_S = 1.0
 # The length that a text tag can hold.
 _TEXT_BYTES_MAX = 250
+_CONTROL_TAGS = ("progress", "running")
 _REVISION_CONFLICT = "LAB3007"
 _JOURNAL_FULL_GUIDANCE = (
     "After a takeover, the run would repeat waits and measurements, or fail. Stop it at a safe point, and start a new run."
@@ -104,7 +107,8 @@ class Program(Computed):
     """A procedure. Setting its tag `running` to true starts a run.
 
     After a crash or a takeover, `run` is called again from the start. Each `once`, `step`, `until` and `sleep` that has finished then
-    returns at once, with the result in the run's journal.
+    returns at once, with the result in the run's journal. A run that differs from its journal is cleaned up, and fails. A run reads the
+    values that its kept tags had at its start, and its own assignments.
     """
 
     running = Kept(False, description="True starts a run, false stops it")
@@ -186,6 +190,8 @@ class Program(Computed):
         super().open()
         self._lab = self._connect()
         self._lab.on_request = cast(ProgramLab, self.lab).on_request = self._on_request
+        self._lab.on_outcome = cast(ProgramLab, self.lab).on_outcome = self._on_outcome
+        self._driver_thread = threading.current_thread()
         self._stored_at: dict[str, float] = {}
         self._worker = worker
         return worker
@@ -195,13 +201,27 @@ class Program(Computed):
             raise RuntimeError("once, step, until and sleep can be called only during a run")
         return self._active_run
 
-    def _on_request(self, method: str) -> None:
+    def _on_request(self, request: Call) -> None:
         if run := self._active_run:
-            run.before_request(method)
+            run.before_request(request)
 
-    def _on_kept_read(self, name: str) -> None:
+    def _on_outcome(self, outcome: Outcome) -> None:
         if run := self._active_run:
-            run.read_kept(name)
+            run.on_outcome(outcome)
+
+    def _on_kept_read(self, name: str, current: Value) -> Value:
+        run = self._active_run
+        return run.read_kept(name, current) if run else current
+
+    def _read_parameters(self) -> dict[str, Value]:
+        """Returns the values of the kept tags, including setpoints that the node has not yet written to this process."""
+        values = {}
+        for name, member in members(type(self)).items():
+            if isinstance(member, Kept) and name not in _CONTROL_TAGS:
+                setpoint = self._read_setpoint(name)
+                is_pending = setpoint and setpoint.state in ("committed", "dispatched")
+                values[name] = member.plain(setpoint.value if is_pending else vars(self).get(name, member.default))
+        return values
 
     def _read_checkpoint(self) -> list[str]:
         """Returns the checkpoint's fields: the state, the id of the command that set `running`, and a message."""
@@ -214,8 +234,8 @@ class Program(Computed):
         """Stores a kept tag as a setpoint. The attribute changes when the node writes the setpoint back to this process."""
         if threading.current_thread() is not self._worker:
             super()._store_kept(name, value)
-        if (run := self._active_run) and name not in ("progress", "running"):
-            run.assign_kept(name, value, partial(self._set_throttled, name, value))
+        if (run := self._active_run) and name not in _CONTROL_TAGS:
+            run.assign_kept(name, value, partial(self._set_throttled, name))
         else:
             self._set_throttled(name, value)
 

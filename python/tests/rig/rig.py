@@ -153,7 +153,7 @@ class Steps(Program):
         self.die("until")
         self.until("hall/valve/level", lambda level: level >= 50, timeout="2min" if self.goal else "200ms")
         self.die("second")
-        self.once("second", lab.run, "hall/valve/do", f"second {os.getpid()}")
+        self.once("second", lab.run, "hall/valve/do", "second")
         self.die("end")
         self.rounds += 1
 

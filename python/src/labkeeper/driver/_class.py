@@ -156,9 +156,12 @@ class Kept(Member, Generic[T]):
         self.default = default
 
     def __get__(self, program: object, owner: type) -> T:
+        if not program:
+            return self.default
+        value = vars(program).get(self.name, self.default)
         if on_read := getattr(program, "_on_kept_read", None):
-            on_read(self.name)
-        return typing.cast(T, self._typed(vars(program).get(self.name, self.default))) if program else self.default
+            value = on_read(self.name, value)
+        return typing.cast(T, self._typed(value))
 
     def __set__(self, program: Any, value: T) -> None:
         program._store_kept(self.name, self.plain(value))

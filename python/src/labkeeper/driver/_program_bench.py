@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from .._core import Call, OpenStream, Plan, ReadStream, Sleep
 from .._journal import ProgramLab
+from .._run import DIVERGED
 from .._time import Duration, seconds
 from .._until import HoldTimer
 from .._wire import _types, from_value, pb
@@ -114,6 +115,9 @@ class _Trial:
             return program._run_if_requested() or cast(tuple[str, str], tuple(program._read_checkpoint()[::2]))
         except _Killed:
             return None
+        finally:
+            # The report has the current values of the kept tags, and not those of the run.
+            program._active_run = None
 
     def deliver_setpoint(self, tag: str) -> None:
         """Writes the setpoint of a kept tag to the process, as its node does."""
@@ -187,7 +191,7 @@ class _SimulatedLab(ProgramLab):
         # The simulated polls are far apart, which must not count as a stalled process.
         return HoldTimer(lasting_s, gap_max_s=math.inf)
 
-    def _execute(self, plan: Plan[T]) -> T:
+    def _drive(self, plan: Plan[T]) -> T:
         result: Any = None
         stream: list[bytes] = []
         try:
@@ -214,7 +218,12 @@ class _SimulatedLab(ProgramLab):
         request = _types(step.method)[0].FromString(step.request)
         before = after = ""
         # The repetitions of a polling loop's sleep are not kill points, because there may be millions.
-        if method == "AppendRun" and request.HasField("step") and request.step.kind != "resume" and not request.step.repeats:
+        if (
+            method == "AppendRun"
+            and request.HasField("step")
+            and request.step.kind not in ("resume", "parameter")
+            and not request.step.repeats
+        ):
             name = f"step {request.step.number} ({request.step.kind} {request.step.name!r})"
             is_start = request.step.state == "running"
             before, after = (f"before {name}", f"at the start of {name}") if is_start else (f"at the end of {name}", f"after {name}")
@@ -229,6 +238,8 @@ class _SimulatedLab(ProgramLab):
 
 def _difference(expected: ProgramReport, found: ProgramReport, tolerance: Callable[[int], float]) -> str:
     """Describes the first difference between two runs. `tolerance` is the allowed change of the time before a write, in seconds."""
+    if DIVERGED in found.message:
+        return found.message
     for number, (want, got) in enumerate(itertools.zip_longest(expected.writes, found.writes)):
         if want is None or got is None or (want.tag, want.value) != (got.tag, got.value):
             want_text, got_text = (f"{write.tag} = {write.value!r}" if write else "missing" for write in (want, got))
@@ -257,8 +268,8 @@ def run_program(
     """Runs a program on a simulated clock, in this process, and returns the result.
 
     With `kill_at="each step"`, the run is repeated with one kill before, during and after each step, and is resumed after `downtime`.
-    `ReplayMismatch` is raised if its writes, its kept tags or its final state differ, or if the time between two writes differs by more
-    than the downtime.
+    `ReplayMismatch` is raised if the replay differs from the journal, if its writes, its kept tags or its final state differ, or if the
+    time between two writes differs by more than the downtime.
 
     `tags` has the values of device tags, as constants or as functions of the `Simulation`. `kept` has the values of the program's kept
     tags. `stop_after` stops the run. `TimeoutError` is raised if the run has not ended after `time_limit`.
