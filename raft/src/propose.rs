@@ -259,7 +259,10 @@ async fn wait_for_partial_slot(
     taken: &mut VecDeque<Proposal>,
     receivers: &mut QueueReceivers,
 ) -> Option<OwnedSemaphorePermit> {
-    if taken.iter().any(|proposal| proposal.is_renewal) || taken.len() + receivers.commands.len() >= BATCH_COMMANDS_MAX {
+    let count = taken.len() + receivers.commands.len();
+    // The queue does not show the sizes of its commands. A wrong estimate changes only when the entry is written.
+    let bytes = count.saturating_mul(taken.back().map_or(0, |proposal| proposal.command.len()));
+    if taken.iter().any(|proposal| proposal.is_renewal) || count >= BATCH_COMMANDS_MAX || bytes >= BATCH_BYTES_MAX {
         return None;
     }
     tokio::select! {
@@ -379,6 +382,20 @@ mod tests {
             let slot = futures::FutureExt::now_or_never(wait_for_partial_slot(&no_slots, &mut taken, &mut receivers));
             assert_eq!((slot.is_none(), taken.len()), (waits, 1 + renewals), "{is_renewal} {commands} {renewals}");
         }
+    }
+
+    #[tokio::test]
+    async fn setpoints_of_256_clients_are_in_flight_together() {
+        let setpoint = || Proposal { command: vec![0_u8; 200].into(), ..proposal(false) };
+        let (_queues, mut receivers) = enqueue_all((1..256).map(|_| setpoint()));
+        let slots = Arc::new(Semaphore::new(PARTIAL_IN_FLIGHT_MAX));
+        let mut taken = VecDeque::from([setpoint()]);
+        let mut entries = vec![];
+        while !taken.is_empty() {
+            let slot = futures::FutureExt::now_or_never(wait_for_partial_slot(&slots, &mut taken, &mut receivers));
+            entries.push((slot.expect("no entry waits for an earlier one"), take_batch(&mut taken, &mut receivers)));
+        }
+        assert!(entries.len() <= IN_FLIGHT_MAX);
     }
 
     /// Batches `first` with the proposals that are queued behind it. Returns the size of the batch and the time spent waiting.

@@ -18,7 +18,7 @@ use labkeeper_proto::v1;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
-/// Maximum number of commands in one call. It equals the number of commands in one log entry.
+/// Maximum number of commands in one call. That many setpoints fill the log entries that can be in flight.
 pub(super) const COMMANDS_MAX: usize = 256;
 /// Maximum size of a command that shares a call. A setpoint has about 200 bytes, so this leaves space for a long reason.
 const COMMAND_BYTES_MAX: usize = 1_024;
