@@ -1,6 +1,7 @@
 //! Gives the command line access to the data directory of a stopped node.
 
 use crate::start;
+use labkeeper_audit::Archive;
 use labkeeper_cli::{DataFuture, NodeData, ReplayedLog};
 use labkeeper_config::NodeConfig;
 use labkeeper_host::{StartError, clock};
@@ -14,8 +15,10 @@ use labkeeper_raft::recovery::{self, ReplayResult};
 use labkeeper_raft::store::data_dir::DataDir;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
-struct OfflineData(DataDir, NodeInfo);
+/// The directory, its node, and the audit archive of the replayed log.
+struct OfflineData(DataDir, NodeInfo, OnceLock<Arc<Archive>>);
 
 /// Opens the data directory of a stopped node. The node cannot start while the returned value exists.
 ///
@@ -25,7 +28,7 @@ pub fn open(config: &NodeConfig) -> Result<Box<dyn NodeData>, StartError> {
     check_owner(&config.data_dir)?;
     let dir = DataDir::open_for_reset(&config.data_dir, &config.name).map_err(to_start_error)?;
     let me = start::node_info(config, dir.instance());
-    Ok(Box::new(OfflineData(dir, me)))
+    Ok(Box::new(OfflineData(dir, me, OnceLock::new())))
 }
 
 /// Fails if root runs this in another user's directory, because the node could not write to the files that root creates.
@@ -57,7 +60,9 @@ impl NodeData for OfflineData {
 
     fn replay(&self) -> DataFuture<'_, ReplayedLog> {
         Box::pin(async {
-            let ReplayResult { machine, end, voter_sets, lost_entries } = recovery::replay(&self.0).await.map_err(to_start_error)?;
+            let ReplayResult { machine, end, voter_sets, lost_entries, audit_archive } =
+                recovery::replay(&self.0).await.map_err(to_start_error)?;
+            self.2.get_or_init(|| audit_archive);
             Ok(ReplayedLog { machine, end, voter_sets, lost_entries })
         })
     }
@@ -69,6 +74,10 @@ impl NodeData for OfflineData {
         keys: Option<v1::SiteKeys>,
         is_rehearsal: bool,
     ) -> DataFuture<'_, Option<PathBuf>> {
+        if let Some(archive) = self.2.get() {
+            // A failure must not keep the lab from regaining control. The new site also imports the spare directory.
+            let _ = archive.flush();
+        }
         let dir = self.0;
         Box::pin(async move {
             recovery::initialize_recovered_site(dir, machine, recovery_record, keys, is_rehearsal, clock::now())

@@ -13,6 +13,7 @@ use crate::start::{OpenedStore, open_store};
 use crate::store::data_dir::{DataDir, Identity};
 use crate::types::{LeaderId, LogId, Member, Membership, Payload, SnapshotMeta, StoredMembership, Vote};
 use futures::TryStreamExt as _;
+use labkeeper_audit::Archive;
 use labkeeper_keys::{Keyring, Policy};
 use labkeeper_machine::cluster::keys::KeyStage;
 use labkeeper_machine::{EntryStamp, Machine, Recovery};
@@ -22,6 +23,7 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use openraft_rt_tokio::TokioRuntime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// The result of replaying a whole log.
 pub struct ReplayResult {
@@ -33,6 +35,8 @@ pub struct ReplayResult {
     pub voter_sets: Vec<BTreeSet<NodeId>>,
     /// How many durable entries are missing at the end of the log.
     pub lost_entries: u64,
+    /// The archive, with the replayed audit entries in its queue. Flush it before the log is replaced.
+    pub audit_archive: Arc<Archive>,
 }
 
 /// Applies the whole log, including entries that this node does not know to be committed. A failed leader may have acknowledged them to
@@ -51,6 +55,7 @@ pub async fn replay(dir: &DataDir) -> Result<ReplayResult, OpenError> {
     let mut last = loaded.as_ref().and_then(|(meta, _)| meta.last_log_id);
     let mut voter_sets = loaded.as_ref().map(|(meta, _)| meta.last_membership.membership().get_joint_config().clone()).unwrap_or_default();
     let replica = Replica::default();
+    replica.audit_archive().enable(dir.path().to_owned());
     StateMachine::<TokioRuntime>::new(replica.clone(), snapshots, loaded).map_err(newer_version_error)?;
     let mut entries = std::pin::pin!(log.entries_stream(last.map_or(0, |id| id.index + 1)..).await);
     while let Some(entry) = entries.try_next().await.map_err(|error| OpenError::io(dir.path(), &error))? {
@@ -62,7 +67,7 @@ pub async fn replay(dir: &DataDir) -> Result<ReplayResult, OpenError> {
     }
     writers.stop();
     let machine = replica.read(Machine::clone);
-    Ok(ReplayResult { end: log_end(last, &machine), machine, voter_sets, lost_entries })
+    Ok(ReplayResult { end: log_end(last, &machine), machine, voter_sets, lost_entries, audit_archive: replica.audit_archive() })
 }
 
 /// Turns `machine` into the state of a new site, and `dir` into the data directory of its only node, with a new instance id. Returns the

@@ -13,8 +13,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 /// The most blocks that wait for the disk. They typically take 80 MB, and hold twice the entries of an operation on every tag of the
-/// largest site. Beyond that, the oldest block is dropped, and must come from another node.
+/// largest site. Beyond that, the oldest block is dropped, and must come from the spare directory or another node.
 const QUEUE_BLOCKS_MAX: usize = 200;
+/// The size of the spare directory. It holds about two million entries, and takes a tenth of the space that the history leaves free.
+const SPARE_BYTES_MAX: u64 = 200_000_000;
 
 #[derive(Default)]
 struct Queue {
@@ -45,6 +47,8 @@ pub struct Archive {
     /// Never locked during I/O.
     queue: Mutex<Queue>,
     store: Mutex<Option<Arc<Store>>>,
+    /// Takes the queued blocks while `store` cannot be written. The node imports it like any other copy.
+    spare: Mutex<Option<Arc<Store>>>,
 }
 
 impl Archive {
@@ -80,12 +84,16 @@ impl Archive {
     /// # Errors
     /// Fails if the node has no site, or the directory cannot be opened.
     pub fn store(&self) -> io::Result<Arc<Store>> {
-        let mut slot = self.store.lock();
+        self.open_once(&self.store, "")
+    }
+
+    fn open_once(&self, slot: &Mutex<Option<Arc<Store>>>, extension: &str) -> io::Result<Arc<Store>> {
+        let mut slot = slot.lock();
         if let Some(store) = &*slot {
             return Ok(Arc::clone(store));
         }
         let dir = self.dir.get().ok_or_else(|| io::Error::other("this node belongs to no site"))?;
-        let store = Arc::new(Store::at(dir)?);
+        let store = Arc::new(Store::at(&dir.with_extension(extension))?);
         *slot = Some(Arc::clone(&store));
         Ok(store)
     }
@@ -93,8 +101,20 @@ impl Archive {
     /// Writes the queued blocks.
     ///
     /// # Errors
-    /// Returns the first error. That block and the later ones stay in the queue.
+    /// Returns the first error. That block and the later ones stay in the queue, and are also written to the spare directory.
     pub fn flush(&self) -> io::Result<()> {
+        // If the spare directory fails too, so does a snapshot on the same disk. The log then keeps the entries.
+        self.write_queued().inspect_err(|_| drop(self.write_spare()))
+    }
+
+    fn write_spare(&self) -> io::Result<()> {
+        let spare = self.open_once(&self.spare, "spare")?;
+        let blocks = self.queue.lock().complete.clone();
+        blocks.iter().try_for_each(|block| spare.add(block))?;
+        spare.delete_before(spare.index().start_for_budget(SPARE_BYTES_MAX))
+    }
+
+    fn write_queued(&self) -> io::Result<()> {
         let blocks = self.queue.lock().complete.clone();
         for block in blocks {
             self.store()?.add_committed(&block)?;

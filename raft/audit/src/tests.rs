@@ -190,3 +190,25 @@ fn queued_entries_are_listed_while_the_directory_is_unusable_and_are_written_lat
     assert_eq!(listed(&archive.view(all.slice(1_995, 2_010))), expected);
     assert_eq!(archive.store().unwrap().index().missing(1, 2_000), [1..=980, 1_011..=1_990]);
 }
+
+#[test]
+fn entries_survive_a_restart_although_the_directory_was_unusable() {
+    let dir = tempfile::tempdir().unwrap();
+    let obstacle = dir.path().join(crate::copies::dir_name([1; 16]));
+    std::fs::write(&obstacle, "").unwrap();
+    let all = chain(981, 2_000);
+    let start_with_entries_from = |first| {
+        let Block { hash_before: audit_anchor, entries: audit } = all.slice(first, 2_000);
+        let archive = Archive::default();
+        archive.enable(dir.path().to_owned());
+        archive.record(&Machine::restore(Dump { audit, audit_anchor, site_id: Some([1; 16]), ..Dump::default() }));
+        archive
+    };
+    assert!(start_with_entries_from(981).flush().is_err(), "the failure must raise the alarm");
+    std::fs::remove_file(obstacle).unwrap();
+    let archive = start_with_entries_from(1_991);
+    archive.flush().unwrap();
+    let store = archive.store().unwrap();
+    assert!(store.import_all(dir.path()).is_empty());
+    assert!(stored(&store) == all.entries);
+}

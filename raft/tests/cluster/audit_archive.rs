@@ -1,9 +1,12 @@
 //! The audit archive across snapshots: a crash loses no entry, and a node that has received a snapshot fetches the older entries.
 
-use crate::harness::{Node, apply_site, propose, wait_for_snapshots, wait_until_applied};
+use crate::harness::{Node, apply_site, propose, single_node_site, test_deadline, wait_for_snapshots, wait_until_applied};
 use futures::future::join_all;
 use labkeeper_audit::Block;
-use labkeeper_raft::Options;
+use labkeeper_raft::store::data_dir::DataDir;
+use labkeeper_raft::{Options, recovery};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 fn frequent_snapshots(options: &mut Options) {
     (options.snapshot_every, options.snapshot_keep) = (200, 0);
@@ -44,4 +47,26 @@ async fn entries_before_a_snapshot_survive_a_crash_and_reach_a_new_node() {
     nodes[1].cluster.audit_archive().flush().expect("its own entries are written");
     nodes[1].cluster.pull_audit(&nodes[0].address, 1..=first - 1, u64::MAX).await.expect("the older entries");
     assert!(oldest_entries(&nodes[1]) == expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_archives_the_entries_that_only_the_log_has() {
+    let node = single_node_site("a").await;
+    apply_site(&node.cluster).await;
+    join_all((1..=1_000).map(|number| propose(&node.cluster, number))).await;
+    let (name, deadline) = (node.info().name, test_deadline());
+    let (dir, _) = node.kill();
+    // The killed node releases its files shortly.
+    let archive = loop {
+        let replay = async { recovery::replay(&DataDir::open_for_reset(dir.path(), &name)?).await };
+        match replay.await {
+            Ok(replayed) => break replayed.audit_archive,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        sleep(Duration::from_millis(20)).await;
+    };
+    let store = archive.store().expect("a directory");
+    assert_eq!(store.index().bytes(), 0, "the user has not confirmed the recovery yet");
+    archive.flush().expect("free disk space");
+    assert!(store.index().missing(1, 1_000).is_empty());
 }
