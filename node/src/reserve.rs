@@ -57,7 +57,12 @@ pub(crate) async fn wait_for_free_space(data_dir: &Path) {
 
 /// Checks whether the data directory's disk has space left only for the log. The free space may be the released reserve.
 pub(crate) fn is_low_on_space(data_dir: &Path) -> bool {
-    free_bytes(data_dir).is_ok_and(|free| free < RESERVE_BYTES + LOW_BYTES)
+    usable_bytes(data_dir) == 0
+}
+
+/// Returns the free space that the log does not need. It is unlimited if the disk cannot be inspected.
+pub(crate) fn usable_bytes(data_dir: &Path) -> u64 {
+    free_bytes(data_dir).map_or(u64::MAX, |free| free.saturating_sub(RESERVE_BYTES + LOW_BYTES))
 }
 
 fn free_bytes(dir: &Path) -> io::Result<u64> {

@@ -1,6 +1,7 @@
 //! Fills the gaps of the audit archive from other directories and other nodes, and keeps its backup.
 
 use super::{INTERVAL, last_evicted};
+use crate::reserve::usable_bytes;
 use labkeeper_audit::{Numbers, Store, copies};
 use labkeeper_config::NodeConfig;
 use labkeeper_machine::Machine;
@@ -62,12 +63,20 @@ async fn pull_from_others(cluster: &Cluster, config: &NodeConfig) {
         cluster.read(|machine| machine.nodes().values().filter(|node| node.name != config.name).map(|node| node.grpc.clone()).collect());
     for address in others {
         let missing = find_missing(cluster).await.unwrap_or_default();
+        let (archive, dir, budget) = (cluster.audit_archive(), config.data_dir.clone(), config.audit.disk);
+        let limit = spawn_blocking(move || archive.store().map(|store| size_limit(store.index().bytes(), usable_bytes(&dir), budget)));
+        let Ok(Ok(bytes_max)) = limit.await else { return };
         for numbers in missing.into_iter().rev() {
-            if let Err(error) = cluster.pull_audit(&address, numbers, config.audit.disk).await {
+            if let Err(error) = cluster.pull_audit(&address, numbers, bytes_max).await {
                 tracing::debug!(%error, %address, "cannot fetch audit entries; will retry");
             }
         }
     }
+}
+
+/// Returns the size up to which older entries are fetched. A new node with a small disk must keep space for its log.
+fn size_limit(stored: u64, usable: u64, budget: u64) -> u64 {
+    if usable == 0 { 0 } else { budget.min(stored.saturating_add(usable)) }
 }
 
 /// Brings the copy in the backup directory up to date, and repairs the archive from it. Waits for both disks.
@@ -78,8 +87,19 @@ pub(crate) fn back_up(cluster: &Cluster, config: &NodeConfig) -> io::Result<()> 
     let store = archive.store()?;
     let copy = Store::at(&config.backup.dir.join(format!("{}-{}", copies::dir_name(site_id), config.name)))?;
     copy.delete_before(store.index().start())?;
-    if config.backup.dir.starts_with(&config.data_dir) && crate::reserve::is_low_on_space(&config.data_dir) {
+    let needed = store.index().bytes().saturating_sub(copy.index().bytes());
+    if config.backup.dir.starts_with(&config.data_dir) && needed > usable_bytes(&config.data_dir) {
         return Err(io::Error::other("the remaining disk space is reserved for the log"));
     }
     copy.copy_from(&store, u64::MAX).and(store.import(&copy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn older_entries_do_not_take_the_space_of_the_log() {
+        assert_eq!([0, 30, u64::MAX].map(|usable| size_limit(10, usable, 100)), [0, 40, 100]);
+    }
 }
