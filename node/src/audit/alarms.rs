@@ -7,6 +7,8 @@ use std::time::Duration;
 
 const FAULT: &str = "audit-archive";
 const BUDGET: &str = "audit-budget";
+/// The start of the budget alarm's text.
+const BUDGET_TEXT: &str = "the audit archive uses";
 /// The budget alarm is raised at this use, as the history's is. A fifth of the default budget holds four million entries.
 const RAISE_PERCENT: u64 = 80;
 /// It ends below this use, so that a file that expires does not toggle it.
@@ -27,14 +29,12 @@ pub struct AuditFindings {
 }
 
 impl AuditFindings {
-    /// Adds the findings to a node's other reports. An alarm with several findings is active if one of them is.
+    /// Adds the findings to a node's other reports.
     pub(crate) fn add_to(self, reports: &mut Vec<(AlarmId, bool, String)>, level: FeatureLevel, node: &Name) {
         for (kind, finding) in [(BUDGET, self.budget), (FAULT, self.fault)] {
             let (Some(alarm), Some((is_active, text))) = (alarm_id(kind, level, node), finding) else { continue };
-            match reports.iter().position(|report| report.0 == alarm) {
-                Some(at) if !reports[at].1 => reports[at] = (alarm, is_active, text),
-                None if is_active || level >= FeatureLevel::Four => reports.push((alarm, is_active, text)),
-                _ => {}
+            if is_active || level >= FeatureLevel::Four {
+                reports.push((alarm, is_active, text));
             }
         }
     }
@@ -48,14 +48,14 @@ fn alarm_id(kind: &str, level: FeatureLevel, node: &Name) -> Option<AlarmId> {
 /// Checks whether the site has committed the node's budget alarm.
 pub(super) fn is_budget_announced(machine: &Machine, node: &Name) -> bool {
     let Some(id) = alarm_id(BUDGET, machine.feature_level(), node) else { return false };
-    machine.alarm(&id).is_some_and(|alarm| alarm.reported().active.is_some())
+    machine.alarm(&id).is_some_and(|alarm| alarm.reported().active.is_some() && alarm.text.contains(BUDGET_TEXT))
 }
 
 pub(super) fn check_budget(bytes: u64, bytes_max: u64, previous: &Finding) -> Finding {
     let percent = bytes.saturating_mul(100) / bytes_max.max(1);
     let threshold = if matches!(previous, Some((true, _))) { CLEAR_PERCENT } else { RAISE_PERCENT };
     let text = format!(
-        "the audit archive uses {percent} % of its budget; above 100 %, its oldest entries are deleted: raise `disk` under [audit] in node.toml"
+        "{BUDGET_TEXT} {percent} % of its budget; above 100 %, its oldest entries are deleted: raise `disk` under [audit] in node.toml"
     );
     Some((percent >= threshold, text))
 }

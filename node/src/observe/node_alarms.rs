@@ -4,6 +4,7 @@
 //!
 //! The checks are level-triggered. Each result is compared with the replicated state, and reported again until the two agree.
 
+use super::alarm_changes;
 use super::clock_jump::{self, JumpWatch};
 use super::disk_usage::DiskUsage;
 use super::host_services::{self, hung_disk};
@@ -18,7 +19,6 @@ use labkeeper_host::hang::{BACKUP_DISK, HISTORY_DISK};
 use labkeeper_keys::ConnectionLimit;
 use labkeeper_machine::access::AccessCommand;
 use labkeeper_machine::alarms::AlarmCommand;
-use labkeeper_machine::text::MESSAGE_LEN_MAX;
 use labkeeper_machine::{FeatureLevel, LogCommand};
 use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
 use labkeeper_proto::v1;
@@ -128,7 +128,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             let mut reports: Vec<_> = reports.into_iter().flatten().chain(of_host).collect();
             let audit = context.audit_findings.borrow().clone();
             audit.add_to(&mut reports, context.cluster.read(labkeeper_machine::Machine::feature_level), &context.config.name);
-            report_changes(&context, session, reports.into_iter()).await;
+            report_changes(&context, session, reports).await;
             report_listen_scope(&context).await;
         }
     };
@@ -191,12 +191,12 @@ fn check_other_site(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, Strin
         .then(|| (alarm, report.is_some(), report.unwrap_or_default()))
 }
 
-/// Checks whether this node has recently found its snapshot file damaged. Returns `None` below feature level 4.
+/// Checks whether this node has recently found its snapshot file damaged. Below feature level 4, the disk alarm reports that.
 fn check_snapshot(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
-    let alarm = AlarmId::system(&Name::new("snapshot-damaged").ok()?, &context.config.name);
     let text = context.cluster.snapshot_damage().map(|cause| format!("check its disk: its snapshot had to be rewritten ({cause})"));
     let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Four);
-    has_feature_level.then(|| (alarm, text.is_some(), text.unwrap_or_default()))
+    let alarm = AlarmId::system(&Name::new(if has_feature_level { "snapshot-damaged" } else { "disk" }).ok()?, &context.config.name);
+    (has_feature_level || text.is_some()).then(|| (alarm, text.is_some(), text.unwrap_or_default()))
 }
 
 /// Checks whether the certificate in `listen.http_cert` expires soon. Returns `None` below feature level 3.
@@ -269,14 +269,15 @@ fn used_fraction(space: v1::DiskSpace) -> f64 {
 }
 
 /// Reports the alarms whose state differs from the replicated state.
-async fn report_changes(context: &NodeAlarmsContext, session: SessionId, findings: impl Iterator<Item = (AlarmId, bool, String)>) {
-    let mut changes: Vec<_> = findings.filter(|(alarm, is_active, _)| is_reported_active(&context.cluster, alarm) != *is_active).collect();
+async fn report_changes(context: &NodeAlarmsContext, session: SessionId, findings: Vec<(AlarmId, bool, String)>) {
+    let changes = alarm_changes::changes(findings, |id| {
+        let alarm = context.cluster.read(|machine| machine.alarm(id))?;
+        alarm.reported().active.is_some().then(|| alarm.text.clone())
+    });
     if changes.is_empty() {
         return;
     }
-    for (alarm, is_active, text) in &mut changes {
-        // A long path or name must not make the state machine reject all reports.
-        text.truncate(text.floor_char_boundary(MESSAGE_LEN_MAX));
+    for (alarm, is_active, text) in &changes {
         tracing::warn!(%alarm, found = *is_active, text = text.as_str(), "node alarm changed");
     }
     report(context, LogCommand::Alarm(AlarmCommand::ReportSystem { node: context.me, session, reports: changes })).await;
