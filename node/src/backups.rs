@@ -8,8 +8,8 @@
 use crate::reserve;
 use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
-use labkeeper_host::clock;
 use labkeeper_host::hang::BACKUP_DISK;
+use labkeeper_host::{clock, slowest_sync};
 use labkeeper_machine::text::MESSAGE_LEN_MAX;
 use labkeeper_model::{CommandId, ErrorCode, Name, Timestamp};
 use labkeeper_raft::run_blocking;
@@ -27,6 +27,10 @@ use tokio::time::{sleep, timeout};
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The time after which a backup is reported as hung. Writing 35 MB to a network share at 2 Mbit/s and reading it back takes five minutes.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
+/// The pause before each probe of a directory whose operation is still running. Most backups end sooner, and need no probe.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// The time after which a probe counts as hung. At 2 Mbit/s, each of its four requests may wait 4 s behind a megabyte of the backup.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long one round keeps starting new copies of history files. This keeps the first copy of a large history from delaying the state
 /// backups.
 const COPY_TIME_BUDGET: Duration = Duration::from_secs(60);
@@ -82,12 +86,27 @@ pub(crate) async fn run(config: Arc<NodeConfig>, status: Arc<StatusSource>, alar
 /// Waits for an operation on a directory, and raises the alarm if it hangs. It does not retry, because that would only block another
 /// thread.
 async fn report_if_hung<T>(work: impl Future<Output = T>, dir: &Path, alarm: &BackupAlarm) -> T {
+    let probe = || {
+        let dir = dir.to_owned();
+        spawn_blocking(move || slowest_sync(&dir))
+    };
     let mut work = std::pin::pin!(work);
-    loop {
-        if let Ok(done) = timeout(BACKUP_TIMEOUT, &mut work).await {
-            return done;
+    tokio::select! {
+        done = &mut work => return done,
+        () = wait_until_hung(probe) => {}
+    }
+    alarm.send_replace(Some((true, alarm_text(&[format!("access to {} has timed out: check the disk or its mount", dir.display())]))));
+    work.await
+}
+
+/// Returns when a probe gets no response, or after [`BACKUP_TIMEOUT`]. The probes distinguish a hung disk from a long operation.
+async fn wait_until_hung<F: Future>(probe: impl Fn() -> F) {
+    let deadline = tokio::time::Instant::now() + BACKUP_TIMEOUT;
+    while tokio::time::Instant::now() < deadline {
+        sleep(PROBE_INTERVAL).await;
+        if timeout(PROBE_TIMEOUT, probe()).await.is_err() {
+            return;
         }
-        alarm.send_replace(Some((true, alarm_text(&[format!("access to {} has timed out", dir.display())]))));
     }
 }
 
@@ -169,4 +188,18 @@ fn list_backups(dir: &Path, node: &Name, now: Timestamp) -> io::Result<Vec<(Time
     let mut backups: Vec<_> = paths.into_iter().filter_map(|path| Some((created(&path)?, path))).collect();
     backups.sort();
     Ok(backups)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn hung_disk_is_reported_long_before_a_slow_backup() {
+        let soon = 2 * PROBE_INTERVAL + PROBE_TIMEOUT;
+        let slow = || sleep(PROBE_TIMEOUT / 2);
+        assert!(timeout(soon, wait_until_hung(std::future::pending::<()>)).await.is_ok());
+        assert!(timeout(BACKUP_TIMEOUT - soon, wait_until_hung(slow)).await.is_err());
+        assert!(timeout(BACKUP_TIMEOUT + soon, wait_until_hung(slow)).await.is_ok());
+    }
 }
