@@ -49,6 +49,9 @@ use tokio_util::sync::CancellationToken;
 const RESTARTS_MAX: u32 = 5;
 /// The window in which restarts are counted.
 const RESTART_PERIOD: Duration = Duration::from_secs(30);
+/// How long a shutdown waits for the last write of the history. The write then continues in the background. After slow devices, a longer
+/// wait would leave no time to hand over the only vote.
+const RECORDER_SHUTDOWN: Duration = Duration::from_secs(2);
 
 /// The warning that a node and the demo show at startup if this binary was built without the web UI.
 pub const MISSING_UI_WARNING: Option<&str> = if labkeeper_ui::UI_PRESENT {
@@ -104,7 +107,7 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
     let telemetry =
         vec![node.worker("relay", NodeContext::relay), node.worker("peers", NodeContext::peers), node.worker("rate", NodeContext::rate)];
     let history = vec![
-        node.worker("recorder", NodeContext::recorder),
+        ChildSpec { shutdown: RECORDER_SHUTDOWN, ..node.worker("recorder", NodeContext::recorder) },
         node.worker("fetcher", NodeContext::fetcher),
         #[cfg(any(feature = "postgres", feature = "nats"))]
         node.output_worker("sinks", |node, ctx| labkeeper_outputs::sinks::run(node.sinks(), ctx)),

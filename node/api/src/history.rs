@@ -168,7 +168,7 @@ impl History {
             series.sort();
             series.dedup();
         }
-        let positions = request.positions.then(|| self.recorder.end_positions());
+        let positions = request.positions.then(|| labkeeper_raft::run_blocking(|| self.recorder.end_positions()));
         Ok(ResolvedQuery { series, from_ms: request.from_unix_ms, to_ms, points_max: request.points_max, positions })
     }
 

@@ -68,7 +68,8 @@ impl History {
         // Skip the days before the first file, so that a request for years of history does not iterate over empty days.
         let segments =
             queries.iter().flat_map(|query| &query.former_names).map(|former| former.series.tag.segment()).chain([segment.as_str()]);
-        let first_day = day_of(from_ms).max(segments.map(|segment| self.recorder.first_day(segment)).min().unwrap_or(i64::MAX));
+        let first_day = day_of(from_ms)
+            .max(labkeeper_raft::run_blocking(|| segments.map(|segment| self.recorder.first_day(segment)).min()).unwrap_or(i64::MAX));
         for day in first_day..=day_of(to_ms - 1) {
             let span = (from_ms.max(day * DAY_MS), to_ms.min((day + 1) * DAY_MS));
             let mut remaining = queries.clone();

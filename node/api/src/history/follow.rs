@@ -62,7 +62,7 @@ impl History {
         let permit = self.followers.clone().try_acquire_owned().map_err(limit_error)?;
         let positions = match request.positions.as_slice() {
             [] if request.everything => FollowPositions::new(),
-            [] => self.recorder.end_positions(),
+            [] => labkeeper_raft::run_blocking(|| self.recorder.end_positions()),
             requested => requested
                 .iter()
                 .map(|position| {

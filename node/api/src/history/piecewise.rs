@@ -39,7 +39,8 @@ impl PiecewiseReader {
         options: QueryOptions,
     ) -> Result<QueryResult, ApiError> {
         let names = query.former_names.iter().map(|former| &former.series).chain([&query.series]);
-        let first_day = names.map(|series| self.recorder.first_day(series.tag.segment())).min().unwrap_or(i64::MAX);
+        let first_day =
+            labkeeper_raft::run_blocking(|| names.map(|series| self.recorder.first_day(series.tag.segment())).min()).unwrap_or(i64::MAX);
         let first_ms = first_day.saturating_mul(DAY_MS);
         let mut total = QueryResult::default();
         let mut at_ms = from_ms;

@@ -53,7 +53,8 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
             }
         }
         // This waits while the journal is replayed from the disk.
-        labkeeper_raft::run_blocking(|| recorder.set_complete(is_complete));
+        let target = recorder.clone();
+        let _ = spawn_blocking(move || target.set_complete(is_complete)).await;
         // Compare again when the recorder detects missing data or the timeout expires.
         let _ = timeout(if is_complete { COMPARE_INTERVAL } else { retry_delay }, recorder.wait_for_missing_data()).await;
         retry_delay = if is_complete { RETRY_DELAY_MIN } else { (retry_delay * 2).min(COMPARE_INTERVAL) };
