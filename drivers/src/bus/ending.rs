@@ -192,6 +192,7 @@ impl<D: Driver + 'static> BusLoop<D> {
         match self.driver.inherit(&mut old.driver, &unchanged).await {
             Ok(()) if self.driver.is_connected() => {
                 self.scheduler.inherit_link(&mut old.scheduler);
+                self.address_check = std::mem::take(&mut old.address_check);
                 self.mark_connected();
             }
             // The next request connects.

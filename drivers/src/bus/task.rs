@@ -18,6 +18,7 @@ use super::timer::{FAST_POLL_MAX, SLOT_ORIGIN, Timer, now};
 use crate::driver::{Driver, DriverError};
 use crate::health::{HealthState, OFFLINE_AFTER};
 use crate::scheduler::{BusAction, Scheduler};
+use labkeeper_host::resolver::AddressCheck;
 use labkeeper_model::Name;
 use labkeeper_model::site::DeviceSpec;
 use std::sync::Arc;
@@ -57,6 +58,7 @@ pub(super) struct BusLoop<D: Driver> {
     pub(super) shared: Arc<BusShared>,
     /// The reason why a request was interrupted. It ends the run like a fault of the driver.
     pub(super) interruption: Option<String>,
+    pub(super) address_check: AddressCheck,
     is_fast: bool,
     priority_jobs_in_a_row: u32,
     commands_in_a_row: u32,
@@ -104,6 +106,7 @@ impl<D: Driver> BusLoop<D> {
             scheduler,
             shared,
             interruption: None,
+            address_check: AddressCheck::default(),
             is_fast,
             priority_jobs_in_a_row: 0,
             commands_in_a_row: 0,
@@ -123,6 +126,7 @@ impl<D: Driver> BusLoop<D> {
             self.inherit(kept).await;
         }
         while self.shared.queues.is_newest(generation) && !self.shared.ending.begun.is_cancelled() {
+            self.close_if_address_is_outdated();
             for heartbeat in 0..self.heartbeats.len() {
                 if self.heartbeats[heartbeat].due <= now() {
                     progress();
@@ -223,8 +227,22 @@ impl<D: Driver> BusLoop<D> {
         self.driver.quiet_until().into_iter().fold(now(), Instant::max)
     }
 
-    /// Returns whether the peer has closed the connection while it was idle, and discards the connection if so. This is not an error.
+    /// Closes a connection that may lead to another device, and returns whether it has done so.
+    fn close_if_address_is_outdated(&mut self) -> bool {
+        let is_outdated = self.driver.is_connected() && self.address_check.take_outdated();
+        if is_outdated {
+            tracing::warn!(devices = ?self.names(), "the connection used an outdated address of the host name; connecting again");
+            self.held.clear();
+            self.discard_closed_connection();
+        }
+        is_outdated
+    }
+
+    /// Returns whether the connection has ended while it was idle, and discards it if so. This is not an error.
     pub(super) fn was_closed_idle(&mut self) -> bool {
+        if self.close_if_address_is_outdated() {
+            return true;
+        }
         let at = now();
         let is_closed = if self.driver.is_connected() {
             self.scheduler.is_idle(at) && self.driver.is_closed_by_peer()
@@ -247,6 +265,8 @@ impl<D: Driver> BusLoop<D> {
         self.held.clear();
         self.shared.stats.lock().connects += 1;
         self.shared.stats.lock().is_connecting = true;
+        let peer = self.shared.spec.gate().map_or(self.shared.spec.address.as_str(), |(_, gate)| gate);
+        self.address_check.begin(peer).await;
         let outcome = match self.shared.may_connect() {
             Ok(()) => self.driver.connect().await,
             Err(reason) => Err(DriverError::unreachable(format!("not allowed to connect: {reason}"))),

@@ -1,7 +1,10 @@
 //! Resolves host names for connections to nodes and devices (ADR 0065). A connection uses the last address of a name. Look-ups run on
 //! threads of their own, and continue when their caller gives up.
 
+mod address_check;
 mod cache;
+
+pub use address_check::AddressCheck;
 
 use crate::hang;
 use cache::Cache;
@@ -71,18 +74,22 @@ pub async fn resolve(address: &str, connect_timeout: Duration) -> io::Result<Vec
     let Some((name, port)) = name_and_port(address) else {
         return Ok(vec![address.parse::<SocketAddr>().map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?]);
     };
-    let mut finished = FINISHED.subscribe();
     let wait = STATE.lock().cache.request(name, Instant::now()).min(connect_timeout / 10 * 9);
-    STATE.lock().start_thread();
-    if !wait.is_zero() {
-        let _ = timeout(wait, finished.wait_for(|()| !STATE.lock().cache.is_pending(name))).await;
-    }
+    wait_for_look_up(name, wait).await;
     let mut addresses = STATE.lock().cache.addresses(name);
     if addresses.is_empty() {
         return Err(io::Error::other(format!("{}; check the name and this host's name servers (DNS)", STATE.lock().cache.failure(name))));
     }
     addresses.iter_mut().for_each(|address| address.set_port(port));
     Ok(addresses)
+}
+
+async fn wait_for_look_up(name: &str, wait: Duration) {
+    let mut finished = FINISHED.subscribe();
+    STATE.lock().start_thread();
+    if !wait.is_zero() {
+        let _ = timeout(wait, finished.wait_for(|()| !STATE.lock().cache.is_pending(name))).await;
+    }
 }
 
 /// Starts the regular look-up of a name if it is due, so that its address is known before a connection needs it. Never waits.

@@ -58,6 +58,18 @@ impl Cache {
         }
     }
 
+    /// Like [`Cache::request`], for the known name of a device. Even a recent address is confirmed, unless the name server is slow.
+    pub(super) fn request_confirmation(&mut self, name: &str, now: Instant) -> Duration {
+        let host = self.queue_if_older(name, RECONNECT_INTERVAL, now);
+        host.queued.filter(|_| !host.was_slow).map_or(Duration::ZERO, |queued| CONFIRM_WAIT.saturating_sub(now - queued))
+    }
+
+    /// Returns the addresses if the last look-up has succeeded, and no other is pending.
+    pub(super) fn confirmed(&self, name: &str) -> Option<Vec<SocketAddr>> {
+        let host = self.hosts.get(name)?;
+        (host.queued.is_none() && host.finished.is_some() && host.error.is_none()).then(|| host.addresses.clone())
+    }
+
     /// Queues the regular look-up of a configured name, if it is due.
     pub(super) fn refresh(&mut self, name: &str, now: Instant) {
         let has_failed = self.hosts.get(name).is_some_and(|host| host.was_slow || host.error.is_some());
@@ -183,5 +195,17 @@ mod tests {
         cache.restore("gauge", address(1));
         assert!((0..HOSTS_MAX).all(|number| cache.request(&format!("typo{number}"), now) == Duration::MAX));
         assert_eq!((cache.hosts.len(), cache.addresses("gauge")), (HOSTS_MAX, vec![address(1)]));
+    }
+
+    #[test]
+    fn failed_look_up_does_not_confirm_the_address_of_a_device() {
+        let (mut cache, start) = (Cache::default(), Instant::now());
+        cache.restore("plc", address(1));
+        look_up(&mut cache, Err("no network".into()), start);
+        assert_eq!(cache.confirmed("plc"), None);
+        let later = start + RECONNECT_INTERVAL;
+        assert_eq!([later, later + CONFIRM_WAIT].map(|now| cache.request_confirmation("plc", now)), [CONFIRM_WAIT, Duration::ZERO]);
+        look_up(&mut cache, Ok(vec![address(2)]), later);
+        assert_eq!(cache.confirmed("plc"), Some(vec![address(2)]));
     }
 }
