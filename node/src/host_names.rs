@@ -33,6 +33,12 @@ pub(crate) fn configured(machine: &Machine, me: NodeId) -> BTreeSet<String> {
     nodes.chain(devices).filter_map(|address| resolver::name_and_port(address)).map(|(name, _)| name.to_owned()).collect()
 }
 
+/// Returns the names whose addresses are saved. The only voter calls its own name before its election, to detect a clone.
+fn to_save(machine: &Machine, me: NodeId) -> BTreeSet<String> {
+    let own = machine.nodes().get(&me).and_then(|node| resolver::name_and_port(&node.grpc));
+    configured(machine, me).into_iter().chain(own.map(|(name, _)| name.to_owned())).collect()
+}
+
 /// Refreshes and saves the addresses until the task is cancelled.
 pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, ctx: Context) -> Result<(), ChildError> {
     ctx.ready();
@@ -40,7 +46,7 @@ pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, ctx: Context) -> Re
     let mut has_warned = false;
     while ctx.token().run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some() {
         let Some(me) = cluster.identity() else { continue };
-        let names = cluster.read(|machine| configured(machine, me.node_id));
+        let names = cluster.read(|machine| to_save(machine, me.node_id));
         for name in &names {
             resolver::refresh(name);
         }
@@ -60,4 +66,21 @@ pub(crate) async fn run(cluster: Cluster, data_dir: PathBuf, ctx: Context) -> Re
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, NodeInfo};
+    use labkeeper_model::{Name, Timestamp};
+
+    #[test]
+    fn own_name_is_saved_but_raises_no_alarm() {
+        let (name, grpc, http) = (Name::new("a").unwrap(), "a:7600".into(), "http://a:7680".into());
+        let node = NodeInfo { name, instance: [1; 16], grpc, http, reach: vec!["*".into()], driver_digests: [].into() };
+        let mut machine = Machine::new();
+        let initialize = LogCommand::InitializeSite { site_id: [1; 16], node, level: FeatureLevel::Four };
+        machine.apply(EntryStamp { index: 1, time: Timestamp(1), term: 1 }, initialize).reply.unwrap();
+        assert!(to_save(&machine, NodeId(1)).contains("a") && configured(&machine, NodeId(1)).is_empty());
+    }
 }
