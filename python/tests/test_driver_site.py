@@ -85,7 +85,7 @@ def test_python_driver_behaves_like_any_other_device(start, instrument):
     instrument.twin.level = b"7"
     good(lab, "hall/valve/level", lambda level: level == 7)
     assert good(lab, "hall/valve/pid") == pid
-    assert "a print harms nothing" in (site.nodes["lab-a"].dir / "log").read_text()
+    until(lambda: "a print harms nothing" in (site.nodes["lab-a"].dir / "log").read_text(), "the print is logged")
     site.apply(site_toml(gauge=("Gauge", "own")))
     until(lambda: state_of(pid) == "Z", "the process has ended with its device")
 

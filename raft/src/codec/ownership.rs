@@ -222,4 +222,13 @@ mod tests {
         assert!(cause_from_wire("cause", 0).is_err());
         assert!(cause_from_wire("cause", 12).is_err());
     }
+
+    #[test]
+    fn session_with_a_lapse_matches_golden_bytes() {
+        use prost::Message as _;
+        let golden: &[u8] = &[0x3a, 0, 0xd0, 0x0a, 5];
+        let (node, session) = session_from_wire(v1::SessionRecord::decode(golden).expect("a record")).expect("a session");
+        assert_eq!(session.lapse, Duration::from_nanos(5));
+        assert_eq!(sessions_to_wire(&BTreeMap::from([(node, session)]))[0].encode_to_vec(), golden);
+    }
 }

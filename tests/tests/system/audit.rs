@@ -97,7 +97,16 @@ async fn reason_survives_a_sweep_a_damaged_file_and_a_restore() -> anyhow::Resul
     std::fs::remove_dir_all(cluster.nodes[0].data_dir())?;
     let restored = run_line(&mut cluster, 0, "labkeeper backup verify site.lkb && labkeeper restore site.lkb --yes").await?.with_code(0)?;
     ensure!(restored.err.contains("the archive of the audit entries 1 to "), "{}", restored.err);
+    let config = std::fs::read_to_string(cluster.nodes[0].config())?;
+    std::fs::write(cluster.nodes[0].config(), config + "\n[audit]\ndisk = '0MB'\n[backup]\ndir = 'share'\nevery = '2s'\n")?;
     cluster.nodes[0].start().await?;
+    // A mistyped budget raises the alarm, and deletes nothing yet.
+    crate::backups::wait_for_transition(&cluster.nodes[0].client, "system/audit-budget/lab-a", "RAISED").await?;
+    wait::until("the automatic backup's copy", 2 * wait::SOON, || async {
+        let mut copies = std::fs::read_dir(cluster.dir().join("share"))?.flatten();
+        copies.any(|copy| copy.path().join("000000000001-000000001000.lka").exists()).then_some(()).context("not copied")
+    })
+    .await?;
     let export = "labkeeper audit export > all.jsonl && labkeeper audit verify all.jsonl && grep thermocouple all.jsonl";
     run_line(&mut cluster, 0, export).await?.with_code(0)?;
     cluster.finish()

@@ -145,7 +145,7 @@ async fn rtu_through_a_serial_gate_interoperates_and_survives_takeover() -> anyh
     nemesis.run(&mut cluster, &[Step::Freeze(Victim::Node(owner))]).await?;
     until_controlled(&cluster.clients_except(owner), &tag, 2, Instant::now()).await?;
     let reset_line = format!("epoch={epoch} node={}: reset", cluster.nodes[owner].name);
-    ensure!(gate.log().contains(&reset_line), "no {reset_line:?} in\n{}", gate.log_tail(20));
+    wait::until(&reset_line, wait::SOON, || async { gate.log().contains(&reset_line).then_some(()).context(gate.log_tail(20)) }).await?;
     nemesis.run(&mut cluster, &[Step::Unfreeze]).await?;
     cluster.wait_segments_at_home().await?;
     assert_eq!(device.read(&case.layout).await?, 2);
