@@ -108,6 +108,7 @@ pub fn drift(drift: &Drift) -> v1::TagDrift {
 pub fn hold(hold: &Hold) -> v1::TagHold {
     let reason = match hold.reason {
         HoldReason::Restored => v1::TagHoldReason::Restored,
+        HoldReason::Outage => v1::TagHoldReason::Outage,
         HoldReason::Policy => v1::TagHoldReason::Policy,
         HoldReason::Dangerous => v1::TagHoldReason::Dangerous,
     };

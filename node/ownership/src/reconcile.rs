@@ -72,7 +72,7 @@ fn override_of(machine: &Machine, path: &TagPath, spec: &TagSpec) -> PolicyOverr
         PolicyOverride::Held
     } else if was_forced() || machine.interlocks_of(path).any(|(_, interlock)| may_force(interlock)) {
         PolicyOverride::Forced
-    } else if machine.hold(path).is_some() {
+    } else if machine.hold(path).is_some() || machine.has_fault_outdated_reassert(path) {
         PolicyOverride::Held
     } else {
         PolicyOverride::Free

@@ -45,6 +45,7 @@ pub(super) fn hold_to_wire(tag: &TagPath, hold: &Hold) -> v1::HoldRecord {
         tag: tag.to_string(),
         dangerous: hold.reason == HoldReason::Dangerous,
         restored: hold.reason == HoldReason::Restored,
+        outage: hold.reason == HoldReason::Outage,
         epoch: hold.epoch.0,
         since_unix_ns: hold.since.0,
         actual: hold.actual.as_ref().map(Into::into),
@@ -55,6 +56,7 @@ pub(super) fn hold_from_wire(record: v1::HoldRecord) -> Result<(TagPath, Hold), 
     let reason = match (record.restored, record.dangerous) {
         (true, _) => HoldReason::Restored,
         (false, true) => HoldReason::Dangerous,
+        (false, false) if record.outage => HoldReason::Outage,
         (false, false) => HoldReason::Policy,
     };
     let hold = Hold { reason, epoch: Epoch(record.epoch), since: Timestamp(record.since_unix_ns), actual: value_opt(record.actual)? };

@@ -12,6 +12,7 @@
 //! Work that is being checked or is paused is *suspended*: none of its commands is written. Other commands and safe values are not
 //! affected. The state machine has no readings, so the leader reads the devices and reports the result.
 
+mod reassert;
 mod resolve;
 mod work;
 
@@ -21,7 +22,7 @@ use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Reply};
 use crate::text::{MESSAGE_LEN_MAX, duration, truncate};
 use crate::{CommandKind, FeatureLevel, Machine, RampState, TagCommand};
-use labkeeper_alarm::Ack;
+use labkeeper_alarm::{Ack, Alarm};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, CommandState, LogIndex, Name, TagPath, Timestamp};
 use std::collections::BTreeMap;
@@ -181,6 +182,11 @@ impl Machine {
         }
     }
 
+    fn comm_fault_of(&self, tag: &TagPath) -> Option<&Alarm> {
+        let id = AlarmId::comm_fault(&Name::new(tag.segment()).ok()?, &Name::new(tag.device()).ok()?);
+        self.alarms.get(&id).map(|alarm| &**alarm)
+    }
+
     fn has_lease_at(&self, segment: &str, time: Timestamp) -> bool {
         let session = self.stored_ownership(segment).owner.and_then(|owner| self.sessions.get(&owner));
         session.is_some_and(|session| time <= session.renewed.saturating_add(session.terms.lease))
@@ -215,6 +221,7 @@ impl Machine {
 
     /// Drops the records of work that has ended, and updates the alarm. It runs after every command.
     pub(crate) fn update_outages(&mut self, effects: &mut Vec<Effect>) {
+        self.update_outage_hold_alarm(effects);
         let runs = &self.runs;
         self.outages.programs.retain(|device, sent| runs.get(device).is_some_and(|run| run.id == sent.run && run.end.is_none()));
         if self.outages.work.is_empty() {

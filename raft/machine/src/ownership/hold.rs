@@ -5,6 +5,7 @@
 //!   free ---------------------------------------------> held ------------------------------> free
 //!            takeover = "hold" and it may have been written
 //!            dangerous, protected by the lease alone, and the previous owner was lost
+//!            takeover = "reassert" after a long outage: see `outage`
 //!            or a restore: see `recovery`
 //! ```
 //!
@@ -64,6 +65,10 @@ impl Machine {
         let may_have_been_written = previous_epoch > Epoch(0) && self.setpoints.contains_key(path);
         // A hold persists across further takeovers.
         let earlier = self.holds.get(path).map(|hold| hold.reason);
+        let takeover = self.takeovers_of(path.segment()).next();
+        if earlier.is_none() && takeover.is_some_and(|takeover| self.is_too_late_to_reassert(path, takeover.began())) {
+            return Some(HoldReason::Outage);
+        }
         earlier.or((tag.takeover == Takeover::Hold && may_have_been_written).then_some(HoldReason::Policy))
     }
 

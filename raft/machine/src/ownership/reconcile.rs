@@ -42,6 +42,7 @@ impl Machine {
         self.audit_reconciled(segment, &accepted);
         for (tag, outcome) in accepted {
             self.detect_lease_loss(&tag, &outcome, epoch, effects);
+            let outcome = self.review_outage_hold(&tag, outcome, epoch);
             self.store_outcome(tag, outcome, epoch, effects);
         }
         Ok(Reply::Reported { refused })

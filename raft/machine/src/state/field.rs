@@ -88,6 +88,8 @@ pub enum HoldReason {
     Dangerous,
     /// The site was restored, so the tag's setpoint and safe value may be outdated. Not even an interlock writes to it.
     Restored,
+    /// The tag has `takeover = "reassert"`, and control has returned too late for that.
+    Outage,
 }
 
 impl HoldReason {
@@ -96,6 +98,7 @@ impl HoldReason {
     pub const fn describe(self) -> &'static str {
         match self {
             Self::Restored => "restored from an older state of the site",
+            Self::Outage => "not written again after a long outage",
             Self::Policy => "declared to be held after a takeover",
             Self::Dangerous => "dangerous, and nothing but the lease keeps a lost owner's late write away",
         }

@@ -6,7 +6,7 @@ use labkeeper_machine::restores::{RestoreRequest, RestoreRow, RestoreState};
 use labkeeper_machine::runs::RunAppend;
 use labkeeper_machine::{
     AlarmCommand, CommandReport, ConditionReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RampOp, RampState,
-    RequestOrigin, SetpointRequest,
+    ReconcileOutcome, RequestOrigin, SetpointRequest,
 };
 use labkeeper_model::site::{
     Access, DeviceSpec, DriverKind, PythonOptions, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
@@ -295,5 +295,34 @@ fn nothing_waits_if_unattended_or_below_level_four() {
         let mut lab = Lab::with(level, SiteSpec { resume_unattended, ..site(Takeover::Adopt) });
         lab.restart_after(DAYS_S);
         assert!(lab.is_all_running());
+    }
+}
+
+#[test]
+fn reassert_waits_for_a_user_after_a_long_outage() {
+    for is_device_late in [false, true] {
+        let mut lab = Lab::with(FeatureLevel::Four, site(Takeover::Reassert));
+        let is_held = |lab: &Lab, tag| lab.machine.hold(&path(tag)).is_some();
+        lab.restart_after(2);
+        assert!(!is_held(&lab, "pump"), "a failover reasserts");
+        if is_device_late {
+            lab.report_fault(AlarmReport::Active { severity: 1, value: None });
+            assert!(!lab.machine.has_fault_outdated_reassert(&path("pump")));
+            lab.now = lab.after(DAYS_S);
+            lab.apply(LogCommand::FireTimers).expect("timers");
+            assert!(lab.machine.has_fault_outdated_reassert(&path("pump")));
+        } else {
+            lab.restart_after(DAYS_S);
+            lab.restart_after(2);
+            assert!(is_held(&lab, "pump") && is_held(&lab, "cooling"));
+        }
+        let read = |tag, value| (path(tag), ReconcileOutcome::Held { actual: Value::F64(value) });
+        let (epoch, outcomes) = (lab.machine.ownership("hall").epoch, vec![read("pump", 0.0), read("cooling", 5.0)]);
+        lab.apply(LogCommand::ReportReconciled { node: NODE, segment: "hall".into(), epoch, outcomes }).expect("a report");
+        let alarm = AlarmId::parse("system/outage/holds").expect("an id");
+        let has_alarm = |lab: &Lab| lab.machine.alarm(&alarm).is_some_and(|alarm| alarm.condition.is_active());
+        assert!(is_held(&lab, "pump") && !is_held(&lab, "cooling") && has_alarm(&lab));
+        lab.request(Operation::ReleaseHold { tag: path("pump"), adopt: None }).expect("confirmed");
+        assert!(!has_alarm(&lab));
     }
 }

@@ -64,6 +64,7 @@ pub(super) fn describe_hold(number: i32) -> &'static str {
     match v1::TagHoldReason::try_from(number).unwrap_or_default() {
         v1::TagHoldReason::Unspecified => "held after a takeover",
         v1::TagHoldReason::Restored => "held since the site was restored",
+        v1::TagHoldReason::Outage => "held, and not written again after a long outage",
         v1::TagHoldReason::Policy => "held after a takeover, as configured",
         v1::TagHoldReason::Dangerous => {
             "held after a takeover: the tag is dangerous, and its device cannot reject a late write from a previous owner"
