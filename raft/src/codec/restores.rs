@@ -23,6 +23,7 @@ pub(super) fn start_to_wire(request: &RestoreRequest, actor: String, reason: Str
         undoes: request.undoes.map(|id| id.0.to_vec()),
         deadline_unix_ns: request.deadline.0,
         rows: request.rows.iter().map(row_to_wire).collect(),
+        equal_rows: request.equal_rows.iter().map(row_to_wire).collect(),
         actor,
         reason,
     }
@@ -40,6 +41,7 @@ fn request_from_wire(record: v1::StartRestoreRecord) -> Result<(RestoreRequest, 
         undoes: record.undoes.map(|id| command_id("restore.undoes", &id)).transpose()?,
         deadline: Timestamp(record.deadline_unix_ns),
         rows: record.rows.into_iter().map(row_from_wire).collect::<Result<_, _>>()?,
+        equal_rows: record.equal_rows.into_iter().map(row_from_wire).collect::<Result<_, _>>()?,
     };
     Ok((request, RequestOrigin::new(record.actor, record.reason)))
 }
@@ -136,7 +138,14 @@ mod tests {
             revision: Revision(3),
         };
         let preset = Name::new("night").expect("a name");
-        RestoreRequest { id: CommandId([1; 16]), preset, undoes: Some(CommandId([2; 16])), deadline: Timestamp(4), rows: vec![row] }
+        RestoreRequest {
+            id: CommandId([1; 16]),
+            preset,
+            undoes: Some(CommandId([2; 16])),
+            deadline: Timestamp(4),
+            rows: vec![row],
+            equal_rows: vec![],
+        }
     }
 
     #[test]
@@ -147,6 +156,15 @@ mod tests {
             assert_eq!(command::decode(&bytes), Ok(original));
             assert_eq!(levels::required_level(&bytes).map(|requirement| requirement.level), Ok(FeatureLevel::Three));
         }
+    }
+
+    #[test]
+    fn equal_rows_round_trip_and_require_level_4() {
+        let original =
+            Operation::StartRestore(RestoreRequest { equal_rows: request().rows, ..request() }).into_command(RequestOrigin::new("ann", ""));
+        let bytes = command::encode(&original);
+        assert_eq!(command::decode(&bytes), Ok(original));
+        assert_eq!(levels::required_level(&bytes).map(|requirement| requirement.level), Ok(FeatureLevel::Four));
     }
 
     #[test]

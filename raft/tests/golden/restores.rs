@@ -18,7 +18,14 @@ fn request() -> RestoreRequest {
         revision: Revision(3),
     };
     let preset = Name::new("night").expect("a name");
-    RestoreRequest { id: CommandId([1; 16]), preset, undoes: Some(CommandId([2; 16])), deadline: Timestamp(4), rows: vec![row] }
+    RestoreRequest {
+        id: CommandId([1; 16]),
+        preset,
+        undoes: Some(CommandId([2; 16])),
+        deadline: Timestamp(4),
+        rows: vec![row],
+        equal_rows: vec![],
+    }
 }
 
 #[test]

@@ -71,7 +71,7 @@ pub(super) fn is_length_unknown(tags: &Tags, outage: &Outage) -> bool {
 
 /// Returns whether the takeover policies that write to the work's tags have been applied. An earlier reading would soon be outdated.
 fn are_policies_applied(machine: &Machine, work: &Work) -> bool {
-    machine.commands_of(work).keys().all(|tag| {
+    machine.tags_to_check(work).iter().all(|tag| {
         let writes = machine.site().tag(tag).is_some_and(|(_, spec)| matches!(spec.takeover, Takeover::Safe | Takeover::Reassert));
         !writes || machine.takeovers().rfind(|takeover| takeover.segment == tag.segment()).is_none_or(|takeover| takeover.report.is_some())
     })

@@ -39,7 +39,7 @@ impl LabValue {
 }
 
 /// Returns whether `actual` would verify a write of `wanted`.
-pub(super) fn is_equal(tag: &TagPath, spec: &TagSpec, wanted: &Value, actual: &Value) -> bool {
+pub(crate) fn is_equal(tag: &TagPath, spec: &TagSpec, wanted: &Value, actual: &Value) -> bool {
     let [wanted, actual] = [wanted, actual].map(|value| spec.coerce(value).unwrap_or_else(|_| value.clone()));
     let verification = Name::new(tag.tag()).ok().and_then(|name| spec.verification(&name, &wanted));
     wanted.within(&actual, verification.map_or(0.0, |verify| verify.tolerance))

@@ -4,7 +4,7 @@
 
 pub(crate) mod capture;
 pub(crate) mod compare;
-mod lab;
+pub(crate) mod lab;
 pub(crate) mod restores;
 
 use crate::commit::Proposals;

@@ -1,7 +1,7 @@
 //! Starts, lists and cancels restores. The state machine runs them (ADR 0045).
 
-use super::lab::lab_values;
-use super::{label, row_from_wire, try_catch_up};
+use super::lab::{is_equal, lab_values};
+use super::{label, load, row_from_wire, try_catch_up};
 use crate::commit::{Proposals, commit_and_wait};
 use crate::error::ApiError;
 use crate::pagination::PageBudget;
@@ -44,10 +44,29 @@ pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest)
     if cluster.read(Machine::feature_level) < FeatureLevel::Three {
         return Err(ApiError::new(ErrorCode::LevelNeeded, "restoring a preset needs feature level 3"));
     }
-    let paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
+    let mut paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
+    // Clients omit the rows that are equal. The restore still relies on them.
+    let mut omitted = Vec::new();
+    if undoes.is_none() && cluster.read(Machine::feature_level) >= FeatureLevel::Four {
+        omitted = load(cluster, &request.name).map(|(saved, _)| saved.rows).unwrap_or_default();
+        omitted.retain(|row| paths.insert(row.tag.clone()));
+    }
     let lab = lab_values(&services.tags, paths).await;
     let site = cluster.read(|machine| machine.site().clone());
-    let mut restore = RestoreRequest { id, preset, undoes, deadline: clock::now().saturating_add(START_DEADLINE), rows: Vec::new() };
+    let mut restore = RestoreRequest {
+        id,
+        preset,
+        undoes,
+        deadline: clock::now().saturating_add(START_DEADLINE),
+        rows: Vec::new(),
+        equal_rows: Vec::new(),
+    };
+    for PresetRow { tag, value, unit, wait } in omitted {
+        let Some(((_, spec), known)) = site.tag(&tag).zip(lab.get(&tag)) else { continue };
+        if !known.is_in_progress && known.reading.as_ref().is_some_and(|reading| is_equal(&tag, spec, &value, reading)) {
+            restore.equal_rows.push(RestoreRow { tag, value, unit, wait, before: None, revision: known.revision });
+        }
+    }
     for PresetRow { tag, value, unit, wait } in rows {
         let known = lab.get(&tag).cloned().unwrap_or_default();
         let before = site.tag(&tag).and_then(|(_, spec)| known.current(&tag, spec)).or(known.setpoint.as_ref()).cloned();

@@ -1,5 +1,6 @@
 //! Gives ramps, restores and runs one interface: whether they are in progress, which tags they use, and which commands they have sent.
 
+use crate::restores::RestoreRow;
 use crate::{ClientRequest, FeatureLevel, Machine, Operation, RampState, TagCommand};
 use labkeeper_model::{CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value};
 use std::collections::BTreeMap;
@@ -106,8 +107,21 @@ impl Machine {
         }
     }
 
+    /// Returns the rows that a restore has omitted because the lab already had their values.
+    #[must_use]
+    pub fn equal_rows_of(&self, work: &Work) -> &[RestoreRow] {
+        let Work::Restore(id) = work else { return &[] };
+        self.find_restore(id).map(|restore| restore.request.equal_rows.as_slice()).unwrap_or_default()
+    }
+
+    /// Returns the tags on whose values work relies so far.
+    #[must_use]
+    pub fn tags_to_check(&self, work: &Work) -> Vec<TagPath> {
+        self.commands_of(work).into_keys().chain(self.equal_rows_of(work).iter().map(|row| row.tag.clone())).collect()
+    }
+
     pub(super) fn tags_used_by(&self, work: &Work) -> Vec<TagPath> {
-        self.tags_to_start(work).into_iter().chain(self.commands_of(work).into_keys()).collect()
+        self.tags_to_start(work).into_iter().chain(self.tags_to_check(work)).collect()
     }
 
     pub(super) fn running_tag(&self, program: &Name) -> Option<TagPath> {

@@ -55,6 +55,8 @@ pub struct RestoreRequest {
     /// The request is rejected if it is committed after this time.
     pub deadline: Timestamp,
     pub rows: Vec<RestoreRow>,
+    /// The preset's other rows whose values the lab already had. They are never written, but are checked after an outage.
+    pub equal_rows: Vec<RestoreRow>,
 }
 
 impl RestoreRequest {
@@ -170,6 +172,7 @@ impl Machine {
             return Ok(Reply::Done);
         }
         self.check_restore(&request, &origin.actor)?;
+        request.equal_rows.truncate(RESTORE_ROWS_MAX.saturating_sub(request.rows.len()));
         for row in &mut request.rows {
             row.unit = self.site.tag(&row.tag).map(|(_, spec)| spec.unit.clone()).unwrap_or_default();
         }

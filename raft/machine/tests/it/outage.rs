@@ -96,7 +96,14 @@ impl Lab {
             revision: Revision(0),
         };
         let rows = ["cooling", "heater", "gas"].map(row).into();
-        let restore = RestoreRequest { id: CommandId([0xff; 16]), preset: name("heat"), undoes: None, deadline: lab.after(10), rows };
+        let restore = RestoreRequest {
+            id: CommandId([0xff; 16]),
+            preset: name("heat"),
+            undoes: None,
+            deadline: lab.after(10),
+            rows,
+            equal_rows: vec![],
+        };
         lab.request(Operation::StartRestore(restore)).expect("a restore");
         lab.report("cooling", CommandState::Verified);
         lab.report("heater", CommandState::Dispatched);

@@ -126,7 +126,7 @@ impl Lab {
             revision: self.machine.setpoint(&path(tag)).map_or(Revision(0), |setpoint| setpoint.revision),
         };
         let rows = tags.iter().map(row).collect();
-        RestoreRequest { id: CommandId([id; 16]), preset: name("night"), undoes: None, deadline: self.deadline(), rows }
+        RestoreRequest { id: CommandId([id; 16]), preset: name("night"), undoes: None, deadline: self.deadline(), rows, equal_rows: vec![] }
     }
 
     fn start(&mut self, id: u8, tags: &[&str]) -> Result<(), ErrorCode> {

@@ -18,7 +18,14 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
         rows.into_iter().map(row).collect::<Vec<_>>()
     });
     let start = (id(), rows, actor(), text()).prop_map(|(id, rows, actor, reason)| {
-        let request = RestoreRequest { id, preset: Name::new("night").expect("a name"), undoes: None, deadline: Timestamp(i64::MAX), rows };
+        let request = RestoreRequest {
+            id,
+            preset: Name::new("night").expect("a name"),
+            undoes: None,
+            deadline: Timestamp(i64::MAX),
+            rows,
+            equal_rows: vec![],
+        };
         Operation::StartRestore(request).into_command(RequestOrigin::new(actor, reason))
     });
     let cancel = (id(), actor()).prop_map(|(id, actor)| Operation::CancelRestore { id }.into_command(RequestOrigin::new(actor, "")));
