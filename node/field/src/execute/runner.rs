@@ -253,7 +253,7 @@ impl Runner {
                 return Err(reason);
             }
             if is_suspended(&segment, &record) {
-                return Err("it waits after an outage; see `labkeeper outage`".into());
+                return Err("it waits until its devices have been checked after an outage; see `labkeeper outage`".into());
             }
             if may_execute(&segment, &record, &precondition) {
                 Ok(())

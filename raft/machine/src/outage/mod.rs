@@ -92,17 +92,32 @@ impl Machine {
     }
 
     /// Returns whether a command must not be written now. A stop, an action that has started, and a ramp that a user has paused or stopped
-    /// follow their own rules.
+    /// follow their own rules. A safe value without a ramp never waits.
     #[must_use]
     pub fn is_suspended(&self, record: &TagCommand) -> bool {
-        if self.outages.work.is_empty() {
+        let is_ramp_suspended = !self.outages.work.is_empty() && self.suspension(&Work::Ramp(record.tag.clone())).is_some();
+        if !is_ramp_suspended && self.suspended_sender(record).is_none() && !self.awaits_end_of_fault(record) {
             return false;
         }
-        let is_exempt = match record.kind {
-            CommandKind::Action => record.state() != CommandState::Committed || self.is_stop(record),
-            CommandKind::Setpoint => self.ramp_of(record).is_some_and(|ramp| ramp.state != RampState::Ramping),
-        };
-        !is_exempt && (self.suspension(&Work::Ramp(record.tag.clone())).is_some() || self.suspended_sender(record).is_some())
+        if record.kind == CommandKind::Action {
+            return record.state() == CommandState::Committed && !self.is_stop(record);
+        }
+        let is_safe = self.site.tag(&record.tag).is_some_and(|(_, spec)| {
+            spec.ramp_rate(record.ramp_per_s).is_none() && record.accepted.as_ref().is_some_and(|value| spec.is_safe(value))
+        });
+        !is_safe && self.ramp_of(record).is_none_or(|ramp| ramp.state == RampState::Ramping)
+    }
+
+    /// Returns whether a setpoint is for a faulty device on whose other values its sender relies. The device may be restarting, and would
+    /// get the retry before the end of its fault is committed. A device with an `alive` tag may need a write in order to run again.
+    fn awaits_end_of_fault(&self, record: &TagCommand) -> bool {
+        let has_senders = !self.outages.programs.is_empty() || self.restores.iter().any(|restore| restore.ended.is_none());
+        let is_faulty = has_senders
+            && record.kind == CommandKind::Setpoint
+            && self.comm_fault_of(&record.tag).is_some_and(|fault| fault.condition.is_active())
+            && self.site.tag(&record.tag).is_some_and(|(device, _)| device.alive.is_none());
+        let is_sibling = |tag: &TagPath| tag.device() == record.tag.device() && *tag != record.tag;
+        is_faulty && self.work_using(is_sibling).iter().any(|work| self.commands_of(work).get(&record.tag) == Some(&record.id))
     }
 
     /// Suspends the work that uses the segment of the newest takeover.
@@ -120,7 +135,13 @@ impl Machine {
     pub(crate) fn suspend_for_fault(&mut self, alarm: &AlarmId, is_active: bool, since: Timestamp, effects: &mut Vec<Effect>) {
         let Some((segment, device)) = alarm.as_str().strip_suffix("/comm-fault").and_then(|path| path.split_once('/')) else { return };
         for work in self.work_using(|tag| tag.segment() == segment && tag.device() == device) {
-            if !is_active || matches!(work, Work::Ramp(_)) {
+            let is_affected = match work {
+                Work::Ramp(_) => true,
+                Work::Program(_) => !is_active,
+                // An earlier row may have switched on the device of a later one.
+                Work::Restore(_) => !is_active && self.tags_to_check(&work).iter().any(|tag| tag.device() == device),
+            };
+            if is_affected {
                 self.suspend(work, since, false, effects);
             }
         }

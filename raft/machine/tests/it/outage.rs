@@ -26,7 +26,12 @@ fn name(text: &str) -> Name {
 }
 
 fn path(tag: &str) -> TagPath {
-    TagPath::parse(&format!("hall/{}/{tag}", if tag == "running" { "anneal" } else { "psu" })).expect("a path")
+    let device = match tag {
+        "running" => "anneal",
+        "gas" => "valve",
+        _ => "psu",
+    };
+    TagPath::parse(&format!("hall/{device}/{tag}")).expect("a path")
 }
 
 fn program() -> Work {
@@ -44,6 +49,7 @@ fn site(takeover: Takeover) -> SiteSpec {
         value_type,
         ramp_per_s,
         takeover,
+        safe: (value_type == ValueType::F32).then_some(Value::F64(0.0)),
         ..TagSpec::default()
     };
     let rates = [("cooling", None), ("heater", Some(1.0)), ("gas", None), ("pump", None), ("voltage", None), ("field", Some(1.0))];
@@ -56,7 +62,8 @@ fn site(takeover: Takeover) -> SiteSpec {
         tags: [(name("running"), tag(ValueType::Bool, None))].into_iter().collect(),
         ..DeviceSpec::default()
     };
-    let devices = [(name("psu"), psu), (name("anneal"), anneal)].into();
+    let valve = DeviceSpec { address: "127.0.0.1:503".into(), ..psu.clone() };
+    let devices = [(name("psu"), psu), (name("valve"), valve), (name("anneal"), anneal)].into();
     SiteSpec { segments: [(name("hall"), SegmentSpec::default())].into(), devices, ..SiteSpec::default() }
 }
 
@@ -127,8 +134,12 @@ impl Lab {
     }
 
     fn set(&mut self, tag: &str, actor: &str) {
+        self.set_to(tag, 5.0, actor);
+    }
+
+    fn set_to(&mut self, tag: &str, value: f64, actor: &str) {
         let (id, deadline) = (CommandId(u128::from(self.machine.applied()).to_be_bytes()), self.after(10));
-        let request = SetpointRequest { id, tag: path(tag), value: Value::F64(5.0), expected_revision: None, deadline, ramp_per_s: None };
+        let request = SetpointRequest { id, tag: path(tag), value: Value::F64(value), expected_revision: None, deadline, ramp_per_s: None };
         self.apply(Operation::Setpoint(request).into_command(RequestOrigin::new(actor, ""))).expect("a command");
     }
 
@@ -142,8 +153,8 @@ impl Lab {
         self.apply(LogCommand::ReportCommands { node: NODE, reports: vec![report] }).expect("a report");
     }
 
-    fn report_fault(&mut self, report: AlarmReport) {
-        let reports = vec![ConditionReport { alarm: AlarmId::comm_fault(&name("hall"), &name("psu")), at: self.now, report }];
+    fn report_fault(&mut self, device: &str, report: AlarmReport) {
+        let reports = vec![ConditionReport { alarm: AlarmId::comm_fault(&name("hall"), &name(device)), at: self.now, report }];
         let epoch = self.machine.ownership("hall").epoch;
         self.apply(LogCommand::Alarm(AlarmCommand::Report { node: NODE, segment: "hall".into(), epoch, reports })).expect("a report");
         self.now = self.after(60);
@@ -246,10 +257,10 @@ fn outages_without_a_check_between_them_add_up() {
 fn long_fault_of_a_device_is_an_outage() {
     let mut lab = Lab::new();
     lab.now = lab.after(1);
-    lab.report_fault(AlarmReport::Active { severity: 1, value: None });
+    lab.report_fault("psu", AlarmReport::Active { severity: 1, value: None });
     assert!(lab.is_blocked("heater") && lab.machine.suspension(&program()).is_none());
     lab.now = lab.after(DAYS_S);
-    lab.report_fault(AlarmReport::Clear { value: None });
+    lab.report_fault("psu", AlarmReport::Clear { value: None });
     assert!(lab.is_all_paused());
 }
 
@@ -313,7 +324,7 @@ fn reassert_waits_for_a_user_after_a_long_outage() {
         lab.restart_after(2);
         assert!(!is_held(&lab, "pump"), "a failover reasserts");
         if is_device_late {
-            lab.report_fault(AlarmReport::Active { severity: 1, value: None });
+            lab.report_fault("psu", AlarmReport::Active { severity: 1, value: None });
             assert!(!lab.machine.has_fault_outdated_reassert(&path("pump")));
             lab.now = lab.after(DAYS_S);
             lab.apply(LogCommand::FireTimers).expect("timers");
@@ -332,4 +343,36 @@ fn reassert_waits_for_a_user_after_a_long_outage() {
         lab.request(Operation::ReleaseHold { tag: path("pump"), adopt: None }).expect("confirmed");
         assert!(!has_alarm(&lab));
     }
+}
+
+#[test]
+fn retry_does_not_reach_a_restarted_device_before_the_check() {
+    let mut lab = Lab::new();
+    lab.now = lab.after(1);
+    lab.report_fault("psu", AlarmReport::Active { severity: 1, value: None });
+    lab.set("voltage", "program hall/anneal");
+    lab.set("gas", "program hall/anneal");
+    assert!(lab.is_blocked("voltage") && !lab.is_blocked("gas"));
+    lab.report_fault("psu", AlarmReport::Clear { value: None });
+    assert!(lab.is_blocked("voltage"));
+    lab.report_checks(lab.checks(""));
+    assert!(lab.is_all_running() && !lab.is_blocked("voltage"));
+}
+
+#[test]
+fn fault_of_a_device_that_a_restore_has_not_reached_is_no_outage() {
+    let mut lab = Lab::new();
+    lab.now = lab.after(1);
+    lab.report_fault("valve", AlarmReport::Active { severity: 1, value: None });
+    lab.now = lab.after(600);
+    lab.report_fault("valve", AlarmReport::Clear { value: None });
+    assert!(lab.is_all_running());
+}
+
+#[test]
+fn paused_program_can_write_a_safe_value() {
+    let mut lab = Lab::new();
+    lab.restart_after(DAYS_S);
+    lab.set_to("voltage", 0.0, "program hall/anneal");
+    assert!(lab.is_all_paused() && !lab.is_blocked("voltage"));
 }
