@@ -155,6 +155,13 @@ impl SetpointJob {
         self.is_readback_final = true;
     }
 
+    /// Continues the verification of a written command with the time that is left, instead of starting it again.
+    pub fn continue_verification(&mut self, record: &TagCommand) {
+        if let Some((CommandState::Written, at)) = record.steps.last() {
+            self.phase = Phase::Verifying { until: at.saturating_add(self.verify_timeout()) };
+        }
+    }
+
     /// Creates a job that only verifies a value, which the device accepted at time `at`. Used at the end of a ramp.
     #[must_use]
     pub fn verify_only(record: &TagCommand, wanted: Value, verification: Option<Verify>, epoch: Epoch, at: Timestamp) -> Self {

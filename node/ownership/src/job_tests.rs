@@ -334,3 +334,12 @@ fn time_correction_keeps_the_remaining_time_of_a_verification() {
     assert!(matches!(job.handle(reads(15.0, 501_900), ms(501_900)), Next::Read(_)));
     assert_eq!(job.handle(reads(15.0, 502_100), ms(502_100)), Next::End);
 }
+
+#[test]
+fn continued_verification_ends_at_its_original_time() {
+    let mut job = job(CommandState::Written, verify(), true);
+    job.continue_verification(&record(CommandState::Written));
+    assert_eq!(job.start(ms(1_500)), Next::Read(Duration::ZERO));
+    assert!(matches!(job.handle(reads(15.0, 1_900), ms(1_900)), Next::Read(_)));
+    assert_eq!(job.handle(reads(15.0, 2_100), ms(2_100)), Next::End);
+}

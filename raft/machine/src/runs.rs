@@ -114,7 +114,7 @@ impl Run {
         }
     }
 
-    /// Keeps the time that is left of each wait when the site time is corrected. The other times are records, and stay unchanged.
+    /// Keeps the time that is left of each wait when the site time is corrected. The steps' other times stay unchanged.
     pub(crate) fn correct_times(&mut self, correction: TimeStep) {
         for step in self.steps.iter_mut().filter(|step| !step.has_ended()) {
             if let Some(deadline) = &mut Arc::make_mut(step).deadline {

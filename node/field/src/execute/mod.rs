@@ -54,7 +54,10 @@ impl Execution {
             return Some(Self::Ramp(Box::new(RampRun { job: ramp_job, target, position, verification })));
         }
         let readback = verification.as_ref().map(|verify| verify.readback.clone());
-        let job = SetpointJob::new(record, target, verification, segment.epoch, is_inherited);
+        let mut job = SetpointJob::new(record, target, verification, segment.epoch, is_inherited);
+        if is_inherited && segment.context.cluster.read(|machine| machine.has_kept_owner(&segment.name)) {
+            job.continue_verification(record);
+        }
         Some(Self::Setpoint(Box::new(job), readback))
     }
 

@@ -97,6 +97,14 @@ impl Machine {
         self.time_corrections
     }
 
+    /// Returns whether a segment's owner got its epoch directly from itself, as it does when the time is set back.
+    #[must_use]
+    pub fn has_kept_owner(&self, segment: &str) -> bool {
+        self.takeovers_of(segment).next().is_some_and(|takeover| {
+            takeover.cause == TakeoverCause::Released && takeover.from == Some(takeover.to) && takeover.ended == Some(takeover.assigned)
+        })
+    }
+
     /// Sets the time. A request that has not seen the latest correction is a retry or a duplicate, and changes nothing.
     pub(crate) fn correct_time(
         &mut self,
@@ -146,6 +154,12 @@ impl Machine {
         self.restores.iter_mut().for_each(|restore| Arc::make_mut(restore).correct_times(step));
         self.notifications.correct_times(step);
         self.runs.values_mut().for_each(|run| run.correct_times(step));
+        if step.level >= FeatureLevel::Four {
+            // An outage counts only from the start of a run, and a reading only from the date of a setpoint.
+            step.adjust_dates(self.runs.values_mut().map(|run| &mut run.started));
+            let later = self.setpoints.values_mut().filter(|setpoint| setpoint.time > Some(step.to));
+            step.adjust_dates(later.filter_map(|setpoint| Arc::make_mut(setpoint).time.as_mut()));
+        }
         step.adjust_timers(self.keys.invites.iter_mut().map(|invite| &mut invite.expires));
         step.adjust_timers(self.uploads.values_mut().map(|upload| &mut upload.updated));
         step.adjust_dates([&mut self.access.unauthenticated_refusals.since, &mut self.access.authenticated_refusals.since]);

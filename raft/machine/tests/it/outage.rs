@@ -376,3 +376,16 @@ fn paused_program_can_write_a_safe_value() {
     lab.set_to("voltage", 0.0, "program hall/anneal");
     assert!(lab.is_all_paused() && !lab.is_blocked("voltage"));
 }
+
+#[test]
+fn setting_the_time_back_hides_no_outage_and_no_lost_setpoint() {
+    let mut lab = Lab::new();
+    let to = Timestamp::from_millis(1_000);
+    lab.request(Operation::CorrectTime { to, corrections: 0 }).expect("corrected");
+    lab.now = to;
+    lab.report_checks(lab.checks(""));
+    assert!(lab.is_all_running() && lab.machine.has_kept_owner("hall"));
+    assert_eq!(lab.machine.setpoint(&path("pump")).expect("a setpoint").time, Some(to));
+    lab.restart_after(600);
+    assert!(lab.is_all_paused() && !lab.machine.has_kept_owner("hall"));
+}
