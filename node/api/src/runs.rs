@@ -32,9 +32,10 @@ pub(crate) async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Resu
         return Err(ApiError::new(ErrorCode::UnknownScope, format!("{device} is not a device of this site")));
     }
     let limit = if request.limit == 0 { PAGE_STEPS_MAX } else { request.limit.min(PAGE_STEPS_MAX) };
+    // This is read first, so that a run that is shown as resumed has its extended waits.
+    let suspended = cluster.read(|machine| machine.suspension(&Work::Program(device.clone())).is_some());
     let found = cluster.read(|machine| machine.program_run(&device).map(|run| (page(run, request.from, limit), run.steps.len())));
     let Some((run, step_count)) = found else { return Ok(v1::GetRunResponse::default()) };
-    let suspended = cluster.read(|machine| machine.suspension(&Work::Program(device.clone())).is_some());
     Ok(v1::GetRunResponse { suspended, run: Some(run_to_wire(&device, &run)), step_count: u32::try_from(step_count).unwrap_or(u32::MAX) })
 }
 

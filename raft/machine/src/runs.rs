@@ -114,6 +114,17 @@ impl Run {
         }
     }
 
+    /// Gives each wait the time that it had left at `stopped`. A running process sees the extension in `wait_ms`, and needs no site time.
+    pub(crate) fn extend_waits(&mut self, stopped: Timestamp, now: Timestamp) {
+        for step in self.steps.iter_mut().filter(|step| !step.has_ended()).map(Arc::make_mut) {
+            let (Some(deadline), Some(wait_ms)) = (&mut step.deadline, &mut step.wait_ms) else { continue };
+            let left = deadline.saturating_since(stopped).min(Duration::from_millis(*wait_ms));
+            let extension = now.saturating_add(left).saturating_since(*deadline);
+            *deadline = deadline.saturating_add(extension);
+            *wait_ms = wait_ms.saturating_add(u64::try_from(extension.as_millis()).unwrap_or(u64::MAX));
+        }
+    }
+
     /// Keeps the time that is left of each wait when the site time is corrected. The steps' other times stay unchanged.
     pub(crate) fn correct_times(&mut self, correction: TimeStep) {
         for step in self.steps.iter_mut().filter(|step| !step.has_ended()) {

@@ -36,6 +36,7 @@ pub(super) fn outages_to_wire(outages: &Outages) -> Vec<v1::OutageRecord> {
             work: work.to_string(),
             id: outage.id.clone(),
             since_unix_ns: outage.since.0,
+            waits_stopped_unix_ns: outage.waits_stopped.0,
             index: outage.index,
             follows_restart: outage.follows_restart,
             paused,
@@ -58,13 +59,14 @@ pub(super) fn program_commands_to_wire(outages: &Outages) -> Vec<v1::ProgramComm
 
 pub(super) fn state_from_wire(records: Vec<v1::OutageRecord>, commands: Vec<v1::ProgramCommandRecord>) -> Result<Outages, ConvertError> {
     let mut outages = Outages::default();
-    for v1::OutageRecord { work, id, since_unix_ns, index, follows_restart, paused, continued_after_ns } in records {
+    for v1::OutageRecord { work, id, since_unix_ns, waits_stopped_unix_ns, index, follows_restart, paused, continued_after_ns } in records {
         let state = match (paused, continued_after_ns) {
             (Some(cause), _) => OutageState::Paused(cause),
             (None, Some(length)) => OutageState::Continued(Duration::from_nanos(length)),
             (None, None) => OutageState::Checking,
         };
-        outages.work.insert(work_from_wire(&work)?, Outage { id, since: Timestamp(since_unix_ns), index, follows_restart, state });
+        let (since, waits_stopped) = (Timestamp(since_unix_ns), Timestamp(waits_stopped_unix_ns));
+        outages.work.insert(work_from_wire(&work)?, Outage { id, since, waits_stopped, index, follows_restart, state });
     }
     for record in commands {
         let device = Name::new(&record.device).map_err(|error| ConvertError::new("device", error.to_string()))?;
@@ -100,7 +102,10 @@ mod tests {
                 assert_eq!(levels::required_level(&bytes).expect("known fields").level, FeatureLevel::Four);
                 assert_eq!(command::decode(&bytes), Ok(sent));
             }
-            outages.work.insert(work, Outage { id: "first".into(), since: Timestamp(5), index: 3, follows_restart: true, state });
+            outages.work.insert(
+                work,
+                Outage { id: "first".into(), since: Timestamp(5), waits_stopped: Timestamp(6), index: 3, follows_restart: true, state },
+            );
         }
         let dump = Dump { feature_level: FeatureLevel::Four, outages, ..Dump::default() };
         assert_eq!(snapshot::decode(&snapshot::encode(&dump)).expect("a snapshot").outages, dump.outages);

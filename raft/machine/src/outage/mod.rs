@@ -47,6 +47,8 @@ pub struct Outage {
     pub id: String,
     /// When control was lost.
     pub since: Timestamp,
+    /// If a program is paused, its waits do not count from this time on. It moves with their deadlines when the time is corrected.
+    pub waits_stopped: Timestamp,
     /// The log entry that requested the check.
     pub index: LogIndex,
     /// Whether an owner was started during an outage of this work. Its clock may not have counted the time without power.
@@ -159,7 +161,10 @@ impl Machine {
         // An outage lasts until a check has passed, however often the owner changes.
         let since = self.suspension(&work).map_or(since, |earlier| earlier.since.min(since)).max(started);
         let follows_restart = follows_restart || self.outages.work.get(&work).is_some_and(|earlier| earlier.follows_restart);
-        self.outages.work.insert(work.clone(), Outage { id, since, index: self.applied, follows_restart, state: OutageState::Checking });
+        let waits_stopped = self.suspension(&work).map_or(since, |earlier| earlier.waits_stopped);
+        self.outages
+            .work
+            .insert(work.clone(), Outage { id, since, waits_stopped, index: self.applied, follows_restart, state: OutageState::Checking });
         self.pause_if_too_long(&work, self.time.saturating_since(since), effects);
     }
 
@@ -189,9 +194,11 @@ impl Machine {
         }
         let mut lengths = Vec::new();
         for (work, outage) in &mut self.outages.work {
+            outage.waits_stopped.0 = outage.waits_stopped.0.saturating_add(to.0.saturating_sub(from.0));
             if to < from || !outage.follows_restart {
                 outage.since.0 = outage.since.0.saturating_add(to.0.saturating_sub(from.0));
             } else if let OutageState::Continued(length) = &mut outage.state {
+                outage.waits_stopped = to;
                 *length = length.saturating_add(to.saturating_since(from));
                 lengths.push((work.clone(), *length));
             } else {

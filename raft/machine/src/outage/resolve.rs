@@ -56,6 +56,12 @@ impl Machine {
     fn resume_work(&mut self, work: &Work, actor: &str, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
         self.check_parent(work)?;
         self.check_work_may_write(work, actor).map_err(|(code, message)| Rejection::new(code, message))?;
+        if let Work::Program(device) = work
+            && let Some(outage) = self.outages.work.get(work)
+            && let Some(run) = self.runs.get_mut(device)
+        {
+            run.extend_waits(outage.waits_stopped, self.time);
+        }
         let tags: Vec<TagPath> = self.unwritten_commands_of(work).iter().map(|record| record.tag.clone()).collect();
         for resumed in tags.iter().cloned().map(Work::Ramp).chain([work.clone()]) {
             if let Some(outage) = self.outages.work.get_mut(&resumed) {

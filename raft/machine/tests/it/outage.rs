@@ -3,7 +3,7 @@
 use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::outage::{OutageCheck, Work};
 use labkeeper_machine::restores::{RestoreRequest, RestoreRow, RestoreState};
-use labkeeper_machine::runs::RunAppend;
+use labkeeper_machine::runs::{RunAppend, RunStep};
 use labkeeper_machine::{
     AlarmCommand, CommandReport, ConditionReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RampOp, RampState,
     ReconcileOutcome, RequestOrigin, SetpointRequest,
@@ -89,8 +89,8 @@ impl Lab {
         lab.machine = Machine::restore(dump);
         lab.restart_after(0);
 
-        let run =
-            RunAppend { device: name("anneal"), run: "1".into(), attempt: 1, writer: "a".into(), code: "v1".into(), step: None, end: None };
+        let step = Some(RunStep { kind: "sleep".into(), state: "running".into(), wait_ms: Some(1_000_000), ..RunStep::default() });
+        let run = RunAppend { device: name("anneal"), run: "1".into(), attempt: 1, writer: "a".into(), code: "v1".into(), step, end: None };
         lab.request(Operation::AppendRun(run)).expect("a run");
         lab.set("pump", "program hall/anneal");
         lab.report("pump", CommandState::Verified);
@@ -388,4 +388,22 @@ fn setting_the_time_back_hides_no_outage_and_no_lost_setpoint() {
     assert_eq!(lab.machine.setpoint(&path("pump")).expect("a setpoint").time, Some(to));
     lab.restart_after(600);
     assert!(lab.is_all_paused() && !lab.machine.has_kept_owner("hall"));
+}
+
+#[test]
+fn dwell_counts_a_failover_but_not_a_pause() {
+    let left_s = |lab: &Lab| {
+        let run = lab.machine.program_run(&name("anneal")).expect("a run");
+        run.steps[0].deadline.expect("a deadline").saturating_since(lab.now).as_secs()
+    };
+    for outage in [Lab::restart_after, Lab::correct_time_by] {
+        let mut lab = Lab::new();
+        lab.restart_after(100);
+        lab.report_checks(lab.checks(""));
+        assert_eq!(left_s(&lab), 900);
+        outage(&mut lab, DAYS_S);
+        lab.now = lab.after(3_600);
+        lab.resolve(program(), true).expect("resumed");
+        assert_eq!(left_s(&lab), 900);
+    }
 }
