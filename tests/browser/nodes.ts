@@ -155,6 +155,7 @@ export async function setpointAt(fraction: number): Promise<number> {
 export interface SiteConfig {
   timezone?: string;
   phoneWrites?: boolean;
+  resumeWithinMs?: string;
   classes?: Record<string, object>;
   devices: Record<string, { tags: Record<string, { display?: object; alarms?: { class?: string }[] }> }>;
 }

@@ -212,7 +212,7 @@ impl Machine {
 
     fn comm_fault_of(&self, tag: &TagPath) -> Option<&Alarm> {
         let id = AlarmId::comm_fault(&Name::new(tag.segment()).ok()?, &Name::new(tag.device()).ok()?);
-        self.alarms.get(&id).map(|alarm| &**alarm)
+        self.alarms.records().get(&id).map(|alarm| &**alarm)
     }
 
     fn has_lease_at(&self, segment: &str, time: Timestamp) -> bool {
@@ -242,7 +242,7 @@ impl Machine {
         let detail = format!("paused: {cause}");
         self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "outage", target: &work.audit_target(), detail, reason: "" });
         // An earlier acknowledgement does not cover this work, so the alarm gets a new occurrence at the end of the entry.
-        if AlarmId::parse(ALARM).and_then(|id| self.alarms.get(&id)).is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. })) {
+        if AlarmId::parse(ALARM).and_then(|id| self.alarms.records().get(&id)).is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. })) {
             self.set_outage_alarm(false, effects);
         }
     }
