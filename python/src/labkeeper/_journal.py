@@ -142,7 +142,7 @@ class Journal:
         """The code with which the run started."""
         self.ending: tuple[str, str] | None = None
         """The final state and message, if an earlier process has ended the run."""
-        self.is_stored = self.is_full = False
+        self.is_stored = self.is_full = self._is_suspended = False
         self.written_at = lab._monotonic()
         try:
             stored = self._read(device=device, limit=1, linearizable=True).run
@@ -179,6 +179,25 @@ class Journal:
             if not defer:
                 self._flush()
 
+    def wait_while_suspended(self) -> bool:
+        """Waits while the site suspends the run after an outage. Returns whether the last write had found it suspended."""
+        if not self._is_suspended:
+            return False
+        while self._read(device=self._identity["device"], limit=1).suspended:
+            self._lab._pause(POLL_EVERY_S)
+        self._is_suspended = False
+        return True
+
+    def refresh_wait(self, step: Step) -> None:
+        """Learns whether the run is suspended, and by how much a pause has extended this wait."""
+        if not self.is_stored or step.number < 0 or step.wait is None or step.deadline is None:
+            return
+        page = self._read(device=self._identity["device"], limit=1, **{"from": step.number})
+        self._is_suspended = page.suspended
+        for stored in page.run.steps:
+            if stored.repeats == step.repeats and (extension := (stored.wait_ms - round(step.wait * 1e3)) / 1e3) > 0:
+                step.wait, step.deadline = step.wait + extension, step.deadline + extension
+
     def count(self) -> int:
         """Returns the number of the next step."""
         return self._count if self.is_stored else 0
@@ -210,6 +229,7 @@ class Journal:
         fields |= self._identity | {"actor": session.actor}
         response = retry(lambda: self._lab._execute(session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)))
         self.is_full, self.written_at = response.full, self._lab._monotonic()
+        self._is_suspended = response.suspended
         return response
 
     def _read(self, **fields: Any) -> Message:

@@ -147,6 +147,8 @@ class Run:
         if not failure and (abandoned := next((step for step in self.journal.steps if "abandoned" in step.replay), None)):
             failure = f"{abandoned.name}: {_CLEANUP_IN_DOUBT}"
         state = "failed" if failure else "stopped" if is_stopped else "done"
+        if state == "done" and self._wait_after_outage() and not self._program.running:
+            state = "stopped"
         self.journal.end(state, failure, report)
         return state, failure
 
@@ -247,8 +249,16 @@ class Run:
             self._fail(f"{DIVERGED}: {found} instead of {expected if isinstance(expected, str) else _label(expected)}{after}; {remedy}")
         self._check_stop()
 
+    def _wait_after_outage(self) -> bool:
+        """Waits until the run may continue. Returns whether it had to wait. A cleanup gets its full time again."""
+        has_waited = self.journal.wait_while_suspended()
+        if has_waited and self._cleanup_deadline is not None:
+            self._cleanup_deadline = self._lab._monotonic() + seconds(self._program.cleanup_timeout)
+        return has_waited
+
     def _prepare_resume(self) -> str:
         """Decides whether the replay must end in a stop. Returns the cause if the run fails in any case."""
+        self._wait_after_outage()
         journal, failure = self.journal, self._failure
         if not journal.is_complete and not self._are_commands_retained():
             raise self._too_old()
@@ -350,8 +360,7 @@ class Run:
         if step.is_finished:
             self._raise_if_failed(step)
             return json.loads(step.result)
-        deadline = math.inf if step.deadline is None else step.deadline
-        first_reading_deadline = self._lab._monotonic() + _FIRST_READING_S if step.number >= 0 else deadline
+        first_reading_deadline = self._lab._monotonic() + _FIRST_READING_S if step.number >= 0 else -math.inf
         with self._executing(step):
             # The hold is not journaled. It starts again in a new process, which has missed readings.
             hold = self._lab._hold_timer(lasting_s)
@@ -359,7 +368,7 @@ class Run:
                 reading = retry(partial(self._lab.read, tag), self._pause)
                 if hold.update(is_met := condition.is_met_by(reading), self._lab._monotonic()):
                     break
-                left = (deadline if reading.is_good else max(deadline, first_reading_deadline)) - self._lab._monotonic()
+                left = max(self._time_left(step), 0 if reading.is_good else first_reading_deadline - self._lab._monotonic())
                 if left <= 0:
                     raise TimeoutError(f"after {timeout}, {reading}" + (f"; the condition has not held for {lasting}" if is_met else ""))
                 self._check_waiting()
@@ -375,8 +384,20 @@ class Run:
 
     def _sleep(self, step: Step) -> None:
         with self._executing(step):
-            while (left := (step.deadline or 0) - self._lab._monotonic()) > 0:
+            while (left := self._time_left(step)) > 0:
                 self._pause(left)
+
+    def _time_left(self, step: Step) -> float:
+        """Returns the rest of a wait. Before a long wait ends, the site is asked whether an outage has paused it."""
+        if step.deadline is None:
+            return math.inf
+        if (left := step.deadline - self._lab._monotonic()) > 0 or (step.wait or 0) < _SHORT_SLEEP_S:
+            return left
+        self.journal.refresh_wait(step)
+        while self._wait_after_outage():
+            self._check_stop()
+            self.journal.refresh_wait(step)
+        return step.deadline - self._lab._monotonic()
 
     def read_kept(self, name: str, current: Value) -> Value:
         """Returns a kept tag's value for the calling thread. Getters and actions see the current value."""
@@ -546,6 +567,7 @@ class Run:
         task = self._tasks.current()
         is_enclosing = was_interrupted and (not task.replay.has_caught_up or self._tasks.may_have_started_threads(step))
         is_entered = False
+        self._wait_after_outage()
         if not is_enclosing:
             self._check_interrupted_failure(step)
         try:
@@ -556,6 +578,8 @@ class Run:
                 self._check_stop()
             if step.number < 0 or step is task.last:
                 self._write(step)
+            if self._wait_after_outage() and not was_sent and not is_enclosing:
+                self._check_stop()
             is_entered = True
             yield
         except (_Stopped, _CleanupTimeout) as stop:

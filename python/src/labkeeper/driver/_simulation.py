@@ -127,9 +127,10 @@ class SimulatedSite:
     def GetRun(self, request: Message) -> Message:
         if self.run is None:
             return pb.GetRunResponse()
-        response = pb.GetRunResponse(run=self.run, step_count=len(self.run.steps))
-        del response.run.steps[: getattr(request, "from")]
-        return response
+        first, count = getattr(request, "from"), len(self.run.steps)
+        fields = {field.name: value for field, value in self.run.ListFields()}
+        fields["steps"] = self.run.steps[first : first + (request.limit or count)]
+        return pb.GetRunResponse(run=fields, step_count=count)
 
     def AppendRun(self, request: Message) -> Message:
         """Follows `raft/machine/src/runs.rs`, without its limits and its check of the writer."""
