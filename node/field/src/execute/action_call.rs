@@ -9,7 +9,7 @@
 //! and the bus polls the device between the steps. Only the owner that started an action resumes it, so no step is ever repeated.
 
 use super::action_runner::has_committed_intent;
-use super::runner::{Runner, failure_event, may_execute};
+use super::runner::{Runner, WAITS_AFTER_OUTAGE, failure_event, may_execute};
 use crate::segment::reconfigure::is_unchanged;
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{ActionReply, ActionStep, Delivery, NotSentReason, WriteError};
@@ -145,21 +145,32 @@ impl Runner {
     }
 
     async fn send_step(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
-        let (handle, condition) = (self.handle.with_deadline(Some(self.current_record().deadline)), self.step_condition(value.clone()));
+        let (handle, condition) = (
+            self.handle.with_deadline(Some(self.current_record().deadline)),
+            self.step_condition(value.clone(), matches!(step, ActionStep::Start(_))),
+        );
         let receipt = handle.write_step(&self.device, &self.tag, value.clone(), Some(step), condition).await?;
         // The runtime of version 0.2 only confirms an action.
         Ok(if let Delivery::Step(reply) = receipt.delivery { reply } else { ActionReply::Returned(String::new()) })
     }
 
     /// Returns the command's own condition for a step. The bus decides to which of the step's sends it applies.
-    fn step_condition(&self, value: Value) -> impl Fn() -> Result<(), String> + Send + 'static {
+    fn step_condition(&self, value: Value, is_start: bool) -> impl Fn() -> Result<(), String> + Send + 'static {
         let (epoch, is_first_check) = (self.segment.epoch, AtomicBool::new(true));
         let (segment, record) = (Arc::clone(&self.segment), Arc::clone(&self.record));
         let is_open = self.write_condition(value, move |_, record| has_committed_intent(record, epoch));
         move || {
             // A stop may have overtaken this step in the bus's queue.
             let is_stopped = || may_execute(&segment, &record, |_, record| record.call.stop_requested_by.is_some());
-            if is_first_check.swap(false, Ordering::Relaxed) && is_stopped() { Err("a user has stopped it".to_owned()) } else { is_open() }
+            if is_first_check.swap(false, Ordering::Relaxed) {
+                if is_stopped() {
+                    return Err("a user has stopped it".to_owned());
+                }
+                if is_start && may_execute(&segment, &record, Machine::is_sender_waiting) {
+                    return Err(WAITS_AFTER_OUTAGE.to_owned());
+                }
+            }
+            is_open()
         }
     }
 }

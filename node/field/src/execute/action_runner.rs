@@ -147,8 +147,8 @@ impl Runner {
     /// of the write.
     async fn write_once(&self, value: Value) -> Event {
         let epoch = self.segment.epoch;
-        self.write_if(value, Some(self.current_record().deadline), move |_, record| {
-            has_committed_intent(record, epoch) && record.call.stop_requested_by.is_none()
+        self.write_if(value, Some(self.current_record().deadline), move |machine, record| {
+            has_committed_intent(record, epoch) && record.call.stop_requested_by.is_none() && !machine.is_sender_waiting(record)
         })
         .await
     }

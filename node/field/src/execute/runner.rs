@@ -28,6 +28,8 @@ use tokio::time::{Instant, sleep};
 const CONFIRM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a command that waits after an outage checks whether it may continue. It adds about 2% to a takeover.
 pub(super) const SUSPENSION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const WAITS_AFTER_OUTAGE: &str =
+    "it relies on a device that is faulty or has not been checked yet; see the alarms and `labkeeper outage`";
 
 /// Performs the I/O for one command.
 pub struct Runner {
@@ -253,7 +255,7 @@ impl Runner {
                 return Err(reason);
             }
             if is_suspended(&segment, &record) {
-                return Err("it waits until its devices have been checked after an outage; see `labkeeper outage`".into());
+                return Err(WAITS_AFTER_OUTAGE.into());
             }
             if may_execute(&segment, &record, &precondition) {
                 Ok(())

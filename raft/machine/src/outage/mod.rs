@@ -12,6 +12,7 @@
 //! Work that is being checked or is paused is *suspended*: none of its commands is written. Other commands and safe values are not
 //! affected. The state machine has no readings, so the leader reads the devices and reports the result.
 
+mod fault;
 mod reassert;
 mod resolve;
 mod work;
@@ -98,7 +99,7 @@ impl Machine {
     #[must_use]
     pub fn is_suspended(&self, record: &TagCommand) -> bool {
         let is_ramp_suspended = !self.outages.work.is_empty() && self.suspension(&Work::Ramp(record.tag.clone())).is_some();
-        if !is_ramp_suspended && self.suspended_sender(record).is_none() && !self.awaits_end_of_fault(record) {
+        if !is_ramp_suspended && !self.is_sender_waiting(record) {
             return false;
         }
         if record.kind == CommandKind::Action {
@@ -110,16 +111,10 @@ impl Machine {
         !is_safe && self.ramp_of(record).is_none_or(|ramp| ramp.state == RampState::Ramping)
     }
 
-    /// Returns whether a setpoint is for a faulty device on whose other values its sender relies. The device may be restarting, and would
-    /// get the retry before the end of its fault is committed. A device with an `alive` tag may need a write in order to run again.
-    fn awaits_end_of_fault(&self, record: &TagCommand) -> bool {
-        let has_senders = !self.outages.programs.is_empty() || self.restores.iter().any(|restore| restore.ended.is_none());
-        let is_faulty = has_senders
-            && record.kind == CommandKind::Setpoint
-            && self.comm_fault_of(&record.tag).is_some_and(|fault| fault.condition.is_active())
-            && self.site.tag(&record.tag).is_some_and(|(device, _)| device.alive.is_none());
-        let is_sibling = |tag: &TagPath| tag.device() == record.tag.device() && *tag != record.tag;
-        is_faulty && self.work_using(is_sibling).iter().any(|work| self.commands_of(work).get(&record.tag) == Some(&record.id))
+    /// Returns whether a command's work must wait. The owner also checks this when it retries an action that it has not sent yet.
+    #[must_use]
+    pub fn is_sender_waiting(&self, record: &TagCommand) -> bool {
+        self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record)
     }
 
     /// Suspends the work that uses the segment of the newest takeover.
@@ -132,8 +127,8 @@ impl Machine {
         }
     }
 
-    /// Handles the start or the end of a device's communication fault. A ramp is suspended at the start, so that it takes no step when the
-    /// device returns. Other work is suspended only at the end, so that a program can still react to the fault.
+    /// Handles the start or the end of a device's communication fault. Ramps and restores are suspended at both. A program is suspended
+    /// only at the end, so that it can still clean up. Until then, `fault` decides which of its commands wait.
     pub(crate) fn suspend_for_fault(&mut self, alarm: &AlarmId, is_active: bool, since: Timestamp, effects: &mut Vec<Effect>) {
         let Some((segment, device)) = alarm.as_str().strip_suffix("/comm-fault").and_then(|path| path.split_once('/')) else { return };
         for work in self.work_using(|tag| tag.segment() == segment && tag.device() == device) {
@@ -141,7 +136,7 @@ impl Machine {
                 Work::Ramp(_) => true,
                 Work::Program(_) => !is_active,
                 // An earlier row may have switched on the device of a later one.
-                Work::Restore(_) => !is_active && self.tags_to_check(&work).iter().any(|tag| tag.device() == device),
+                Work::Restore(_) => self.tags_to_check(&work).iter().any(|tag| tag.device() == device),
             };
             if is_affected {
                 self.suspend(work, since, false, effects);

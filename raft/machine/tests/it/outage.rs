@@ -352,7 +352,7 @@ fn retry_does_not_reach_a_restarted_device_before_the_check() {
     lab.report_fault("psu", AlarmReport::Active { severity: 1, value: None });
     lab.set("voltage", "program hall/anneal");
     lab.set("gas", "program hall/anneal");
-    assert!(lab.is_blocked("voltage") && !lab.is_blocked("gas"));
+    assert!(lab.is_blocked("voltage") && lab.is_blocked("gas"));
     lab.report_fault("psu", AlarmReport::Clear { value: None });
     assert!(lab.is_blocked("voltage"));
     lab.report_checks(lab.checks(""));
@@ -406,4 +406,29 @@ fn dwell_counts_a_failover_but_not_a_pause() {
         lab.resolve(program(), true).expect("resumed");
         assert_eq!(left_s(&lab), 900);
     }
+}
+
+#[test]
+fn only_safe_values_and_cleanups_pass_the_fault_of_another_device() {
+    let mut lab = Lab::new();
+    lab.now = lab.after(1);
+    lab.report_fault("psu", AlarmReport::Active { severity: 1, value: None });
+    lab.report("heater", CommandState::Verified);
+    assert!(lab.machine.setpoint(&path("gas")).is_none(), "the restore waits");
+    lab.set_to("gas", 0.0, "program hall/anneal");
+    assert!(!lab.is_blocked("gas"));
+    lab.set("gas", "program hall/anneal");
+    lab.now = lab.after(1);
+    let step = Some(RunStep {
+        number: 1,
+        kind: "once".into(),
+        state: "running".into(),
+        replay: r#"{"cleanup":true}"#.into(),
+        ..RunStep::default()
+    });
+    let run = RunAppend { device: name("anneal"), run: "1".into(), attempt: 1, writer: "a".into(), code: "v1".into(), step, end: None };
+    lab.request(Operation::AppendRun(run)).expect("a step");
+    assert!(lab.is_blocked("gas"), "it was sent before the cleanup");
+    lab.set("gas", "program hall/anneal");
+    assert!(!lab.is_blocked("gas"));
 }
