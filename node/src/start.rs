@@ -67,6 +67,7 @@ pub(crate) async fn open_cluster(config: &NodeConfig) -> Result<Cluster, StartEr
     if cluster.identity().is_none() || cluster.keyring().is_entering() {
         cluster.keyring().begin_setup(config.closed || cluster.was_auth_required(), clock::host_time()).map_err(unusable)?;
     }
+    clock::check_source();
     let site = cluster.site_clock();
     clock::set_correction(move |host_time| site.now(host_time));
     disk_probe::spawn(&config.data_dir, config.timing);

@@ -286,6 +286,13 @@ impl SiteClock {
         self.0.lock().is_restart = true;
     }
 
+    /// Returns whether the whole site has restarted recently, or may have.
+    #[must_use]
+    pub fn follows_site_restart(&self) -> bool {
+        let (tracker, now) = (self.0.lock(), boot_clock());
+        tracker.is_restart && (tracker.site.is_none() || tracker.is_starting(now))
+    }
+
     /// Returns the rest of the start window, to report to a peer.
     pub(crate) fn start_window(&self) -> Duration {
         self.0.lock().start_window(boot_clock())

@@ -25,6 +25,7 @@ pub mod lease;
 pub mod measure;
 pub mod peers;
 pub mod segment;
+pub mod start_clock;
 pub mod telemetry;
 
 pub use execute::settling::may_start_late;

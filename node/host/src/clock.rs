@@ -10,6 +10,9 @@
 //! wrong clock. Setting the variable logs a warning, and it must not be used for anything else.
 
 mod skew;
+mod unset;
+
+pub use unset::{boot_time, check_source, unset_boot_time};
 
 use labkeeper_model::Moment;
 use labkeeper_model::Timestamp;

@@ -6,6 +6,7 @@ use super::{readings, samples};
 use crate::tags::Tags;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use labkeeper_field::start_clock::StartClock;
 use labkeeper_host::clock;
 use labkeeper_machine::outage::{Outage, OutageCheck, OutageState, Work};
 use labkeeper_machine::{LogCommand, Machine};
@@ -64,9 +65,10 @@ async fn check(tags: &Tags, work: Work, outage: Outage) -> (Work, LogIndex) {
     (work, outage.index)
 }
 
-/// Returns whether the site was restarted with clocks that are behind its log. They have not counted the time without power.
+/// Returns whether the site was restarted with clocks that have not counted the time without power.
 pub(super) fn is_length_unknown(tags: &Tags, outage: &Outage) -> bool {
-    outage.follows_restart && tags.cluster.site_clock().jump().is_some_and(|jump| jump.clocks < jump.site)
+    let is_behind = tags.cluster.site_clock().jump().is_some_and(|jump| jump.clocks < jump.site);
+    outage.follows_restart && (is_behind || StartClock::of(&tags.cluster) == StartClock::Unset)
 }
 
 /// Returns whether the takeover policies that write to the work's tags have been applied. An earlier reading would soon be outdated.

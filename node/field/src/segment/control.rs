@@ -14,6 +14,7 @@ use super::overrides::Override;
 use crate::execute::Execution;
 use crate::execute::policy_ramp::PolicyRamp;
 use crate::execute::runner::Runner;
+use crate::start_clock::StartClock;
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, SelectAll, unfold};
 use labkeeper_drivers::capabilities;
@@ -210,6 +211,16 @@ impl Control {
             let (applied, code) = (self.inherited_until, ErrorCode::WriteFailed);
             let reason = "the tag went to its safe value before the takeover, after the command was accepted".to_owned();
             segment.overrides.insert(output.tag, Override { safe: output.safe, applied, blocks_until: now, code, reason });
+        }
+        // A correction of the time can precede the takeover, which then looks short. A clock that was set late is therefore not enough.
+        if StartClock::of(&segment.context.cluster) != StartClock::Trusted {
+            for (tag, decision) in &mut decisions {
+                if let ReconcileOutcome::Reasserted { actual } = decision.outcome.clone()
+                    && segment.context.cluster.read(|machine| machine.has_reassert_limit(tag))
+                {
+                    *decision = Decision { outcome: ReconcileOutcome::Held { actual }, write: None };
+                }
+            }
         }
         decisions
     }

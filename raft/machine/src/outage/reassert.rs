@@ -16,9 +16,14 @@ const RECONCILED_WITHIN: Duration = Duration::from_secs(10);
 impl Machine {
     /// Returns whether the policy `reassert` must wait for a user, if the tag has been without control from `since` on.
     pub(crate) fn is_too_late_to_reassert(&self, tag: &TagPath, since: Timestamp) -> bool {
+        self.time.saturating_since(since) > self.site.resume_within && self.has_reassert_limit(tag)
+    }
+
+    /// Returns whether a tag is reasserted only after an outage that is known to be short.
+    #[must_use]
+    pub fn has_reassert_limit(&self, tag: &TagPath) -> bool {
         self.feature_level >= FeatureLevel::Four
             && !self.site.resume_unattended
-            && self.time.saturating_since(since) > self.site.resume_within
             && self.site.tag(tag).is_some_and(|(_, spec)| spec.takeover == Takeover::Reassert)
             && self.setpoints.get(tag).is_some_and(|setpoint| setpoint.state == CommandState::Verified)
             && Name::new(tag.device()).is_ok_and(|device| !is_program(&self.site, &device))
@@ -36,7 +41,8 @@ impl Machine {
     /// Places or ends a hold when the owner has read a tag. Returns the outcome to store.
     pub(crate) fn review_outage_hold(&mut self, tag: &TagPath, outcome: ReconcileOutcome, epoch: Epoch) -> ReconcileOutcome {
         let ReconcileOutcome::Held { actual } = &outcome else { return outcome };
-        if self.has_fault_outdated_reassert(tag) {
+        // The owner asks for this hold after a long fault, or if its clock has not counted the outage.
+        if self.has_reassert_limit(tag) {
             self.holds.entry(tag.clone()).or_insert(Hold { reason: HoldReason::Outage, epoch, since: self.time, actual: None });
         }
         let is_kept = || {

@@ -432,3 +432,12 @@ fn only_safe_values_and_cleanups_pass_the_fault_of_another_device() {
     lab.set("gas", "program hall/anneal");
     assert!(!lab.is_blocked("gas"));
 }
+
+#[test]
+fn owner_can_hold_a_reasserted_tag_after_an_outage_that_looks_short() {
+    let mut lab = Lab::with(FeatureLevel::Four, site(Takeover::Reassert));
+    lab.restart_after(2);
+    let (epoch, outcomes) = (lab.machine.ownership("hall").epoch, vec![(path("pump"), ReconcileOutcome::Held { actual: Value::F64(0.0) })]);
+    lab.apply(LogCommand::ReportReconciled { node: NODE, segment: "hall".into(), epoch, outcomes }).expect("a report");
+    assert!(lab.machine.hold(&path("pump")).is_some());
+}
