@@ -177,6 +177,9 @@ impl Cluster {
         if self.read(Machine::feature_level) < FeatureLevel::Three {
             return self.shared.clock.accept_forward();
         }
+        if self.read(|machine| machine.action_delaying_correction(jump.clocks).is_some()) {
+            return;
+        }
         let reason = if jump.ahead_ms() > 0 && !self.shared.clock.start_window().is_zero() {
             "the clocks were set after the start"
         } else if jump.ahead_ms() > 0 {

@@ -54,6 +54,7 @@ impl LastValues {
                 faults: 0,
                 has_been_usable: false,
                 pushed: None,
+                arrival_age: (Timestamp(i64::MIN), Duration::MAX),
                 is_superseded: false,
                 is_outdated: false,
                 readback,

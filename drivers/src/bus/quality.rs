@@ -59,6 +59,8 @@ pub(super) struct TagState {
     pub has_been_usable: bool,
     /// The last pushed reading, and when it arrived.
     pub pushed: Option<Box<(Reading, Instant)>>,
+    /// The last timestamp from the device, and its age on arrival.
+    pub arrival_age: (Timestamp, Duration),
     /// A different value was commanded after the last push, so the pushed value cannot confirm a command.
     pub is_superseded: bool,
     /// The tag, or a tag that it verifies, was written after the last reading.
@@ -81,6 +83,14 @@ impl TagState {
     /// Returns the timestamp of a sample that is reported at `now`.
     fn next_time(&self, now: Timestamp) -> Timestamp {
         now.max(Timestamp(self.last.time.0.saturating_add(1)))
+    }
+
+    /// Returns the age of a value with a timestamp. The site time counts only on arrival, so a later correction does not age the value.
+    fn age_of(&mut self, time: Timestamp, since_arrival: Duration, now: Timestamp) -> Duration {
+        if since_arrival.is_zero() || self.arrival_age.0 != time {
+            self.arrival_age = (time, now.saturating_since(time).saturating_sub(since_arrival));
+        }
+        self.arrival_age.1.saturating_add(since_arrival)
     }
 
     /// Returns how long a polled value without a time has stayed the same, if the tag has its own `max_age`.
@@ -124,7 +134,10 @@ impl DeviceValues {
         let is_awaited = matches!(reading, Reading::UnknownAge(_) | Reading::Bad(BadReason::NotYetRead, _));
         let problem = match reading {
             Reading::Value(value) => self.store_value(tag, value, Some(age)),
-            Reading::Timestamped(value, time) => self.store_value(tag, value, Some(age.max(now.saturating_since(time)))),
+            Reading::Timestamped(value, time) => {
+                let age = self.tags[tag].age_of(time, age, now);
+                self.store_value(tag, value, Some(age))
+            }
             Reading::UnknownAge(value) => self.store_value(tag, value, None),
             Reading::Array(array) => {
                 let summary = Value::Text(array.summary());

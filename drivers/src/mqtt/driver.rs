@@ -110,6 +110,7 @@ impl MqttDriver {
             topics.for_changed(unchanged, TopicRouter::report_missing);
         }
         let mut connection = Connection { session, topics, clock, is_read_only };
+        connection.follow_clock();
         connection.request_state(&self.options.lease_check).await?;
         self.connection = Some(connection);
         self.has_connected = true;
@@ -194,13 +195,15 @@ impl Driver for MqttDriver {
             // A ping response arrives every second, so retries need no timer.
             connection.request_state(&self.options.lease_check).await?;
             if let Packet::Publish(packet) = connection.session.next().await? {
-                connection.topics.handle_message(&message(&packet), connection.clock.now());
+                let now = connection.follow_clock();
+                connection.topics.handle_message(&message(&packet), now);
             }
         }
     }
 
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
-        let Some(kept) = old.connection.take() else { return Ok(()) };
+        let Some(mut kept) = old.connection.take() else { return Ok(()) };
+        kept.follow_clock();
         self.subscribe(Some(kept), unchanged).await
     }
 
@@ -216,6 +219,11 @@ impl Driver for MqttDriver {
 }
 
 impl Connection {
+    /// Tells the router the site time, and returns it.
+    fn follow_clock(&mut self) -> labkeeper_model::Timestamp {
+        self.topics.follow_clock(self.clock.now(), self.clock.boot_ns())
+    }
+
     /// Publishes the state requests that are due. Cancel safe.
     async fn request_state(&mut self, lease_check: &LeaseCheck) -> Result<(), DriverError> {
         if self.is_read_only || !self.topics.has_pending_requests() || lease_check().is_err() {
@@ -236,7 +244,8 @@ impl Connection {
             match self.session.next().await? {
                 Packet::Publish(packet) => {
                     let message = message(&packet);
-                    self.topics.handle_message(&message, self.clock.now());
+                    let now = self.follow_clock();
+                    self.topics.handle_message(&message, now);
                     if sent.is_confirmed_by(&message) {
                         return Ok(Delivery::Confirmed);
                     }

@@ -18,6 +18,8 @@ const BACKLOG_MAX: usize = 50_000;
 const REQUESTS_MAX: u8 = 3;
 /// The minimum delay between these requests. All of them fit into an interlock's default `max_age` of 5 s.
 const REQUEST_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A smaller change between the clocks is drift, or a delay between reading them. A correction of the site time is at least twice as large.
+const TIME_STEP_NS_MIN: u64 = 1_000_000_000;
 
 #[derive(Clone, Copy)]
 enum Listener {
@@ -66,6 +68,8 @@ pub(super) struct TopicRouter {
     /// By device index.
     requests: BTreeMap<usize, PendingRequest>,
     updates: Vec<Pushed>,
+    /// The site time minus the boot time when they were last read.
+    clock_offset_ns: Option<i64>,
 }
 
 impl TopicRouter {
@@ -91,7 +95,28 @@ impl TopicRouter {
             }
         }
         let devices = devices.iter().map(|(name, spec)| DeviceState::new(name.clone(), spec.clone())).collect();
-        Self { devices, listeners_count: listeners.values().map(Vec::len).sum(), listeners, requests, updates: vec![] }
+        Self {
+            devices,
+            listeners_count: listeners.values().map(Vec::len).sum(),
+            listeners,
+            requests,
+            updates: vec![],
+            clock_offset_ns: None,
+        }
+    }
+
+    /// Moves the times of the received values with a correction of the site time, so that they keep their ages. Returns `now`.
+    pub(super) fn follow_clock(&mut self, now: Timestamp, boot_ns: u64) -> Timestamp {
+        let offset = now.0.saturating_sub_unsigned(boot_ns);
+        let step = offset.saturating_sub(self.clock_offset_ns.replace(offset).unwrap_or(offset));
+        if step.unsigned_abs() >= TIME_STEP_NS_MIN {
+            for tag in self.devices.iter_mut().flat_map(|device| &mut device.tags) {
+                if let Some(Reading::Timestamped(_, time)) = &mut tag.received.last {
+                    time.0 = time.0.saturating_add(step);
+                }
+            }
+        }
+        now
     }
 
     /// Returns the topics to subscribe to.
@@ -102,6 +127,7 @@ impl TopicRouter {
     /// Takes over the state from the previous router of the same connection, as far as it is valid under the new configuration. Refusals
     /// are not taken over, because all topics are subscribed to again. Returns the topics that are not needed any more.
     pub(super) fn inherit(&mut self, previous: &Self) -> Vec<String> {
+        self.clock_offset_ns = previous.clock_offset_ns;
         for (device, new) in self.devices.iter_mut().enumerate() {
             let Ok(found) = previous.devices.binary_search_by(|old| old.name.cmp(&new.name)) else { continue };
             let old = &previous.devices[found];

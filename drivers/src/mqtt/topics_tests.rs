@@ -153,3 +153,12 @@ fn tag_without_a_message_names_its_topic_and_the_access_list() {
     let message = "no message has been received on t yet; check the topic and the broker's access list";
     assert_eq!(topics.take().unwrap(), update(Reading::Bad(BadReason::NotYetRead, message.into())));
 }
+
+#[test]
+fn value_keeps_its_age_when_the_time_is_corrected() {
+    let mut topics = router(device());
+    topics.follow_clock(at(5), 0);
+    receive(&mut topics, "t", "[7]", 5);
+    topics.follow_clock(at(96), 1_000_000_000);
+    assert_eq!(after_change(&topics, device()), update(Reading::Timestamped(Value::U64(7), at(95))));
+}

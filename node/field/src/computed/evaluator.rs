@@ -5,7 +5,7 @@
 use super::window::{Point, SlidingWindow};
 use labkeeper_expression::{Evaluation, Formula, Input, Inputs, Statistic, Window};
 use labkeeper_model::site::{Limits, SiteSpec, TagSpec};
-use labkeeper_model::{BadReason, Quality, TagPath, Timestamp, UncertainReason, Value};
+use labkeeper_model::{BadReason, Moment, Quality, TagPath, Timestamp, UncertainReason, Value};
 use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,9 +34,13 @@ pub(super) struct InputWindow {
     /// The number of finished queries.
     refills: i32,
     next_refill: f64,
+    /// When the last reading was first seen.
+    last_seen: Option<Moment>,
 }
 
 pub(super) type SharedWindow = Arc<Mutex<InputWindow>>;
+/// The windows by input, unit, length and poll interval.
+pub(super) type Windows = BTreeMap<(TagPath, String, Duration, Duration), SharedWindow>;
 
 impl InputWindow {
     /// Ends a query of the history. The refilled window is used if it is more complete than the current one.
@@ -53,7 +57,13 @@ impl InputWindow {
     }
 
     /// Adds a good reading. Returns `true` if the caller must refill the window from the history.
-    fn push(&mut self, point: Point) -> bool {
+    fn push(&mut self, point: Point, now: Option<Moment>) -> bool {
+        if self.readings.last() != Some(point) {
+            if let Some((now, seen)) = now.zip(self.last_seen) {
+                self.next_refill += self.readings.follow_time_step(point.time, now.saturating_since(seen).as_secs_f64());
+            }
+            self.last_seen = now;
+        }
         self.readings.push(point);
         let must_refill = !self.is_refilling && point.time >= self.next_refill && self.readings.statistics(point.time).is_err();
         self.is_refilling |= must_refill;
@@ -82,6 +92,8 @@ impl Outcome {
 pub(super) struct Round<'a> {
     sources: &'a dyn Sources,
     now: Timestamp,
+    /// The boot clock, with which the windows tell a correction of the time from a gap.
+    pub(super) boot: Option<Moment>,
     /// Whether the windows take the readings. Between two polls they keep their last result.
     is_poll: bool,
     outcomes: BTreeMap<usize, Option<Outcome>>,
@@ -91,7 +103,7 @@ pub(super) struct Round<'a> {
 
 impl<'a> Round<'a> {
     pub(super) const fn new(sources: &'a dyn Sources, now: Timestamp) -> Self {
-        Self { sources, now, is_poll: true, outcomes: BTreeMap::new(), refills: Vec::new() }
+        Self { sources, now, boot: None, is_poll: true, outcomes: BTreeMap::new(), refills: Vec::new() }
     }
 
     pub(super) fn between_polls(sources: &'a dyn Sources, now: Timestamp) -> Self {
@@ -117,8 +129,7 @@ struct Compiled {
 /// The computed tags of one segment, indexed in the order of [`SiteSpec::computed_tags`].
 pub(super) struct Evaluator {
     tags: Vec<ComputedTag>,
-    /// The windows by input, unit, length and poll interval.
-    windows: BTreeMap<(TagPath, String, Duration, Duration), SharedWindow>,
+    pub(super) windows: Windows,
 }
 
 impl Evaluator {
@@ -179,7 +190,15 @@ impl Evaluator {
                 let kept = previous.remove(&key);
                 let create = || {
                     let readings = SlidingWindow::new(*length, poll);
-                    let window = InputWindow { tag: input.clone(), unit, readings, is_refilling: false, refills: 0, next_refill: 0.0 };
+                    let window = InputWindow {
+                        tag: input.clone(),
+                        unit,
+                        readings,
+                        is_refilling: false,
+                        refills: 0,
+                        next_refill: 0.0,
+                        last_seen: None,
+                    };
                     Arc::new(Mutex::new(window))
                 };
                 windows.push(Arc::clone(self.windows.entry(key).or_insert_with(|| kept.unwrap_or_else(create))));
@@ -231,7 +250,7 @@ impl Evaluator {
                 && round.is_poll
                 && input.quality == Quality::Good
                 && value.is_finite()
-                && shared.lock().push(Point { time: seconds(*time), value })
+                && shared.lock().push(Point { time: seconds(*time), value }, round.boot)
             {
                 round.refills.push(Arc::clone(shared));
             }

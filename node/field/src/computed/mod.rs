@@ -16,7 +16,7 @@ use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::raw_readings::{RawReadings, SharedReadings};
 use crate::telemetry::readers::evaluated_inputs;
 use changes::InputChanges;
-use evaluator::{Evaluator, InputWindow, Outcome, Round, SharedWindow, Sources};
+use evaluator::{Evaluator, InputWindow, Outcome, Round, SharedWindow, Sources, Windows};
 use labkeeper_drivers::computed::Calculator;
 use labkeeper_drivers::driver::Reading;
 use labkeeper_expression::{Evaluation, Formula, Input};
@@ -36,6 +36,8 @@ use tokio::sync::Semaphore;
 const REFILL_ROWS_MAX: usize = 2_000_000;
 /// One thread of the process refills windows at a time, so that a takeover leaves the other cores to control.
 static REFILL_THREAD: Semaphore = Semaphore::const_new(1);
+/// The latest windows of each segment on this node. Setting the time back starts a new epoch, and the history cannot refill them then.
+static LATEST_WINDOWS: Mutex<BTreeMap<String, Windows>> = Mutex::new(BTreeMap::new());
 
 /// Returns the tags that a computed tag reads directly. Any other tag has none.
 #[must_use]
@@ -68,9 +70,11 @@ impl State {
         let old = std::mem::replace(&mut self.compiled_in, Arc::clone(site));
         let mut previous: BTreeMap<_, _> = std::mem::take(&mut self.followed).into_values().flatten().collect();
         let paths: Vec<&TagPath> = self.evaluator.paths().collect();
-        if paths.is_empty() {
-            return;
-        }
+        let Some(first) = paths.first() else { return };
+        let mut latest = LATEST_WINDOWS.lock();
+        latest.retain(|segment, _| site.segments.contains_key(segment.as_str()));
+        latest.insert(first.segment().to_owned(), self.evaluator.windows.clone());
+        drop(latest);
         let evaluated: BTreeSet<TagPath> = evaluated_inputs(site).into_iter().map(|(_, tag)| tag).collect();
         for (tag, (index, _)) in self.devices.values().flat_map(|tags| tags.iter().enumerate()) {
             let path = paths[*index];
@@ -99,6 +103,10 @@ impl SegmentCalculator {
             devices: BTreeMap::new(),
             followed: BTreeMap::new(),
         };
+        if context.cluster.read(|machine| machine.has_kept_owner(segment)) {
+            state.evaluator.windows = LATEST_WINDOWS.lock().remove(segment).unwrap_or_default();
+            state.evaluator.compile(site);
+        }
         state.index_tags(raw_readings);
         let inputs =
             TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), Arc::clone(raw_readings));
@@ -204,6 +212,7 @@ impl Calculator for SegmentCalculator {
         let State { evaluator, devices, .. } = &*state;
         let Some(device_tags) = devices.get(device.as_str()) else { return vec![] };
         let mut round = Round::new(&self.inputs, clock::now());
+        round.boot = Some(clock::boot());
         let mut readings = Vec::with_capacity(tags.len());
         // The bus of a changed device may ask once more for its old tags. It discards the results.
         for (index, raw) in tags.iter().map_while(|tag| device_tags.get(*tag)) {

@@ -112,6 +112,24 @@ impl SlidingWindow {
         self.last
     }
 
+    /// Moves the readings with a correction of the site time, and returns its size. The next reading has the date `time`, and has arrived
+    /// `elapsed` seconds after the last one. A step that is small enough to be interpolated moves nothing.
+    pub(super) fn follow_time_step(&mut self, time: f64, elapsed: f64) -> f64 {
+        let Some(last) = &mut self.last else { return 0.0 };
+        let step = time - last.time - elapsed;
+        let is_false_gap = (time - last.time).abs() > self.join_max && elapsed <= self.join_max;
+        if !is_false_gap && step.abs() <= self.join_max {
+            return 0.0;
+        }
+        last.time += step;
+        for bucket in &mut self.buckets {
+            bucket.start += step;
+            bucket.end += step;
+            bucket.moments.mean_time += step;
+        }
+        step
+    }
+
     /// Adds a reading. A reading that is not newer than the last is ignored, unless the clock was set back, which empties the window.
     pub(super) fn push(&mut self, point: Point) {
         self.push_held(point, 0.0);

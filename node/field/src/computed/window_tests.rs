@@ -80,3 +80,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn window_stays_full_across_a_time_correction_but_not_across_an_outage() {
+    for (step, elapsed, is_full) in [(86_400.0, 1.0, true), (-86_400.0, 1.0, true), (0.0, 30.0, false)] {
+        let mut window = window(60, (0..=60).map(f64::from), |second| second);
+        let time = START + 60.0 + elapsed + step;
+        window.follow_time_step(time, elapsed);
+        window.push(Point { time, value: 60.0 + elapsed });
+        assert_eq!(window.statistics(time).is_ok_and(|sum| (sum.slope() - 1.0).abs() < 1e-3), is_full, "{step}");
+    }
+}

@@ -19,9 +19,9 @@ use crate::commands::{CommandPhase, CommandTable};
 use crate::ownership::OwnerExit;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
-use crate::{FeatureLevel, Machine, RequestOrigin, TakeoverCause};
+use crate::{CommandKind, FeatureLevel, Machine, RequestOrigin, TakeoverCause};
 use labkeeper_alarm::{Ack, Alarm, Condition, Quality};
-use labkeeper_model::{ErrorCode, Timestamp};
+use labkeeper_model::{CommandState, ErrorCode, TagPath, Timestamp};
 use std::sync::Arc;
 
 /// A correction of the site time from `from` to `to`.
@@ -105,6 +105,20 @@ impl Machine {
         })
     }
 
+    /// Returns a running action that setting the time to `to` would interrupt with a new epoch. Such a correction must wait.
+    #[must_use]
+    pub fn action_delaying_correction(&self, to: Timestamp) -> Option<&TagPath> {
+        if to >= self.time || self.feature_level < FeatureLevel::Four {
+            return None;
+        }
+        let running = self.commands.all_outstanding().find(|record| {
+            let ownership = self.stored_ownership(record.tag.segment());
+            let is_owned = ownership.owner.is_some() && record.dispatched_epoch == Some(ownership.epoch);
+            record.kind == CommandKind::Action && record.state() == CommandState::Dispatched && is_owned
+        });
+        running.map(|record| &record.tag)
+    }
+
     /// Sets the time. A request that has not seen the latest correction is a retry or a duplicate, and changes nothing.
     pub(crate) fn correct_time(
         &mut self,
@@ -121,6 +135,10 @@ impl Machine {
         }
         if corrections != self.time_corrections {
             return Ok(Reply::Done);
+        }
+        if let Some(tag) = self.action_delaying_correction(to) {
+            let message = format!("setting the time back would interrupt the action {tag}; wait for its end or cancel it, and try again");
+            return Err(Rejection::new(ErrorCode::BadRequest, message));
         }
         self.time_corrections = corrections.saturating_add(1);
         let from = std::mem::replace(&mut self.time, to);

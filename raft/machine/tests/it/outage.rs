@@ -5,11 +5,11 @@ use labkeeper_machine::outage::{OutageCheck, Work};
 use labkeeper_machine::restores::{RestoreRequest, RestoreRow, RestoreState};
 use labkeeper_machine::runs::{RunAppend, RunStep};
 use labkeeper_machine::{
-    AlarmCommand, CommandReport, ConditionReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RampOp, RampState,
-    ReconcileOutcome, RequestOrigin, SetpointRequest,
+    ActionRequest, AlarmCommand, CommandReport, ConditionReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation,
+    RampOp, RampState, ReconcileOutcome, RequestOrigin, SetpointRequest,
 };
 use labkeeper_model::site::{
-    Access, DeviceSpec, DriverKind, PythonOptions, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
+    Access, ActionSpec, DeviceSpec, DriverKind, PythonOptions, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
 };
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Revision, SessionId, TagPath, Timestamp, Value,
@@ -440,4 +440,28 @@ fn owner_can_hold_a_reasserted_tag_after_an_outage_that_looks_short() {
     let (epoch, outcomes) = (lab.machine.ownership("hall").epoch, vec![(path("pump"), ReconcileOutcome::Held { actual: Value::F64(0.0) })]);
     lab.apply(LogCommand::ReportReconciled { node: NODE, segment: "hall".into(), epoch, outcomes }).expect("a report");
     assert!(lab.machine.hold(&path("pump")).is_some());
+}
+
+#[test]
+fn dispatched_action_delays_a_correction_and_its_retry_waits_for_the_check() {
+    let mut site = site(Takeover::Adopt);
+    let tag = site.devices.get_mut("psu").and_then(|psu| psu.tags.get_mut("voltage")).expect("a tag");
+    tag.action = Some(ActionSpec::default());
+    let mut lab = Lab::with(FeatureLevel::Four, site);
+    let (id, epoch) = (CommandId([7; 16]), lab.machine.ownership("hall").epoch);
+    let action = ActionRequest { id, tag: path("voltage"), value: None, deadline: lab.after(10), arguments: String::new() };
+    lab.apply(Operation::Action(action).into_command(RequestOrigin::new("program hall/anneal", ""))).expect("an action");
+    let report =
+        CommandReport { id, epoch, state: CommandState::Dispatched, time: lab.now, error: None, probe_before: None, output: String::new() };
+    lab.apply(LogCommand::ReportCommands { node: NODE, reports: vec![report] }).expect("an intent");
+    assert_eq!(lab.request(Operation::CorrectTime { to: Timestamp(1), corrections: 0 }), Err(ErrorCode::BadRequest));
+
+    let is_waiting = |lab: &Lab| lab.machine.is_sender_waiting(lab.machine.command(&id).expect("a command"));
+    lab.now = lab.after(1);
+    for report in [AlarmReport::Active { severity: 1, value: None }, AlarmReport::Clear { value: None }] {
+        lab.report_fault("psu", report);
+        assert!(is_waiting(&lab));
+    }
+    lab.report_checks(lab.checks(""));
+    assert!(!is_waiting(&lab));
 }
