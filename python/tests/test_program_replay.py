@@ -25,7 +25,7 @@ from test_programs import (
 )
 
 import labkeeper
-from labkeeper import _run
+from labkeeper import _run_journaling
 from labkeeper.driver._program_bench import _Killed, _Scenario, _Trial
 from labkeeper.driver.bench import ReplayMismatch, run_program
 from labkeeper.program import Kept
@@ -94,7 +94,7 @@ def test_divergence_fails_the_run_before_it_writes_and_runs_its_cleanup(kind):
     before = values(run_program(with_cleanup(body), tags=LIVE))[:-2]
     for second_kill in ([], ["before*'off'"], ["after*'off'"]):
         report = resumed(with_cleanup(body), "middle*'1h'", *second_kill, tags=LIVE)
-        assert (report.state, values(report), _run.DIVERGED in report.message) == ("failed", [*before, 0], True)
+        assert (report.state, values(report), _run_journaling.DIVERGED in report.message) == ("failed", [*before, 0], True)
     with pytest.raises(ReplayMismatch):
         run_program(with_cleanup(body), kill_at="each step", tags=LIVE)
 
@@ -228,7 +228,7 @@ def test_no_thread_writes_until_all_threads_have_replayed(monkeypatch, live_name
             list(pool.map(heat, (2, 1) if is_replay else (1, 2)))
 
     if live_name:
-        monkeypatch.setattr(_run, "_CATCH_UP_S", 0)
+        monkeypatch.setattr(_run_journaling, "_CATCH_UP_S", 0)
     report = resumed(program(run), tags=LIVE)
     assert (report.state, sorted(values(report))) == (state, writes)
 

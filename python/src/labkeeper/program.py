@@ -15,7 +15,8 @@ from typing import Any, ParamSpec, Protocol, TypeVar, cast, overload
 
 from ._core import Call
 from ._journal import POLL_EVERY_S, STALE_WRITER, ProgramLab, retry, truncate
-from ._run import Failed, Run
+from ._run import Run
+from ._run_state import Failed
 from ._sync import Lab
 from ._time import Duration
 from ._until import Condition

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from .._core import Call, OpenStream, Plan, ReadStream, Sleep
 from .._journal import ProgramLab
-from .._run import DIVERGED
+from .._run_journaling import DIVERGED
 from .._time import Duration, seconds
 from .._until import HoldTimer
 from .._wire import _types, from_value, pb
