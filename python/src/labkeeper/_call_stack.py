@@ -46,7 +46,7 @@ def plain_arguments(frame: FrameType | None) -> str:
 
 
 def is_executing(thread: int, frame: FrameType | None) -> bool:
-    return frame in _stack(sys._current_frames().get(thread))
+    return frame is not None and frame in _stack(sys._current_frames().get(thread))
 
 
 def has_returned(frame: FrameType) -> bool:

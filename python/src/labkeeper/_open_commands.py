@@ -44,7 +44,7 @@ class OpenCommands:
     def __init__(self, lab: ProgramLab, steps: list[Step]) -> None:
         self._lab, self._lock, self._checked_at = lab, threading.Lock(), -math.inf
         # A step is written again when it ends, so the newest record is not always in the last step.
-        records = [step.replay["open"] for step in steps if "open" in step.replay]
+        records: list[tuple[int, dict[str, Any]]] = [step.replay["open"] for step in steps if "open" in step.replay]
         self._version, origins = max(records, key=lambda record: record[0], default=(0, {}))
         self._open = {id: OpenCommand(origin, may_be_cancelled=flag) for id, (origin, flag) in origins.items()}
 

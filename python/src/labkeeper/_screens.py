@@ -93,8 +93,9 @@ def delete_screen(
     session: Session, name: str, *, expected_revision: int | None = None, reason: str = "", key: str | None = None
 ) -> Plan[None]:
     """Deletes a screen. Its earlier revisions stay available."""
-    fields = {"name": name, "expected_revision": expected_revision, "reason": reason}
-    yield from session.mutate("DocumentService/DeleteDocument", id=make_id(key), kind="screen", **fields)
+    yield from session.mutate(
+        "DocumentService/DeleteDocument", id=make_id(key), kind="screen", name=name, expected_revision=expected_revision, reason=reason
+    )
 
 
 def _revision(revision: Message) -> ScreenRevision:

@@ -216,7 +216,7 @@ class Program(Computed):
 
     def _read_parameters(self) -> dict[str, Value]:
         """Returns the values of the kept tags, including setpoints that the node has not yet written to this process."""
-        values = {}
+        values: dict[str, Any] = {}
         for name, member in members(type(self)).items():
             if isinstance(member, Kept) and name not in _CONTROL_TAGS:
                 setpoint = self._read_setpoint(name)
