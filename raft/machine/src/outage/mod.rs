@@ -120,8 +120,8 @@ impl Machine {
     /// Suspends the work that uses the segment of the newest takeover.
     pub(crate) fn suspend_for_takeover(&mut self, effects: &mut Vec<Effect>) {
         let Some(takeover) = self.takeovers.back().filter(|takeover| takeover.from.is_some()).cloned() else { return };
-        let since = takeover.began();
-        let follows_restart = self.sessions.get(&takeover.to).is_some_and(|session| session.opened >= since);
+        let since = takeover.last_controlled();
+        let follows_restart = self.sessions.get(&takeover.to).is_some_and(|session| session.opened >= takeover.began());
         for work in self.work_using(|tag| tag.segment() == takeover.segment) {
             self.suspend(work, since, follows_restart, effects);
         }

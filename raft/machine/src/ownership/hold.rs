@@ -66,7 +66,7 @@ impl Machine {
         // A hold persists across further takeovers.
         let earlier = self.holds.get(path).map(|hold| hold.reason);
         let takeover = self.takeovers_of(path.segment()).next();
-        if earlier.is_none() && takeover.is_some_and(|takeover| self.is_too_late_to_reassert(path, takeover.began())) {
+        if earlier.is_none() && takeover.is_some_and(|takeover| self.is_too_late_to_reassert(path, takeover.last_controlled())) {
             return Some(HoldReason::Outage);
         }
         earlier.or((tag.takeover == Takeover::Hold && may_have_been_written).then_some(HoldReason::Policy))

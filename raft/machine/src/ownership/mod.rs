@@ -191,7 +191,7 @@ impl Machine {
         epoch: Epoch,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let last_renewal = self.live_session(node, session)?.renewed;
+        let last_renewal = self.live_session(node, session)?.last_timely_renewal();
         let before = self.require_owner(node, segment, epoch)?;
         let configured = self.site.segments.get_key_value(segment).map(|(name, _)| name.clone());
         let planned = configured.as_ref().map(|name| self.placement_decision(name, before, &NodeLoads::of(self)));

@@ -144,7 +144,7 @@ impl Machine {
     pub(crate) fn close_session(&mut self, node: NodeId, cause: TakeoverCause, effects: &mut Vec<Effect>) {
         let Some(session) = self.sessions.get_mut(&node) else { return };
         (session.alive, session.ended) = (false, Some(self.time));
-        let (last_renewal, ended) = (session.renewed, session.id);
+        let (last_renewal, ended) = (session.last_timely_renewal(), session.id);
         effects.push(Effect::SessionChanged { node });
         self.end_device_moves(ended, u64::MAX, effects);
         self.reassign_segments(self.owned_by(node), OwnerExit { cause, last_renewal }, effects);

@@ -175,6 +175,11 @@ impl TakeoverRecord {
         lost.or(self.ended).unwrap_or(self.assigned)
     }
 
+    /// Returns when the previous owner was last known to have control. A planned exit can be committed long after a loss of quorum.
+    pub(crate) fn last_controlled(&self) -> Timestamp {
+        self.last_renewal.unwrap_or_else(|| self.began())
+    }
+
     /// Returns how long the segment was uncontrolled; `None` until the new owner has reported.
     #[must_use]
     pub fn gap(&self) -> Option<Duration> {

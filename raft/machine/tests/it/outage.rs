@@ -254,6 +254,24 @@ fn outages_without_a_check_between_them_add_up() {
 }
 
 #[test]
+fn late_renewal_or_exit_does_not_hide_a_long_loss_of_quorum() {
+    for is_planned in [false, true] {
+        let mut lab = Lab::new();
+        let session = lab.machine.session(NODE).expect("a session").id;
+        lab.now = lab.after(DAYS_S);
+        lab.apply(LogCommand::RenewSession { node: NODE, session, seq: 1 }).expect("renewed");
+        let exit = if is_planned {
+            LogCommand::EndSession { node: NODE, session }
+        } else {
+            LogCommand::ExpireSession { node: NODE, session, seq: 1 }
+        };
+        lab.apply(exit).expect("ended");
+        lab.restart_after(2);
+        assert!(lab.is_all_paused());
+    }
+}
+
+#[test]
 fn long_fault_of_a_device_is_an_outage() {
     let mut lab = Lab::new();
     lab.now = lab.after(1);
