@@ -47,8 +47,11 @@ pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest)
     let mut paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
     // Clients omit the rows that are equal. The restore still relies on them.
     let mut omitted = Vec::new();
-    if undoes.is_none() && cluster.read(Machine::feature_level) >= FeatureLevel::Four {
-        omitted = load(cluster, &request.name).map(|(saved, _)| saved.rows).unwrap_or_default();
+    if cluster.read(Machine::feature_level) >= FeatureLevel::Four {
+        omitted = match &undoes {
+            Some(undone) => cluster.read(|machine| earlier_values(machine, undone)),
+            None => load(cluster, &request.name).map(|(saved, _)| saved.rows).unwrap_or_default(),
+        };
         omitted.retain(|row| paths.insert(row.tag.clone()));
     }
     let lab = lab_values(&services.tags, paths).await;
@@ -74,6 +77,13 @@ pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest)
     }
     commit_and_wait(cluster, Operation::StartRestore(restore).into_command(RequestOrigin::new(request.actor, request.reason))).await?;
     Ok(v1::StartRestoreResponse { restore: read(cluster, &id) })
+}
+
+/// Returns the values that the tags of a restore had before it.
+fn earlier_values(machine: &Machine, id: &CommandId) -> Vec<PresetRow> {
+    let rows = machine.find_restore(id).into_iter().flat_map(|restore| &restore.request.rows);
+    rows.filter_map(|row| Some(PresetRow { tag: row.tag.clone(), value: row.before.clone()?, unit: row.unit.clone(), wait: true }))
+        .collect()
 }
 
 /// Cancels a restore, and stops the moves that it has started.

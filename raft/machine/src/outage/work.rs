@@ -50,7 +50,7 @@ impl fmt::Display for Work {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProgramCommands {
     pub run: String,
-    /// The latest accepted command for each tag.
+    /// The latest accepted command for each tag. A tag that the run has only restored has the id of that restore, which is separate work.
     pub commands: BTreeMap<TagPath, CommandId>,
 }
 
@@ -168,6 +168,7 @@ impl Machine {
         let id = match &request.operation {
             Operation::Setpoint(setpoint) => setpoint.id,
             Operation::Action(action) => action.id,
+            Operation::StartRestore(restore) => restore.id,
             _ => return None,
         };
         let device = Name::new(device).ok().filter(|_| self.feature_level >= FeatureLevel::Four && self.commands.get(&id).is_none())?;
@@ -178,15 +179,19 @@ impl Machine {
         Some((device, id))
     }
 
-    /// Records an accepted command as part of a program's run.
+    /// Records an accepted command or restore as part of a program's run.
     pub(crate) fn record_program_command(&mut self, device: Name, id: CommandId) {
-        let Some(record) = self.commands.get(&id).filter(|record| record.accepted.is_some() && record.tag.device() != device.as_str())
-        else {
+        let record = self.commands.get(&id).filter(|record| record.accepted.is_some() && record.tag.device() != device.as_str());
+        let restored = self.tags_used_by(&Work::Restore(id));
+        if record.is_none() && restored.is_empty() {
             return;
-        };
+        }
         let Some(run) = self.runs.get(&device).filter(|run| run.end.is_none()) else { return };
         let sent = self.outages.programs.entry(device).or_default();
         sent.run.clone_from(&run.id);
-        sent.commands.insert(record.tag.clone(), id);
+        sent.commands.extend(record.map(|record| (record.tag.clone(), id)));
+        for tag in restored {
+            sent.commands.entry(tag).or_insert(id);
+        }
     }
 }

@@ -246,6 +246,17 @@ fn lost_setpoint_pauses_after_a_short_outage() {
 }
 
 #[test]
+fn program_relies_on_the_preset_that_it_has_restored() {
+    let mut lab = Lab::new();
+    let mut restore = RestoreRequest::clone(&lab.machine.restores()[0].request);
+    restore.rows.truncate(1);
+    (restore.id, restore.preset, restore.rows[0].tag) = (CommandId([0xfe; 16]), name("bias"), path("voltage"));
+    lab.apply(Operation::StartRestore(restore).into_command(RequestOrigin::new("program hall/anneal", ""))).expect("a restore");
+    lab.report("voltage", CommandState::Verified);
+    assert_eq!(lab.machine.tags_to_check(&program()), [path("pump"), path("voltage")]);
+}
+
+#[test]
 fn outages_without_a_check_between_them_add_up() {
     let mut lab = Lab::new();
     lab.restart_after(200);
