@@ -10,18 +10,23 @@ use super::batcher::{Batcher, Limits};
 use super::{TIMEOUT_MAX, classify_rpc_error, deadline_exceeded, decode_response, propose_request};
 use crate::cluster::Cluster;
 use crate::error::ProposeError;
+use crate::propose::BATCH_BYTES_MAX;
 use crate::types::{ProposalOutcome, ReadKind};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use labkeeper_model::LogIndex;
 use labkeeper_proto::v1;
 use std::sync::Arc;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum number of commands in one call. That many setpoints fill the log entries that can be in flight.
 pub(super) const COMMANDS_MAX: usize = 256;
 /// Maximum size of a command that shares a call. A setpoint has about 200 bytes, so this leaves space for a long reason.
 const COMMAND_BYTES_MAX: usize = 1_024;
+/// Maximum size of the clients' commands that await the leader's response. Renewals use the same connection, and wait 0.26 s behind this
+/// much at 2 Mbit/s. Half of it would not fill the log entries that can be in flight.
+const FORWARDED_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
 /// One call is in transit while the leader commits the other. More calls would only make the batches smaller.
 const COMMAND_LIMITS: Limits = Limits { calls_max: 2, requests_max: COMMANDS_MAX };
 /// The leader sends one heartbeat at a time to each follower, so a second confirmation would only wait for the first. Waking 1,024 readers
@@ -39,6 +44,15 @@ pub(crate) struct Batchers {
     remote_reads: Batcher<(), ReadOutcome>,
     /// Lets a node send one part of a large command at a time, because its renewals use the same connection.
     pub(super) part_turn: tokio::sync::Mutex<()>,
+    forwarded_bytes: Semaphore,
+}
+
+impl Batchers {
+    /// Waits until a client's command may be sent. Below feature level 4 a command can have any size, and counts as one full entry.
+    async fn reserve(&self, bytes: usize, deadline: Instant) -> Result<SemaphorePermit<'_>, ProposeError> {
+        let permit = self.forwarded_bytes.acquire_many(u32::try_from(bytes.min(BATCH_BYTES_MAX)).unwrap_or(u32::MAX));
+        timeout_at(deadline, permit).await.ok().and_then(Result::ok).ok_or(deadline_exceeded())
+    }
 }
 
 impl Default for Batchers {
@@ -48,6 +62,7 @@ impl Default for Batchers {
             local_reads: Batcher::new(READ_LIMITS),
             remote_reads: Batcher::new(READ_LIMITS),
             part_turn: tokio::sync::Mutex::default(),
+            forwarded_bytes: Semaphore::new(FORWARDED_BYTES_MAX),
         }
     }
 }
@@ -61,6 +76,7 @@ impl Cluster {
         is_from_client: bool,
         deadline: Instant,
     ) -> Result<ProposalOutcome, ProposeError> {
+        let _permit = if is_from_client { Some(self.shared.batchers.reserve(command.len(), deadline).await?) } else { None };
         if is_from_client && command.len() <= COMMAND_BYTES_MAX {
             let outcome = self.submit_batched(&self.shared.batchers.commands, address, (command.clone(), deadline), Self::send_commands);
             if let Some(outcome) = timeout_at(deadline, outcome).await.unwrap_or(Err(ProposeError::TimedOut { in_doubt: true }))? {
@@ -148,6 +164,16 @@ mod tests {
     use crate::codec::reply;
     use labkeeper_machine::Reply;
     use labkeeper_proto::v1::propose_response::Kind;
+
+    #[tokio::test]
+    async fn commands_beyond_the_forwarding_limit_are_not_sent() {
+        let (batchers, now) = (Batchers::default(), Instant::now());
+        let sizes = [usize::MAX, BATCH_BYTES_MAX, BATCH_BYTES_MAX, BATCH_BYTES_MAX];
+        let sent = futures::future::try_join_all(sizes.map(|bytes| batchers.reserve(bytes, now))).await.unwrap();
+        assert_eq!(batchers.reserve(1, now).await.err(), Some(ProposeError::TimedOut { in_doubt: false }));
+        drop(sent);
+        assert!(batchers.reserve(1, now).await.is_ok());
+    }
 
     #[test]
     fn each_command_of_a_batch_has_its_own_outcome() {
