@@ -11,7 +11,7 @@ use super::serial::{PortError, SerialPort};
 use super::settings::LineSettings;
 use super::state_file::{StateFile, StateFileError};
 use super::turn::{Turn, Turns};
-use labkeeper_host::resolver;
+use labkeeper_host::resolver::{self, AddressCheck};
 use labkeeper_model::Epoch;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -87,6 +87,8 @@ pub struct Gate {
     claims: Mutex<ClaimState>,
     /// The serial port stays open between connections, because closing it drops DTR, which restarts some instruments.
     port: Mutex<Option<SerialPort>>,
+    /// Held by the admitted connection to a TCP device.
+    address_check: Mutex<AddressCheck>,
 }
 
 /// The state that is needed to decide claims.
@@ -131,7 +133,7 @@ impl Gate {
             tracing::info!("loaded claim: {claim}");
         }
         let claims = Mutex::new(ClaimState { epochs, state_file: Arc::new(state_file), admitted: None });
-        Ok(Self { options, turns: Turns::default(), claims, port: Mutex::default() })
+        Ok(Self { options, turns: Turns::default(), claims, port: Mutex::default(), address_check: Mutex::default() })
     }
 
     /// Opens the serial port before the first claim, if the gate has one.
@@ -246,11 +248,19 @@ impl Gate {
 
     async fn connect_and_forward(&self, node: &TcpStream, turn: Turn) -> io::Result<CloseReason> {
         match &self.options.device {
-            GateTarget::Tcp(address) => {
-                self.forward(node, &timeout(self.options.connect_timeout, connect(address, self.options.connect_timeout)).await??, turn)
-                    .await
-            }
+            GateTarget::Tcp(address) => self.forward_tcp(node, address, turn).await,
             GateTarget::Serial(path, settings) => self.forward_serial(node, path, *settings, turn).await,
+        }
+    }
+
+    /// Forwards to a TCP device. The connection ends if its address proves to be outdated, because another device may have it.
+    async fn forward_tcp(&self, node: &TcpStream, address: &str, turn: Turn) -> io::Result<CloseReason> {
+        let mut check = self.address_check.lock().await;
+        check.begin(address).await;
+        let device = timeout(self.options.connect_timeout, connect(address, self.options.connect_timeout)).await??;
+        tokio::select! {
+            ended = self.forward(node, &device, turn) => ended,
+            () = check.wait_until_outdated() => Ok(CloseReason::Broken(io::Error::other("the device's host name has a new address"))),
         }
     }
 
