@@ -91,6 +91,7 @@ impl Upkeep {
         // A failed write must not prevent the deletion that makes room for it.
         self.delete_oldest(&store, evicted)?;
         flushed?;
+        archive.save_first_entry()?;
         self.check_next_file(&store)?;
         let index = store.index();
         let from = index.expected_from().unwrap_or(u64::MAX).max(self.config.audit.accept_gaps_before);

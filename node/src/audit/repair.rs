@@ -14,6 +14,8 @@ use tokio::time::{Instant, sleep};
 /// The longest pause before the other nodes are asked for the same entries again. Entries that an older version has dropped are never
 /// found, so this is the permanent rate of requests on an upgraded site.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// How many files of its copy each backup checks. At 2 Mbit/s they take about half of the time after which a backup counts as hung.
+const BACKUP_CHECK_FILES: u64 = 1_000;
 
 /// Looks for missing entries for as long as the node runs. Entries that stay missing are reported as a gap.
 pub(super) async fn run(cluster: &Cluster, config: &NodeConfig) {
@@ -87,6 +89,7 @@ pub(crate) fn back_up(cluster: &Cluster, config: &NodeConfig) -> io::Result<()> 
     let store = archive.store()?;
     let copy = Store::at(&config.backup.dir.join(format!("{}-{}", copies::dir_name(site_id), config.name)))?;
     copy.delete_before(store.index().start())?;
+    copy.check_sample(BACKUP_CHECK_FILES, cluster.read(Machine::applied))?;
     let needed = store.index().bytes().saturating_sub(copy.index().bytes());
     if config.backup.dir.starts_with(&config.data_dir) && needed > usable_bytes(&config.data_dir) {
         return Err(io::Error::other("the remaining disk space is reserved for the log"));

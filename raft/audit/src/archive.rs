@@ -9,7 +9,7 @@ use labkeeper_machine::chain::GENESIS;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 /// The most blocks that wait for the disk. They typically take 80 MB, and hold twice the entries of an operation on every tag of the
@@ -17,6 +17,13 @@ use std::sync::{Arc, OnceLock};
 const QUEUE_BLOCKS_MAX: usize = 200;
 /// The size of the spare directory. It holds about two million entries, and takes a tenth of the space that the history leaves free.
 const SPARE_BYTES_MAX: u64 = 200_000_000;
+/// A file with the name of the archive's directory and its first entry. It is outside that directory, so that it shows the directory's loss.
+const FIRST_ENTRY_FILE: &str = "first-audit-entry";
+
+fn saved_first_entry(dir: &Path) -> Option<u64> {
+    let text = std::fs::read_to_string(dir.with_file_name(FIRST_ENTRY_FILE)).ok()?;
+    text.strip_prefix(dir.file_name()?.to_str()?)?.trim().parse().ok().filter(|first| *first > 0)
+}
 
 #[derive(Default)]
 struct Queue {
@@ -92,10 +99,26 @@ impl Archive {
         if let Some(store) = &*slot {
             return Ok(Arc::clone(store));
         }
-        let dir = self.dir.get().ok_or_else(|| io::Error::other("this node belongs to no site"))?;
-        let store = Arc::new(Store::at(&dir.with_extension(extension))?);
+        let dir = self.dir.get().ok_or_else(|| io::Error::other("this node belongs to no site"))?.with_extension(extension);
+        let store = Arc::new(Store::at(&dir)?);
+        if let Some(first) = saved_first_entry(&dir) {
+            store.change_index(|index| index.note_number(first));
+        }
         *slot = Some(Arc::clone(&store));
         Ok(store)
+    }
+
+    /// Records where the archive begins. The oldest files then count as a gap if they disappear while the node is stopped.
+    ///
+    /// # Errors
+    /// Returns I/O errors.
+    pub fn save_first_entry(&self) -> io::Result<()> {
+        let (Some(first), Some(dir)) = (self.store()?.index().expected_from(), self.dir.get()) else { return Ok(()) };
+        if saved_first_entry(dir) == Some(first) {
+            return Ok(());
+        }
+        let text = format!("{} {first}\n", dir.file_name().unwrap_or_default().to_string_lossy());
+        labkeeper_disk::files::write(&dir.with_file_name(FIRST_ENTRY_FILE), &[text.as_bytes()])
     }
 
     /// Writes the queued blocks.

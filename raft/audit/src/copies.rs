@@ -62,6 +62,19 @@ impl Store {
         self.copy_from(source, shared.map_or(0, |header| header.last))
     }
 
+    /// Checks up to `count` files, and sets the damaged ones aside. `seed` selects the files.
+    ///
+    /// # Errors
+    /// As [`Store::check`].
+    pub fn check_sample(&self, count: u64, seed: u64) -> io::Result<()> {
+        let index = self.index();
+        let step = (index.files.len() as u64).div_ceil(count.max(1));
+        for (header, _) in index.headers().rev().zip(0_u64..).filter(|(_, position)| position % step == seed % step) {
+            self.check(header)?;
+        }
+        Ok(())
+    }
+
     /// Imports all archive directories in `parent`. Returns a text for each one that has failed.
     #[must_use]
     pub fn import_all(&self, parent: &Path) -> Vec<String> {

@@ -18,7 +18,7 @@ pub struct Index {
     pub(crate) files: BTreeMap<u64, (Arc<Header>, u64)>,
     /// Entries before this number were deleted on purpose. It is 0 if there are none.
     pub(crate) start: u64,
-    /// The lowest number in any file, including damaged ones.
+    /// The lowest number in any file, including damaged and lost ones.
     pub(crate) oldest: Option<u64>,
 }
 

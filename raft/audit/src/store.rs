@@ -90,7 +90,7 @@ impl Store {
         self.index.lock().clone()
     }
 
-    fn change_index<T>(&self, change: impl FnOnce(&mut Index) -> T) -> T {
+    pub(crate) fn change_index<T>(&self, change: impl FnOnce(&mut Index) -> T) -> T {
         change(Arc::make_mut(&mut *self.index.lock()))
     }
 

@@ -212,3 +212,32 @@ fn entries_survive_a_restart_although_the_directory_was_unusable() {
     assert!(store.import_all(dir.path()).is_empty());
     assert!(stored(&store) == all.entries);
 }
+
+#[test]
+fn archive_that_was_deleted_while_the_node_was_stopped_is_a_gap() {
+    let dir = tempfile::tempdir().unwrap();
+    let expected_after_start = |site, first| {
+        let Block { hash_before: audit_anchor, entries: audit } = chain(981, 1_000).slice(first, 1_000);
+        let archive = Archive::default();
+        archive.enable(dir.path().to_owned());
+        archive.record(&Machine::restore(Dump { audit, audit_anchor, site_id: Some([site; 16]), ..Dump::default() }));
+        archive.flush().and_then(|()| archive.save_first_entry()).unwrap();
+        archive.store().unwrap().index().expected_from()
+    };
+    assert_eq!(expected_after_start(1, 981), Some(981));
+    std::fs::remove_dir_all(dir.path().join(crate::copies::dir_name([1; 16]))).unwrap();
+    assert_eq!(expected_after_start(1, 991), Some(981));
+    assert_eq!(expected_after_start(2, 991), Some(991), "another site has its own archive");
+}
+
+#[test]
+fn samples_find_the_damage_in_a_copy() {
+    let all = chain(1, 30);
+    let (disk, copy) = store_of(&all);
+    copy.index().headers().for_each(|header| disk.open(&file::name(header)).unwrap().write(b"damage", 400).unwrap());
+    copy.check_sample(1, 4).unwrap();
+    assert_eq!(copy.index().missing(1, 30).pop(), Some(11..=20));
+    copy.check_sample(2, 5).unwrap();
+    copy.copy_from(&store_of(&all).1, u64::MAX).unwrap();
+    assert_eq!(stored(&copy), all.entries);
+}
