@@ -4,6 +4,7 @@ import contextlib
 import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 from test_programs import (
@@ -74,6 +75,7 @@ DIVERGENCES = {
     "name": lambda self, lab, live: self.once(f"heat {live}", lab.set, TARGET, 5),
     "tag": lambda self, lab, live: self.once("heat", lab.set, PUMP if live else TARGET, 5),
     "value": lambda self, lab, live: self.once("heat", lab.set, TARGET, value=5 + live),
+    "bound value": lambda self, lab, live: self.once("heat", partial(lab.set, TARGET, 5 + live)),
     "order": lambda self, lab, live: [self.once(name, lab.set, TARGET, 5) for name in ("ba" if live else "ab")],
     "missing step": lambda self, lab, live: live or self.once("heat", lab.set, TARGET, 5),
     "missing wait": lambda self, lab, live: (live or self.sleep(5), self.once("heat", lab.set, TARGET, 5)),

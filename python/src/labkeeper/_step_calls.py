@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from ._devices import TagName
@@ -30,6 +31,9 @@ def _plain(value: Any) -> Any:
 
 class StepCall:
     def __init__(self, function: Callable[..., object], arguments: tuple[Any, ...], keywords: Mapping[str, Any]) -> None:
+        while isinstance(function, partial):
+            arguments, keywords = (*function.args, *arguments), {**function.keywords, **keywords}
+            function = function.func
         owner, name = getattr(function, "__self__", None), getattr(function, "__name__", "")
         options = {key: _plain(value) for key, value in keywords.items() if key not in _IGNORED}
         self._values: list[Any] = [str(owner)] if isinstance(owner, TagName) else []
