@@ -60,3 +60,41 @@ def test_wait_keeps_the_time_that_was_left_at_the_pause(cls, kills, pause_s):
     run = trial(cls, *kills, tags={TEMPERATURE: 20})
     run.site.GetRun, run.site.AppendRun = with_pause(run.site.GetRun), with_pause(run.site.AppendRun)
     assert timeline(run.run())[:2] == [(0, 1), (10 + pause_s, 5000)]
+
+
+@pytest.mark.parametrize(("method", "is_down"), [("set", True), ("run", False)])
+def test_failure_is_not_lost_when_the_site_drops_its_command(method, is_down):
+    def body(self, lab):
+        self.once("pump", getattr(lab, method), TARGET, 1, wait="committed")
+        self.sleep("10s")
+        self.once("voltage", lab.set, TARGET, 5000)
+
+    def commit(request, **more):
+        command = execute(request, **more)
+        if request.value.integer == 1:
+            command.state = "COMMAND_STATE_COMMITTED"
+            pumps.append(command)
+        return command
+
+    def with_pause(call):
+        def respond(request):
+            response, now = call(request), run.site.simulation.time
+            response.suspended = now < 20
+            if now >= 15:
+                run.site._commands.pop(pumps[0].id, None)
+            return response
+
+        return respond
+
+    def fail_pump(run):
+        pumps[0].state = "COMMAND_STATE_FAILED"
+        if is_down:
+            del run.site._commands[pumps[0].id]
+        run.site.GetRun, run.site.AppendRun = with_pause(run.site.GetRun), with_pause(run.site.AppendRun)
+
+    run, pumps = trial(program(body), "start of*sleep"), []
+    run_process = run._run_process
+    run._run_process = lambda: run_process() or fail_pump(run)
+    execute, run.site._execute = run.site._execute, commit
+    report = run.run()
+    assert (report.state, timeline(report), TARGET in report.message) == ("failed", [(0, 1)], True)

@@ -179,11 +179,12 @@ class Journal:
             if not defer:
                 self._flush()
 
-    def wait_while_suspended(self) -> bool:
+    def wait_while_suspended(self, on_poll: Callable[[], object]) -> bool:
         """Waits while the site suspends the run after an outage. Returns whether the last write had found it suspended."""
         if not self._is_suspended:
             return False
         while self._read(device=self._identity["device"], limit=1).suspended:
+            on_poll()
             self._lab._pause(POLL_EVERY_S)
         self._is_suspended = False
         return True

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import threading
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any, Literal, cast
 
 from . import _commands
 from ._journal import ProgramLab, Step, retry
-from .errors import InDoubt, Rejected, StillGoing
-from .types import Outcome
+from .errors import InDoubt, LabError, Rejected, StillGoing
+from .types import CommandState, Outcome
 
 # Each step records the open commands. This many take a third of a step's replay data. Further ones are followed only by this process.
 _RECORDED_MAX = 200
@@ -46,7 +47,8 @@ class OpenCommands:
         # A step is written again when it ends, so the newest record is not always in the last step.
         records: list[tuple[int, dict[str, Any]]] = [step.replay["open"] for step in steps if "open" in step.replay]
         self._version, origins = max(records, key=lambda record: record[0], default=(0, {}))
-        self._open = {id: OpenCommand(origin, may_be_cancelled=flag) for id, (origin, flag) in origins.items()}
+        tags = {outcome["id"]: outcome["tag"] for step in steps if (outcome := step.replay.get("outcome"))}
+        self._open = {id: OpenCommand(origin, tags.get(id, ""), may_be_cancelled=flag) for id, (origin, flag) in origins.items()}
 
     def record(self) -> list[Any]:
         """Returns the data from which the next process continues."""
@@ -86,13 +88,24 @@ class OpenCommands:
                 self.discard(id)
         return list(self._open.copy().values())
 
+    def _dropped_failure(self, id: str, tag: str) -> Outcome | None:
+        """The site drops a command a day after its end, but the tag's setpoint keeps its state."""
+        with contextlib.suppress(Rejected):  # The tag may have been removed.
+            setpoint = retry(lambda: self._lab.read(tag)).setpoint if tag else None
+            if setpoint and setpoint.command_id == id and setpoint.state not in ("written", "verified"):
+                error = LabError(f"the setpoint of {tag} has the state {setpoint.state}")
+                return Outcome(id, tag, setpoint.value, cast(CommandState, setpoint.state), error=error)
+        return None
+
     def _has_ended_well(self, id: str, command: OpenCommand) -> bool:
         try:
             outcome, is_final, command.is_action_running = retry(lambda: self._lab._execute(_commands.status(self._lab._session, id)))
         except Rejected as error:
             if error.code != _commands.UNKNOWN_COMMAND:
                 raise
-            return True  # It was never committed, or the site has dropped it.
+            if (failure := self._dropped_failure(id, command.tag)) is None:
+                return True
+            outcome, is_final = failure, True
         if outcome.state == "superseded" or (outcome.state == "cancelled" and command.may_be_cancelled):
             return True
         command.tag, command.outcome = outcome.tag, outcome

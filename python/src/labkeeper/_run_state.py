@@ -99,7 +99,8 @@ class RunState:
 
     def _wait_after_outage(self) -> bool:
         """Waits until the run may continue. Returns whether it had to wait. A cleanup gets its full time again."""
-        has_waited = self.journal.wait_while_suspended()
+        # A pause can outlast the site's record of a command that fails during it.
+        has_waited = self.journal.wait_while_suspended(lambda: self._commands.is_due() and self._commands.check())
         if has_waited and self._cleanup_deadline is not None:
             self._cleanup_deadline = self._lab._monotonic() + seconds(self._program.cleanup_timeout)
         return has_waited
