@@ -48,7 +48,7 @@ pub type Uploads = BTreeMap<Hash, Upload>;
 /// Returns the rejection of a part that does not continue its upload. The sender must start again.
 #[must_use]
 pub fn parts_missing() -> Rejection {
-    Rejection::new(ErrorCode::Overloaded, "the earlier parts of a large request are no longer stored")
+    Rejection::new(ErrorCode::Overloaded, "the earlier parts of a large request have been discarded")
 }
 
 impl Machine {
