@@ -10,6 +10,7 @@ pub(crate) use references::broken_by;
 use crate::commit::{Proposals, commit_and_wait, with_request_id};
 use crate::error::ApiError;
 use labkeeper_config::documents::image::{ImageType, UNKNOWN_TYPE};
+use labkeeper_config::documents::screen::needs_level_four;
 use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, DocumentRevision, Documents, Images, check_name, hash};
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin};
 use labkeeper_model::ErrorCode;
@@ -52,17 +53,28 @@ pub(crate) async fn commit_change(
     origin: RequestOrigin,
 ) -> Result<Arc<Documents>, ApiError> {
     change.check()?;
-    if cluster.read(Machine::feature_level) < FeatureLevel::Three {
-        read(cluster, true).await?;
-        if cluster.read(Machine::feature_level) < FeatureLevel::Three {
-            return Err(ApiError::new(ErrorCode::LevelNeeded, "screens and presets need feature level 3"));
-        }
+    require_level(cluster, FeatureLevel::Three, "screens and presets need feature level 3").await?;
+    let has_new_keys = change.kind == DocumentKind::Screen
+        && change.content.as_ref().is_some_and(|content| run_blocking(|| needs_level_four(&content.text)));
+    if has_new_keys {
+        require_level(cluster, FeatureLevel::Four, "the keys operate, states and on_above of a drawing need feature level 4").await?;
     }
     let index = commit_and_wait(cluster, with_request_id(id, Operation::ChangeDocument(change).into_command(origin))?).await?;
     if cluster.read(Machine::applied) < index {
         return Err(ApiError::new(ErrorCode::CommitTimedOut, "the change is saved, but this node has not applied it yet"));
     }
     Ok(local(cluster))
+}
+
+/// Fails with `message` if the site is below a feature level. This node may be behind, so it catches up before it refuses.
+async fn require_level(cluster: &Proposals, level: FeatureLevel, message: &str) -> Result<(), ApiError> {
+    if cluster.read(Machine::feature_level) < level {
+        read(cluster, true).await?;
+        if cluster.read(Machine::feature_level) < level {
+            return Err(ApiError::new(ErrorCode::LevelNeeded, message));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the number of the newest revision that has this content. Another save may have followed it already.

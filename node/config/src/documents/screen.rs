@@ -10,12 +10,15 @@ use crate::source::{Table, TomlSource, closest_match};
 use crate::values::{self, InvalidValue};
 use labkeeper_model::{ErrorCode, Selector, TagPath};
 use labkeeper_proto::v1;
+use std::collections::BTreeMap;
 use toml::de::DeValue;
 
 pub(super) const CARD_TYPES: &[&str] = &["value", "table", "setpoint", "trend", "alarms", "drawing", "preset", "notes", "text", "heading"];
 pub(super) const SYMBOLS: &[&str] = &["value", "valve", "pump", "heater", "lamp", "level", "vessel", "pipe", "text", "link"];
+pub(super) const SYMBOLS_WITH_STATE: &[&str] = &["valve", "pump", "heater", "lamp", "pipe"];
 pub(super) const WINDOW_DEFAULT_S: u32 = 600;
 
+const STATES: &[&str] = &["open", "closed", "on", "off", "moving", "fault"];
 const COLUMNS: u32 = 4;
 /// Maximum length of a title or label. It fills a line of a wide card.
 const TITLE_BYTES_MAX: usize = 200;
@@ -54,16 +57,24 @@ pub fn parse_head(canonical: &str) -> v1::Screen {
 #[must_use]
 pub fn describe(screen: &v1::Screen) -> CheckedDocument {
     let setpoints = screen.cards.iter().filter(|card| card.r#type == "setpoint");
+    let operated = screen.cards.iter().flat_map(|card| &card.items).map(|item| item.operate.clone()).filter(|name| !name.is_empty());
     CheckedDocument {
         text: to_toml(screen),
         images: screen.cards.iter().map(|card| card.image.clone()).filter(|file| !file.is_empty()).collect(),
         tags: screen.cards.iter().flat_map(named_tags).cloned().collect(),
-        written_tags: setpoints.map(|card| card.tag.clone()).collect(),
+        written_tags: setpoints.map(|card| card.tag.clone()).chain(operated).collect(),
     }
 }
 
+/// Checks whether a text has keys that nodes before version 0.4 cannot parse.
+#[must_use]
+pub fn needs_level_four(text: &str) -> bool {
+    let has_new_key = |item: &v1::DrawingItem| !item.operate.is_empty() || !item.states.is_empty() || item.on_above.is_some();
+    parse("", text).is_ok_and(|screen| screen.cards.iter().flat_map(|card| &card.items).any(has_new_key))
+}
+
 fn named_tags(card: &v1::Card) -> impl Iterator<Item = &String> {
-    let nested = card.traces.iter().map(|trace| &trace.tag).chain(card.items.iter().map(|item| &item.tag));
+    let nested = card.traces.iter().map(|trace| &trace.tag).chain(card.items.iter().flat_map(|item| [&item.tag, &item.operate]));
     [&card.tag, &card.readback].into_iter().chain(&card.tags).chain(nested).filter(|name| !name.is_empty())
 }
 
@@ -153,6 +164,16 @@ fn read_item(table: Table<'_>) -> Option<v1::DrawingItem> {
         "value" => item.tag = table.require("tag", TAG_EXAMPLE, tag).unwrap_or_default(),
         _ => item.tag = table.get("tag", tag).unwrap_or_default(),
     }
+    if !matches!(symbol, "text" | "link") {
+        item.operate = table.get("operate", tag).unwrap_or_default();
+    }
+    if SYMBOLS_WITH_STATE.contains(&symbol) {
+        item.states = table.get("states", states).unwrap_or_default();
+        item.on_above = table.get("on_above", finite);
+        if item.on_above.is_some() && !item.states.is_empty() {
+            table.error("on_above", InvalidValue::new("cannot be combined with states", "remove one of them"));
+        }
+    }
     if symbol == "pipe" {
         let points = table.require("points", "[[10, 55], [40, 55]]", values::list(pair));
         if points.as_ref().is_some_and(|points| points.len() < 2) {
@@ -177,6 +198,20 @@ fn read_range(table: &Table<'_>) -> (Option<f64>, Option<f64>) {
         table.error("max", InvalidValue::new("is not above min", "swap or correct the two numbers"));
     }
     (min, max)
+}
+
+/// Parses the state of a symbol for each value. Values are compared without case, and a bool equals 0 or 1.
+fn states(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, InvalidValue> {
+    let table = value.as_table().ok_or_else(|| InvalidValue::new("is not a table", "write it like { 1 = \"closed\", 2 = \"open\" }"))?;
+    let mut by_value = BTreeMap::new();
+    for (key, state) in table {
+        by_value.insert(key.get_ref().trim().to_lowercase(), one_of(STATES)(state.get_ref())?.to_owned());
+    }
+    let has_both = |flag: &str, code: &str| by_value.contains_key(flag) && by_value.contains_key(code);
+    if by_value.len() < table.len() || has_both("false", "0") || has_both("true", "1") {
+        return Err(InvalidValue::new("has two entries for one value", "keep one of them"));
+    }
+    Ok(by_value)
 }
 
 fn one_of(known: &'static [&'static str]) -> impl Fn(&DeValue<'_>) -> Result<&'static str, InvalidValue> {

@@ -1,7 +1,7 @@
 //! Tests the screen format: its canonical text, its errors, and the round trip of generated screens.
 
 use super::check;
-use super::screen::{CARD_TYPES, SYMBOLS, parse, parse_head, to_toml};
+use super::screen::{CARD_TYPES, SYMBOLS, needs_level_four, parse, parse_head, to_toml};
 use labkeeper_proto::v1;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -81,6 +81,39 @@ fn numbers_that_are_not_finite_are_rejected() {
     }
 }
 
+fn valve_with(keys: &str) -> String {
+    format!("[[cards]]\ntype = 'drawing'\nitems = [{{ symbol = 'valve', tag = 'a/b/c', at = [1, 2], {keys} }}]\n")
+}
+
+#[test]
+fn symbol_maps_states_and_operates_another_tag() {
+    let text = valve_with("states = { 'Half way' = 'moving', 2 = 'open', -1 = 'closed' }, operate = 'a/b/d'");
+    let checked = check("screen", "s.toml", &text).expect("a valid screen");
+    let keys = r#"operate = "a/b/d", states = { -1 = "closed", 2 = "open", "half way" = "moving" }"#;
+    assert!(checked.text.contains(keys), "{}", checked.text);
+    assert_eq!(Vec::from_iter(checked.tags), ["a/b/c", "a/b/d"]);
+    assert_eq!(Vec::from_iter(checked.written_tags), ["a/b/d"]);
+}
+
+#[test]
+fn ambiguous_states_are_rejected() {
+    for (keys, message) in [
+        ("states = { 1 = 'closd' }", "did you mean \"closed\"?"),
+        ("states = { 1 = 'open', true = 'closed' }", "has two entries for one value"),
+        ("states = { zu = 'open', ZU = 'closed' }", "has two entries for one value"),
+        ("states = { 1 = 'open' }, on_above = 2", "cannot be combined with states"),
+    ] {
+        let found = errors(&valve_with(keys));
+        assert!(found[0].contains(message), "{found:?}");
+    }
+}
+
+#[test]
+fn only_new_keys_need_level_four() {
+    let keys = ["operate = 'a/b/d'", "states = { 1 = 'open' }", "on_above = 0", "label = 'operate = 1'"];
+    assert_eq!(keys.map(|keys| needs_level_four(&valve_with(keys))), [true, true, true, false]);
+}
+
 fn any_text() -> impl Strategy<Value = String> {
     vec(prop_oneof![any::<char>(), select(vec!['"', '\'', '\\', '\n', '\r', '[', ' '])], 0..12).prop_map(String::from_iter)
 }
@@ -105,6 +138,8 @@ fn any_item() -> impl Strategy<Value = v1::DrawingItem> {
             "text" => v1::DrawingItem { x, y, rotation, height: 0.0, ..base },
             "link" => v1::DrawingItem { x, y, screen: "other".into(), ..base },
             "level" | "vessel" => v1::DrawingItem { x, y, min: Some(-x - 1.0), max: Some(y), ..base },
+            "valve" => v1::DrawingItem { x, y, rotation, states: [(x.to_string(), "closed".to_owned())].into(), ..base },
+            "pump" => v1::DrawingItem { x, y, rotation, operate: "a/b/d".into(), on_above: Some(x), ..base },
             _ => v1::DrawingItem { x, y, rotation, tag: "a/b/c".into(), ..base },
         }
     })

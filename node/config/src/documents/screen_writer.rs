@@ -3,7 +3,7 @@
 //! Keys have a fixed order, and defaults are omitted. Each tag, trace and drawing item has its own line with a trailing comma, so a change
 //! to one of them changes one line of the file. The layout is written here and not by a library, so that no upgrade can change it.
 
-use super::screen::{WINDOW_DEFAULT_S, default_width};
+use super::screen::{SYMBOLS_WITH_STATE, WINDOW_DEFAULT_S, default_width};
 use labkeeper_proto::v1;
 
 /// The keys and values of one table, in order.
@@ -99,7 +99,14 @@ fn item_table(item: &v1::DrawingItem) -> String {
     match item.symbol.as_str() {
         "text" => {}
         "link" => keys.text("screen", &item.screen),
-        _ => keys.text("tag", &item.tag),
+        _ => {
+            keys.text("tag", &item.tag);
+            keys.text("operate", &item.operate);
+        }
+    }
+    if SYMBOLS_WITH_STATE.contains(&item.symbol.as_str()) {
+        keys.add_if(!item.states.is_empty(), "states", &states_table(item));
+        keys.add_if(item.on_above.is_some(), "on_above", &number(item.on_above.unwrap_or_default()));
     }
     keys.text("label", &item.label);
     if item.symbol == "pipe" {
@@ -116,6 +123,16 @@ fn item_table(item: &v1::DrawingItem) -> String {
     }
     if matches!(item.symbol.as_str(), "level" | "vessel") {
         keys.range(item.min, item.max);
+    }
+    keys.inline()
+}
+
+fn states_table(item: &v1::DrawingItem) -> String {
+    let mut keys = Keys::default();
+    for (value, state) in &item.states {
+        let is_bare = !value.is_empty() && value.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+        let key = if is_bare { value.clone() } else { quoted(value) };
+        keys.add(&key, &quoted(state));
     }
     keys.inline()
 }
