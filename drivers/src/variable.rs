@@ -29,6 +29,8 @@ pub struct Catalog {
     pub variables: Vec<Variable>,
     /// The name of each variable that cannot be a tag, with the reason.
     pub skipped: Vec<(String, String)>,
+    /// The name of each variable whose tag may not keep its meaning, with the reason and the remedy.
+    pub warnings: Vec<(String, String)>,
 }
 
 /// The variables that a user wants to see or import.
@@ -174,8 +176,8 @@ pub(crate) fn fit(value: &Value, value_type: ValueType) -> Option<Value> {
         (Value::I64(_) | Value::U64(_) | Value::F64(_), ValueType::Bool) => {
             value.as_f64().filter(|number| [0.0, 1.0].contains(number)).map(|number| Value::Bool(number == 1.0))
         }
-        // Beyond 2^53, a float does not say which whole number it stands for.
-        (Value::F64(number), _) if value_type.is_integer() && number.abs() > 2_f64.powi(53) => None,
+        // From 2^53 on, a float does not say which whole number it stands for.
+        (Value::F64(number), _) if value_type.is_integer() && number.abs() >= 2_f64.powi(53) => None,
         _ => TagSpec { value_type, ..TagSpec::default() }.coerce(value).ok(),
     }
 }
@@ -186,7 +188,11 @@ pub(crate) fn reading(tag: &TagSpec, raw: &Value, time: Option<Timestamp>) -> Re
     if raw.as_f64().is_some_and(|number| !number.is_finite() || tag.invalid.contains(tag.value_type, number)) {
         return no_value();
     }
-    match fit(raw, tag.value_type).map(|raw| Scale::of(tag).apply(raw)) {
+    let fitted = match tag.source.variable().and_then(|source| source.bit) {
+        Some(bit) => bit_of(raw, bit),
+        None => fit(raw, tag.value_type),
+    };
+    match fitted.map(|raw| Scale::of(tag).apply(raw)) {
         None => misfit(tag, &format!("{:.80}", raw.to_string())),
         Some(None) => no_value(),
         Some(Some(value)) => match time {
@@ -194,6 +200,16 @@ pub(crate) fn reading(tag: &TagSpec, raw: &Value, time: Option<Timestamp>) -> Re
             None => Reading::Value(value),
         },
     }
+}
+
+/// Returns one bit of a whole number, in two's complement. Channel Access sends an unsigned 32-bit word as a float.
+fn bit_of(word: &Value, bit: u32) -> Option<Value> {
+    let bits = match fit(word, ValueType::I64).as_ref().unwrap_or(word) {
+        Value::I64(number) => number.cast_unsigned(),
+        Value::U64(number) => *number,
+        _ => return None,
+    };
+    Some(Value::Bool(bits.checked_shr(bit)? & 1 == 1))
 }
 
 /// Returns the reading for a value that does not fit its tag. `found` describes the value.
@@ -225,7 +241,7 @@ fn put_element(element: ElementType, value: &Value, data: &mut Vec<u8>) -> Optio
         Value::Bool(flag) => Some(i128::from(flag)),
         Value::I64(number) => Some(number.into()),
         Value::U64(number) => Some(number.into()),
-        Value::F64(number) if number.fract() == 0.0 => Some(number as i128),
+        Value::F64(number) if number.fract() == 0.0 && number.abs() < 2_f64.powi(53) => Some(number as i128),
         _ => None,
     };
     let bits = 8 * element.size();
@@ -277,13 +293,19 @@ pub(crate) fn set_range(tag: &mut TagSpec, range: Option<Limits>) {
     (tag.display.min, tag.display.max) = range.map(|range| (range.min, range.max)).unzip();
 }
 
-/// Converts a server's names of states to labels. A name such as "5" gets brackets, because it would be taken for a code. Names that a
-/// site would still refuse are left out: empty, long or repeated ones.
+/// Converts a server's names of states to labels. A name such as "5" gets brackets, because it would be taken for a code. Labels ignore
+/// case, so each of "mOhm" and "MOhm" gets its code appended. Names that a site would still refuse are left out, such as empty or long ones.
 pub(crate) fn labels(states: impl IntoIterator<Item = (i64, String)>) -> Labels {
     let mut seen = BTreeSet::new();
     let is_value = |label: &str| label.parse::<f64>().is_ok() || label.parse::<bool>().is_ok();
     let distinct = |label: &str| if is_value(label) { format!("[{label}]") } else { label.to_owned() };
-    let states = states.into_iter().map(|(code, label)| (code, distinct(label.trim())));
+    let states: Vec<_> = states.into_iter().map(|(code, label)| (code, distinct(label.trim()))).collect();
+    let mut uses = BTreeMap::<String, usize>::new();
+    for (_, label) in &states {
+        *uses.entry(label.to_ascii_lowercase()).or_default() += 1;
+    }
+    let is_ambiguous = |label: &str| !label.is_empty() && uses[&label.to_ascii_lowercase()] > 1;
+    let states = states.into_iter().map(|(code, label)| (code, if is_ambiguous(&label) { format!("{label} [{code}]") } else { label }));
     let is_word = |label: &str| (1..=LABEL_BYTES_MAX).contains(&label.len()) && !label.contains(char::is_control);
     Labels(states.filter(|(_, label)| is_word(label) && seen.insert(label.to_ascii_lowercase())).take(LABELS_MAX).collect())
 }
@@ -304,6 +326,7 @@ mod tests {
             (Value::I64(-1), ValueType::U16),
             (Value::I64(2), ValueType::Bool),
             (Value::F64(1e17), ValueType::I64),
+            (Value::F64(2_f64.powi(53)), ValueType::I64),
             (Value::F64(1e39), ValueType::F32),
             (Value::Text("abc".into()), ValueType::Text(2)),
         ];
@@ -313,6 +336,28 @@ mod tests {
         }
         assert_eq!(reading(&tag(ValueType::Bool), &Value::F64(1.0), None), Reading::Value(Value::Bool(true)));
         assert!(raw_value(&tag(ValueType::U64), &Value::U64((1 << 53) + 1), ValueType::F64).is_err());
+    }
+
+    #[test]
+    fn bit_is_read_only_from_an_exact_whole_number() {
+        let read = |word: Value, bit: u32| {
+            let source = VariableSource { bit: Some(bit), ..VariableSource::default() };
+            reading(&TagSpec { source: source.into(), ..tag(ValueType::Bool) }, &word, None)
+        };
+        for (word, bit) in [(Value::I64(4), 2), (Value::I64(-32_768), 15), (Value::F64(2_147_483_648.0), 31), (Value::U64(1 << 63), 63)] {
+            assert_eq!(read(word.clone(), bit), Reading::Value(Value::Bool(true)), "{word}");
+            assert_eq!(read(word, bit - 1), Reading::Value(Value::Bool(false)));
+        }
+        for word in [Value::F64(1.5), Value::F64(1e17), Value::Text("1".into())] {
+            assert!(matches!(read(word, 0), Reading::Bad(BadReason::Protocol, _)));
+        }
+    }
+
+    #[test]
+    fn states_that_differ_only_in_case_stay_distinct() {
+        let labels = labels((0..).zip(["mOhm", "Ohm", "MOhm", "", ""].map(str::to_owned)));
+        assert_eq!(labels.0.values().collect::<Vec<_>>(), ["mOhm [0]", "Ohm", "MOhm [2]"]);
+        assert_eq!((labels.code("MOhm"), labels.code("MOhm [2]")), (None, Some(2)));
     }
 
     #[test]

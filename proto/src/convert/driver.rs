@@ -37,8 +37,8 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
         }
         Source::Method { is_pushed } => v1::Tag { method: Some(v1::Method { pushed: *is_pushed }), ..empty },
         Source::Variable(variable) => {
-            let VariableSource { pv, node, method, parameter, command, json, index, monitor } = (**variable).clone();
-            v1::Tag { variable: Some(v1::Variable { pv, node, method, parameter, command, json, index, monitor }), ..empty }
+            let VariableSource { pv, node, method, parameter, command, json, index, bit, monitor } = (**variable).clone();
+            v1::Tag { variable: Some(v1::Variable { pv, node, method, parameter, command, json, index, bit, monitor }), ..empty }
         }
         Source::Expression(text) => v1::Tag { expr: Some(text.clone()), ..empty },
         Source::Mqtt(topic) => {
@@ -52,11 +52,11 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
 /// Converts a tag's source. Exactly one kind of source must be set.
 pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
     let has_other_source = !tag.register.is_empty() || tag.question.is_some() || tag.topic.is_some() || tag.method.is_some();
-    if let Some(v1::Variable { pv, node, method, parameter, command, json, index, monitor }) = tag.variable.clone() {
+    if let Some(v1::Variable { pv, node, method, parameter, command, json, index, bit, monitor }) = tag.variable.clone() {
         if has_other_source || tag.expr.is_some() {
             return Err(ConvertError::new("variable", "a tag with a variable has no register, question, topic, method or expr"));
         }
-        return Ok(VariableSource { pv, node, method, parameter, command, json, index, monitor }.into());
+        return Ok(VariableSource { pv, node, method, parameter, command, json, index, bit, monitor }.into());
     }
     if let Some(text) = &tag.expr {
         if has_other_source {
@@ -284,7 +284,7 @@ impl TryFrom<v1::Publish> for PublishSpec {
 }
 
 impl From<&EpicsPublish> for v1::EpicsPublish {
-    fn from(EpicsPublish { ca, pva, clients, beacons }: &EpicsPublish) -> Self {
+    fn from(EpicsPublish { ca, pva, ioc_types, clients, beacons }: &EpicsPublish) -> Self {
         let client = |EpicsClient { from, writes }: &EpicsClient| v1::EpicsClient {
             network: from.to_string(),
             writes: *writes != EpicsWrites::Never,
@@ -293,6 +293,7 @@ impl From<&EpicsPublish> for v1::EpicsPublish {
         Self {
             ca: *ca,
             pva: *pva,
+            ioc_types: *ioc_types,
             clients: clients.iter().map(client).collect(),
             beacons: beacons.iter().map(ToString::to_string).collect(),
         }
@@ -301,7 +302,7 @@ impl From<&EpicsPublish> for v1::EpicsPublish {
 
 impl TryFrom<v1::EpicsPublish> for EpicsPublish {
     type Error = ConvertError;
-    fn try_from(v1::EpicsPublish { ca, pva, clients, beacons }: v1::EpicsPublish) -> Result<Self, ConvertError> {
+    fn try_from(v1::EpicsPublish { ca, pva, ioc_types, clients, beacons }: v1::EpicsPublish) -> Result<Self, ConvertError> {
         let invalid = |field, text: &str| ConvertError::new(field, format!("{text:?} is not a valid IPv4 address or network"));
         let client = |v1::EpicsClient { network, writes, token_secret }| {
             let writes = match name_opt("epics.clients.token_secret", &token_secret)? {
@@ -311,7 +312,7 @@ impl TryFrom<v1::EpicsPublish> for EpicsPublish {
             Ok(EpicsClient { from: Network::parse(&network).ok_or_else(|| invalid("epics.clients.network", &network))?, writes })
         };
         let beacons = beacons.iter().map(|text| text.parse().map_err(|_| invalid("epics.beacons", text))).collect::<Result<_, _>>()?;
-        Ok(Self { ca, pva, clients: clients.into_iter().map(client).collect::<Result<_, ConvertError>>()?, beacons })
+        Ok(Self { ca, pva, ioc_types, clients: clients.into_iter().map(client).collect::<Result<_, ConvertError>>()?, beacons })
     }
 }
 

@@ -67,11 +67,12 @@ impl From<&TagSpec> for v1::Tag {
             measure_needs_operate: *measure_needs_operate,
             two_person: *two_person,
             alarms: alarms.iter().map(Into::into).collect(),
-            action: action.as_ref().map(|ActionSpec { probe, within, timeout, parameters }| v1::Action {
+            action: action.as_ref().map(|ActionSpec { probe, within, timeout, parameters, needs_value }| v1::Action {
                 probe: text_or_empty(probe.as_ref()),
                 within_ms: within.map(millis),
                 timeout_ms: timeout.map(millis),
                 parameters: parameters.clone(),
+                needs_value: *needs_value,
             }),
             select_ms: select.map(millis),
             ramp_per_s: *ramp_per_s,
@@ -127,6 +128,7 @@ impl TryFrom<v1::Tag> for TagSpec {
                         within: action.within_ms.map(Duration::from_millis),
                         timeout: action.timeout_ms.map(Duration::from_millis),
                         parameters: action.parameters,
+                        needs_value: action.needs_value,
                     })
                 })
                 .transpose()?,

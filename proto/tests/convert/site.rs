@@ -214,6 +214,7 @@ fn takeover_settings_round_trip() {
             within: Some(Duration::from_secs(3)),
             timeout: Some(Duration::from_secs(120)),
             parameters: vec!["speed".to_owned()],
+            needs_value: true,
         }),
         select: Some(Duration::from_secs(9)),
         ramp_per_s: Some(0.25),

@@ -118,7 +118,8 @@ export function canStart(reading: TagReading, flow: Flow | undefined): boolean {
 export function begin({ tag, type, labels, setpoint }: TagReading, readback?: Value, config?: TagConfig): Flow {
   const kind = kindOf(type, config);
   const seen = { value: setpoint?.value ?? readback, revision: setpoint?.revision ?? 0n };
-  const text = kind === 'action' ? defaultActionValue(type) : setpoint?.value ? editable(setpoint.value, labels) : '';
+  const actionText = config?.action?.needsValue ? '' : defaultActionValue(type);
+  const text = kind === 'action' ? actionText : setpoint?.value ? editable(setpoint.value, labels) : '';
   return { stage: 'editing', tag, type, labels, kind, config, text, reason: '', rate: '', rateUnit: 'min', seen, problem: '' };
 }
 

@@ -30,7 +30,8 @@ const BASE_MAX: u16 = u16::MAX - DEVICES_OFFSET - 1_000;
 const SITE: &str = concat!(include_str!("../../../../deploy/demo/site.toml"), include_str!("../../../../deploy/demo/computed.toml"));
 
 /// The table that publishes all tags to the EPICS clients on this host.
-const PUBLISH_EPICS: &str = "\n[publish.epics]\nepics = [\"ca\", \"pva\"]\nclients = [{ from = \"127.0.0.0/8\", writes = true }]\n";
+const PUBLISH_EPICS: &str =
+    "\n[publish.epics]\nepics = [\"ca\", \"pva\"]\nioc_types = true\nclients = [{ from = \"127.0.0.0/8\", writes = true }]\n";
 
 /// The parameters of a demo. They are stored in its directory, so that a later run can resume it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,7 +19,7 @@ const SUFFIX_LEN_MAX: usize = 7;
 pub fn import_variables((text, file): (&str, &str), device: &Name, tags: Vec<(String, TagSpec)>) -> Result<ImportResult, ConfigError> {
     let (before, mut document) = parse_site_file(text, file)?;
     if let Some(spec) = before.devices.get(device) {
-        let key = |source: &VariableSource| (source.texts().map(|(_, text)| text.clone()), source.index);
+        let key = |source: &VariableSource| (source.texts().map(|(_, text)| text.clone()), source.index, source.bit);
         let existing: BTreeMap<_, _> = spec.tags.iter().filter_map(|(name, tag)| Some((key(tag.source.variable()?), name))).collect();
         let mut names = UniqueNames { taken: spec.tags.keys().cloned().collect(), last_suffix: BTreeMap::new() };
         let (mut renamed, mut added) = (BTreeMap::new(), vec![]);

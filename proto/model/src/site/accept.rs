@@ -69,6 +69,12 @@ impl TagSpec {
         self.scale == 1.0 && self.offset == 0.0 && self.source.register().is_none_or(|register| register.exponent.is_none())
     }
 
+    /// Returns whether the tag is an action that can be run without a value.
+    #[must_use]
+    pub fn has_default_value(&self) -> bool {
+        self.action.as_ref().is_some_and(|action| !action.needs_value)
+    }
+
     /// Validates a client's value for a write and converts it to the tag's type. An integer becomes a float for a float tag, a whole float
     /// becomes an integer for an integer tag, and a label becomes its code.
     ///

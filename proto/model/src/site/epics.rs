@@ -11,6 +11,8 @@ pub struct EpicsPublish {
     pub ca: bool,
     /// Whether the tags are served over PVAccess.
     pub pva: bool,
+    /// Whether PVAccess serves flags and small whole numbers with the types of an IOC.
+    pub ioc_types: bool,
     /// The only clients that are answered.
     pub clients: Vec<EpicsClient>,
     /// The hosts or broadcast addresses that get beacons. Empty means the broadcast address of the node's interface.

@@ -37,7 +37,7 @@ impl TagSpec {
     /// Returns the value that this tag writes as a stop action: true, or 1. Returns `None` if the tag cannot be a stop action.
     #[must_use]
     pub fn stop_value(&self) -> Option<Value> {
-        self.action.as_ref().filter(|action| action.timeout.is_none() && self.select.is_none())?;
+        self.action.as_ref().filter(|action| action.timeout.is_none() && !action.needs_value && self.select.is_none())?;
         self.accept(&if self.value_type == ValueType::Bool { Value::Bool(true) } else { Value::U64(1) }).ok()
     }
 

@@ -75,6 +75,8 @@ pub struct ActionSpec {
     pub timeout: Option<Duration>,
     /// The parameter names of the method of a Python driver, in order.
     pub parameters: Vec<String>,
+    /// Whether a request without a value is rejected. Otherwise it writes true, or 1.
+    pub needs_value: bool,
 }
 
 impl ActionSpec {

@@ -20,6 +20,8 @@ pub struct VariableSource {
     pub json: Option<String>,
     /// The element of an array to read, counted from 0.
     pub index: Option<u32>,
+    /// The bit of a whole number to read. Bit 0 is the least significant.
+    pub bit: Option<u32>,
     /// Whether the server also reports the changes between polls.
     pub monitor: bool,
 }
@@ -28,7 +30,7 @@ impl VariableSource {
     /// Returns the keys that have a text as their value.
     #[must_use]
     pub const fn texts(&self) -> [(&'static str, &Option<String>); 6] {
-        let Self { pv, node, method, parameter, command, json, index: _, monitor: _ } = self;
+        let Self { pv, node, method, parameter, command, json, index: _, bit: _, monitor: _ } = self;
         [("pv", pv), ("node", node), ("method", method), ("parameter", parameter), ("command", command), ("json", json)]
     }
 

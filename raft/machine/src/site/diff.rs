@@ -291,12 +291,13 @@ fn recording(record: Recording) -> String {
 }
 
 fn action(action: &ActionSpec) -> String {
-    let ActionSpec { probe, within, timeout, parameters } = action;
+    let ActionSpec { probe, within, timeout, parameters, needs_value } = action;
     let within = within.map(|within| format!(" within {}", duration(within))).unwrap_or_default();
     let probed = probe.as_ref().map_or_else(|| "true".to_owned(), |probe| format!("probed by {probe}{within}"));
     let timeout = timeout.map(|timeout| format!(", timeout {}", duration(timeout)));
     let parameters = (!parameters.is_empty()).then(|| format!(", parameters {}", quoted(&parameters.join(" "))));
-    [Some(probed), timeout, parameters].into_iter().flatten().collect()
+    let needs_value = needs_value.then(|| ", needs a value".to_owned());
+    [Some(probed), timeout, parameters, needs_value].into_iter().flatten().collect()
 }
 
 /// Returns a tag's alarms by name. The order of alarms has no meaning, and names are unique in an accepted configuration.

@@ -107,7 +107,7 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
     let LineSource { ask, write, writes_label: _, field, parse, status, reply: line_reply, example } =
         tag.source.line().cloned().unwrap_or_default();
     let MqttSource { topic, json, time, publish, payload, reply } = tag.source.mqtt().cloned().unwrap_or_default();
-    let VariableSource { pv, node, method, parameter, command, json: variable_json, index, monitor } =
+    let VariableSource { pv, node, method, parameter, command, json: variable_json, index, bit, monitor } =
         tag.source.variable().cloned().unwrap_or_default();
     let invalid = match &tag.invalid {
         NoValueCodes::Never => "false".to_owned(),
@@ -142,6 +142,7 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
         ("parameter", quoted_or_none(parameter.as_ref())),
         ("command", quoted_or_none(command.as_ref())),
         ("index", or_none(index)),
+        ("bit", or_none(bit)),
         ("monitor", monitor.to_string()),
         ("expr", or_none(tag.source.expression().map(quoted))),
         ("pushed", (tag.source == Source::Method { is_pushed: true }).to_string()),
@@ -155,11 +156,12 @@ pub(super) fn tag(tag: &TagSpec) -> Vec<Field> {
 
 pub(super) fn publish(publish: &PublishSpec) -> Vec<Field> {
     let PublishSpec { mqtt, epics, prefix, tags, login } = publish;
-    let EpicsPublish { ca, pva, clients, beacons } = epics.clone().unwrap_or_default();
+    let EpicsPublish { ca, pva, ioc_types, clients, beacons } = epics.clone().unwrap_or_default();
     let BrokerLogin { user, password, tls } = login;
     vec![
         ("mqtt", quoted(mqtt)),
         ("epics", list(&[ca.then_some("ca"), pva.then_some("pva")].into_iter().flatten().collect::<Vec<_>>())),
+        ("ioc_types", ioc_types.to_string()),
         ("clients", list(&clients.iter().map(|client| quoted(&client.to_string())).collect::<Vec<_>>())),
         ("beacons", list(&beacons)),
         ("prefix", quoted(prefix)),

@@ -133,6 +133,23 @@ fn action_is_accepted_once_and_stores_the_reported_counter() {
     assert_eq!(lab.report(1, CommandState::Failed, None), 1, "the action has already ended");
 }
 
+#[test]
+fn action_that_needs_a_value_is_rejected_without_one() {
+    let (mut lab, mut site) = (Lab::new(), site());
+    lab.raise_level(FeatureLevel::Four);
+    for (_, tag) in site.devices.get_mut("plc-1").expect("the device").tags.iter_mut() {
+        tag.action = Some(ActionSpec { needs_value: true, ..ActionSpec::default() });
+    }
+    lab.apply_site(site);
+    lab.open_session();
+    let rejected = lab.run(1, "start").expect("a command");
+    assert_eq!(rejected.error.as_ref().map(|(code, _)| *code), Some(ErrorCode::BadRequest));
+    let (value, deadline) = (Some(Value::Bool(false)), rejected.deadline);
+    let request = ActionRequest { id: CommandId([2; 16]), tag: path("start"), value, deadline, arguments: String::new() };
+    let accepted = lab.command(Operation::Action(request).into_command(RequestOrigin::new("ann", ""))).expect("a command");
+    assert_eq!(accepted.accepted, Some(Value::Bool(false)));
+}
+
 /// Returns a lab whose action `start` belongs to a Python driver, and has a timeout and a parameter.
 fn lab_with_method() -> Lab {
     use labkeeper_model::site::{DriverKind, PythonLink, PythonOptions, Source};

@@ -44,7 +44,7 @@
   const config = $derived(page.config.tagOf(tag));
   const kind = $derived(kindOf(reading?.type ?? '', config));
   /** Whether the value is typed. Otherwise it is chosen with a button, or fixed. */
-  const needsInput = $derived(kind === 'setpoint' || (kind === 'action' && reading?.type !== 'bool'));
+  const needsInput = $derived(kind === 'setpoint' || (kind === 'action' && (reading?.type !== 'bool' || !!config?.action?.needsValue)));
   const flow = $derived(page.commands.flows.get(tag));
   const isOperable = $derived(reading !== undefined && isWritable(reading) && canOperate(page));
   const isRamping = $derived(isRampActive(reading?.ramp));

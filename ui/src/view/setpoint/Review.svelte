@@ -68,7 +68,7 @@
   <p class="change">
     <span data-testid="review">
       {#if flow.kind === 'action'}
-        Run <b>{reading.display?.title || name}</b>{reading.type === 'bool'
+        Run <b>{reading.display?.title || name}</b>{reading.type === 'bool' && !flow.config?.action?.needsValue
           ? ''
           : ` with ${formatSetpoint(flow.value, reading.labels)} ${unit}`.trimEnd()}
       {:else}

@@ -20,9 +20,12 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
     if site.resume_unattended || site.resume_within != SiteSpec::RESUME_WITHIN_DEFAULT {
         return Err(CliError::failed(ErrorCode::LevelNeeded, "site.resume_within and site.resume_unattended require feature level 4"));
     }
+    if let Some((name, _)) = site.publish.iter().find(|(_, publish)| publish.epics.as_ref().is_some_and(|epics| epics.ioc_types)) {
+        return Err(CliError::failed(ErrorCode::LevelNeeded, format!("publish.{name}.ioc_types requires feature level 4")));
+    }
     let mut warnings = Vec::new();
     for (name, device) in &mut site.devices {
-        let changes = [remove_move_keys(device), remove_relative_tolerances(device)];
+        let changes = [remove_move_keys(device), remove_relative_tolerances(device), remove_needs_value(device)];
         if let Some(key) = remaining_key(device) {
             return Err(CliError::failed(ErrorCode::LevelNeeded, format!("devices.{name}.{key} requires feature level 4")));
         }
@@ -63,6 +66,17 @@ fn remove_relative_tolerances(device: &mut DeviceSpec) -> Option<String> {
     (!changed.is_empty()).then(|| format!("fixed tolerances replace `verify.relative`: {}", changed.join(", ")))
 }
 
+/// Changes the actions of a server, which an import has generated.
+fn remove_needs_value(device: &mut DeviceSpec) -> Option<String> {
+    let mut changed = Vec::new();
+    for (name, tag) in device.tags.iter_mut() {
+        if tag.source.variable().is_some() && tag.action.as_mut().is_some_and(|action| std::mem::take(&mut action.needs_value)) {
+            changed.push(name.as_str());
+        }
+    }
+    (!changed.is_empty()).then(|| format!("`needs_value` is left out, so a run without a value sends 1 to {}", changed.join(", ")))
+}
+
 /// Returns the first key of a device that needs level 4.
 fn remaining_key(device: &DeviceSpec) -> Option<String> {
     let first = |keys: &[(&str, bool)]| keys.iter().find(|(_, is_set)| *is_set).map(|(key, _)| (*key).to_owned());
@@ -71,6 +85,8 @@ fn remaining_key(device: &DeviceSpec) -> Option<String> {
             let keys = [
                 ("stop", tag.stop.is_some()),
                 ("done", tag.done.is_some()),
+                ("bit", tag.source.variable().is_some_and(|source| source.bit.is_some())),
+                ("action.needs_value", tag.action.as_ref().is_some_and(|action| action.needs_value)),
                 ("max_age", tag.max_age.is_some()),
                 ("setpoint_alarm", !tag.setpoint_alarm),
                 ("measure_needs_operate", tag.measure_needs_operate),

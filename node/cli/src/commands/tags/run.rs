@@ -26,7 +26,7 @@ const WAIT_MS_MAX: u32 = 1_000;
 pub(crate) struct RunArgs {
     /// Tag as segment/device/tag
     tag: String,
-    /// Value to write [default: true or 1]
+    /// Value to write [default: true or 1, unless the action needs a value]
     #[arg(allow_negative_numbers = true)]
     value: Option<String>,
     /// Treat VALUE as text, even if it looks like a number or a boolean

@@ -10,6 +10,7 @@ pub(crate) fn read(table: &Table<'_>) -> EpicsPublish {
     EpicsPublish {
         ca: protocols.contains(&"ca"),
         pva: protocols.contains(&"pva"),
+        ioc_types: table.get("ioc_types", values::flag).unwrap_or_default(),
         clients: table.list_of_tables("clients").into_iter().filter_map(client).collect(),
         beacons: table.get("beacons", values::list(crate::listen::ipv4_address)).unwrap_or_default(),
     }

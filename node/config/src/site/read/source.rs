@@ -118,7 +118,8 @@ fn variable_source(tag: &Table<'_>) -> VariableSource {
     let [pv, node, method, parameter, command, json] =
         ["pv", "node", "method", "parameter", "command", "json"].map(|key| tag.get(key, values::text));
     let index = tag.get("index", values::small_integer_in(0..=u32::MAX));
-    VariableSource { pv, node, method, parameter, command, json, index, monitor: tag.get("monitor", values::flag).unwrap_or_default() }
+    let bit = tag.get("bit", values::small_integer_in(0..=63_u32));
+    VariableSource { pv, node, method, parameter, command, json, index, bit, monitor: tag.get("monitor", values::flag).unwrap_or_default() }
 }
 
 #[cfg(test)]

@@ -178,8 +178,9 @@ fn action(tag: &Table<'_>) -> Option<ActionSpec> {
         let within = table.get("within", values::duration);
         let timeout = table.get("timeout", values::duration);
         let parameters = table.get("parameters", values::list(values::text)).unwrap_or_default();
+        let needs_value = table.get("needs_value", values::flag).unwrap_or_default();
         table.finish();
-        return Some(ActionSpec { probe, within, timeout, parameters });
+        return Some(ActionSpec { probe, within, timeout, parameters, needs_value });
     }
     tag.get("action", values::flag)?.then(ActionSpec::default)
 }

@@ -136,6 +136,9 @@ pub(crate) fn set_source(table: &mut Table, source: &Source) {
             if let Some(index) = variable.index {
                 table["index"] = value(i64::from(index));
             }
+            if let Some(bit) = variable.bit {
+                table["bit"] = value(i64::from(bit));
+            }
             if variable.monitor {
                 table["monitor"] = value(true);
             }
@@ -184,7 +187,7 @@ pub(crate) fn publish(publish: &PublishSpec) -> Table {
     table
 }
 
-fn epics_table(EpicsPublish { ca, pva, clients, beacons }: &EpicsPublish) -> Table {
+fn epics_table(EpicsPublish { ca, pva, ioc_types, clients, beacons }: &EpicsPublish) -> Table {
     let client = |EpicsClient { from, writes }: &EpicsClient| {
         let writes = match writes {
             EpicsWrites::Never => None,
@@ -195,6 +198,9 @@ fn epics_table(EpicsPublish { ca, pva, clients, beacons }: &EpicsPublish) -> Tab
     };
     let mut table = Table::new();
     set_list(&mut table, "epics", ca.then_some("ca").into_iter().chain(pva.then_some("pva")));
+    if *ioc_types {
+        table["ioc_types"] = value(true);
+    }
     set_list(&mut table, "clients", clients.iter().map(client));
     set_list(&mut table, "beacons", beacons.iter().map(ToString::to_string));
     table

@@ -408,11 +408,14 @@ pub(crate) fn duration(duration: Duration) -> String {
 
 /// Returns `true` for an action without settings, and otherwise the table of its settings.
 fn action_item(action: &ActionSpec) -> Item {
-    let ActionSpec { probe, within, timeout, parameters } = action;
+    let ActionSpec { probe, within, timeout, parameters, needs_value } = action;
     let texts = [("probe", probe.as_ref().map(Name::to_string)), ("within", within.map(duration)), ("timeout", timeout.map(duration))];
     let mut table: InlineTable = texts.into_iter().filter_map(|(key, text)| Some((key, text?))).collect();
     if !parameters.is_empty() {
         table.insert("parameters", Value::Array(parameters.iter().map(String::as_str).collect::<Array>()));
+    }
+    if *needs_value {
+        table.insert("needs_value", Value::from(true));
     }
     if table.is_empty() { value(true) } else { value(table) }
 }

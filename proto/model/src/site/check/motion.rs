@@ -12,6 +12,8 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
     }
     if let Some(stop) = tag.stop.as_ref().filter(|stop| device.tags.get(*stop).and_then(TagSpec::stop_value).is_none()) {
         let remedy = "name an action of the same device that accepts true or 1, and has neither select nor a timeout";
+        let needs_value = device.tags.get(stop).and_then(|stop| stop.action.as_ref()).is_some_and(|action| action.needs_value);
+        let remedy = if needs_value { "remove needs_value from that action" } else { remedy };
         findings.error(&["stop"], format!("{:?} cannot be a stop action", stop.as_str()), remedy);
     }
     if let Some(done) = &tag.done {

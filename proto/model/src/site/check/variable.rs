@@ -1,7 +1,7 @@
 //! Validates the devices that are servers of named variables. It does not check that a server has the variables.
 
 use super::Findings;
-use crate::site::{Access, DeviceSpec, DriverKind, ServerOptions, SiteSpec, TagSpec, VariableSource};
+use crate::site::{Access, DeviceSpec, DriverKind, ServerOptions, SiteSpec, TagSpec, ValueType, VariableSource};
 use std::collections::BTreeMap;
 
 /// The longest PV name, in bytes. EPICS base treats longer names as invalid.
@@ -62,7 +62,7 @@ fn refuse_foreign_keys<const N: usize>(findings: &mut Findings, device: &DeviceS
 
 /// Validates the source of one tag.
 pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, source: &VariableSource) {
-    let VariableSource { pv, node, method, parameter, command, json, index, monitor } = source;
+    let VariableSource { pv, node, method, parameter, command, json, index, bit, monitor } = source;
     let [is_epics, is_opcua, is_secop] = [DriverKind::Epics, DriverKind::OpcUa, DriverKind::Secop].map(|driver| device.driver == driver);
     let given = [
         ("pv", pv.is_some(), is_epics),
@@ -84,10 +84,13 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
             findings.error(&[key], "can only be run as an action".into(), "add action = true and access = \"w\"");
         }
     }
-    for (key, is_given) in [("index", index.is_some()), ("json", json.is_some())] {
+    for (key, is_given) in [("index", index.is_some()), ("json", json.is_some()), ("bit", bit.is_some())] {
         if is_given && tag.access != Access::Read {
             findings.error(&[key], "a part of a value cannot be written".into(), "remove access");
         }
+    }
+    if bit.is_some_and(|bit| bit >= u64::BITS || tag.value_type != ValueType::Bool) {
+        findings.error(&["bit"], "must be 0 to 63, on a tag of the type bool".into(), "write it like bit = 3, type = \"bool\"");
     }
     if json.as_ref().is_some_and(|pointer| !pointer.starts_with('/')) {
         findings.error(&["json"], "is not a JSON pointer".into(), "write it like \"/0\"");

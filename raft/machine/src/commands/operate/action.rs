@@ -33,7 +33,7 @@ pub struct ActionRequest {
     pub id: CommandId,
     /// Checked against the site configuration when the request is applied.
     pub tag: TagPath,
-    /// The value to write; `None` means true, or 1.
+    /// The value to write; `None` means true, or 1, unless the action needs a value.
     pub value: Option<Value>,
     /// The owner never starts the action after this time.
     pub deadline: Timestamp,
@@ -94,6 +94,9 @@ impl Machine {
         let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, format!("the site has no tag {tag}")))?;
         if spec.action.is_none() {
             return Err(rejected(ErrorCode::TagIsNoAction, format!("{tag} is not declared as an action")));
+        }
+        if request.value.is_none() && request.arguments.is_empty() && !spec.has_default_value() {
+            return Err(rejected(ErrorCode::BadRequest, format!("{tag} needs a value; run it with one")));
         }
         if !request.arguments.is_empty() {
             if spec.action.as_ref().is_some_and(|action| action.parameters.is_empty()) {

@@ -101,7 +101,7 @@ impl Machine {
         let (_, spec) = self.site.tag(tag).ok_or_else(|| refused((ErrorCode::UnknownTag, format!("the site has no tag {tag}"))))?;
         let not_needed = || refused((ErrorCode::SelectionNotTaken, format!("{tag} is written without a selection")));
         let duration = spec.select.ok_or_else(not_needed)?;
-        let default = || spec.action.is_some().then(|| self.default_action_value(tag));
+        let default = || spec.has_default_value().then(|| self.default_action_value(tag));
         let missing = || refused((ErrorCode::BadRequest, format!("what {tag} is to be set to is missing")));
         let requested = request.value.clone().or_else(default).ok_or_else(missing)?;
         let value = self.admit_write((tag, spec), &requested, &origin.actor).map_err(|(code, message)| match self.holds.get(tag) {
@@ -131,7 +131,7 @@ impl Machine {
             ));
         }
         let missing = || Rejection::new(ErrorCode::BadRequest, format!("the value of {tag} that is agreed to is missing"));
-        let requested = value.clone().or_else(|| spec.action.is_some().then(|| self.default_action_value(tag))).ok_or_else(missing)?;
+        let requested = value.clone().or_else(|| spec.has_default_value().then(|| self.default_action_value(tag))).ok_or_else(missing)?;
         let agreed = spec.accept(&requested).unwrap_or(requested);
         check_value(tag, current, &agreed).map_err(|(code, message)| Rejection::new(code, message))?;
         if current.countersigned_by.is_none() {

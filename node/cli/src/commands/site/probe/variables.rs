@@ -73,6 +73,7 @@ pub(in crate::commands::site) async fn browse(request: &BrowseRequest) -> Result
         driver_error(&error, text.rsplit_once("; ").map_or("check the address, and that the server is running", |(_, remedy)| remedy))
     })?;
     catalog.skipped.iter().for_each(|(name, reason)| note(escape_control(&format!("warning: {name} is skipped: {reason}"))));
+    catalog.warnings.iter().for_each(|(name, text)| note(escape_control(&format!("warning: {name}: {text}"))));
     if catalog.variables.is_empty() && catalog.keys.is_empty() {
         let message = format!("{} has none of these variables", request.link.address);
         return Err(CliError::failed_with(ErrorCode::DeviceConfiguration, message, "check the names and the address"));
