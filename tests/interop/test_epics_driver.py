@@ -1,6 +1,7 @@
 """The behaviour that only the EPICS driver has: monitors, searches and the warning about readbacks."""
 
 import subprocess
+import tomllib
 
 import peers
 import pytest
@@ -79,3 +80,31 @@ def test_import_keeps_long_texts_and_numeric_states_and_ignores_unknown_names(io
         assert site.lab.measure("hall/dev/gain").value == 1
         with pytest.raises(labkeeper.Rejected):
             site.lab.set("hall/dev/gain", 10)
+
+
+HIDDEN_TYPES = """
+record(waveform, "T:codes") { field(FTVL, UCHAR) field(NELM, 100) }
+record(waveform, "T:signed") { field(FTVL, CHAR) field(NELM, 100) field(INP, [-5, 3]) field(PINI, YES) }
+record(int64in, "T:pulse") { field(VAL, "9007199254740993") field(PINI, YES) }
+record(ao, "T:gain") { field(VAL, 1) field(PINI, YES) field(OUT, "T:gain_RBV PP") }
+record(ai, "T:gain_RBV") {}
+record(longin, "T:status") { field(VAL, 4) field(PINI, YES) }
+"""
+
+
+@pytest.mark.quick
+def test_import_finds_stored_types_and_readbacks(tmp_path):
+    database, file, names = tmp_path / "types.db", tmp_path / "imported.toml", tmp_path / "names.txt"
+    database.write_text(HIDDEN_TYPES)
+    names.write_text("T:codes T:signed T:pulse T:gain T:status")
+    with peers.BaseIoc(tmp_path / "ioc", database) as ioc, running_site(tmp_path, "") as site:
+        file.write_text(HEAD + device(ioc.endpoint, 'tags.ready = { pv = "T:status", type = "bool", bit = 2 }'))
+        site.cli("site", "import", file, "--epics", names, "--writable")
+        tags = tomllib.loads(file.read_text())["devices"]["dev"]["tags"]
+        assert [tags[name]["type"] for name in ("codes", "signed", "pulse", "status")] == ["array(u8)", "array(i8)", "i64", "i32"]
+        assert (tags["gain"]["verify"]["readback"], "access" in tags["gain_rbv"]) == ("gain_rbv", False)
+        site.apply(file.read_text())
+        reading(site.lab, "hall/dev/signed")
+        reading(site.lab, "hall/dev/pulse", "bad:protocol")
+        reading(site.lab, "hall/dev/ready", value=True)
+        assert site.lab.set("hall/dev/gain", 2.5, wait="verified").state == "verified"

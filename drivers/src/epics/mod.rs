@@ -13,6 +13,8 @@ pub(crate) mod descriptor;
 mod driver;
 mod locate;
 mod motor;
+mod readback;
+mod stored_type;
 mod value;
 
 pub(crate) use browse::browse;

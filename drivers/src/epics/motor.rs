@@ -37,7 +37,7 @@ pub(super) async fn complete(request: &BrowseRequest, catalog: &mut Catalog, pre
 fn record(variable: &Variable) -> Option<&str> {
     let pv = variable.tag.source.variable()?.name();
     let is_candidate = variable.tag.value_type == ValueType::F64 && variable.tag.access.is_writable();
-    Some(pv.strip_suffix(".VAL").unwrap_or(pv)).filter(|record| is_candidate && !record.contains('.'))
+    super::browse::record(pv).filter(|_| is_candidate)
 }
 
 /// Moves a motor's fields to the catalog, and names them in its target.
@@ -60,7 +60,7 @@ fn link(catalog: &mut Catalog, motor: &str, stem: &str, fields: &mut Vec<Variabl
 }
 
 /// Adds a field, or replaces it if the user has listed it. Returns its suggested name, which is valid and unique.
-fn add(catalog: &mut Catalog, mut variable: Variable, stem: &str, field: &str) -> Option<Name> {
+pub(super) fn add(catalog: &mut Catalog, mut variable: Variable, stem: &str, field: &str) -> Option<Name> {
     let is_stop = field == "STOP";
     if is_stop && !variable.tag.access.is_writable() {
         return None;
@@ -68,7 +68,9 @@ fn add(catalog: &mut Catalog, mut variable: Variable, stem: &str, field: &str) -
     let tag = &mut variable.tag;
     (tag.access, tag.action, tag.limits) = (if is_stop { Access::Write } else { Access::Read }, is_stop.then(ActionSpec::default), None);
     // `done` would need `equals` for a flag with labels.
-    tag.labels.0.clear();
+    if field != "RBV" {
+        tag.labels.0.clear();
+    }
     catalog.variables.retain(|other| other.tag.source != variable.tag.source);
     // The import drops the underscores at the end, and keeps the end of a long name.
     let mut suggestion = format!("{stem}_{field}").replace(|c: char| !c.is_ascii_alphanumeric(), "_");

@@ -6,7 +6,7 @@ use crate::variable;
 use labkeeper_epics::ca::dbr::{Native, Received, STRING_BYTES};
 use labkeeper_epics::ca::message::text;
 use labkeeper_epics::{Severity, Status};
-use labkeeper_model::site::{TagSpec, ValueType};
+use labkeeper_model::site::{ElementType, TagSpec, ValueType};
 use labkeeper_model::{BadReason, Quality, Value};
 
 /// The names of the alarm statuses, from `alarm.h` of EPICS base.
@@ -84,6 +84,11 @@ fn value(tag: &TagSpec, count: u32, received: &Received<'_>) -> Reading {
     }
     if count > 1 || has_index || tag.array.is_some() {
         let shape = vec![(received.elements.len() / received.native().size()) as u32];
+        // Channel Access sends signed bytes as unsigned ones.
+        if received.native() == Native::Char && tag.array.as_ref().is_some_and(|array| array.element == Some(ElementType::I8)) {
+            let signed = received.elements.iter().map(|byte| Value::I64(byte.cast_signed().into()));
+            return variable::array_reading(tag, signed, shape, received.time());
+        }
         return variable::array_reading(tag, received.values(), shape, received.time());
     }
     received.values().next().map_or_else(|| variable::misfit(tag, "empty"), |value| variable::reading(tag, &value, received.time()))
