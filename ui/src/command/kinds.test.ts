@@ -45,6 +45,9 @@ describe('an action', () => {
     expect(request?.$typeName).toBe('labkeeper.v1.RunActionRequest');
     expect(request).not.toHaveProperty('expectedRevision');
   });
+  it('proposes no value if it needs one', () => {
+    expect(run('f32', { action: { needsValue: true } })).toMatchObject({ stage: 'editing', problem: 'Type a value.' });
+  });
   it('ends when it is written, unless a readback is configured', () => {
     const written = create(CommandSchema, { id: ID, state: CommandState.WRITTEN, kind: CommandKind.ACTION });
     expect(applyUpdate(confirm(run('bool'), CONTEXT), written)).toMatchObject({ finished: true });

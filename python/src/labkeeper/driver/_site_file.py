@@ -147,8 +147,9 @@ def update_site(
         if isinstance(before := old.get("action"), dict) and "within" in before and isinstance(keys.get("action"), dict):
             # A `within` time that the user added to the site file is preserved, unless the class specifies one.
             keys["action"].setdefault("within", before["within"])
-        if isinstance(before, dict) and "timeout" in before and (action := keys.get("action")):
-            keys["action"] = {"timeout": before["timeout"], **(action if isinstance(action, dict) else {})}
+        for key in ("timeout", "needs_value"):
+            if isinstance(before, dict) and key in before and (action := keys.get("action")):
+                keys["action"] = {key: before[key], **(action if isinstance(action, dict) else {})}
         if tag in value_actions and before and not overwrite and isinstance(action := keys["action"], dict):
             needs_level_3 = "timeout" in action or (isinstance(before, dict) and "parameters" in before)
             if not needs_level_3 and action.pop("parameters", None):
