@@ -32,11 +32,14 @@ note = {{ register = "holding:12", type = "string(60)", access = "rw" }}
 field = {{ register = "holding:50", type = "f64", access = "rw", ramp = 1.0 }}
 motor = {{ register = "holding:56", type = "u16", access = "rw", verify = {{ readback = "coded", tolerance = 0, timeout = "1h" }} }}
 pulse = {{ register = "holding:54", type = "u16", access = "w", action = true }}
+step = {{ register = "holding:57", type = "u16", access = "rw", action = true }}
 chosen = {{ register = "holding:55", type = "u16", access = "rw", select = true }}
 door = {{ register = "coil:0", type = "bool", access = "rw" }}
 heater = {{ register = "coil:1", type = "bool", access = "rw", safe = false }}
 laser = {{ register = "coil:2", type = "bool", access = "rw" }}
 """
+LEVELS = '{ name = "range", type = "levels", lo = -5, hi = 70, hihi = 90, priority = "high" }'
+RACK += f'warmth = {{ register = "holding:58", type = "f32", alarms = [{LEVELS}] }}\n'
 # Each client has its own alarms, because an alarm that changes often is held as chattering.
 for coil, (name, priority) in enumerate(itertools.product(("leak", "leak_libca", "leak_caproto", "leak_pvxs"), ("high", "low")), 3):
     alarm = f'{{ name = "wet", type = "equals", value = true, priority = "{priority}" }}'

@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import json
+import math
 import random
 import socket
 import struct
@@ -14,6 +15,8 @@ from harness import until
 from served import LONG_LABEL, RawCa, answering, message, pv, site_toml, tag
 from support import reading, running_site
 
+import labkeeper
+
 CLIENTS = [Libca, Caproto, Pvxs]
 quick = pytest.mark.quick
 
@@ -24,7 +27,8 @@ def site(tmp_path_factory):
     with peers.BaseIoc(directory / "ioc") as ioc:
         trace = f'[devices.ioc]\nsegment = "hall"\ndriver = "epics"\naddress = "{ioc.endpoint}"\n'
         trace += 'tags.trace = { pv = "T:trace", type = "array(f32)" }\n'
-        with running_site(directory, site_toml() + trace, epics=True) as site:
+        typed = '[publish.typed]\nepics = ["pva"]\nprefix = "IOC:"\nioc_types = true\nclients = [{ from = "127.0.0.1", writes = true }]\n'
+        with running_site(directory, site_toml() + trace + typed, epics=True) as site:
             reading(site.lab, tag("level"))
             until(lambda: answering(pv("level")), "the node answers")
             yield site
@@ -97,6 +101,41 @@ def test_active_alarm_sets_the_severity(site, client):
             site.lab.set(tag(name), is_wet)
             until(lambda updates=updates, wanted=is_wet * severity: updates and updates[-1]["severity"] == wanted, f"{name} changes")
             assert updates[-1].get("message", "wet" * is_wet) == "wet" * is_wet
+
+
+@quick
+def test_reading_has_its_alarm_limits(site):
+    with contextlib.closing(Caproto()) as ca, contextlib.closing(Pvxs()) as pva:
+        control = ca.pv(pv("warmth")).read(data_type="control").metadata
+        alarm = pva.context.get(pv("warmth"), timeout=20).valueAlarm
+        for lolo, *limits in [
+            [control.lower_alarm_limit, control.lower_warning_limit, control.upper_warning_limit, control.upper_alarm_limit],
+            [alarm.lowAlarmLimit, alarm.lowWarningLimit, alarm.highWarningLimit, alarm.highAlarmLimit],
+            [ca.get(pv(f"warmth.{field}"))["value"] for field in ("LOLO", "LOW", "HIGH", "HIHI")],
+        ]:
+            assert (math.isnan(lolo), limits) == (True, [-5, 70, 90])
+        assert (alarm.lowAlarmSeverity, alarm.highAlarmSeverity) == (0, 2)
+
+
+@quick
+def test_ioc_types_apply_only_to_their_own_table(site):
+    with contextlib.closing(Pvxs()) as client:
+        names = [pv("door"), pv("count"), "IOC:hall:rack:count", "IOC:hall:rack:count:SP"]
+        assert [value.type()["value"] for value in client.context.get(names, timeout=20)] == ["?", "l", "i", "i"]
+        for state in (1, 0):
+            client.put("IOC:hall:rack:door:SP", state)
+            door = client.get("IOC:hall:rack:door")
+            assert (door["value"], door["labels"], site.lab.measure(tag("door")).value) == (state, ["false", "true"], state)
+
+
+@quick
+def test_release_of_a_button_runs_nothing_and_keeps_the_result(site):
+    with contextlib.closing(Pvxs()) as client:
+        client.put(pv("step:SP"), 1)
+        with pytest.raises(PutFailed, match="release of a button"):
+            client.put(pv("step:SP"), 0)
+        assert (client.get(pv("step:RESULT"))["value"], client.get(pv("step:SP"))["severity"]) == ("written", 0)
+        assert site.lab.measure(tag("step")).value == 1
 
 
 def test_bad_quality_is_invalid_and_times_rise(site, client):
@@ -274,6 +313,18 @@ def test_client_that_does_not_read_delays_no_other(site):
                 stalled.socket.sendall(requests)
         client.put(pv("level:SP"), 3.0)
         assert client.get(pv("level"))["value"] == 3
+
+
+def test_setpoint_that_failed_before_the_server_started_is_invalid(site):
+    site.apply(site.text.replace('epics = ["ca", "pva"]', 'epics = ["pva"]').replace('timeout = "1h"', 'timeout = "100ms"'))
+    until(lambda: not answering(pv("motor")), "the server has stopped")
+    with pytest.raises(labkeeper.LabError):
+        site.lab.set(tag("motor"), 5, wait="verified")
+    site.apply(site.text)
+    until(lambda: answering(pv("motor")), "a new server answers")
+    with contextlib.closing(Caproto()) as client:
+        assert (client.get(pv("motor:SP"))["severity"], client.get(pv("motor:SP.SEVR"))["value"]) == (3, 3)
+    site.lab.set(tag("motor"), 0, wait="verified")
 
 
 def test_audit_names_the_address_and_the_claimed_user(site):

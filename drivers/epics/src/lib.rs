@@ -16,6 +16,6 @@ mod pv;
 pub mod pva;
 mod session;
 
-pub use meta::{Kind, Meta};
+pub use meta::{AlarmLimit, Kind, Meta, RECORD_TYPE};
 pub use pv::{Alarm, Data, Elements, Pv, Severity, Snapshot, Status};
 pub use session::{Backend, Malformed, OUTPUT_BYTES_HIGH, Put, Rights, Session, Ticket};

@@ -1,8 +1,11 @@
 //! The properties of a served PV: its type, unit, limits and labels. Also converts the value of a put to the type of its tag.
 
+use crate::pv::Severity;
 use labkeeper_model::Value;
-use labkeeper_model::site::{ElementType, Limits, TagSpec, ValueType};
+use labkeeper_model::site::{AlarmKind, ElementType, Limits, Priority, TagSpec, ValueType};
 
+/// The record type that all PVs report.
+pub const RECORD_TYPE: &str = "labkeeper";
 /// The most states and the longest state name that Channel Access can carry.
 pub(crate) const CA_STATES_MAX: usize = 16;
 const CA_STATE_BYTES_MAX: usize = 25;
@@ -25,6 +28,28 @@ pub enum Kind {
     Array(ElementType, u32),
 }
 
+/// The alarm limits of a record, in the order in which Channel Access sends them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlarmLimit {
+    HiHi,
+    High,
+    Low,
+    LoLo,
+}
+
+impl AlarmLimit {
+    pub(crate) const ALL: [Self; 4] = [Self::HiHi, Self::High, Self::Low, Self::LoLo];
+
+    /// Returns this limit of a tag. If several alarms have it, the one that is reached first counts.
+    fn of(self, tag: &TagSpec) -> Option<(f64, Severity)> {
+        let limits = tag.alarms.iter().filter(|alarm| alarm.priority != Priority::Diagnostic).filter_map(|alarm| {
+            let AlarmKind::Levels(levels) = &alarm.kind else { return None };
+            Some(([levels.hihi, levels.hi, levels.lo, levels.lolo][self as usize]?, Severity::of(alarm.priority)))
+        });
+        limits.min_by(|a, b| if matches!(self, Self::HiHi | Self::High) { a.0.total_cmp(&b.0) } else { b.0.total_cmp(&a.0) })
+    }
+}
+
 /// The properties of a PV.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Meta {
@@ -39,6 +64,10 @@ pub struct Meta {
     pub control: Option<Limits>,
     /// The name of each state, from 0 on. Empty unless the value is a bool, or has labels whose codes are small.
     pub states: Vec<String>,
+    /// Each [`AlarmLimit`] that the tag has, with its severity.
+    pub alarm_limits: [Option<(f64, Severity)>; 4],
+    /// Whether PVAccess serves the value with the type that an IOC would give it.
+    pub ioc_types: bool,
 }
 
 impl Meta {
@@ -64,6 +93,8 @@ impl Meta {
             display: display.map(|(min, max)| Limits { min, max }),
             control: tag.limits,
             states: states(tag),
+            alarm_limits: AlarmLimit::ALL.map(|limit| limit.of(tag)),
+            ioc_types: false,
         }
     }
 
@@ -73,18 +104,25 @@ impl Meta {
         Self { kind, ..Self::default() }
     }
 
+    /// Returns an alarm limit and its severity. NaN means that there is none.
+    #[must_use]
+    pub fn alarm_limit(&self, limit: AlarmLimit) -> (f64, Severity) {
+        self.alarm_limits[limit as usize].unwrap_or((f64::NAN, Severity::None))
+    }
+
     /// Returns whether Channel Access serves the value as an ENUM. It would cut a longer name, so such states are served as numbers.
     pub(crate) fn is_ca_enum(&self) -> bool {
         (1..=CA_STATES_MAX).contains(&self.states.len()) && self.states.iter().all(|state| state.len() <= CA_STATE_BYTES_MAX)
     }
 
     pub(crate) const fn is_pva_enum(&self) -> bool {
-        !self.states.is_empty() && matches!(self.kind, Kind::Integer(_))
+        !self.states.is_empty() && matches!((self.kind, self.ioc_types), (Kind::Integer(_), _) | (Kind::Bool, true))
     }
 
     /// Returns whether a client may keep a channel when its properties change from `self` to `other`.
     pub(crate) fn has_same_type(&self, other: &Self) -> bool {
-        (self.kind, self.is_ca_enum(), self.is_pva_enum()) == (other.kind, other.is_ca_enum(), other.is_pva_enum())
+        let type_of = |meta: &Self| (meta.kind, meta.is_ca_enum(), meta.is_pva_enum(), meta.ioc_types);
+        type_of(self) == type_of(other)
     }
 
     /// Returns the value that is served while there is none.

@@ -1,5 +1,6 @@
 //! Parses the names under which tags are served: `LK:cryo:oven:temp`, with an optional suffix and an optional field.
 
+use crate::meta::AlarmLimit;
 use labkeeper_model::TagPath;
 
 /// The part of a tag that a PV stands for.
@@ -23,6 +24,8 @@ pub enum Field {
     Precision,
     Name,
     RecordType,
+    Severity,
+    Limit(AlarmLimit),
 }
 
 /// A parsed PV name.
@@ -58,6 +61,11 @@ pub fn parse(name: &str, exists: impl Fn(&TagPath, Role) -> bool) -> Option<PvNa
             "PREC" => Field::Precision,
             "NAME" => Field::Name,
             "RTYP" => Field::RecordType,
+            "SEVR" => Field::Severity,
+            "HIHI" => Field::Limit(AlarmLimit::HiHi),
+            "HIGH" => Field::Limit(AlarmLimit::High),
+            "LOW" => Field::Limit(AlarmLimit::Low),
+            "LOLO" => Field::Limit(AlarmLimit::LoLo),
             _ => return None,
         };
         find(record, field, field_name.ends_with('$'))
@@ -77,7 +85,7 @@ mod tests {
         assert_eq!(found("s:d:t.EGU"), Some(("s/d/t.EGU".into(), Role::Reading, Field::Value, false)));
         assert_eq!(found("s:d:t:SP.EGU"), Some(("s/d/t".into(), Role::Setpoint, Field::Unit, false)));
         assert_eq!(found("s:d:t:RESULT.$"), Some(("s/d/t".into(), Role::Result, Field::Value, true)));
-        for unknown in ["s:d", "s:d:x", "s:d:t:sp", "s:d:t.HIHI", "s:d:t:SP:SP", "s/d:t:", "s:d:t$"] {
+        for unknown in ["s:d", "s:d:x", "s:d:t:sp", "s:d:t.SCAN", "s:d:t:SP:SP", "s/d:t:", "s:d:t$"] {
             assert_eq!(found(unknown), None, "{unknown}");
         }
     }

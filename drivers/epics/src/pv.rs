@@ -19,6 +19,15 @@ pub enum Severity {
     Invalid = 3,
 }
 
+impl Severity {
+    /// The states of the field `SEVR`.
+    pub const NAMES: [&'static str; 4] = ["NO_ALARM", "MINOR", "MAJOR", "INVALID"];
+
+    pub(crate) const fn of(priority: Priority) -> Self {
+        if matches!(priority, Priority::Critical | Priority::High) { Self::Major } else { Self::Minor }
+    }
+}
+
 /// The alarm statuses of Channel Access that Labkeeper sends or interprets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Status {
@@ -64,8 +73,7 @@ impl Alarm {
     /// Returns the alarm for an active alarm of the tag.
     #[must_use]
     pub fn of_priority(priority: Priority, name: &str) -> Self {
-        let severity = if matches!(priority, Priority::Critical | Priority::High) { Severity::Major } else { Severity::Minor };
-        Self { severity, status: Status::State, message: name.to_owned() }
+        Self { severity: Severity::of(priority), status: Status::State, message: name.to_owned() }
     }
 }
 
@@ -161,7 +169,8 @@ impl Pv {
             self.close();
             return true;
         };
-        let changes = [old.data != new.data, old.alarm != new.alarm, has_new_properties];
+        let stays_nan = [&old.data, &new.data].iter().all(|data| matches!(data, Data::Scalar(Value::F64(number)) if number.is_nan()));
+        let changes = [old.data != new.data && !stays_nan, old.alarm != new.alarm, has_new_properties];
         let has_changed = changes.contains(&true);
         new.time = new.time.max(Timestamp(old.time.0.saturating_add(has_changed.into())));
         *old = new;
@@ -231,5 +240,10 @@ mod tests {
         assert!(!pv.is_closed());
         pv.update(Snapshot { meta: Arc::new(Meta::plain(Kind::Bool)), ..snapshot(1.0, 1) });
         assert!(pv.is_closed());
+    }
+
+    #[test]
+    fn missing_alarm_limit_causes_no_events() {
+        assert!(!Pv::new("a.HIHI".into(), false, snapshot(f64::NAN, 1)).update(snapshot(f64::NAN, 2)));
     }
 }

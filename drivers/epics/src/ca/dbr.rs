@@ -1,9 +1,9 @@
 //! The DBR types, in which Channel Access carries a value with its alarm, time or properties. The layouts are those of `db_access.h`.
 //!
-//! A DBR number is `7 x form + native type`. A client may ask for any of them, and the server converts the value.
+//! A DBR number up to 34 is `7 x form + native type`. A client may ask for any of them, and the server converts the value.
 
 use super::message::{Header, status, text};
-use crate::meta::{CA_STATES_MAX, Kind, Meta, parse_number};
+use crate::meta::{AlarmLimit, CA_STATES_MAX, Kind, Meta, RECORD_TYPE, parse_number};
 use crate::pv::{Data, Severity, Snapshot, Status};
 use labkeeper_model::site::{ElementType, Limits, ValueType};
 use labkeeper_model::{Timestamp, Value};
@@ -39,6 +39,10 @@ pub enum Form {
     Time,
     Graphic,
     Control,
+    /// DBR_STSACK_STRING: the alarm and its acknowledgement, which is always empty.
+    Acknowledgement,
+    /// DBR_CLASS_NAME: the record type instead of the value.
+    ClassName,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,19 +106,27 @@ impl Native {
 impl Dbr {
     #[must_use]
     pub fn from_number(number: u16) -> Option<Self> {
+        if let 37 | 38 = number {
+            return Some(Self { form: if number == 37 { Form::Acknowledgement } else { Form::ClassName }, native: Native::String });
+        }
         let form = *[Form::Plain, Form::Status, Form::Time, Form::Graphic, Form::Control].get(usize::from(number / 7))?;
         Some(Self { form, native: Native::ALL[usize::from(number % 7)] })
     }
 
     #[must_use]
     pub const fn number(self) -> u16 {
-        7 * self.form as u16 + self.native as u16
+        match self.form {
+            Form::Acknowledgement => 37,
+            Form::ClassName => 38,
+            form => 7 * form as u16 + self.native as u16,
+        }
     }
 
     /// Returns the offset of the value, which includes the padding that aligns it.
     const fn value_offset(self) -> usize {
         let offsets = match self.form {
-            Form::Plain => [0; 7],
+            Form::Plain | Form::ClassName => [0; 7],
+            Form::Acknowledgement => [8; 7],
             Form::Status => [4, 4, 4, 4, 5, 4, 8],
             Form::Time => [12, 14, 12, 14, 15, 12, 16],
             Form::Graphic => [4, 24, 40, 422, 19, 36, 64],
@@ -130,6 +142,7 @@ impl Dbr {
     pub(super) fn put_response(self, header: Header, snapshot: &Snapshot, out: &mut Vec<u8>) -> Result<(), u32> {
         let Snapshot { meta, data, .. } = snapshot;
         let available = match data {
+            _ if self.form == Form::ClassName => 1,
             Data::Scalar(Value::Text(text)) if matches!(meta.kind, Kind::LongText(_)) => (text.len() + 1).min(Native::of(meta).1 as usize),
             Data::Scalar(_) => 1,
             Data::Array(elements) => elements.count(),
@@ -150,6 +163,7 @@ impl Dbr {
             self.put_prefix(snapshot, out);
             out.resize(start + self.value_offset(), 0);
             match data {
+                _ if self.form == Form::ClassName => put_text(RECORD_TYPE, STRING_BYTES, out),
                 Data::Scalar(Value::Text(text)) if matches!(meta.kind, Kind::LongText(_)) => {
                     text.bytes().take(count.min(available - 1)).for_each(|byte| self.native.put_number(byte.into(), out));
                 }
@@ -182,7 +196,7 @@ impl Dbr {
     fn put_prefix(self, snapshot: &Snapshot, out: &mut Vec<u8>) {
         let Snapshot { meta, alarm, time, .. } = snapshot;
         let put_short = |number: u16, out: &mut Vec<u8>| out.extend_from_slice(&number.to_be_bytes());
-        if self.form == Form::Plain {
+        if matches!(self.form, Form::Plain | Form::ClassName) {
             return;
         }
         let is_distorted = alarm.severity != Severity::Invalid && is_distorted(snapshot);
@@ -208,8 +222,8 @@ impl Dbr {
                 put_text(&meta.unit, UNIT_BYTES, out);
                 let pair = |limits: Option<Limits>| limits.map_or([0.0; 2], |limits| [limits.max, limits.min]);
                 let control = pair(meta.control).into_iter().filter(|_| form == Form::Control);
-                // NaN means that there are no alarm limits.
-                pair(meta.display).into_iter().chain([f64::NAN; 4]).chain(control).for_each(|limit| native.put_number(limit, out));
+                let alarms = AlarmLimit::ALL.map(|limit| meta.alarm_limit(limit).0);
+                pair(meta.display).into_iter().chain(alarms).chain(control).for_each(|limit| native.put_number(limit, out));
             }
         }
     }

@@ -37,7 +37,6 @@ pub mod command {
 pub mod status {
     pub const NORMAL: u32 = 1;
     pub const TOO_LARGE: u32 = 72;
-    pub const BAD_TYPE: u32 = 114;
     pub const INTERNAL: u32 = 142;
     pub const GET_FAILED: u32 = 152;
     pub const PUT_FAILED: u32 = 160;

@@ -56,7 +56,10 @@ impl CaSession {
     /// Returns the PV and the type that a request names.
     fn target(&self, request: Header) -> Result<(Arc<Pv>, Dbr), Refusal> {
         let channel = self.channels.entries.get(&request.first).ok_or((status::BAD_CHANNEL, "the channel is not connected"))?;
-        let dbr = Dbr::from_number(request.data_type).ok_or((status::BAD_TYPE, "only the DBR types 0 to 34 are served"))?;
+        // libca aborts its program at ECA_BADTYPE. These two statuses are only warnings.
+        let failed =
+            if matches!(request.command, command::WRITE | command::WRITE_NOTIFY) { status::PUT_FAILED } else { status::GET_FAILED };
+        let dbr = Dbr::from_number(request.data_type).ok_or((failed, "only the DBR types 0 to 34, 37 and 38 are served"))?;
         if request.count > Native::of(&channel.pv.snapshot().meta).1 {
             return Err((status::BAD_COUNT, "the PV has fewer elements"));
         }
@@ -88,7 +91,7 @@ impl CaSession {
         let Header { command, data_type, count, first, second } = request.header;
         let (pv, dbr) = self.target(request.header)?;
         let received = Received::parse(request.header, request.payload).filter(|_| dbr.form == Form::Plain);
-        let received = received.ok_or((status::BAD_TYPE, "a put takes a value of a plain type"))?;
+        let received = received.ok_or((status::PUT_FAILED, "a put takes a value of a plain type"))?;
         let value = match pv.snapshot().meta.kind {
             Kind::LongText(_) if dbr.native == Native::Char => Value::Text(text(received.elements)),
             _ => received.values().next().filter(|_| count == 1).ok_or((status::BAD_COUNT, "a put takes one value"))?,

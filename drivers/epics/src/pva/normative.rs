@@ -2,14 +2,14 @@
 //!
 //! A message says in a bit set which fields it has. Bit 0 is the whole structure, and the fields follow depth first:
 //!
-//! | | value | alarm | timeStamp | display | control |
-//! |---|---|---|---|---|---|
-//! | NTScalar, NTScalarArray | 1 | 2 to 5 | 6 to 9 | 10 to 18 | 19 to 22 |
-//! | NTEnum | 1 to 3 | 4 to 7 | 8 to 11 | 12, 13 | |
+//! | | value | alarm | timeStamp | display | control | valueAlarm |
+//! |---|---|---|---|---|---|---|
+//! | NTScalar, NTScalarArray | 1 | 2 to 5 | 6 to 9 | 10 to 18 | 19 to 22 | 23 to 33 |
+//! | NTEnum | 1 to 3 | 4 to 7 | 8 to 11 | 12, 13 | | |
 
 use super::request::{BOOLEAN, DOUBLE, FLOAT, Options, STRING, STRUCTURE, integer_layout, read_scalar};
 use super::wire::{Reader, put_bits, put_size, put_text, put_texts, put_u32};
-use crate::meta::{Kind, Meta};
+use crate::meta::{AlarmLimit, Kind, Meta};
 use crate::pv::{Changes, Data, Snapshot, Status};
 use crate::session::Malformed;
 use labkeeper_model::Value;
@@ -45,13 +45,28 @@ const DISPLAY: Type = Structure(
     ],
 );
 const CONTROL: Type = Structure("", &[("limitLow", Scalar(DOUBLE)), ("limitHigh", Scalar(DOUBLE)), ("minStep", Scalar(DOUBLE))]);
+const VALUE_ALARM: Type = Structure(
+    "",
+    &[
+        ("active", Scalar(BOOLEAN)),
+        ("lowAlarmLimit", Scalar(DOUBLE)),
+        ("lowWarningLimit", Scalar(DOUBLE)),
+        ("highWarningLimit", Scalar(DOUBLE)),
+        ("highAlarmLimit", Scalar(DOUBLE)),
+        ("lowAlarmSeverity", Scalar(INT)),
+        ("lowWarningSeverity", Scalar(INT)),
+        ("highWarningSeverity", Scalar(INT)),
+        ("highAlarmSeverity", Scalar(INT)),
+        ("hysteresis", Scalar(DOUBLE)),
+    ],
+);
 const ENUM_DISPLAY: Type = Structure("", &[("description", Scalar(STRING))]);
 /// The top-level fields, in their order.
-const FIELDS: [&str; 5] = ["value", "alarm", "timeStamp", "display", "control"];
+const FIELDS: [&str; 6] = ["value", "alarm", "timeStamp", "display", "control", "valueAlarm"];
 
 /// For each of [`FIELDS`], whether a client has asked for it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Selection([bool; 5]);
+pub(super) struct Selection([bool; 6]);
 
 impl Selection {
     /// Returns `None` if the request names only fields that do not exist.
@@ -63,8 +78,10 @@ impl Selection {
 
     /// Returns whether a monitor with this selection sends an update.
     pub(super) const fn shows(self, changes: Changes) -> bool {
-        let [value, alarm, time, display, control] = self.0;
-        time || (value && (changes.value || changes.properties)) || (alarm && changes.alarm) || ((display || control) && changes.properties)
+        let [value, alarm, time, display, control, limits] = self.0;
+        time || (value && (changes.value || changes.properties))
+            || (alarm && changes.alarm)
+            || ((display || control || limits) && changes.properties)
     }
 }
 
@@ -85,11 +102,15 @@ const fn element_code(element: ElementType) -> u8 {
 
 /// Returns the type code of `value`, or of `value.index`. Narrow integers are served wider, because clients silently wrap a put that does
 /// not fit its type, and the tag could then not refuse it.
+///
+/// With `ioc_types`, `long` is avoided, because archivers lack it. A setpoint has the type of its reading, which ophyd-async requires.
 const fn value_code(meta: &Meta) -> u8 {
     match meta.kind {
         _ if meta.is_pva_enum() => INT,
         Kind::Bool => BOOLEAN,
         Kind::Integer(ValueType::U64) => element_code(ElementType::U64),
+        Kind::Integer(ValueType::U32) if meta.ioc_types => DOUBLE,
+        Kind::Integer(integer) if meta.ioc_types && !matches!(integer, ValueType::I64) => INT,
         Kind::Integer(_) => LONG,
         Kind::Real => DOUBLE,
         Kind::Text | Kind::LongText(_) => STRING,
@@ -114,8 +135,8 @@ fn put_structure(id: &str, fields: &[(&str, Type)], out: &mut Vec<u8>) {
 pub(super) fn put_type(meta: &Meta, out: &mut Vec<u8>) {
     let (id, types) = match meta.kind {
         _ if meta.is_pva_enum() => ("epics:nt/NTEnum:1.0", vec![ENUM, ALARM, TIME, ENUM_DISPLAY]),
-        Kind::Array(..) => ("epics:nt/NTScalarArray:1.0", vec![Scalar(value_code(meta)), ALARM, TIME, DISPLAY, CONTROL]),
-        _ => ("epics:nt/NTScalar:1.0", vec![Scalar(value_code(meta)), ALARM, TIME, DISPLAY, CONTROL]),
+        Kind::Array(..) => ("epics:nt/NTScalarArray:1.0", vec![Scalar(value_code(meta)), ALARM, TIME, DISPLAY, CONTROL, VALUE_ALARM]),
+        _ => ("epics:nt/NTScalar:1.0", vec![Scalar(value_code(meta)), ALARM, TIME, DISPLAY, CONTROL, VALUE_ALARM]),
     };
     put_structure(id, &FIELDS.into_iter().zip(types).collect::<Vec<_>>(), out);
 }
@@ -124,7 +145,7 @@ pub(super) fn put_type(meta: &Meta, out: &mut Vec<u8>) {
 pub(super) fn put_fields(snapshot: &Snapshot, selection: Selection, changes: Changes, out: &mut Vec<u8>) {
     let Snapshot { meta, data, alarm, time } = snapshot;
     let is_enum = meta.is_pva_enum();
-    let [value, alarm_field, time_field, display, control] = selection.0;
+    let [value, alarm_field, time_field, display, control, limits] = selection.0;
     let parts = [
         value && changes.value,
         value && changes.properties && is_enum,
@@ -132,12 +153,16 @@ pub(super) fn put_fields(snapshot: &Snapshot, selection: Selection, changes: Cha
         time_field,
         display && changes.properties,
         control && changes.properties && !is_enum,
+        limits && changes.properties && !is_enum,
     ];
     // Only the bits of leaves are set, because some clients look for the names of changed leaves.
-    let bits =
-        if is_enum { [1 << 2, 1 << 3, 7 << 5, 7 << 9, 1 << 13, 0] } else { [1 << 1, 0, 7 << 3, 7 << 7, 31 << 11 | 3 << 17, 7 << 20] };
+    let bits: [u64; 7] = if is_enum {
+        [1 << 2, 1 << 3, 7 << 5, 7 << 9, 1 << 13, 0, 0]
+    } else {
+        [1 << 1, 0, 7 << 3, 7 << 7, 31 << 11 | 3 << 17, 7 << 20, 1_023 << 24]
+    };
     put_bits(parts.iter().zip(bits).filter(|(is_sent, _)| **is_sent).map(|(_, bits)| bits).sum(), out);
-    let [has_value, has_choices, has_alarm, has_time, has_display, has_control] = parts;
+    let [has_value, has_choices, has_alarm, has_time, has_display, has_control, has_limits] = parts;
     let put_range = |limits: Option<Limits>, out: &mut Vec<u8>| {
         limits.map_or([0.0; 2], |limits| [limits.min, limits.max]).iter().for_each(|limit| out.extend_from_slice(&limit.to_le_bytes()));
     };
@@ -170,6 +195,17 @@ pub(super) fn put_fields(snapshot: &Snapshot, selection: Selection, changes: Cha
         put_range(meta.control, out);
         out.extend_from_slice(&0_f64.to_le_bytes());
     }
+    if has_limits {
+        put_alarm_limits(meta, out);
+    }
+}
+
+fn put_alarm_limits(meta: &Meta, out: &mut Vec<u8>) {
+    let limits = AlarmLimit::ALL.map(|limit| meta.alarm_limit(limit));
+    out.push(meta.alarm_limits.iter().any(Option::is_some).into());
+    limits.iter().rev().for_each(|(limit, _)| out.extend_from_slice(&limit.to_le_bytes()));
+    limits.iter().rev().for_each(|(_, severity)| put_u32(*severity as u32, out));
+    out.extend_from_slice(&0_f64.to_le_bytes());
 }
 
 /// Converts a status of Channel Access to one of PVAccess, as an IOC does: none, device, driver, record or undefined.
@@ -192,6 +228,7 @@ fn put_value(data: &Data, code: u8, out: &mut Vec<u8>) {
         Data::Scalar(value) => match (code, integer_layout(code), value) {
             (_, Some((size, _)), Value::I64(number)) => out.extend_from_slice(&number.to_le_bytes()[..size]),
             (_, Some((size, _)), Value::U64(number)) => out.extend_from_slice(&number.to_le_bytes()[..size]),
+            (INT, _, Value::Bool(flag)) => put_u32((*flag).into(), out),
             (_, Some((size, _)), _) => out.extend_from_slice(&(value.as_f64().unwrap_or_default() as i64).to_le_bytes()[..size]),
             (DOUBLE, ..) => out.extend_from_slice(&value.as_f64().unwrap_or_default().to_le_bytes()),
             (STRING, _, Value::Text(text)) => put_text(text, out),

@@ -167,8 +167,8 @@ pub(super) fn put_texts(texts: &[impl AsRef<str>], out: &mut Vec<u8>) {
     texts.iter().for_each(|text| put_text(text.as_ref(), out));
 }
 
-pub(super) fn put_bits(bits: u32, out: &mut Vec<u8>) {
-    let length = 4 - bits.leading_zeros() as usize / 8;
+pub(super) fn put_bits(bits: u64, out: &mut Vec<u8>) {
+    let length = 8 - bits.leading_zeros() as usize / 8;
     put_size(length, out);
     out.extend_from_slice(&bits.to_le_bytes()[..length]);
 }

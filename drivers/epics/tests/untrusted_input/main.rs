@@ -87,6 +87,21 @@ fn read_returns_the_used_elements_of_an_array_and_cuts_a_text_between_characters
     assert_eq!(read(TEXT, Native::Double), None);
 }
 
+#[test]
+fn types_of_alarm_handlers_are_answered_or_get_only_a_warning() {
+    let answer = |data_type: u16| {
+        let input = ca_conversation(TEXT, data_type, &[]);
+        let out = serve(&mut CaSession::new(1), &input, input.len(), &mut AnyName::default());
+        // The lowest three bits of a status are its severity. libca aborts at an error.
+        assert!(Message::all(&out).all(|message| message.header.command != command::ERROR || message.header.second.is_multiple_of(8)));
+        let response = Message::all(&out).find(|message| message.header.command == command::READ_NOTIFY)?;
+        Some(response.payload.to_vec())
+    };
+    assert_eq!([answer(35), answer(36)], [None, None]);
+    assert!(answer(37).is_some_and(|payload| payload.len() == 48 && payload[8..].starts_with("é".as_bytes())));
+    assert!(answer(38).is_some_and(|payload| payload.len() == 40 && payload.starts_with(b"labkeeper\0")));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(35), failure_persistence: None, ..ProptestConfig::default() })]
 

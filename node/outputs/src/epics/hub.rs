@@ -2,6 +2,7 @@
 //!
 //! The task wakes the connections after each step in which something has changed. It never waits for one.
 
+use super::buttons::Buttons;
 use super::publications::Publications;
 use super::puts::Lanes;
 use super::responder::{SegmentRole, SiteView};
@@ -37,6 +38,7 @@ pub(super) struct Hub {
     pub services: Services,
     pub stalls: Arc<Stalls>,
     pub lanes: Lanes,
+    pub buttons: Mutex<Buttons>,
     /// Changes after a step with new values. Its number counts the reviews of rights that connections must make.
     pub steps: watch::Sender<u64>,
     /// Counts the times that this node has begun to answer for a segment.
@@ -56,8 +58,8 @@ struct Pending {
 impl Hub {
     pub(super) fn new(services: Services) -> io::Result<Self> {
         let publications = RwLock::new(Arc::new(Publications::of(services.cluster.read(|machine| Arc::clone(machine.site())))));
-        let (lanes, steps, takeovers, segments, table) = Default::default();
-        Ok(Self { services, stalls: Stalls::start()?, lanes, steps, takeovers, publications, segments, table })
+        let (lanes, buttons, steps, takeovers, segments, table) = Default::default();
+        Ok(Self { services, stalls: Stalls::start()?, lanes, buttons, steps, takeovers, publications, segments, table })
     }
 
     pub(super) fn publications(&self) -> Arc<Publications> {

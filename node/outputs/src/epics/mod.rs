@@ -4,12 +4,13 @@
 //!   listener.rs ── searches, beacons ──┐                 ┌── publications.rs   which names a client may see
 //!        └─► connection.rs ─► session ─┴─► client.rs ────┼── hub.rs, table.rs, view.rs, arrays.rs   samples and state -> PVs
 //!                 └─ stall.rs                            ├── responder.rs      which node answers a search    (pure)
-//!                                                        └── puts.rs           puts -> commands
+//!                                                        └── puts.rs           puts -> commands, except the releases of buttons.rs
 //! ```
 //!
 //! A port is open only while the node has `listen.epics` and the site publishes tags over that protocol.
 
 mod arrays;
+mod buttons;
 mod client;
 mod connection;
 mod hub;

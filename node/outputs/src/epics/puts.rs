@@ -7,6 +7,7 @@
 //!
 //! A lane outlives the connection, because `caput` disconnects right after its put. No connection ever waits for a lane.
 
+use super::buttons::Meaning;
 use super::hub::Hub;
 use super::view::{Outcome, describe};
 use labkeeper_api::auth::DelegatedCaller;
@@ -60,6 +61,15 @@ pub(super) struct Lanes(Mutex<HashMap<TagPath, VecDeque<QueuedPut>>>);
 
 impl Lanes {
     pub(super) fn submit(&self, hub: &Arc<Hub>, put: QueuedPut) {
+        match put.meaning(hub) {
+            Meaning::Command => {}
+            // A client that waits would take a success for proof that the action has run.
+            Meaning::Ignored if put.put.waits => {
+                let message = "this 0 counts as the release of a button; put 1, or give the action needs_value";
+                return put.complete(Err(describe("ignored", ErrorCode::BadRequest, message)));
+            }
+            Meaning::Release | Meaning::Ignored => return put.complete(Ok(())),
+        }
         let is_action = hub.publications().site.tag(&put.name.tag).is_some_and(|(_, tag)| tag.action.is_some());
         let mut lanes = self.0.lock();
         let Some(waiting) = lanes.get_mut(&put.name.tag) else {
@@ -99,6 +109,16 @@ async fn run_lane(hub: Arc<Hub>, first: QueuedPut) {
 }
 
 impl QueuedPut {
+    fn value(&self) -> Value {
+        self.put.pv.snapshot().meta.convert_put(self.put.value.clone())
+    }
+
+    fn meaning(&self, hub: &Hub) -> Meaning {
+        let (publications, value) = (hub.publications(), self.value());
+        let Some((_, tag)) = publications.site.tag(&self.name.tag) else { return Meaning::Command };
+        hub.buttons.lock().put((self.put.pv.name.as_str(), self.actor.as_str()), self.name.role, tag, &value, Instant::now())
+    }
+
     fn complete(&self, outcome: Result<(), String>) {
         // Ignore the error: the client may have disconnected.
         let _ = self.completions.send((self.put.ticket, outcome));
@@ -110,10 +130,8 @@ impl QueuedPut {
         }
         let site = Arc::clone(&hub.publications().site);
         let is_action = site.tag(&self.name.tag).is_some_and(|(_, tag)| tag.action.is_some());
-        let value = self.put.pv.snapshot().meta.convert_put(self.put.value.clone());
-        // A button on a screen may write 1 when it is pressed and 0 when it is released.
-        if (is_action && value == Value::Bool(false)) || (self.name.role == Role::Stop && value.as_f64().is_none_or(|number| number == 0.0))
-        {
+        let value = self.value();
+        if self.name.role == Role::Stop && value.as_f64().is_none() {
             return Err(ApiError::new(ErrorCode::BadRequest, "this value triggers nothing; put 1"));
         }
         if self.name.role == Role::Stop {

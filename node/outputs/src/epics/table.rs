@@ -1,9 +1,9 @@
 //! The PVs that clients use, grouped by tag. A PV exists only while it is used, so unused tags cost nothing.
 
-use super::arrays::ArrayCopy;
+use super::arrays::{self, ArrayCopy, Layout};
 use super::view::{Outcome, TagView, properties};
 use labkeeper_epics::name::{Field, PvName, Role};
-use labkeeper_epics::{Kind, Meta, Pv};
+use labkeeper_epics::{Meta, Pv};
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::Machine;
 use labkeeper_model::{CommandId, Sample, TagPath, Value};
@@ -42,6 +42,8 @@ pub(super) struct Table {
     pub by_id: HashMap<u32, TagPath>,
     /// Bounded by the tags that the site has had since the server started.
     outcomes: HashMap<TagPath, Outcome>,
+    /// Bounded like `outcomes`. A layout outlives its PVs, because a disconnected client takes some seconds to return.
+    layouts: HashMap<TagPath, Layout>,
     /// Whether a PV has changed or was closed since these flags were last taken.
     pub has_changed: bool,
     pub has_closed: bool,
@@ -61,6 +63,10 @@ impl Table {
     pub(super) fn open(&mut self, name: PvName, full_name: &str, readings: &Readings<'_>) -> Option<Arc<Pv>> {
         let path = &name.tag.clone();
         let (device, tag) = readings.machine.site().tag(path)?;
+        // The last command may be from before the start of this server.
+        if !self.outcomes.contains_key(path) {
+            self.outcomes.extend(Outcome::of_setpoint(readings.machine, path).map(|outcome| (path.clone(), outcome)));
+        }
         self.entry(path, readings);
         self.refresh(path, readings);
         let entry = self.tags.get_mut(path)?;
@@ -68,11 +74,11 @@ impl Table {
             return Some(Arc::clone(&served.pv));
         }
         let array = entry.array.as_ref().and_then(|array| array.elements.as_ref());
-        let (meta, constant) = properties(&name, full_name, tag, array.and_then(|array| array.as_deref().ok()));
+        let (meta, constant) = properties(&name, full_name, readings.machine.site(), tag, self.layouts.get(path).copied());
         let meta = Arc::new(meta);
         let view = TagView { readings, path, device, tag, fetched: entry.fetched.as_ref(), array, outcome: self.outcomes.get(path) };
         let accepts_puts = name.field == Field::Value && matches!(name.role, Role::Setpoint | Role::Stop);
-        let pv = Arc::new(Pv::new(full_name.to_owned(), accepts_puts, view.snapshot(name.role, Arc::clone(&meta), constant.as_ref())));
+        let pv = Arc::new(Pv::new(full_name.to_owned(), accepts_puts, view.snapshot(&name, Arc::clone(&meta), constant.as_ref())));
         entry.served.push(Served { name, pv: Arc::clone(&pv), meta, constant });
         Some(pv)
     }
@@ -84,18 +90,18 @@ impl Table {
         let is_outdated = entry.derived_from.replace(readings.machine.site_version()) != entry.derived_from;
         let array = entry.array.as_ref().and_then(|array| array.elements.as_ref());
         let view = TagView { readings, path, device, tag, fetched: entry.fetched.as_ref(), array, outcome: self.outcomes.get(path) };
+        let mut layout = tag.array.as_ref().and_then(|_| self.layouts.get(path).copied());
+        if is_outdated && let Some(Ok(elements)) = array {
+            let next = arrays::layout(layout, elements);
+            self.layouts.insert(path.clone(), next);
+            layout = Some(next);
+        }
         entry.served.retain_mut(|served| {
             if is_outdated {
-                let (mut meta, constant) = properties(&served.name, &served.pv.name, tag, array.and_then(|array| array.as_deref().ok()));
-                // A shorter array, or a missing one, still fits the channels that clients have.
-                if let (Kind::Array(element, count), Kind::Array(old_element, capacity)) = (meta.kind, served.meta.kind)
-                    && (!matches!(array, Some(Ok(_))) || (element == old_element && count <= capacity))
-                {
-                    meta.kind = served.meta.kind;
-                }
+                let (meta, constant) = properties(&served.name, &served.pv.name, readings.machine.site(), tag, layout);
                 (served.meta, served.constant) = (Arc::new(meta), constant);
             }
-            self.has_changed |= served.pv.update(view.snapshot(served.name.role, Arc::clone(&served.meta), served.constant.as_ref()));
+            self.has_changed |= served.pv.update(view.snapshot(&served.name, Arc::clone(&served.meta), served.constant.as_ref()));
             self.has_closed |= served.pv.is_closed();
             !served.pv.is_closed()
         });

@@ -1,19 +1,18 @@
 //! Derives the state of a tag's PVs from its latest sample and the replicated state. Does no I/O.
 
+use super::arrays::Layout;
 use labkeeper_epics::name::{Field, PvName, Role};
-use labkeeper_epics::{Alarm, Data, Elements, Kind, Meta, Snapshot, Status};
+use labkeeper_epics::{Alarm, Data, Elements, Kind, Meta, RECORD_TYPE, Severity, Snapshot, Status};
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::Machine;
 use labkeeper_machine::commands::explain::Impact;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_model::site::{DeviceSpec, Priority, TagSpec, ValueType};
+use labkeeper_model::site::{DeviceSpec, Priority, SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{AlarmId, CommandState, ErrorCode, LogIndex, Quality, Sample, TagPath, Timestamp, Value};
 use std::sync::Arc;
 
 /// The size of a text that is served whole, with its terminator. It holds the longest description.
 const LONG_TEXT_BYTES: u32 = 2_048;
-/// The record type that all PVs report.
-const RECORD_TYPE: &str = "labkeeper";
 
 /// The outcome of a tag's last command.
 #[derive(Clone, Debug)]
@@ -27,11 +26,22 @@ pub(super) struct Outcome {
 impl Outcome {
     pub(super) fn of(command: &TagCommand) -> Self {
         let state = command.state();
-        let is_failure =
-            state.is_terminal() && !matches!(state, CommandState::Verified | CommandState::Cancelled | CommandState::Superseded);
         let text = command.error.as_ref().map_or_else(|| state.to_string(), |(code, message)| describe(state.as_str(), *code, message));
-        Self { log_index: command.log_index, text, is_failure }
+        Self { log_index: command.log_index, text, is_failure: is_failure(state) }
     }
+
+    /// Returns the outcome of the command behind a tag's setpoint. The setpoint keeps the state after the site has dropped the command.
+    pub(super) fn of_setpoint(machine: &Machine, path: &TagPath) -> Option<Self> {
+        let setpoint = machine.setpoint(path)?;
+        Some(match machine.command(&setpoint.command_id) {
+            Some(command) => Self::of(command),
+            None => Self { log_index: 0, text: setpoint.state.to_string(), is_failure: is_failure(setpoint.state) },
+        })
+    }
+}
+
+const fn is_failure(state: CommandState) -> bool {
+    state.is_terminal() && !matches!(state, CommandState::Verified | CommandState::Cancelled | CommandState::Superseded)
 }
 
 /// Describes a failure. The cause comes early, because a STRING of Channel Access shows only 39 bytes.
@@ -48,14 +58,17 @@ pub(super) fn obstacle(machine: &Machine, path: &TagPath, actor: &str, counts: i
 }
 
 /// Returns the properties of a PV, and its value if that is one of the tag's settings.
-pub(super) fn properties(name: &PvName, full_name: &str, tag: &TagSpec, array: Option<&Elements>) -> (Meta, Option<Value>) {
+pub(super) fn properties(name: &PvName, full_name: &str, site: &SiteSpec, tag: &TagSpec, layout: Option<Layout>) -> (Meta, Option<Value>) {
     let mut record = match name.role {
         Role::Reading | Role::Setpoint => Meta::of(tag),
         Role::Result => Meta::plain(Kind::Text),
         Role::Stop => Meta::plain(Kind::Integer(ValueType::I32)),
     };
-    if let Some(array) = array.filter(|_| name.role == Role::Reading) {
-        record.kind = Kind::Array(array.element, u32::try_from(array.count().max(1)).unwrap_or(u32::MAX));
+    if let (Kind::Array(..), Some((element, capacity))) = (record.kind, layout) {
+        record.kind = Kind::Array(element, capacity);
+    }
+    if name.role != Role::Reading {
+        record.alarm_limits = [None; 4];
     }
     let text = |text: &str| (Meta::plain(Kind::Text), Some(Value::Text(text.to_owned())));
     let (mut meta, constant) = match name.field {
@@ -64,12 +77,25 @@ pub(super) fn properties(name: &PvName, full_name: &str, tag: &TagSpec, array: O
         Field::Unit => text(&record.unit),
         Field::Name => text(full_name.rsplit_once('.').map_or(full_name, |(record, _)| record)),
         Field::RecordType => text(RECORD_TYPE),
+        Field::Severity => (Meta { states: Severity::NAMES.map(str::to_owned).into(), ..Meta::plain(Kind::Integer(ValueType::U16)) }, None),
+        Field::Limit(limit) => {
+            let value = Value::F64(record.alarm_limit(limit).0);
+            (Meta { kind: Kind::Real, states: vec![], ..record }, Some(value))
+        }
         Field::Precision => (Meta::plain(Kind::Integer(ValueType::I16)), Some(Value::I64(record.precision.into()))),
     };
     if name.is_long_text && meta.kind == Kind::Text {
         meta.kind = Kind::LongText(LONG_TEXT_BYTES);
     }
+    meta.ioc_types = matches!(meta.kind, Kind::Bool | Kind::Integer(_)) && has_ioc_types(site, &name.tag, full_name);
     (meta, constant)
+}
+
+/// Returns the key `ioc_types` of the `[publish]` table whose prefix a PV has.
+fn has_ioc_types(site: &SiteSpec, tag: &TagPath, full_name: &str) -> bool {
+    let record = tag.as_str().replace('/', ":");
+    let mut tables = site.publish.values().filter(|publish| publish.epics.as_ref().is_some_and(|epics| epics.ioc_types));
+    tables.any(|publish| full_name.strip_prefix(&publish.prefix).is_some_and(|rest| rest.starts_with(&record)))
 }
 
 /// One tag at one moment.
@@ -90,9 +116,9 @@ impl TagView<'_> {
         self.fetched.filter(|fetched| own.quality == Quality::Good && fetched.time > own.time).cloned().unwrap_or(own)
     }
 
-    pub(super) fn snapshot(&self, role: Role, meta: Arc<Meta>, constant: Option<&Value>) -> Snapshot {
+    pub(super) fn snapshot(&self, name: &PvName, meta: Arc<Meta>, constant: Option<&Value>) -> Snapshot {
         let now = self.readings.now;
-        let (value, mut alarm, time) = match (constant, role) {
+        let (value, mut alarm, time) = match (constant, name.role) {
             (Some(value), _) => (Some(value.clone()), Alarm::default(), now),
             (None, Role::Reading) => self.reading(),
             (None, Role::Setpoint) => self.setpoint(),
@@ -105,6 +131,7 @@ impl TagView<'_> {
                 alarm = Alarm::invalid(Status::Undefined, missing.and_then(|array| array.clone().err()).unwrap_or_default());
                 Data::Array(Arc::new(Elements { element, bytes: vec![] }))
             }
+            _ if name.field == Field::Severity => Data::Scalar(Value::I64(alarm.severity as i64)),
             _ => Data::Scalar(value.unwrap_or_else(|| meta.zero())),
         };
         Snapshot { meta, data, alarm, time }

@@ -75,6 +75,14 @@ impl TagSpec {
         self.action.as_ref().is_some_and(|action| !action.needs_value)
     }
 
+    /// Returns whether the tag is an action whose value is not known to be an argument.
+    #[must_use]
+    pub fn is_trigger(&self) -> bool {
+        let has_parameters = self.action.as_ref().is_some_and(|action| !action.parameters.is_empty());
+        let is_call = has_parameters || self.source.variable().is_some_and(|source| source.method.is_some() || source.command.is_some());
+        self.has_default_value() && (self.value_type == ValueType::Bool || !is_call)
+    }
+
     /// Validates a client's value for a write and converts it to the tag's type. An integer becomes a float for a float tag, a whole float
     /// becomes an integer for an integer tag, and a label becomes its code.
     ///
