@@ -130,7 +130,7 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         node.worker("code", |node, ctx| crate::python::report_installed_code(node.owner(), ctx)),
         node.worker("own-alarms", |node, ctx| node_alarms::run(node.own_alarms(), ctx)),
         node.worker("site-check", |node, ctx| labkeeper_field::health::check_site(node.owner(), ctx)),
-        node.worker("publish", |node, ctx| labkeeper_outputs::publish::run(node.owner(), node.publish_error, ctx)),
+        node.worker("publish", |node, ctx| labkeeper_outputs::publish::run(node.owner(), node.mqtt_errors, ctx)),
     ];
     let ownership = SupervisorSpec { strategy: Strategy::RestForOne, ..one_for_one(ownership) };
     // A graceful shutdown waits for another node to take over leadership. That takes tens of milliseconds, and at most two seconds.

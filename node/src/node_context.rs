@@ -31,7 +31,7 @@ use labkeeper_keys::{ConnectionLimit, Port};
 use labkeeper_machine::log_command::NodeInfo;
 use labkeeper_model::{CommandId, NodeId};
 use labkeeper_outputs::notify::NotifyContext;
-use labkeeper_outputs::publish::PublishErrorSender;
+use labkeeper_outputs::publish::{PublishErrorSender, PublishErrors};
 use labkeeper_outputs::secret;
 use labkeeper_raft::Cluster;
 use labkeeper_recorder::{Recorder, RecorderConfig};
@@ -56,8 +56,8 @@ pub(crate) struct NodeContext {
     pub(crate) cluster: Cluster,
     /// The queue of owners' reports about commands, waiting to be proposed to the log.
     pub(crate) reports: CommandReportQueue,
-    /// The current MQTT publishing error, if any.
-    pub(crate) publish_error: PublishErrorSender,
+    /// The current errors of the MQTT publishers.
+    pub(crate) mqtt_errors: tokio::sync::watch::Sender<PublishErrors>,
     /// The reason why the tags that the site publishes over EPICS are not served, if any.
     epics_error: PublishErrorSender,
     backup_alarm: crate::backups::BackupAlarm,
@@ -136,7 +136,7 @@ impl NodeContext {
         Ok(Self {
             proposals: Proposals::new(Authenticator::new(cluster.clone(), (&config).into())),
             reports: CommandReportQueue::default(),
-            publish_error: PublishErrorSender::default(),
+            mqtt_errors: tokio::sync::watch::Sender::default(),
             epics_error: PublishErrorSender::default(),
             backup_alarm: crate::backups::BackupAlarm::default(),
             audit_findings: tokio::sync::watch::Sender::default(),
@@ -408,7 +408,8 @@ impl NodeContext {
             config: self.config.clone(),
             recorder: self.history.recorder().clone(),
             lease_handle: self.lease_handle.clone(),
-            publish_errors: [self.publish_error.subscribe(), self.epics_error.subscribe()],
+            mqtt_errors: self.mqtt_errors.subscribe(),
+            epics_error: self.epics_error.subscribe(),
             audit_findings: self.audit_findings.subscribe(),
             backup_alarm: self.backup_alarm.subscribe(),
             connections: self.connections.clone(),

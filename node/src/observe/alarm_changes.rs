@@ -42,7 +42,7 @@ fn names_cause(shown: &str, text: &str) -> bool {
 
 /// Gives each text an equal share of the limit. A longer text would make the state machine reject all reports.
 fn join(texts: &[String]) -> String {
-    let share = MESSAGE_LEN_MAX / texts.len() - SEPARATOR.len();
+    let share = (MESSAGE_LEN_MAX / texts.len()).saturating_sub(SEPARATOR.len());
     texts.iter().map(|text| &text[..text.floor_char_boundary(share)]).collect::<Vec<_>>().join(SEPARATOR)
 }
 

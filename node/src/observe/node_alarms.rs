@@ -18,7 +18,7 @@ use labkeeper_host::clock;
 use labkeeper_host::hang::{BACKUP_DISK, HISTORY_DISK};
 use labkeeper_keys::ConnectionLimit;
 use labkeeper_machine::access::AccessCommand;
-use labkeeper_machine::alarms::AlarmCommand;
+use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
 use labkeeper_machine::{FeatureLevel, LogCommand};
 use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
 use labkeeper_proto::v1;
@@ -51,8 +51,9 @@ pub struct NodeAlarmsContext {
     /// This node's id.
     pub me: NodeId,
     pub config: Arc<NodeConfig>,
-    /// The current errors of publishing to MQTT and over EPICS, if any.
-    pub publish_errors: [tokio::sync::watch::Receiver<Option<String>>; 2],
+    pub mqtt_errors: tokio::sync::watch::Receiver<labkeeper_outputs::publish::PublishErrors>,
+    /// The current error of the server that all EPICS publishers share, if any.
+    pub epics_error: tokio::sync::watch::Receiver<Option<String>>,
     pub audit_findings: tokio::sync::watch::Receiver<crate::audit::alarms::AuditFindings>,
     /// Whether the backup alarm is active, and its text.
     pub backup_alarm: tokio::sync::watch::Receiver<Option<(bool, String)>>,
@@ -121,11 +122,11 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 check_links(&context),
                 connections_id.map(|id| (id, is_short, shortage)),
                 check_recording(&context).map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
-                Some(context.publish_errors.iter().find_map(|error| error.borrow().clone()))
-                    .map(|reason| (publish_id.clone(), reason.is_some(), reason.unwrap_or_default())),
+                // The shared alarm clears unless a publisher reports under it.
+                Some((publish_id.clone(), false, String::new())),
             ];
             let of_host = context.cluster.read(|machine| host_services::check(machine, context.me, &context.config.name));
-            let mut reports: Vec<_> = reports.into_iter().flatten().chain(of_host).collect();
+            let mut reports: Vec<_> = reports.into_iter().flatten().chain(of_host).chain(check_publishers(&context)).collect();
             let audit = context.audit_findings.borrow().clone();
             audit.add_to(&mut reports, context.cluster.read(labkeeper_machine::Machine::feature_level), &context.config.name);
             report_changes(&context, session, reports).await;
@@ -170,6 +171,19 @@ fn check_history_quota(context: &NodeAlarmsContext, monitor: &mut HistoryMonitor
     let text =
         format!("{:.0} % of its history quota is in use: samples will soon be deleted early; raise `disk` or lower `keep`", used * 100.0);
     is_reported.then(|| (monitor.handle(used, has_all_days), text))
+}
+
+fn check_publishers(context: &NodeAlarmsContext) -> Vec<(AlarmId, bool, String)> {
+    let (mqtt_errors, epics_error) = (context.mqtt_errors.borrow().clone(), context.epics_error.borrow().clone());
+    context.cluster.read(|machine| {
+        let mut reports = Vec::new();
+        for (publisher, alarm) in machine.publisher_alarms(context.config.name.as_str()) {
+            let is_epics = machine.site().publish.get(publisher).is_some_and(|spec| spec.epics.is_some());
+            let error = if is_epics { epics_error.as_ref() } else { mqtt_errors.get(publisher) };
+            reports.push((alarm, error.is_some(), error.cloned().unwrap_or_default()));
+        }
+        reports
+    })
 }
 
 /// Checks whether history recording has stopped. Returns `None` at feature level 1.
@@ -270,10 +284,12 @@ fn used_fraction(space: v1::DiskSpace) -> f64 {
 
 /// Reports the alarms whose state differs from the replicated state.
 async fn report_changes(context: &NodeAlarmsContext, session: SessionId, findings: Vec<(AlarmId, bool, String)>) {
-    let changes = alarm_changes::changes(findings, |id| {
+    let mut changes = alarm_changes::changes(findings, |id| {
         let alarm = context.cluster.read(|machine| machine.alarm(id))?;
         alarm.reported().active.is_some().then(|| alarm.text.clone())
     });
+    // The next check reports the rest.
+    changes.truncate(SYSTEM_REPORTS_MAX);
     if changes.is_empty() {
         return;
     }

@@ -142,6 +142,15 @@ fn webhook_headers_success_and_test_response_require_level_3() {
 }
 
 #[test]
+fn permanent_failure_of_a_notification_requires_level_4() {
+    let failure = NotificationCommand::FailedPermanently { number: 4, attempt: 1, error: "401".into() };
+    let record = crate::codec::notifications::command_to_wire(&failure);
+    let command = LogCommand::Notification(failure);
+    assert_eq!(required_level(&encode(&command)).map(|requirement| requirement.level), Ok(FeatureLevel::Four));
+    assert_eq!(crate::codec::notifications::command_from_wire(record).ok(), Some(command));
+}
+
+#[test]
 fn keyword_missing_from_level_1_requires_level_2() {
     let requiring_field = |driver, value_type| {
         let name = || Name::new("a").expect("a name");

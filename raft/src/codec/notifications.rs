@@ -14,6 +14,9 @@ pub(super) fn command_to_wire(command: &NotificationCommand) -> v1::NoticeComman
         NotificationCommand::Failed { number, attempt, error } => {
             Kind::Failed(v1::NoticeFailed { number: *number, attempt: *attempt, why: error.clone() })
         }
+        NotificationCommand::FailedPermanently { number, attempt, error } => {
+            Kind::FailedPermanently(v1::NoticeFailed { number: *number, attempt: *attempt, why: error.clone() })
+        }
         NotificationCommand::Posted { number } => Kind::Posted(v1::NoticePosted { number: *number }),
         NotificationCommand::RecipientsRefused { route, error } => {
             Kind::Refused(v1::NoticeRefused { route: route.to_string(), why: error.clone() })
@@ -30,6 +33,9 @@ pub(super) fn command_from_wire(record: v1::NoticeCommandRecord) -> Result<LogCo
         Kind::Sent(sent) => LogCommand::Notification(NotificationCommand::Sent { numbers: sent.numbers }),
         Kind::Failed(failed) => {
             LogCommand::Notification(NotificationCommand::Failed { number: failed.number, attempt: failed.attempt, error: failed.why })
+        }
+        Kind::FailedPermanently(v1::NoticeFailed { number, attempt, why }) => {
+            LogCommand::Notification(NotificationCommand::FailedPermanently { number, attempt, error: why })
         }
         Kind::Posted(posted) => LogCommand::Notification(NotificationCommand::Posted { number: posted.number }),
         Kind::Refused(refused) => LogCommand::Notification(NotificationCommand::RecipientsRefused {

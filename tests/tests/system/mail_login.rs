@@ -145,6 +145,7 @@ async fn wrong_password_is_tried_once_and_redacted_from_errors() -> anyhow::Resu
         ensure!(fixture.pager.logins() == [attempt(WRONG_PASSWORD)], "{:?}", fixture.pager.logins());
         ensure!(fixture.pager.mails(TEST_SUBJECT).is_empty());
         let shown = fixture.visible_output().await?;
+        ensure!(shown.contains("system/notify-failed/ops"), "a permanent refusal raises the alarm at once: {shown}");
         ensure!(
             shown.contains("the server's message is omitted because it contains the password")
                 && !contains_password(&error)

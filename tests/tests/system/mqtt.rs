@@ -164,7 +164,7 @@ async fn non_owner_shows_the_error_text_of_the_device() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn broker_outage_raises_an_alarm_and_all_tags_are_republished() -> anyhow::Result<()> {
-    const ALARM: &str = "system/not-published/lab-a";
+    const ALARM: &str = "system/not-published/lab-a.house";
     let mut site = Site::start(1).await?;
     site.wait_for_retained("cryo/bank/s00", "good").await?;
     site.broker.kill9()?;

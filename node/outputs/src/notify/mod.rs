@@ -19,7 +19,7 @@ mod webhook;
 
 use batcher::MessageBatcher;
 use labkeeper_host::clock;
-use labkeeper_machine::notifications::PendingNotification;
+use labkeeper_machine::notifications::{ATTEMPTS_MAX, PendingNotification};
 use labkeeper_machine::{FeatureLevel, LogCommand, Machine, NotificationCommand};
 use labkeeper_model::site::{HeaderSource, MailSpec, RouteSpec, Webhook};
 use labkeeper_model::{Name, Timestamp};
@@ -29,12 +29,12 @@ use message::Message;
 use recipients::RecipientTracker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
-use webhook::{Endpoint, Webhooks};
+use webhook::{Endpoint, PostError, Webhooks};
 
 /// How often the outbox is checked when no log entry arrives. Retries are seconds apart.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -69,8 +69,10 @@ struct Senders {
     webhooks: Arc<Webhooks>,
     /// Limits the concurrent webhook requests of each route.
     post_limits: Mutex<BTreeMap<Name, Arc<Semaphore>>>,
-    posts: MessageBatcher<Name, Result<(), String>>,
+    posts: MessageBatcher<Name, Result<(), PostError>>,
     mails: MessageBatcher<(Name, RecipientTracker), MailResult>,
+    /// The rejection of each route's last mail. The notification about that failure inherits it, so a wrong password is not tried again.
+    rejections: Mutex<BTreeMap<Name, RecipientTracker>>,
 }
 
 /// The result of sending a mail, and the updated recipient state. `Ok` lists the permanently rejected recipients. `Err` is the reason for a
@@ -87,10 +89,11 @@ impl Senders {
             post_limits: Mutex::default(),
             posts: MessageBatcher::default(),
             mails: MessageBatcher::default(),
+            rejections: Mutex::default(),
         })
     }
 
-    async fn post(&self, route: &Name, spec: &RouteSpec, messages: Vec<Message>) -> Result<(), String> {
+    async fn post(&self, route: &Name, spec: &RouteSpec, messages: Vec<Message>) -> Result<(), PostError> {
         let (Some(webhook), Some(message)) = (&spec.webhook, Message::combine(messages)) else { return Ok(()) };
         let limit = {
             let mut limits = self.post_limits.lock().unwrap_or_else(PoisonError::into_inner);
@@ -124,6 +127,10 @@ impl Senders {
         Ok(Endpoint { url, headers, success: spec.success.clone(), template: spec.template.clone() })
     }
 
+    fn rejections(&self) -> MutexGuard<'_, BTreeMap<Name, RecipientTracker>> {
+        self.rejections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     async fn mail(&self, server: &MailSpec, to: &[String], messages: Vec<Message>, mut recipients: RecipientTracker) -> MailResult {
         let Some(message) = Message::combine(messages) else { return (Ok(vec![]), recipients) };
         let sent = mail::send(server, to, &message, &self.context, &mut recipients).await;
@@ -141,6 +148,7 @@ struct Delivery {
     spec: RouteSpec,
     mail: Option<Box<MailSpec>>,
     message: Message,
+    is_about_own_route: bool,
 }
 
 /// Sends due notifications until the task is cancelled.
@@ -164,6 +172,8 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
             for mut delivery in context.cluster.read(|machine| due_deliveries(machine, clock::now(), &in_flight)) {
                 if let Some(progress) = partial.remove(&delivery.number) {
                     delivery.progress = progress;
+                } else if delivery.is_about_own_route {
+                    delivery.progress.recipients = senders.rejections().remove(&delivery.route).unwrap_or_default();
                 }
                 in_flight.insert(delivery.number);
                 tasks.spawn(deliver(Arc::clone(&senders), delivery));
@@ -211,13 +221,18 @@ fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<
         spec: site.routes.get(&pending.route)?.clone(),
         mail: site.mail.clone(),
         message: Message::new(&site.name, pending, guidance.as_ref()),
+        is_about_own_route: pending.is_about_own_route(),
     })
 }
 
 /// Sends a notification through each channel of its route that has not accepted it yet, and records the result. Mail is always batched.
 /// Webhook requests are batched if the route sets `together`. Test notifications are never batched.
 async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryProgress) {
-    let Delivery { number, progress: DeliveryProgress { posted, mut recipients }, attempt, route, spec, mail, message } = delivery;
+    let Delivery { number, progress: DeliveryProgress { posted, mut recipients }, attempt, route, spec, mail, message, .. } = delivery;
+    // The cause may have been corrected at the server. Ten attempts take up to 100 minutes, which is too slow to lock an account.
+    if attempt > ATTEMPTS_MAX && attempt % ATTEMPTS_MAX == 1 {
+        recipients.forget_rejections();
+    }
     let post = async {
         let send = |messages| senders.post(&route, &spec, messages);
         let sent = if posted {
@@ -230,7 +245,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         if sent.is_ok() && !posted && spec.webhook.is_some() && !spec.email.is_empty() && !message.is_test() {
             record_posted(&senders.context.cluster, number).await;
         }
-        sent.map_err(|reason| format!("webhook: {reason}"))
+        sent
     };
     let mailing = async {
         let Some(server) = mail.as_ref().filter(|_| !spec.email.is_empty()) else { return Ok(vec![]) };
@@ -245,6 +260,10 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         sent.map_err(|reason| format!("mail: {reason}"))
     };
     let (posted, mailed) = tokio::join!(post, mailing);
+    let is_mail_rejected = mailed.is_err() && recipients.is_rejected(&spec.email);
+    senders.rejections().insert(route.clone(), if is_mail_rejected { recipients.clone() } else { RecipientTracker::default() });
+    let is_permanent = is_mail_rejected || posted.as_ref().is_err_and(|error| error.is_permanent);
+    let posted = posted.map_err(|error| format!("webhook: {}", error.reason));
     let progress = DeliveryProgress { posted: posted.is_ok(), recipients };
     // A user who tests a route wants to see the rejected recipients, even if the others have received the message.
     let mailed = match mailed {
@@ -263,7 +282,11 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         (posted, mailed) => {
             let reason = [posted.err(), mailed.err()].into_iter().flatten().collect::<Vec<_>>().join("; ");
             tracing::warn!(%route, key = message.key, attempt, why = reason, "notification delivery failed");
-            NotificationCommand::Failed { number, attempt, error: reason }
+            if is_permanent && senders.context.cluster.read(Machine::feature_level) >= FeatureLevel::Four {
+                NotificationCommand::FailedPermanently { number, attempt, error: reason }
+            } else {
+                NotificationCommand::Failed { number, attempt, error: reason }
+            }
         }
     };
     propose_result(&senders.context.cluster, LogCommand::Notification(command)).await;

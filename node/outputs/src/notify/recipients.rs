@@ -1,5 +1,5 @@
 //! Tracks which of a route's addresses have received a mail, and which the server has rejected. A retry for one recipient then sends no
-//! duplicate to the others. A permanent rejection (5xx, RFC 5321, 4.2.1) is not retried with the same settings.
+//! duplicate to the others. A permanent rejection (5xx, RFC 5321, 4.2.1) is rarely retried with the same settings.
 //!
 //! This state is local to the leader, so a new leader starts over. The module does no I/O.
 
@@ -31,9 +31,20 @@ impl RecipientTracker {
     /// Starts an attempt. Forgets all rejections if the server, sender or login has changed.
     pub(super) fn begin_attempt(&mut self, settings_hash: u64) {
         if self.settings_hash != settings_hash {
-            self.statuses.retain(|_, status| *status == RecipientStatus::Accepted);
-            (self.rejection, self.settings_hash) = (None, settings_hash);
+            self.forget_rejections();
+            self.settings_hash = settings_hash;
         }
+    }
+
+    /// Lets the next attempt ask the server again.
+    pub(super) fn forget_rejections(&mut self) {
+        self.statuses.retain(|_, status| *status == RecipientStatus::Accepted);
+        self.rejection = None;
+    }
+
+    /// Returns whether the server has permanently rejected the whole mail, or each address in `all`.
+    pub(super) fn is_rejected(&self, all: &[String]) -> bool {
+        self.rejection.is_some() || all.iter().all(|address| matches!(self.statuses.get(address), Some(RecipientStatus::Rejected(_))))
     }
 
     /// Returns the addresses in `all` to send to now. Empty if the whole mail was permanently rejected.
@@ -120,12 +131,14 @@ mod tests {
         recipients.reject_all(reason("535 wrong password"));
         recipients.begin_attempt(1);
         assert!(recipients.remaining(&all()).is_empty() && recipients.outcome(&all()).is_err());
+        assert!(recipients.is_rejected(&all()));
         recipients.begin_attempt(2);
         assert_eq!(recipients.remaining(&all()), all());
 
         let mut all_rejected = tracker_with([(); 3].map(|()| RecipientStatus::Rejected(reason("550 no"))));
         assert!(all_rejected.remaining(&all()).is_empty() && all_rejected.outcome(&all()).is_err(), "no recipient has the mail");
         let corrected = [all(), vec!["new".to_owned()]].concat();
+        assert!(all_rejected.is_rejected(&all()) && !all_rejected.is_rejected(&corrected));
         assert_eq!(all_rejected.remaining(&corrected), ["new"]);
         all_rejected.begin_attempt(1);
         assert_eq!(all_rejected.remaining(&all()), all());

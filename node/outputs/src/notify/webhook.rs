@@ -6,7 +6,7 @@
 use super::http::{HttpClient, split_login};
 use super::response;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use hyper_util::client::proxy::matcher::Matcher;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
@@ -19,6 +19,20 @@ use tokio::time::Instant;
 /// The cap on `Retry-After`. It equals the longest retry interval, so that a message is tried several times regardless of the header's
 /// value.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
+
+/// A failed request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PostError {
+    pub(super) reason: String,
+    /// Whether a user must correct the route or the server.
+    pub(super) is_permanent: bool,
+}
+
+impl From<String> for PostError {
+    fn from(reason: String) -> Self {
+        Self { reason, is_permanent: false }
+    }
+}
 
 /// A route's webhook, with its secrets decrypted.
 #[derive(Default)]
@@ -77,9 +91,9 @@ impl Webhooks {
     ///
     /// # Errors
     /// Fails unless the server reports a success in time. The error message omits the URL, which may contain a secret.
-    pub(super) async fn post(&self, endpoint: &Endpoint, key: &str, body: Vec<u8>) -> Result<String, String> {
+    pub(super) async fn post(&self, endpoint: &Endpoint, key: &str, body: Vec<u8>) -> Result<String, PostError> {
         if let Some(reason) = self.pause_reason(&endpoint.url) {
-            return Err(reason);
+            return Err(reason.into());
         }
         let headers = endpoint.request_headers(key)?;
         let response = self.client.post(&endpoint.url, headers, body).await?;
@@ -93,13 +107,16 @@ impl Webhooks {
             return Err(format!(
                 "{reason}, but its response is not a success: {}",
                 if quote.is_empty() { "(empty)" } else { quote.as_str() }
-            ));
+            )
+            .into());
         }
         let now = Timestamp::from_nanosecond(clock::now().0.into()).unwrap_or_default();
-        let Some(pause) = retry_after(response.headers(), now) else { return Err(reason) };
+        let Some(pause) = retry_after(response.headers(), now) else {
+            return Err(PostError { reason, is_permanent: is_permanent(response.status()) });
+        };
         let reason = format!("{reason} and asked to retry after {} s", pause.as_secs());
         self.paused.lock().unwrap_or_else(PoisonError::into_inner).insert(endpoint.url.clone(), (Instant::now() + pause, reason.clone()));
-        Err(reason)
+        Err(reason.into())
     }
 
     /// Returns the server's last error if its `Retry-After` pause is still running.
@@ -108,6 +125,11 @@ impl Webhooks {
         paused.retain(|_, (until, _)| *until > Instant::now());
         paused.get(url).map(|(_, reason)| reason.clone())
     }
+}
+
+/// Returns whether a retry would get the same status. A timeout, a conflict, an early request and a rate limit end by themselves.
+fn is_permanent(status: StatusCode) -> bool {
+    status.is_redirection() || (status.is_client_error() && !matches!(status.as_u16(), 408 | 409 | 425 | 429))
 }
 
 /// Parses `Retry-After`, which is a number of seconds or a date.
@@ -125,7 +147,6 @@ fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
 mod tests {
     use super::*;
     use axum::Router;
-    use axum::http::StatusCode;
     use axum::response::IntoResponse as _;
     use axum::routing::post;
     use std::sync::Arc;
@@ -150,10 +171,17 @@ mod tests {
         assert_eq!(webhooks.post(&endpoint, "key", vec![]).await, Ok(r#"{"code":19021}"#.to_owned()));
         endpoint.success = Some(r#"{"code": 0}"#.to_owned());
         let refusal = r#"the server answered 200, but its response is not a success: {"code":19021}"#;
-        assert_eq!(webhooks.post(&endpoint, "key", vec![]).await, Err(refusal.to_owned()));
+        assert_eq!(webhooks.post(&endpoint, "key", vec![]).await, Err(PostError::from(refusal.to_owned())));
         endpoint.headers = vec![("X-Api-Key".to_owned(), "k3y".to_owned())];
         assert_eq!(webhooks.post(&endpoint, "key", vec![]).await, Ok(r#"{"code":0}"#.to_owned()));
         server.abort();
+    }
+
+    #[test]
+    fn only_a_status_that_a_user_must_correct_is_permanent() {
+        let permanent = |status: u16| is_permanent(StatusCode::from_u16(status).expect("a status"));
+        assert_eq!([301, 400, 401, 403, 404].map(permanent), [true; 5]);
+        assert_eq!([408, 429, 500, 503].map(permanent), [false; 4]);
     }
 
     #[test]
@@ -171,8 +199,11 @@ mod tests {
         let address = socket.local_addr().expect("an address");
         let webhooks = Webhooks::new();
         for scheme in ["http", "https"] {
-            let reason =
-                webhooks.post(&endpoint(&format!("{scheme}://{address}/secret")), "key", vec![]).await.expect_err("the port is closed");
+            let reason = webhooks
+                .post(&endpoint(&format!("{scheme}://{address}/secret")), "key", vec![])
+                .await
+                .expect_err("the port is closed")
+                .reason;
             assert!(!reason.contains("secret"), "{reason}");
             assert!(reason.contains("refused") || reason.contains("certificates"), "{reason}");
         }
@@ -210,7 +241,7 @@ mod tests {
         for _ in 0..3 {
             assert_eq!(
                 webhooks.post(&endpoint(&url), "key", vec![]).await,
-                Err("the server answered 429 and asked to retry after 1 s".to_owned())
+                Err(PostError::from("the server answered 429 and asked to retry after 1 s".to_owned()))
             );
         }
         assert_eq!(requests.load(Ordering::SeqCst), 1);

@@ -23,12 +23,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Holds the current publishing error, if any.
 pub type PublishErrorSender = watch::Sender<Option<String>>;
+/// The current error of each MQTT publisher that fails.
+pub type PublishErrors = BTreeMap<Name, String>;
 
 /// Starts and stops the publishers until the task is cancelled.
 ///
 /// # Errors
 /// Fails if a publisher panics.
-pub async fn run(owner: OwnerContext, last_error: PublishErrorSender, ctx: Context) -> Result<(), ChildError> {
+pub async fn run(owner: OwnerContext, errors: watch::Sender<PublishErrors>, ctx: Context) -> Result<(), ChildError> {
     let mut running: BTreeMap<(Name, Name), (Arc<SegmentPublisher>, AbortOnDropHandle<()>)> = BTreeMap::new();
     ctx.ready();
     while ctx.token().run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some() {
@@ -48,7 +50,8 @@ pub async fn run(owner: OwnerContext, last_error: PublishErrorSender, ctx: Conte
                 }
             }
         }
-        last_error.send_replace(running.values().find_map(|(publisher, _)| publisher.last_error.borrow().clone()));
+        let failing = running.iter().filter_map(|((name, _), (publisher, _))| Some((name.clone(), publisher.last_error.borrow().clone()?)));
+        errors.send_replace(failing.collect());
     }
     Ok(())
 }

@@ -21,6 +21,7 @@ mod journal;
 mod lease_loss;
 mod operation;
 mod owner;
+mod publish;
 mod quorum_loss;
 mod report;
 mod rules;

@@ -14,7 +14,7 @@
 //! | `system/states/NODE` | the node finds that the replicas' states differ, and no majority agrees on one; from feature level 2 on |
 //! | `system/history-room/NODE`, `system/not-recorded/NODE` | the node reports the problem about its history; from feature level 2 on |
 //! | `system/backup/NODE`, `system/slow-disk/NODE` | the node reports that its backup is old, or that its disk is slow; from feature level 2 on |
-//! | `system/not-published/NODE` | the node reports that a broker does not accept its tags; from feature level 2 on |
+//! | `system/not-published/NODE.PUBLISHER` | the node reports that a publisher fails (see `publish`); from feature level 2 on |
 //! | `system/other-site/NODE` | the node has met another site of the same origin; from feature level 3 on |
 //! | `system/node-stalled/NODE`, `system/not-controlled/SEGMENT`, `system/sink/NAME` | the leader reports it (see `health`); from feature level 3 on |
 //! | `system/connections/NODE` | the node reports that a port is full, or that it has no file descriptors; from feature level 3 on |
@@ -174,6 +174,9 @@ impl Machine {
             self.apply_config_to_alarms(effects);
             self.clear_orphaned_owner_alarms(effects);
         }
+        if (site_changed || nodes_changed) && self.feature_level >= FeatureLevel::Four {
+            self.clear_orphaned_publisher_alarms(effects);
+        }
         if nodes_changed {
             self.clear_orphaned_alarms("system/node-lost/", effects);
             self.update_exposure_alarm(effects);
@@ -303,6 +306,7 @@ impl Machine {
             let is_clock_jump = self.feature_level >= FeatureLevel::Three && parts(alarm) == Some((CLOCK_JUMP, "site"));
             if !is_clock_jump
                 && !self.is_health_alarm(alarm)
+                && !self.is_publisher_alarm(&name, alarm)
                 && !parts(alarm).is_some_and(|(kind, subject)| may_report(kind) && subject == name)
             {
                 return Err(Rejection::new(ErrorCode::BadRequest, format!("{name} does not speak about {alarm}")));

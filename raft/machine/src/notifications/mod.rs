@@ -6,6 +6,9 @@
 //!                                           +________________________________________|          system/notify-failed/ROUTE
 //! ```
 //!
+//! From feature level 4 on, a notification is not given up while its alarm is active. The route's alarm is still raised after
+//! `ATTEMPTS_MAX` attempts, or at once after a permanent refusal.
+//!
 //! A notification enters the state in the same entry as the change of its alarm, so none is lost with a leader. If a leader fails after
 //! sending and before the entry that records the delivery, the notification is sent again. Each carries a key that is the same on every
 //! node, so the recipient can detect the duplicate.
@@ -21,10 +24,10 @@ mod route;
 
 pub use outbox::{ATTEMPTS_MAX, GIVEN_UP_MAX, OUTBOX_MAX, Outbox, PendingNotification, RouteStats};
 
-use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
+use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, ErrorCode, Name, Timestamp};
 use std::sync::Arc;
@@ -43,6 +46,8 @@ pub enum NotificationCommand {
         attempt: u32,
         error: String,
     },
+    /// Like `Failed`, for a refusal that a user must correct. From feature level 4 on.
+    FailedPermanently { number: u64, attempt: u32, error: String },
     /// The webhook has received a notification whose mail is still pending. This keeps the next leader from posting it again.
     Posted {
         /// The number of the notification.
@@ -109,10 +114,9 @@ impl Machine {
 
     pub(crate) fn notifications_command(&mut self, command: NotificationCommand) -> Result<Reply, Rejection> {
         match command {
-            NotificationCommand::Sent { numbers } => numbers.iter().for_each(|number| self.notifications.mark_sent(*number, self.time)),
-            NotificationCommand::Failed { number, attempt, error } => {
-                self.notifications.mark_failed(number, attempt, &truncate(error, MESSAGE_LEN_MAX), self.time);
-            }
+            NotificationCommand::Sent { numbers } => numbers.into_iter().for_each(|number| self.record_delivery(number)),
+            NotificationCommand::Failed { number, attempt, error } => self.record_failed_attempt(number, attempt, error, false),
+            NotificationCommand::FailedPermanently { number, attempt, error } => self.record_failed_attempt(number, attempt, error, true),
             NotificationCommand::Posted { number } => self.notifications.mark_posted(number),
             NotificationCommand::RecipientsRefused { route, error } if self.site.routes.contains_key(&route) => {
                 self.notifications.set_refused_recipients(&route, truncate(error, MESSAGE_LEN_MAX));
@@ -124,6 +128,36 @@ impl Machine {
             NotificationCommand::RecipientsRefused { .. } | NotificationCommand::TestResponse { .. } => {}
         }
         Ok(Reply::Done)
+    }
+
+    fn record_delivery(&mut self, number: u64) {
+        if self.feature_level >= FeatureLevel::Four {
+            self.notifications.mark_sent_and_recover(number, self.time);
+        } else {
+            self.notifications.mark_sent(number, self.time);
+        }
+    }
+
+    fn record_failed_attempt(&mut self, number: u64, attempt: u32, error: String, is_permanent: bool) {
+        let error = truncate(error, MESSAGE_LEN_MAX);
+        if self.feature_level < FeatureLevel::Four {
+            self.notifications.mark_failed(number, attempt, &error, self.time);
+            return;
+        }
+        let Some(pending) = self.notifications.reschedule(number, attempt, &error, self.time) else { return };
+        if attempt >= ATTEMPTS_MAX && !self.announces_active_alarm(&pending) {
+            self.notifications.give_up(&pending, format!("{error} (after {attempt} attempts)"));
+        } else if (is_permanent || attempt >= ATTEMPTS_MAX) && !pending.is_about_own_route() {
+            self.notifications.set_failing(&pending.route, error);
+        }
+    }
+
+    /// Returns whether a notification is its route's latest one about an active alarm. A recurring alarm thus cannot fill the outbox.
+    fn announces_active_alarm(&self, pending: &PendingNotification) -> bool {
+        let mut later = self.pending_notifications().filter(|other| other.number > pending.number);
+        self.alarms.records().get(&pending.alarm).is_some_and(|alarm| alarm.condition.is_active())
+            && !pending.transition.starts_with(CLEARED_PREFIX)
+            && !later.any(|other| other.route == pending.route && other.alarm == pending.alarm)
     }
 
     /// Queues a test notification for one route, regardless of the route's filters. It tests only the delivery.

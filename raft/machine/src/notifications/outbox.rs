@@ -10,8 +10,8 @@ use std::time::Duration;
 /// Maximum number of pending notifications. It covers a flood of 300 alarms on three routes. Each takes at most 1.5 KB (259 bytes for the
 /// alarm id, and two texts of 500 bytes), so a full outbox takes 1.5 MB.
 pub const OUTBOX_MAX: usize = 1_000;
-/// Maximum number of delivery attempts for one notification. With the backoff below, the last attempt is half an hour after the first. That
-/// is longer than a mail server takes to restart, and short enough for operators to learn of the failure in time.
+/// Number of failed attempts after which a route's alarm is raised. With the backoff below, they take half an hour. That is longer than a
+/// mail server takes to restart, and short enough for operators to learn of the failure in time.
 pub const ATTEMPTS_MAX: u32 = 10;
 /// Maximum number of stored notifications whose delivery was abandoned. It is as many as an operator would read after an overnight outage.
 /// They take at most 150 KB.
@@ -59,6 +59,12 @@ impl PendingNotification {
         Self::key_of(&self.alarm, self.occurrence, &self.transition, &self.route, self.log_index)
     }
 
+    /// Returns whether the notification is about the failure of its own route.
+    #[must_use]
+    pub fn is_about_own_route(&self) -> bool {
+        self.alarm == AlarmId::notify_failed(&self.route)
+    }
+
     /// Builds the idempotency key from its parts.
     #[must_use]
     pub fn key_of(alarm: &AlarmId, occurrence: u64, transition: &str, route: &Name, log_index: LogIndex) -> String {
@@ -75,7 +81,7 @@ pub struct RouteStats {
     pub last_sent_at: Option<Timestamp>,
     /// The number of notifications that were given up.
     pub given_up: u64,
-    /// Why the last notification was given up, if none has been delivered since.
+    /// The cause of the route's alarm, while that is active.
     pub failing: Option<String>,
     /// The recipients that the mail server rejects, and the cause.
     pub refused: Option<String>,
@@ -191,10 +197,36 @@ impl Outbox {
         self.dirty_routes.insert(pending.route.clone());
     }
 
-    /// Schedules a retry after a failed attempt, or gives up after the last one.
+    /// Like [`Self::mark_sent`], but the route keeps failing while a notification with the alarm's cause is pending. Otherwise one message
+    /// that the server always refuses would raise the alarm again at each retry. Such notifications become due at once.
+    pub(super) fn mark_sent_and_recover(&mut self, number: u64, now: Timestamp) {
+        let Some(route) = self.pending.get(&number).map(|pending| pending.route.clone()) else { return };
+        let cause = self.routes.get(&route).and_then(|stats| stats.failing.clone());
+        self.mark_sent(number, now);
+        let Some(cause) = cause else { return };
+        // The route works, so a failed notification about its own failure is obsolete.
+        self.pending.retain(|_, pending| !(pending.route == route && pending.attempts > 0 && pending.is_about_own_route()));
+        let mut is_failing = false;
+        for pending in self.pending.values_mut().filter(|pending| pending.route == route && pending.error == cause) {
+            Arc::make_mut(pending).next = now;
+            is_failing = true;
+        }
+        if is_failing {
+            self.set_failing(&route, cause);
+        }
+    }
+
+    /// Schedules a retry after a failed attempt, or gives up after the last one. This is the rule below feature level 4.
     pub(super) fn mark_failed(&mut self, number: u64, attempt: u32, error: &str, now: Timestamp) {
+        if let Some(last) = self.reschedule(number, attempt, error, now).filter(|_| attempt >= ATTEMPTS_MAX) {
+            self.give_up(&last, format!("{error} (attempt {attempt} of {ATTEMPTS_MAX})"));
+        }
+    }
+
+    /// Schedules a retry after a failed attempt. Returns the notification, or `None` if the report is outdated.
+    pub(super) fn reschedule(&mut self, number: u64, attempt: u32, error: &str, now: Timestamp) -> Option<Arc<PendingNotification>> {
         let is_next_attempt = |pending: &&mut Arc<PendingNotification>| pending.attempts.saturating_add(1) == attempt;
-        let Some(pending) = self.pending.get_mut(&number).filter(is_next_attempt) else { return };
+        let pending = self.pending.get_mut(&number).filter(is_next_attempt)?;
         let backoff = BACKOFF_MIN.saturating_mul(1 << attempt.saturating_sub(1).min(31)).min(BACKOFF_MAX);
         let rescheduled = PendingNotification {
             attempts: attempt,
@@ -203,11 +235,13 @@ impl Outbox {
             ..PendingNotification::clone(pending)
         };
         *pending = Arc::new(rescheduled);
-        if attempt >= ATTEMPTS_MAX
-            && let Some(last) = self.pending.remove(&number)
-        {
-            self.give_up(&last, format!("{error} (attempt {attempt} of {ATTEMPTS_MAX})"));
-        }
+        Some(Arc::clone(pending))
+    }
+
+    /// Records the cause of a route's alarm.
+    pub(super) fn set_failing(&mut self, route: &Name, error: String) {
+        self.routes.entry(route.clone()).or_default().failing = Some(error);
+        self.dirty_routes.insert(route.clone());
     }
 
     /// Records that the webhook has received a notification.
@@ -227,7 +261,8 @@ impl Outbox {
         self.routes.entry(route.clone()).or_default().test_response = Some(text).filter(|text| !text.is_empty());
     }
 
-    fn give_up(&mut self, pending: &PendingNotification, error: String) {
+    pub(super) fn give_up(&mut self, pending: &PendingNotification, error: String) {
+        self.pending.remove(&pending.number);
         let stats = self.routes.entry(pending.route.clone()).or_default();
         (stats.given_up, stats.failing) = (stats.given_up.saturating_add(1), Some(error.clone()));
         self.given_up.push_back(Arc::new(PendingNotification { error, ..pending.clone() }));

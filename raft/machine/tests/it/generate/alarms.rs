@@ -43,6 +43,7 @@ pub(crate) fn notification() -> BoxedStrategy<LogCommand> {
     let command = prop_oneof![
         3 => vec(number(), 0..4).prop_map(|numbers| LogCommand::Notification(NotificationCommand::Sent { numbers })),
         6 => (number(), attempt, super::text()).prop_map(|(number, attempt, error)| LogCommand::Notification(NotificationCommand::Failed { number, attempt, error })),
+        1 => (number(), 1..3u32, super::text()).prop_map(|(number, attempt, error)| LogCommand::Notification(NotificationCommand::FailedPermanently { number, attempt, error })),
         1 => number().prop_map(|number| LogCommand::Notification(NotificationCommand::Posted { number })),
         1 => (route.clone(), super::text()).prop_map(|(route, error)| LogCommand::Notification(NotificationCommand::RecipientsRefused { route, error })),
         1 => (route.clone(), super::text()).prop_map(|(route, text)| LogCommand::Notification(NotificationCommand::TestResponse { route, text })),
