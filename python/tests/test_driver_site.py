@@ -261,6 +261,19 @@ def test_a_stop_runs_the_cleanup_and_nothing_after_it(start, instrument):
     )
 
 
+def test_preset_neither_stops_nor_starts_a_program_and_its_review_names_the_run(start, instrument):
+    lab, switch, level = start_tidy_program(start, instrument, {}), "hall/steps/running", "hall/valve/level"
+    saved = lab.save_preset("parameters", "hall/steps/*")
+    assert "never starts or stops" in saved.omitted[switch] and "hall/steps/progress" in saved.omitted
+    lab.save_preset("idle", rows={switch: False, level: 3})
+    assert "program hall/steps is running" in lab.compare_preset("idle")[1].warnings[0]
+    assert stop(lab) == "stopped"
+    lab.save_preset("busy", rows={switch: True, level: 3})
+    with pytest.warns(labkeeper.PresetWarning, match="never starts or stops"):
+        assert [row.tag for row in lab.restore_preset("busy", all=True).rows] == [level]
+    assert (lab.get(switch).setpoint.value, float(instrument.twin.level)) == (False, 3)
+
+
 def test_run_in_progress_is_readable_and_deploy_refuses_to_fail_it(start, instrument, tmp_path):
     site, lab = start(site_toml(valve=over_tcp(instrument), steps=("Tidy", "none")))
     good(lab, "hall/valve/pid")

@@ -1,6 +1,9 @@
 """Tests presets from Python and from the CLI: the saved values, the review, failures, cancellation, files and permissions."""
 
 import json
+import re
+import socket
+import struct
 import subprocess
 from datetime import UTC, datetime
 
@@ -109,6 +112,32 @@ def test_cancel_stops_the_ramp_where_it_is(site, lab):
     assert [(row.tag, row.value) for row in lab.undo_restore(started).rows] == [(SLOW, 0)]
 
 
+def test_save_takes_the_devices_value_and_the_preset_follows_a_rename(site, lab):
+    dial, output, knob = (f"furnace/rack/{tag}" for tag in ("dial", "amplifier", "knob"))
+    register = 'register = "holding:40", type = "u16", access = "rw"'
+    base = (site.dir / "site.toml").read_text() + 'amplifier = { register = "coil:1", type = "bool", access = "rw" }\n'
+    site.apply(base + f"dial = {{ {register} }}\n")
+    until(lambda: lab.get(dial).is_good, "the tags are read")
+    lab.set(dial, 48, wait="verified")
+    lab.set(output, True, wait="verified")
+    # A Modbus write to the site's own simulator acts as the front panel.
+    port = re.search(r'(?s)\[devices\.rack\].*?address = "127\.0\.0\.1:(\d+)"', base)[1]
+    with socket.create_connection(("127.0.0.1", int(port)), timeout=30) as panel:
+        panel.sendall(struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, 40, 5))
+        panel.recv(12)
+    until(lambda: lab.get(dial).value == 5, "the change is read")
+    with pytest.warns(labkeeper.PresetWarning, match="value 5 is saved, not the setpoint 48"):
+        assert lab.save_preset("tuned", output, dial).rows == (PresetRow(dial, 5), PresetRow(output, True))
+    assert "not the setpoint 48" in run(site, "save", "tuned").stderr
+    lab.save_preset("risky", rows={dial: 48, output: False})
+    assert f"warning: {output} is still on when {dial}" in run(site, "restore", "risky", "--yes").stderr
+
+    site.apply(base + f'knob = {{ {register}, was = ["{dial}"] }}\n')
+    until(lambda: lab.get(knob).is_good and lab.get(output).is_good, "the renamed tag is read")
+    assert [(row.tag, row.value) for row in lab.undo_restore(lab.restores("risky")[0], skip=[output]).rows] == [(knob, 5)]
+    assert [(row.tag, row.state) for row in lab.restore_preset("risky").rows] == [(knob, "verified")]
+
+
 def test_pull_push_pull_changes_no_byte(site, lab, tmp_path):
     site.cli("preset", "save", "files", LEVEL, MODE, "--description", 'say "hi"')
     site.cli("preset", "pull", tmp_path)
@@ -144,7 +173,12 @@ def test_review_names_missing_permissions_and_another_users_control(tmp_path):
 
         cryo, furnace, viewer = client("c", "operator@segment/cryo"), client("f", "operator@segment/furnace"), client("v", "viewer")
         until(lambda: viewer.get(CHILLER).is_good and viewer.get(LEVEL).is_good, "the tags are read")
+        furnace.save_preset("both", rows={LEVEL: 3})
         cryo.save_preset("both", rows=[PresetRow(CHILLER, 14), PresetRow(LEVEL, 3)])
+        with pytest.raises(labkeeper.Rejected, match=f"changes the row of {LEVEL}"):
+            cryo.save_preset("both", rows={CHILLER: 14, LEVEL: 900})
+        with pytest.raises(labkeeper.Rejected, match=f"changes the row of {LEVEL}"):
+            cryo.delete_preset("both")
         with pytest.raises(labkeeper.Rejected, match="LAB8004"):
             viewer.save_preset("both")
         with furnace.control("device/rack", reason="mine"):

@@ -172,6 +172,8 @@ def test_site_plan_names_only_the_screens_that_it_breaks(lab, cli, tmp_path):
     plan = cli("site", "plan", tmp_path / "site.toml")
     assert "breaks screen broken: */rack/cou* matches no tag, furnace/rack/count does not exist;" in plan
     assert "intact" not in plan
+    (tmp_path / "site.toml").write_text(cli("site", "show").replace("rack.tags.count]", 'rack.tags.total]\nwas = ["furnace/rack/count"]'))
+    assert "breaks screen" not in cli("site", "plan", tmp_path / "site.toml")
 
 
 def test_node_that_is_behind_never_returns_an_older_screen_as_current(three):

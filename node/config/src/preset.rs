@@ -20,7 +20,7 @@ use toml::de::DeValue;
 pub const PRESET_ROWS_MAX: usize = 500;
 /// Maximum length of a description, a unit or a text value, in bytes. It is a short paragraph, and twice the longest text of a tag.
 const TEXT_BYTES_MAX: usize = 500;
-/// The start of each row's line in the canonical text.
+/// The start of each row's line in the canonical text. The state machine relies on it to authorize each row.
 const ROW_START: &str = "  { tag = ";
 
 /// An ordered set of setpoints.

@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from ._core import Plan
 from ._session import Session
-from .errors import LabError, NoMatchWarning, Rejected
+from .errors import LabError, NoMatchWarning, PresetWarning, Rejected
 from .types import Outcome
 
 T = TypeVar("T")
@@ -77,6 +77,12 @@ def warn_of_unknown_tags(session: Session, tags: Iterable[str]) -> Plan[None]:
     for tag in tags:
         if tag not in known:
             warnings.warn(f"the site has no tag {tag!r}; lab.get('**') lists all tags", NoMatchWarning, stacklevel=_caller_level())
+
+
+def warn_of_preset(messages: Iterable[str]) -> None:
+    """Issues a `PresetWarning` for each message."""
+    for message in messages:
+        warnings.warn(message, PresetWarning, stacklevel=_caller_level())
 
 
 def matches(glob: str, tag: str) -> bool:

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from ._core import Plan, Sleep
-from ._hints import warn_of_unknown_tags
+from ._hints import warn_of_preset, warn_of_unknown_tags
 from ._session import Session, make_id
 from ._time import Duration, When, from_ms, from_ns, seconds, unix_ms
 from ._wire import Message, enum_name, from_value, to_value
@@ -39,6 +39,8 @@ class Preset:
     rows: tuple[PresetRow, ...]
     omitted: Mapping[str, str] = field(default_factory=dict)
     """The reason for each selected tag that has no row. Only `save_preset` fills it."""
+    differences: Mapping[str, str] = field(default_factory=dict)
+    """A description for each tag whose device does not confirm the setpoint. Only `save_preset` fills it."""
 
 
 @dataclass(frozen=True)
@@ -67,6 +69,8 @@ class ComparedRow:
     refusals: tuple[str, ...]
     """Every reason for which a restore would refuse this row."""
     note: str
+    warnings: tuple[str, ...] = ()
+    """Risks that do not prevent a restore, such as the order of the rows, or a running program that uses the tag."""
 
 
 @dataclass(frozen=True)
@@ -129,12 +133,14 @@ def save_preset(
     description: str | None = None,
     reason: str = "",
 ) -> Plan[Preset]:
-    """Saves the setpoints of the tags that the globs select. Without a glob, these are the tags of the existing preset.
+    """Saves the current values of the tags that the globs select. Without a glob, these are the tags of the existing preset.
 
     `at` takes the values from the history, such as "-8h". `rows` gives the values and their order directly, as `PresetRow` objects or
     as a dict of tags and values. A row with an unknown tag issues a `NoMatchWarning`. An existing preset is replaced.
+    A device whose value differs from its setpoint issues a `PresetWarning`.
     """
     omitted: dict[str, str] = {}
+    differences: dict[str, str] = {}
     request: dict[str, Any] = {"name": name, "reason": reason}
     if rows is None:
         at_ms = 0 if at is None else max(1, unix_ms(at, (yield from session.nodes.site_time(session.until()))))
@@ -143,6 +149,8 @@ def save_preset(
         if not rows:
             reasons = "; ".join(f"{tag}: {why}" for tag, why in list(omitted.items())[:3])
             raise Rejected(f"no selected tag has a value to save ({reasons})", "LAB3092", "Select other tags.")
+        differences = dict(sorted(captured.differences.items()))
+        warn_of_preset(f"{tag}: {difference}" for tag, difference in differences.items())
         description = captured.preset.description if description is None else description
         request["expected_revision"] = captured.revision
     elif globs or at is not None:
@@ -154,7 +162,7 @@ def save_preset(
         yield from warn_of_unknown_tags(session, [row.tag for row in rows])
     wire = [{"tag": row.tag, "value": to_value(row.value), "unit": row.unit, "no_wait": not row.wait} for row in rows]
     saved = yield from session.mutate("PresetService/SavePreset", preset={"description": description, "rows": wire}, **request)
-    return Preset(name, saved.revision, description or "", rows, omitted)
+    return Preset(name, saved.revision, description or "", rows, omitted, differences)
 
 
 def delete_preset(session: Session, name: str, *, reason: str = "") -> Plan[None]:
@@ -175,6 +183,7 @@ def compare_preset(session: Session, name: str, other: str = "") -> Plan[list[Co
             row.ramp_ms / 1_000,
             tuple(f"{refusal.code} {refusal.message}" for refusal in row.refusals),
             row.note,
+            tuple(row.warnings),
         )
         for row in response.rows
     ]
@@ -187,7 +196,7 @@ def restore_preset(
 
     `skip` names tags to leave out, and `all` also writes the equal rows. If a row would be refused, the call raises `Rejected` and nothing
     is written. With `wait`, it returns when the restore is done, however long its ramps take, or raises `RestoreStopped`. A repeated call
-    with the same `key` returns the earlier restore.
+    with the same `key` returns the earlier restore. Each warning of the review issues a `PresetWarning` before anything is written.
     """
     if not isinstance(name, str):
         raise TypeError(f"restore_preset takes the name of a preset, not a {type(name).__name__}; pass preset.name")
@@ -248,6 +257,7 @@ def _start(
         rows = [row for row in review.rows if row.saved.tag not in skipped and (with_equal or not row.equal)]
         if refusals := [refusal for row in rows for refusal in row.refusals]:
             raise Rejected("; ".join(refusal.message for refusal in refusals), refusals[0].code, "Remove the cause, or use `skip`.")
+        warn_of_preset(warning for row in review.rows if row.saved.tag not in skipped for warning in row.warnings)
         if not rows:
             return Restore("", review.name, "done")
         request = {**query, "name": review.name, "rows": [row.saved for row in rows], "reason": reason}

@@ -94,5 +94,9 @@ class NoMatchWarning(UserWarning):
     """A glob, or a row of a preset, matches no tag."""
 
 
+class PresetWarning(UserWarning):
+    """A saved value differs from its setpoint, or the review of a restore has found a risk."""
+
+
 class ClockWarning(UserWarning):
     """The local clock differs from the site time."""

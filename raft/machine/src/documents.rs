@@ -1,6 +1,6 @@
 //! The replicated store of screens and presets: named texts with their last revisions, and the images that they use.
 //!
-//! The state machine does not interpret a text. The API checks it and brings it into canonical form before it is proposed. A deletion is a
+//! The state machine does not validate a text. The API checks it and brings it into canonical form before it is proposed. A deletion is a
 //! revision without content, so a deleted document can be brought back, and its revision numbers do not start again.
 
 mod change;

@@ -3,14 +3,17 @@
 //! Every read takes a reference to the whole store under the state's lock, and does its work after the lock is released.
 
 mod references;
+pub(crate) mod renames;
 pub(crate) mod screens;
 
 pub(crate) use references::broken_by;
 
+use crate::auth::caller;
 use crate::commit::{Proposals, commit_and_wait, with_request_id};
 use crate::error::ApiError;
 use labkeeper_config::documents::image::{ImageType, UNKNOWN_TYPE};
 use labkeeper_config::documents::screen::needs_level_four;
+use labkeeper_host::clock;
 use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, DocumentRevision, Documents, Images, check_name, hash};
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin};
 use labkeeper_model::ErrorCode;
@@ -59,6 +62,7 @@ pub(crate) async fn commit_change(
     if has_new_keys {
         require_level(cluster, FeatureLevel::Four, "the keys operate, states and on_above of a drawing need feature level 4").await?;
     }
+    authorize_below_level_four(cluster, &change).await?;
     let index = commit_and_wait(cluster, with_request_id(id, Operation::ChangeDocument(change).into_command(origin))?).await?;
     if cluster.read(Machine::applied) < index {
         return Err(ApiError::new(ErrorCode::CommitTimedOut, "the change is saved, but this node has not applied it yet"));
@@ -75,6 +79,18 @@ async fn require_level(cluster: &Proposals, level: FeatureLevel, message: &str) 
         }
     }
     Ok(())
+}
+
+/// Authorizes the rows of a preset at the levels at which the commit does not do that.
+async fn authorize_below_level_four(cluster: &Proposals, change: &DocumentChange) -> Result<(), ApiError> {
+    if change.kind != DocumentKind::Preset || cluster.read(Machine::feature_level) >= FeatureLevel::Four {
+        return Ok(());
+    }
+    let Some(identity) = caller().log_identity() else { return Ok(()) };
+    read(cluster, true).await?;
+    let now = clock::now();
+    Ok(cluster
+        .read(|machine| machine.identify(&identity.authentication, now).and_then(|user| machine.authorize_preset_rows(&user, change)))?)
 }
 
 /// Returns the number of the newest revision that has this content. Another save may have followed it already.

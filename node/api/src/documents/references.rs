@@ -4,25 +4,33 @@ use labkeeper_config::documents::{CheckedDocument, check};
 use labkeeper_machine::documents::{DocumentKind, Documents};
 use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use labkeeper_model::{Selector, TagPath};
+use std::collections::BTreeMap;
 
 /// Maximum number of tags that the warning about one document names. They fill two lines.
 const NAMED_MAX: usize = 5;
 
-fn is_writable(site: &SiteSpec, path: &TagPath) -> bool {
-    site.tag(path).is_some_and(|(_, tag)| tag.access.is_writable())
+/// The current and former names of a site's tags, and whether each tag is writable.
+type Names = BTreeMap<TagPath, bool>;
+
+fn names(site: &SiteSpec) -> Names {
+    let mut names: Names = site.tags().map(|(path, _, tag)| (path, tag.access.is_writable())).collect();
+    for (former, rename) in site.renames() {
+        let is_writable = names.get(&rename.tag) == Some(&true);
+        names.insert(former, is_writable);
+    }
+    names
 }
 
 /// Describes why a document cannot use a tag in a site; `None` if it can.
-fn fault(document: &CheckedDocument, path: &TagPath, site: &SiteSpec) -> Option<String> {
-    if site.tag(path).is_none() {
-        return Some(format!("{path} does not exist"));
-    }
-    (document.written_tags.contains(path.as_str()) && !is_writable(site, path)).then(|| format!("{path} is not writable"))
+fn fault(document: &CheckedDocument, path: &TagPath, names: &Names) -> Option<String> {
+    let Some(&is_writable) = names.get(path) else { return Some(format!("{path} does not exist")) };
+    (document.written_tags.contains(path.as_str()) && !is_writable).then(|| format!("{path} is not writable"))
 }
 
 /// Returns one message for each tag that a document names and cannot use.
 pub(super) fn warnings(document: &CheckedDocument, site: &SiteSpec) -> Vec<String> {
-    document.tags.iter().filter_map(|text| fault(document, &TagPath::parse(text).ok()?, site)).collect()
+    let names = names(site);
+    document.tags.iter().filter_map(|text| fault(document, &TagPath::parse(text).ok()?, &names)).collect()
 }
 
 /// Returns one warning for each screen and preset that has a new fault after the site changes from `old` to `new`.
@@ -30,18 +38,17 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
     if store.revisions.is_empty() {
         return vec![];
     }
-    let is_lost = |path: &TagPath| new.tag(path).is_none() || (is_writable(old, path) && !is_writable(new, path));
-    let lost: Vec<TagPath> = old.tags().map(|(path, ..)| path).filter(is_lost).collect();
+    let (old, new) = (&names(old), &names(new));
+    let lost: Vec<&TagPath> = old.keys().filter(|path| new.get(*path).is_none_or(|is_writable| old[*path] && !*is_writable)).collect();
     if lost.is_empty() {
         return vec![];
     }
-    let remaining: Vec<TagPath> = new.tags().map(|(path, ..)| path).collect();
     let new_fault = |document: &CheckedDocument, text: &str| {
         if let Ok(path) = TagPath::parse(text) {
             return fault(document, &path, new).filter(|_| fault(document, &path, old).is_none());
         }
         let glob = Selector::parse(text).ok()?;
-        let is_emptied = lost.iter().any(|path| glob.matches(path)) && !remaining.iter().any(|path| glob.matches(path));
+        let is_emptied = lost.iter().any(|path| glob.matches(path)) && !new.keys().any(|path| glob.matches(path));
         is_emptied.then(|| format!("{text} matches no tag"))
     };
     let mut problems = vec![];

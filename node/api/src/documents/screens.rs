@@ -1,5 +1,6 @@
 //! API for screens as typed messages, which the web UI uses. They are converted to and from the stored TOML.
 
+use super::renames::follow_in_screen;
 use super::{commit_change, find, image_type, invalid, local, read, revision_of, revision_to_wire, revisions_to_wire};
 use crate::commit::Proposals;
 use crate::error::ApiError;
@@ -49,16 +50,17 @@ pub(crate) fn list(store: &Documents, unless_version: Option<u64>) -> v1::ListSc
     v1::ListScreensResponse { screens: screens.collect(), version: store.version, unchanged: false }
 }
 
-/// Returns a revision of a screen; the current one for the number 0.
+/// Returns a revision of a screen with the current names of its tags; the current revision for the number 0.
 ///
 /// # Errors
 /// Fails if the screen or the revision is not stored, or is a deletion.
-pub(crate) fn get(store: &Documents, name: &str, number: u64) -> Result<v1::GetScreenResponse, ApiError> {
+pub(crate) fn get(cluster: &Proposals, store: &Documents, name: &str, number: u64) -> Result<v1::GetScreenResponse, ApiError> {
     let revision = find(store, Screen, name, number)?;
     let deleted = || ApiError::new(ErrorCode::UnknownDocument, format!("screen {name} was deleted"));
     let content = revision.content.as_ref().ok_or_else(deleted)?;
+    let site = cluster.read(|machine| Arc::clone(machine.site()));
     Ok(v1::GetScreenResponse {
-        screen: Some(run_blocking(|| from_content(content))?),
+        screen: Some(run_blocking(|| from_content(content).map(|screen| follow_in_screen(&site, screen)))?),
         revision: revision.number,
         revisions: revisions_to_wire(store, Screen, name),
         version: store.version,

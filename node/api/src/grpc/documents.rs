@@ -37,7 +37,7 @@ impl ScreenService for Services {
     async fn get_screen(&self, request: Request<v1::GetScreenRequest>) -> Result<Response<v1::GetScreenResponse>, Status> {
         let request = request.into_inner();
         let store = screens::read_at_least(&self.cluster, request.min_version).await?;
-        Ok(Response::new(screens::get(&store, &request.name, request.revision)?))
+        Ok(Response::new(screens::get(&self.cluster, &store, &request.name, request.revision)?))
     }
 
     async fn save_screen(&self, request: Request<v1::SaveScreenRequest>) -> Result<Response<v1::SaveScreenResponse>, Status> {

@@ -1,7 +1,8 @@
-//! Collects the current or past setpoints of the selected tags as a preset, and lists the tags that it omits.
+//! Collects the current or past values of the selected tags as a preset. Lists the omitted tags, and the differences from the setpoints.
 
-use super::lab::{is_equal, lab_values, without_noise};
-use super::{load, preset_to_wire, try_catch_up};
+use super::lab::{LabValue, is_equal, lab_values, without_noise};
+use super::programs::{CONTROL_REASON, is_control_tag};
+use super::{load, order, preset_to_wire, try_catch_up};
 use crate::error::ApiError;
 use crate::history::History;
 use crate::services::Services;
@@ -19,6 +20,7 @@ const QUERY_SERIES_MAX: usize = 64;
 
 /// The value of each tag, or the reason why it has none.
 type Values = BTreeMap<TagPath, Result<Value, String>>;
+type LabValues = BTreeMap<TagPath, LabValue>;
 
 /// # Errors
 /// Fails if a glob is malformed or selects no writable tag, if there are too many tags, or if the history cannot be queried.
@@ -33,7 +35,8 @@ pub(crate) async fn capture(services: &Services, request: v1::CapturePresetReque
     let mut values = Values::new();
     let mut wanted = BTreeSet::new();
     for tag in selected_tags(&site, &request.selectors, &previous)? {
-        if let Some(reason) = site.tag(&tag).map_or(Some("the site has no such tag"), |(device, spec)| exclusion(&tag, device, spec)) {
+        if let Some(reason) = site.tag(&tag).map_or(Some("the site has no such tag"), |(device, spec)| exclusion(&site, &tag, device, spec))
+        {
             values.insert(tag, Err(reason.to_owned()));
         } else {
             wanted.insert(tag);
@@ -43,16 +46,55 @@ pub(crate) async fn capture(services: &Services, request: v1::CapturePresetReque
         let message = format!("{} writable tags are selected, and a preset has at most {PRESET_ROWS_MAX} rows", wanted.len());
         return Err(ApiError::new(ErrorCode::TooLarge, message));
     }
-    if request.at_unix_ms == 0 {
-        for (tag, value) in lab_values(&services.tags, wanted).await {
-            let reason = format!("it has no valid setpoint, and {}", value.describe_missing_reading());
-            values.insert(tag, value.setpoint.or(value.reading).ok_or(reason));
-        }
+    let is_past = request.at_unix_ms != 0;
+    let lab = if is_past {
+        past_values(&services.history, &site, wanted.clone(), request.at_unix_ms).await?
     } else {
-        values.extend(past_values(&services.history, &site, wanted, request.at_unix_ms).await?);
+        let mut paths: BTreeSet<TagPath> = wanted.iter().filter_map(|tag| readback(&site, tag)).collect();
+        paths.extend(wanted.iter().cloned());
+        lab_values(&services.tags, paths).await
+    };
+    for tag in wanted {
+        let Some(((_, spec), known)) = site.tag(&tag).zip(lab.get(&tag)) else { continue };
+        // A tag that is not polled may never have been read.
+        let value = known.current(&tag, spec).or(known.setpoint.as_ref().filter(|_| spec.on_request));
+        values.insert(tag, value.cloned().ok_or_else(|| describe_missing_value(known, is_past)));
     }
     let (preset, omitted) = assemble(&site, values, previous);
-    Ok(v1::CapturePresetResponse { preset: Some(preset_to_wire(&preset)), omitted, revision })
+    let differences = preset.rows.iter().filter_map(|row| Some((row.tag.to_string(), difference(&site, row, &lab)?))).collect();
+    Ok(v1::CapturePresetResponse { preset: Some(preset_to_wire(&preset)), omitted, revision, differences })
+}
+
+fn describe_missing_value(known: &LabValue, is_past: bool) -> String {
+    if is_past {
+        "the history has no good value in its present unit at that time".to_owned()
+    } else if known.setpoint.is_some() {
+        known.describe_missing_reading()
+    } else {
+        format!("it has no valid setpoint, and {}", known.describe_missing_reading())
+    }
+}
+
+fn readback(site: &SiteSpec, tag: &TagPath) -> Option<TagPath> {
+    let verify = site.tag(tag)?.1.verify.as_ref()?;
+    TagPath::parse(&format!("{}/{}/{}", tag.segment(), tag.device(), verify.readback)).ok()
+}
+
+/// Describes how the device differs from the setpoint of a row. A separate readback is a measurement, so it is named but not saved.
+fn difference(site: &SiteSpec, row: &PresetRow, lab: &LabValues) -> Option<String> {
+    let ((_, spec), known) = site.tag(&row.tag).zip(lab.get(&row.tag))?;
+    let show =
+        |value: &Value| site.label(&row.tag, value).map_or_else(|| format!("{value} {}", spec.unit).trim_end().to_owned(), str::to_owned);
+    if let Some(setpoint) = known.setpoint.as_ref().filter(|setpoint| !is_equal(&row.tag, spec, setpoint, &row.value)) {
+        let progress = if known.is_in_progress { ", whose command is in progress" } else { "" };
+        return Some(format!("the device's value {} is saved, not the setpoint {}{progress}", show(&row.value), show(setpoint)));
+    }
+    if known.reading.is_none() && spec.access.is_readable() {
+        return Some("the setpoint is saved, because the tag has no good reading".to_owned());
+    }
+    let readback = readback(site, &row.tag)?;
+    let reading = lab.get(&readback)?.reading.as_ref().filter(|reading| !is_equal(&row.tag, spec, &row.value, reading))?;
+    Some(format!("{} is saved, but the readback {} has {}", show(&row.value), readback.tag(), show(reading)))
 }
 
 /// Returns the writable tags that the globs select, or the tags of the previous revision if there is no glob.
@@ -69,11 +111,13 @@ fn selected_tags(site: &SiteSpec, texts: &[String], previous: &Preset) -> Result
 }
 
 /// Returns why a preset cannot contain a tag.
-fn exclusion(tag: &TagPath, device: &DeviceSpec, spec: &TagSpec) -> Option<&'static str> {
+fn exclusion(site: &SiteSpec, tag: &TagPath, device: &DeviceSpec, spec: &TagSpec) -> Option<&'static str> {
     if !spec.access.is_writable() {
         Some("it is read-only")
     } else if spec.action.is_some() {
         Some("it is an action")
+    } else if is_control_tag(site, tag) {
+        Some(CONTROL_REASON)
     } else if spec.select.is_some() {
         Some("it needs select-before-operate")
     } else if device.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.tag.as_str() == tag.tag()) {
@@ -83,9 +127,9 @@ fn exclusion(tag: &TagPath, device: &DeviceSpec, spec: &TagSpec) -> Option<&'sta
     }
 }
 
-/// Builds the preset. Rows of the previous revision keep their order and their `wait`, and new rows follow by name.
+/// Builds the preset. Rows of the previous revision keep their order and their `wait`.
 fn assemble(site: &SiteSpec, values: Values, previous: Preset) -> (Preset, Vec<v1::OmittedTag>) {
-    let earlier: BTreeMap<&TagPath, (usize, bool)> = previous.rows.iter().enumerate().map(|(at, row)| (&row.tag, (at, row.wait))).collect();
+    let earlier: BTreeMap<&TagPath, bool> = previous.rows.iter().map(|row| (&row.tag, row.wait)).collect();
     let (mut rows, mut omitted) = (Vec::new(), Vec::new());
     for (tag, value) in values {
         let accepted = value.and_then(|value| {
@@ -94,18 +138,17 @@ fn assemble(site: &SiteSpec, values: Values, previous: Preset) -> (Preset, Vec<v
             Ok((accepted, spec.unit.clone()))
         });
         match accepted {
-            Ok((value, unit)) => rows.push(PresetRow { wait: earlier.get(&tag).is_none_or(|(_, wait)| *wait), tag, value, unit }),
+            Ok((value, unit)) => rows.push(PresetRow { wait: earlier.get(&tag).is_none_or(|wait| *wait), tag, value, unit }),
             Err(reason) => omitted.push(v1::OmittedTag { tag: tag.to_string(), reason }),
         }
     }
-    rows.sort_by_key(|row| earlier.get(&row.tag).map_or(usize::MAX, |(at, _)| *at));
+    order::sort(site, &mut rows, &previous.rows);
     omitted.truncate(PRESET_ROWS_MAX);
     (Preset { description: previous.description.clone(), rows }, omitted)
 }
 
-/// Returns the values at a past time. The history does not show whether a write has failed. A reading that differs from the setpoint
-/// therefore takes precedence, unless the tag is ramped.
-async fn past_values(history: &History, site: &SiteSpec, tags: BTreeSet<TagPath>, at_ms: i64) -> Result<Values, ApiError> {
+/// Returns the setpoints and the good readings at a past time.
+async fn past_values(history: &History, site: &SiteSpec, tags: BTreeSet<TagPath>, at_ms: i64) -> Result<LabValues, ApiError> {
     if at_ms > clock::now().as_millis() {
         return Err(ApiError::new(ErrorCode::BadRequest, "the time of the values is in the future"));
     }
@@ -126,15 +169,13 @@ async fn past_values(history: &History, site: &SiteSpec, tags: BTreeSet<TagPath>
             }
         }
     }
-    let value_of = |tag: &TagPath| -> Option<Value> {
+    let value_of = |tag: &TagPath| -> Option<(TagPath, LabValue)> {
         let (_, spec) = site.tag(tag)?;
         let last = |series: Series| recorded_value(recorded.get(&series.to_string())?, spec, at_ms);
         let reading = last(Series::readings(tag.clone())).map(|reading| without_noise(spec, reading));
-        let agrees = |setpoint: &Value| reading.as_ref().is_none_or(|reading| is_equal(tag, spec, setpoint, reading));
-        last(Series::setpoints(tag.clone())).filter(|setpoint| spec.ramp_per_s.is_some() || agrees(setpoint)).or(reading)
+        Some((tag.clone(), LabValue { setpoint: last(Series::setpoints(tag.clone())), reading, ..LabValue::default() }))
     };
-    let missing = || "the history has no good value in its present unit at that time".to_owned();
-    Ok(tags.iter().map(|tag| (tag.clone(), value_of(tag).ok_or_else(missing))).collect())
+    Ok(tags.iter().filter_map(value_of).collect())
 }
 
 /// Returns the good value of a series at a time. An hourly rollup counts only if the value was constant.

@@ -2,8 +2,9 @@
 
 use super::lab::{LabValue, is_equal, lab_values};
 use super::restores::find;
-use super::{label, load, try_catch_up};
+use super::{label, load, order, programs, try_catch_up};
 use crate::auth::caller;
+use crate::documents::renames::follow_in_rows;
 use crate::error::ApiError;
 use crate::services::Services;
 use labkeeper_config::{Preset, PresetRow};
@@ -24,6 +25,12 @@ struct Row {
     wait: bool,
 }
 
+impl Row {
+    fn with_value(&self) -> Option<PresetRow> {
+        Some(PresetRow { tag: self.tag.clone(), value: self.value.clone()?, unit: self.unit.clone(), wait: self.wait })
+    }
+}
+
 impl From<PresetRow> for Row {
     fn from(row: PresetRow) -> Self {
         Self { tag: row.tag, value: Some(row.value), unit: row.unit, wait: row.wait }
@@ -38,7 +45,7 @@ pub(crate) async fn compare(services: &Services, request: v1::ComparePresetReque
         (request.name.clone(), load(&services.cluster, &request.name)?.0.rows.into_iter().map(Row::from).collect())
     } else {
         let restore = find(&services.cluster, &request.undo).await?;
-        (restore.request.preset.to_string(), undo_rows(&restore))
+        (restore.request.preset.to_string(), undo_rows(&services.cluster.read(|machine| machine.site().clone()), &restore))
     };
     let site = services.cluster.read(|machine| machine.site().clone());
     if !request.other.is_empty() {
@@ -49,14 +56,39 @@ pub(crate) async fn compare(services: &Services, request: v1::ComparePresetReque
     let lab = lab_values(&services.tags, paths).await;
     let actor = caller().name(&request.actor);
     let refusals = services.cluster.read(|machine| refusals(machine, &rows, &actor));
-    let rows = rows.iter().zip(refusals).map(|(row, refusals)| v1::ComparedRow { refusals, ..with_lab(&site, row, lab.get(&row.tag)) });
-    Ok(v1::ComparePresetResponse { name, rows: rows.collect() })
+    let (mut review, mut to_write) = (Vec::new(), Vec::new());
+    for (row, refusals) in rows.iter().zip(refusals) {
+        let mut compared = with_lab(&site, row, lab.get(&row.tag));
+        if programs::is_control_tag(&site, &row.tag) {
+            // Clients of every version omit an equal row, so the other rows of a stored preset are still restored.
+            compared.equal = true;
+            "never restored".clone_into(&mut compared.note);
+            compared.warnings.push(format!("{} is not written, because {}; remove the row", row.tag, programs::CONTROL_REASON));
+        } else {
+            compared.refusals = refusals;
+        }
+        to_write.extend(row.with_value().filter(|_| !compared.equal));
+        review.push(compared);
+    }
+    let mut warnings = order::warnings(&site, &to_write);
+    warnings.extend(services.cluster.read(|machine| programs::warnings(machine, &to_write, &request.actor)));
+    for (row, compared) in rows.iter().zip(&mut review) {
+        compared.warnings.extend(warnings.iter().filter(|(tag, _)| *tag == row.tag).map(|(_, text)| text.clone()));
+    }
+    Ok(v1::ComparePresetResponse { name, rows: review })
 }
 
 /// Returns the earlier values of the rows that a restore may have written, last row first. Each waits, because the reverse order is new.
-fn undo_rows(restore: &Restore) -> Vec<Row> {
+fn undo_rows(site: &SiteSpec, restore: &Restore) -> Vec<Row> {
     let started = restore.request.rows.iter().zip(&restore.results).filter(|(_, result)| result.state != CommandState::Rejected);
-    started.rev().map(|(row, _)| Row { tag: row.tag.clone(), value: row.before.clone(), unit: row.unit.clone(), wait: true }).collect()
+    let mut rows: Vec<Row> =
+        started.rev().map(|(row, _)| Row { tag: row.tag.clone(), value: row.before.clone(), unit: row.unit.clone(), wait: true }).collect();
+    let mut known: Vec<PresetRow> = rows.iter().filter_map(Row::with_value).collect();
+    follow_in_rows(site, &mut known);
+    for (row, renamed) in rows.iter_mut().filter(|row| row.value.is_some()).zip(known) {
+        *row = renamed.into();
+    }
+    rows
 }
 
 /// Returns the refusals of each row for the current caller.

@@ -1,10 +1,13 @@
 //! API for presets. They are stored as documents, and this module offers them as typed messages.
 //!
 //! `lab` determines the present values, `capture` turns them into a preset, `compare` makes the review, and `restores` starts the writes.
+//! `order` and `programs` have the rules for the order of rows and for programs.
 
 pub(crate) mod capture;
 pub(crate) mod compare;
 pub(crate) mod lab;
+mod order;
+mod programs;
 pub(crate) mod restores;
 
 use crate::commit::Proposals;
@@ -59,7 +62,7 @@ pub(crate) async fn save(cluster: &Proposals, request: v1::SavePresetRequest) ->
     Ok(v1::SavePresetResponse { revision: documents::save(cluster, document).await?.revision })
 }
 
-/// Returns the current revision of a preset from this node's replica.
+/// Returns the current revision of a preset from this node's replica, with the current names of its tags.
 fn load(cluster: &Proposals, name: &str) -> Result<(Preset, v1::DocumentRevision), ApiError> {
     if name.is_empty() {
         return Err(ApiError::new(ErrorCode::BadRequest, "name: missing"));
@@ -67,7 +70,8 @@ fn load(cluster: &Proposals, name: &str) -> Result<(Preset, v1::DocumentRevision
     let store = documents::local(cluster);
     let unknown = || ApiError::new(ErrorCode::UnknownDocument, format!("preset {name:.64} does not exist"));
     let (revision, content) = store.current(DocumentKind::Preset, name).ok_or_else(unknown)?;
-    let preset = Preset::parse(name, &content.text).map_err(|error| ApiError::new(ErrorCode::DocumentInvalid, error.to_string()))?;
+    let mut preset = Preset::parse(name, &content.text).map_err(|error| ApiError::new(ErrorCode::DocumentInvalid, error.to_string()))?;
+    documents::renames::follow_in_rows(&cluster.read(|machine| machine.site().clone()), &mut preset.rows);
     Ok((preset, documents::revision_to_wire(revision)))
 }
 

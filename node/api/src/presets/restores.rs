@@ -1,8 +1,10 @@
 //! Starts, lists and cancels restores. The state machine runs them (ADR 0045).
 
 use super::lab::{is_equal, lab_values};
+use super::programs::{CONTROL_REASON, is_control_tag};
 use super::{label, load, row_from_wire, try_catch_up};
 use crate::commit::{Proposals, commit_and_wait};
+use crate::documents::renames::follow_in_rows;
 use crate::error::ApiError;
 use crate::pagination::PageBudget;
 use crate::request;
@@ -39,11 +41,16 @@ pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest)
     if request.rows.len() > RESTORE_ROWS_MAX {
         return Err(ApiError::new(ErrorCode::TooLarge, format!("too many rows: {} (limit {RESTORE_ROWS_MAX})", request.rows.len())));
     }
-    let rows = request.rows.into_iter().map(row_from_wire).collect::<Result<Vec<PresetRow>, ApiError>>()?;
+    let mut rows = request.rows.into_iter().map(row_from_wire).collect::<Result<Vec<PresetRow>, ApiError>>()?;
     try_catch_up(cluster).await?;
     if cluster.read(Machine::feature_level) < FeatureLevel::Three {
         return Err(ApiError::new(ErrorCode::LevelNeeded, "restoring a preset needs feature level 3"));
     }
+    let site = cluster.read(|machine| machine.site().clone());
+    if !rows.is_empty() && rows.iter().all(|row| is_control_tag(&site, &row.tag)) {
+        return Err(ApiError::new(ErrorCode::BadRequest, format!("no row can be written, because {CONTROL_REASON}")));
+    }
+    rows.retain(|row| !is_control_tag(&site, &row.tag));
     let mut paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
     // Clients omit the rows that are equal. The restore still relies on them.
     let mut omitted = Vec::new();
@@ -52,10 +59,10 @@ pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest)
             Some(undone) => cluster.read(|machine| earlier_values(machine, undone)),
             None => load(cluster, &request.name).map(|(saved, _)| saved.rows).unwrap_or_default(),
         };
-        omitted.retain(|row| paths.insert(row.tag.clone()));
+        follow_in_rows(&site, &mut omitted);
+        omitted.retain(|row| !is_control_tag(&site, &row.tag) && paths.insert(row.tag.clone()));
     }
     let lab = lab_values(&services.tags, paths).await;
-    let site = cluster.read(|machine| machine.site().clone());
     let mut restore = RestoreRequest {
         id,
         preset,

@@ -20,6 +20,7 @@ mod mqtt;
 mod notify;
 mod python;
 mod register;
+mod renames;
 mod secret;
 mod sink;
 mod source;
@@ -46,6 +47,7 @@ pub use mqtt::{BrokerLogin, MqttOnline, MqttOptions, MqttReply, MqttRequest, Mqt
 pub use notify::{HeaderSource, MailSpec, RouteSpec, Webhook};
 pub use python::{PythonLink, PythonOptions};
 pub use register::{Register, Table, ValueType, WordOrder};
+pub use renames::{Rename, Renames};
 pub use sink::SinkSpec;
 pub use source::Source;
 pub use tag::{Access, ActionSpec, FormerName, Limits, Recording, TagSpec, Takeover, Verify};

@@ -3,7 +3,7 @@
 
 use super::{AccessOp, Credential, Identity};
 use crate::reply::Rejection;
-use crate::{AlarmOp, ClientRequest, ControlOp, InterlockOp, LogCommand, Machine, Operation, RampOp};
+use crate::{AlarmOp, ClientRequest, ControlOp, FeatureLevel, InterlockOp, LogCommand, Machine, Operation, RampOp};
 use labkeeper_model::access::{AccessTarget, Permission, Role};
 use labkeeper_model::{AlarmId, ErrorCode, Name, Scope, TagPath, Timestamp, Value};
 use std::time::Duration;
@@ -60,8 +60,11 @@ impl Machine {
             }
             Operation::Setpoint(request) => operate(&request.tag),
             Operation::Action(request) => operate(&request.tag),
-            // Screens and presets belong to no area. They write nothing themselves, and their earlier revisions can be brought back.
-            Operation::ChangeDocument(_) => caller.require(Permission::Operate, &AccessTarget::Anywhere),
+            // A screen belongs to no area, because it chooses no value. The rows of a preset do.
+            Operation::ChangeDocument(change) => {
+                caller.require(Permission::Operate, &AccessTarget::Anywhere)?;
+                if self.feature_level >= FeatureLevel::Four { self.authorize_preset_rows(caller, change) } else { Ok(()) }
+            }
             Operation::CancelRestore { .. } => caller.require(Permission::Operate, &AccessTarget::Anywhere),
             Operation::ResolveOutage { work, resume } => {
                 caller.require(Permission::Operate, &AccessTarget::Anywhere)?;

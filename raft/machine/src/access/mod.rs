@@ -13,6 +13,7 @@ mod authorize;
 mod credentials;
 mod identity;
 mod operation;
+mod presets;
 mod refusals;
 mod secrets;
 mod users;

@@ -4,12 +4,13 @@
 
 use labkeeper_machine::access::{AccessCommand, AccessOp, AuthenticatedCaller, Authentication, digest};
 use labkeeper_machine::cluster::keys::KeyCommand;
+use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, Images};
 use labkeeper_machine::restores::{RESTORES_MAX, Restore, RestoreRequest, RestoreRow, RestoreState};
 use labkeeper_machine::{
     AlarmOp, CommandReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, OperateCommand, Operation, RampOp, RampProgress,
     RampState, Recovery, RecoverySource, RequestOrigin, SetpointRequest,
 };
-use labkeeper_model::access::{CredentialId, Role};
+use labkeeper_model::access::{CredentialId, Grant, Role};
 use labkeeper_model::site::{Access, DeviceSpec, Limits, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType};
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Revision, SessionId, TagPath, Timestamp, Value,
@@ -354,4 +355,25 @@ fn old_restores_are_evicted_and_their_ids_stay_unusable() {
     assert_eq!(lab.machine.restores().len(), RESTORES_MAX);
     assert!(lab.machine.find_restore(&CommandId([100; 16])).is_some(), "a running restore is never evicted");
     assert_eq!(lab.start(1, &["a"]), Err(ErrorCode::CommandIdReused));
+}
+
+#[test]
+fn changing_a_row_of_a_preset_needs_operate_on_its_tag_from_level_four() {
+    let save = |lab: &mut Lab, rows: &[(&str, u8)]| {
+        let lines: Vec<String> = rows.iter().map(|(tag, value)| format!("  {{ tag = \"{tag}\", value = {value} }},\n")).collect();
+        let content = (!rows.is_empty()).then(|| Content { text: format!("rows = [\n{}]\n", lines.concat()).into(), ..Content::default() });
+        let (kind, new_images) = (DocumentKind::Preset, Images::new());
+        lab.request(Operation::ChangeDocument(DocumentChange { kind, name: "night".into(), expected_revision: None, content, new_images }))
+    };
+    let (own, heater, gas) = (("hall/psu/a", 1), ("yard/oven/heater", 20), ("yard/oven/gas", 0));
+    for (level, expected) in [(FeatureLevel::Three, Ok(())), (FeatureLevel::Four, Err(ErrorCode::Forbidden))] {
+        let mut lab = Lab::at_level(level);
+        lab.log_in();
+        save(&mut lab, &[heater, gas, ("hall/removed/a", 1)]).expect("an operator of the whole site");
+        lab.as_root(AccessOp::SetGrants { name: name("ann"), grants: vec![Grant::parse("operator@segment/hall").expect("a grant")] });
+        assert_eq!(save(&mut lab, &[heater, own, gas]), Ok(()));
+        for rows in [vec![(heater.0, 90), gas], vec![gas, heater], vec![heater], vec![heater, gas, ("yard/oven/fan", 1)], vec![]] {
+            assert_eq!(save(&mut lab, &rows), expected, "{rows:?}");
+        }
+    }
 }

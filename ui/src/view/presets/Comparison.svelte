@@ -21,7 +21,7 @@
 
   let showsEqual = $state(false);
   const equalCount = $derived(rows.filter(({ equal }) => equal).length);
-  const shown = $derived(rows.filter((row) => showsEqual || !row.equal || ticked?.includes(tagOf(row))));
+  const shown = $derived(rows.filter((row) => showsEqual || !row.equal || row.warnings.length > 0 || ticked?.includes(tagOf(row))));
 </script>
 
 {#if shown.length > 0}
@@ -38,6 +38,7 @@
           {#if row.rampMs > 0n && !row.equal}<span class="chip">Ramp of {formatRampTime(Number(row.rampMs))}</span>{/if}
           {#if row.saved?.noWait}<span class="chip">No wait</span>{/if}
           {#if row.note}<p class="quiet">{row.note}</p>{/if}
+          {#each row.warnings as warning, i (i)}<p><b>Warning:</b> {warning}.</p>{/each}
           {#each ticked ? row.refusals : [] as { message, remedy }, i (i)}<p class="error-text" title={remedy}>Refused: {message}</p>{/each}
         </div>
       </td>

@@ -22,6 +22,7 @@
   const chosen = $derived((query.data ?? []).filter((row) => choices[tagOf(row)] ?? !row.equal));
   const ticked = $derived(chosen.map(tagOf));
   const refusedCount = $derived(chosen.filter(({ refusals }) => refusals.length > 0).length);
+  const warnedCount = $derived(chosen.filter(({ warnings }) => warnings.length > 0).length);
 
   const send = (id: string, reason: string) =>
     api.start({ id, name, undo, reason, actor: page.operator.actor, rows: chosen.flatMap(({ saved }) => saved ?? []) });
@@ -45,6 +46,7 @@
             {#if refusedCount > 0}<b>{countRows(refusedCount)} would be refused.</b> Untick refused rows, or remove the cause.
             {:else if chosen.length === 0}Nothing is ticked, so nothing would be written.
             {:else}
+              {#if warnedCount > 0}<b>Read the warnings of {countRows(warnedCount)} first.</b>{/if}
               The rows are written in this order, and the first failure stops the rest.
               {#if rampMs(chosen) > 0}<b>The ramps take about {formatRampTime(rampMs(chosen))}.</b>{/if}
               You can close this page, and undo the restore later.

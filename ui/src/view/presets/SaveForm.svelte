@@ -1,4 +1,4 @@
-<!-- Saves the current or past setpoints of some tags as a new preset, or as a new revision of an existing one. -->
+<!-- Saves the current or past values of some tags as a new preset, or as a new revision of an existing one. -->
 <script lang="ts">
   import { describeError } from '../../api/client';
   import { presetsApi } from '../../api/presets';
@@ -40,6 +40,7 @@
   const isValidName = $derived(/^[a-z0-9][a-z0-9_-]{0,63}$/.test(name));
   const segments = $derived(Object.keys(page.config.site?.segments ?? {}));
   const rows = $derived((captured?.preset?.rows ?? []).filter(({ tag }) => !unticked[tag]));
+  const differing = $derived(rows.filter(({ tag }) => captured?.differences[tag]));
 
   $effect(() => draft.save({ typedName, description, globs, isPast, atMs, unticked }));
 
@@ -107,7 +108,8 @@
       </datalist>
     </div>
     {#if name && !isValidName}<p class="error-text">A name has at most 64 characters: a to z, digits, - and _.</p>{/if}
-    {#if captured?.revision}<p><b>This replaces revision {captured.revision} of {name}.</b> Its rows keep their order.</p>{/if}
+    {#if captured?.revision}<p><b>This replaces revision {captured.revision} of {name}.</b> Its rows keep their order.</p>
+    {:else}<p class="quiet">A restore switches outputs off, then writes the other values, and then switches outputs on.</p>{/if}
     <div class="toolbar">
       <Check text="Take the values from the history" checked={isPast} onchange={(isOn) => (isPast = isOn)} />
       {#if isPast}<TimeField label="Time of the values" value={atMs} onchange={(ms) => (atMs = ms)} />{/if}
@@ -124,6 +126,11 @@
           {/snippet}
         </InfoTable>
       </div>
+    {/if}
+    {#if differing.length > 0}
+      <ul aria-label="Differences from the setpoints">
+        {#each differing as { tag } (tag)}<li><b>{tag}:</b> {captured?.differences[tag]}.</li>{/each}
+      </ul>
     {/if}
     {#if captured?.omitted.length}
       <ul class="quiet" aria-label="Omitted tags">

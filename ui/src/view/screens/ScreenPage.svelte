@@ -24,7 +24,10 @@
   const stored = $derived(screens.loaded.get(name));
   // svelte-ignore state_referenced_locally (`page` never changes)
   const query = new Query(() => screens.load(name), page.timer);
-  $effect(() => (revision > 0n && revision !== untrack(() => stored?.revision) ? query.start() : undefined));
+  /** The node replaces former tag names. So each configuration that has some can change the screen without a new revision. */
+  const hasRenames = () =>
+    Object.values(page.config.site?.devices ?? {}).some(({ tags }) => Object.values(tags).some(({ was }) => was.length > 0));
+  $effect(() => (revision > 0n && (hasRenames() || revision !== untrack(() => stored?.revision)) ? query.start() : undefined));
 
   const { tab, subject } = $derived(page.address.route);
   const hasDraft = $derived(page.isOperable && tab !== 'edit' && storedDraft(page, name) !== undefined);

@@ -21,7 +21,7 @@ impl ReadOnlyApi {
     pub(in crate::http) async fn screen(&self, name: &str, revision: u64, min_version: u64) -> Result<v1::GetScreenResponse, ApiError> {
         let (revision, min_version) = if self.is_redacted() { (0, 0) } else { (revision, min_version) };
         let store = screens::read_at_least(&self.services.cluster, min_version).await?;
-        let mut response = screens::get(&store, name, revision)?;
+        let mut response = screens::get(&self.services.cluster, &store, name, revision)?;
         self.redact_authors(response.revisions.iter_mut());
         Ok(response)
     }

@@ -20,9 +20,10 @@ use serde_json::json;
 /// Save, compare and restore sets of setpoints
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum PresetCommand {
-    /// Save the setpoints of some tags as a preset
+    /// Save the current values of some tags as a preset
     ///
-    /// A tag without a valid setpoint is saved with its reading. Saving an existing preset again keeps the order of its rows.
+    /// Each tag is saved with the value that its device has. A new preset switches outputs off first, and on last.
+    /// Saving an existing preset again keeps the order of its rows.
     Save(SaveArgs),
     /// List the presets, or their restores
     #[command(alias = "ls")]
@@ -149,9 +150,12 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
     let at_unix_ms = args.at.map_or(0, |at| at.resolve(clock::now()).as_millis().max(1));
     let query = v1::CapturePresetRequest { selectors: args.selectors, at_unix_ms, name: args.name.clone() };
     let capture = async |channel, _| Ok(PresetServiceClient::new(channel).capture_preset(query.clone()).await?.into_inner());
-    let v1::CapturePresetResponse { preset, omitted, revision: previous } = client.call(Retry::Idempotent, capture).await?;
+    let v1::CapturePresetResponse { preset, omitted, revision: previous, differences } = client.call(Retry::Idempotent, capture).await?;
     for tag in &omitted {
         note(format!("omitted {}: {}", tag.tag, tag.reason));
+    }
+    for (tag, difference) in &differences {
+        note(format!("warning: {tag}: {difference}"));
     }
     let mut preset = preset.unwrap_or_default();
     if preset.rows.is_empty() {
@@ -170,6 +174,7 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
     let revision = client.call(Retry::Idempotent, send).await?.revision;
     if output.json {
         let mut document = preset_json(&args.name, revision, &preset);
+        document["differences"] = json!(differences);
         document["omitted"] = omitted.iter().map(|tag| json!({ "tag": tag.tag, "reason": tag.reason })).collect();
         return output.json(&document, JsonLayout::Document);
     }
@@ -236,6 +241,7 @@ async fn diff(args: DiffArgs) -> Result<(), CliError> {
     if output.json {
         return output.json(&review::json(&name, &rows), JsonLayout::Document);
     }
+    review::warn(rows.iter());
     let (total, equal) = (rows.len(), rows.iter().filter(|compared| compared.equal).count());
     rows.retain(|compared| args.all || !compared.equal);
     if !rows.is_empty() {

@@ -87,6 +87,8 @@ async fn review_and_run(client: &Client, query: v1::ComparePresetRequest, option
     } else if options.dry_run || rows.is_empty() || refusal.is_some() {
         output.json(&review::json(&name, &rows), JsonLayout::Document)?;
     }
+    // An equal row has a warning only if it is never restored.
+    review::warn(all_rows.iter().filter(|compared| compared.equal || rows.contains(compared)));
     if let Some(refusal) = refusal {
         let message = format!("nothing was written: {}", refusal.message);
         let remedy = "remove the cause, or leave the row out with --skip TAG".to_owned();

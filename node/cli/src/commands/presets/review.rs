@@ -1,6 +1,6 @@
 //! Formats the comparison of a preset, which is also the review of a restore.
 
-use crate::output::{row, value};
+use crate::output::{note, row, value};
 use labkeeper_model::Value;
 use labkeeper_proto::v1;
 use serde_json::json;
@@ -47,6 +47,7 @@ pub(super) fn json(name: &str, rows: &[v1::ComparedRow]) -> serde_json::Value {
         json["ramp_ms"] = json!(compared.ramp_ms);
         json["refusals"] = compared.refusals.iter().map(error_json).collect();
         json["note"] = json!(compared.note);
+        json["warnings"] = json!(compared.warnings);
         json
     };
     json!({ "name": name, "rows": rows.iter().map(compared_json).collect::<Vec<_>>() })
@@ -74,6 +75,13 @@ pub(super) fn lines(rows: &[v1::ComparedRow], other: &str) -> Vec<String> {
     }
     let refusals = rows.iter().flat_map(|compared| &compared.refusals).map(|error| format!("refused: {} {}", error.code, error.message));
     crate::output::columns(&table).into_iter().chain(refusals).collect()
+}
+
+/// Prints the warnings of some rows to stderr.
+pub(super) fn warn<'a>(rows: impl Iterator<Item = &'a v1::ComparedRow>) {
+    for warning in rows.flat_map(|compared| &compared.warnings) {
+        note(format!("warning: {warning}"));
+    }
 }
 
 /// Estimates how long the ramps of a restore take. A row without waiting overlaps the rows after it.
@@ -119,7 +127,8 @@ mod tests {
     fn json_keys_are_stable() {
         let keys: std::collections::BTreeSet<String> =
             json("night", &[compared(false, 0)])["rows"][0].as_object().expect("an object").keys().cloned().collect();
-        let expected = ["current", "current_unit", "difference", "equal", "note", "ramp_ms", "refusals", "tag", "unit", "value", "wait"];
+        let expected =
+            ["current", "current_unit", "difference", "equal", "note", "ramp_ms", "refusals", "tag", "unit", "value", "wait", "warnings"];
         assert_eq!(keys.iter().map(String::as_str).collect::<Vec<_>>(), expected);
     }
 }
