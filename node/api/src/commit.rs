@@ -164,6 +164,27 @@ pub(super) async fn authorize_via_log_at(
     commit(proposals, with_request_id("", permit.into_command(RequestOrigin::new(caller().name(""), reason)))?).await.map(drop)
 }
 
+/// Like [`authorize_via_log_at`], but also writes the audit entry on a site without authentication. Feature level 1 has no such entry, so
+/// the node logs the call instead.
+///
+/// # Errors
+/// See [`commit`].
+pub(super) async fn audit_call(
+    proposals: &Proposals,
+    permission: Permission,
+    place: AccessTarget,
+    call: String,
+    target: String,
+    actor: &str,
+) -> Result<(), ApiError> {
+    if proposals.read(Machine::feature_level) == FeatureLevel::One {
+        tracing::warn!(actor, "{call}");
+        return proposals.auth.require_permission(permission, &place);
+    }
+    let permit = Operation::Permit { permission, place, call, target };
+    commit(proposals, with_request_id("", permit.into_command(RequestOrigin::new(actor.to_owned(), "")))?).await.map(drop)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

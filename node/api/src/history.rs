@@ -7,6 +7,7 @@ pub mod export;
 pub mod follow;
 pub(crate) mod forward;
 pub mod ingest;
+mod overlap;
 mod piecewise;
 pub(crate) mod series_filter;
 mod unconfigured;

@@ -95,7 +95,7 @@ impl Program {
     #[must_use]
     pub fn command(&self, endpoints: &str, args: &[&str]) -> tokio::process::Command {
         let mut command = tokio::process::Command::new(&self.path);
-        for key in ["LABKEEPER_ENDPOINTS", "LABKEEPER_TOKEN", "LABKEEPER_TOKEN_FILE", "LABKEEPER_CA_FILE"] {
+        for key in ["LABKEEPER_ENDPOINTS", "LABKEEPER_TOKEN", "LABKEEPER_TOKEN_FILE", "LABKEEPER_CA_FILE", "LABKEEPER_ZONE"] {
             command.env_remove(key);
         }
         // This path is below a regular file, so it does not exist and cannot be created.

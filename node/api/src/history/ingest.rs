@@ -1,8 +1,9 @@
 //! Imports samples that were measured by other systems or at an earlier time.
 
 use crate::auth::caller;
-use crate::commit::{Proposals, authorize_via_log_at};
+use crate::commit::{Proposals, audit_call, authorize_via_log_at};
 use crate::error::ApiError;
+use crate::history::overlap::ComparedBatch;
 use crate::history::{History, internal_error};
 use labkeeper_history::files::{DAY_MS, Tier};
 use labkeeper_history::import::ImportBatch;
@@ -42,10 +43,10 @@ impl Import {
     }
 
     /// Authorizes and stores one message. The caller needs the operate permission on each device in it, and on the whole site for tags that
-    /// are not configured. The whole import gets one audit entry.
+    /// are not configured. The whole import gets one audit entry. Replaced measurements get their own, before they are replaced.
     ///
     /// # Errors
-    /// Fails if the caller is not authorized. See also [`History::ingest`].
+    /// Fails if the caller is not authorized. See also [`History::prepare`] and [`History::store`].
     pub(crate) async fn import_message(&mut self, request: v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, ApiError> {
         let site = self.proposals.read(|machine| machine.site().clone());
         let device = |tag: &str| Name::new(Series::parse(tag).ok().filter(|series| site.tag(&series.tag).is_some())?.tag.device()).ok();
@@ -54,50 +55,71 @@ impl Import {
             .tags
             .iter()
             .try_for_each(|series| self.proposals.auth().require_permission(Permission::Operate, &access_target(&series.tag)))?;
-        if let Some(first) = request.tags.first().filter(|_| !self.is_audited) {
+        if let Some(first) = request.tags.first().filter(|_| !self.is_audited && !request.dry_run) {
             authorize_via_log_at(&self.proposals, Permission::Operate, access_target(&first.tag), "IngestHistory", &first.tag, "").await?;
             self.is_audited = true;
         }
-        self.history.ingest(v1::IngestHistoryRequest { actor: caller().name(&request.actor), ..request }).await
+        let (actor, dry_run) = (caller().name(&request.actor), request.dry_run);
+        let mut response = v1::IngestHistoryResponse {
+            kept_from_unix_ms: self.history.recorder.oldest_day(Tier::Samples).unwrap_or(0).max(0).saturating_mul(DAY_MS),
+            coverage_applied: request.coverage.is_some(),
+            compares_existing: true,
+            ..Default::default()
+        };
+        for compared in self.history.prepare(v1::IngestHistoryRequest { actor: actor.clone(), ..request }).await? {
+            response.samples += compared.batch.samples.len() as u64;
+            response.replaced += compared.overlap.replaced.len() as u64;
+            response.skipped += compared.overlap.skipped.len() as u64;
+            if dry_run {
+                continue;
+            }
+            if let Some((tag, text)) = compared.describe_replaced() {
+                audit_call(&self.proposals, Permission::Operate, access_target(&tag), text, tag, &actor).await?;
+            }
+            self.history.store(compared).await?;
+        }
+        Ok(response)
     }
 }
 
 impl History {
-    /// Stores the samples of a message. If any of them is invalid, none is stored.
+    /// Validates all samples of a message, and compares them with the existing history.
     ///
     /// # Errors
-    /// Fails on an unknown tag, columns of different lengths, a timestamp in the future, a wrong unit, or a disk write error.
-    async fn ingest(&self, request: v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, ApiError> {
+    /// Fails on an unknown tag, columns of different lengths, a timestamp in the future, or a wrong unit.
+    async fn prepare(&self, request: v1::IngestHistoryRequest) -> Result<Vec<ComparedBatch>, ApiError> {
         let (site, identity) = (self.tags.cluster.read(|machine| machine.site().clone()), self.tags.cluster.identity());
         let me = identity.ok_or_else(|| ApiError::new(ErrorCode::NotInitialised, "this node belongs to no site yet"))?.node_id;
         let node = (me, self.tags.cluster.read(|machine| machine.node_name(me)));
-        let coverage_applied = request.coverage.is_some();
+        let keep_existing = request.keep_existing;
         // Parsing is slow, and must not block the async runtime's threads.
         let batches = spawn_blocking(move || parse_batches(request, &site, &node)).await.map_err(internal_error)??;
-        let mut stored_count = 0;
-        for (batch, rollups) in batches.into_values().filter(|(batch, _)| coverage_applied || !batch.samples.is_empty()) {
-            let samples = batch.samples.len() as u64;
-            let is_stored = if rollups.is_empty() {
-                self.recorder.import(batch).await
-            } else {
-                let recorder = self.recorder.clone();
-                let stored = spawn_blocking(move || recorder.import_hourly_rollups(batch, rollups, clock::now().as_millis()))
-                    .await
-                    .map_err(internal_error)?;
-                stored.inspect_err(|error| tracing::warn!(%error, "imported hourly rollups cannot be stored")).is_ok()
-            };
-            if !is_stored {
-                return Err(ApiError::new(ErrorCode::DiskFull, "the history cannot be written at this node"));
-            }
-            stored_count += samples;
+        let mut compared = vec![];
+        for (batch, rollups) in batches.into_values() {
+            compared.push(self.compare(batch, rollups, keep_existing).await?);
         }
-        let oldest_day = self.recorder.oldest_day(Tier::Samples).unwrap_or(0).max(0);
-        Ok(v1::IngestHistoryResponse {
-            samples: stored_count,
-            kept_from_unix_ms: oldest_day.saturating_mul(DAY_MS),
-            coverage_applied,
-            warnings: vec![],
-        })
+        Ok(compared)
+    }
+
+    /// Stores the rows of one segment.
+    ///
+    /// # Errors
+    /// Fails if the disk cannot be written.
+    async fn store(&self, ComparedBatch { batch, rollups, overlap }: ComparedBatch) -> Result<(), ApiError> {
+        // Restored history can consist of gaps alone.
+        if batch.samples.is_empty() && (batch.coverage.is_none() || !overlap.skipped.is_empty()) {
+            return Ok(());
+        }
+        let is_stored = if rollups.is_empty() {
+            self.recorder.import(batch).await
+        } else {
+            let recorder = self.recorder.clone();
+            let stored = spawn_blocking(move || recorder.import_hourly_rollups(batch, rollups, clock::now().as_millis()))
+                .await
+                .map_err(internal_error)?;
+            stored.inspect_err(|error| tracing::warn!(%error, "imported hourly rollups cannot be stored")).is_ok()
+        };
+        if is_stored { Ok(()) } else { Err(ApiError::new(ErrorCode::DiskFull, "the history cannot be written at this node")) }
     }
 }
 

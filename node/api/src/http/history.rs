@@ -48,7 +48,7 @@ pub(super) async fn query(State(state): State<HttpState>, query: Parameters<Vec<
     let (request, format) = parse_query(parameters(query)?)?;
     let run_query = || state.services.history.query(&request);
     match format {
-        Format::Csv => return csv_response(run_query).await,
+        Format::Csv => return csv_response(request.points_max > 0, run_query).await,
         Format::Wide { every_ms } => return wide_response(&state.services.history, &request, every_ms).await,
         Format::Json => {}
     }
@@ -86,6 +86,7 @@ enum DateOrder {
 /// A result that is too large to buffer is therefore queried twice, first to check that it succeeds. Reading samples is cheap compared to
 /// formatting them as text.
 async fn csv_response<QueryFuture: Future<Output = Result<QueryStream, ApiError>>>(
+    is_aggregated: bool,
     run_query: impl Fn() -> QueryFuture,
 ) -> Result<Response, ApiError> {
     let mut messages = run_query().await?;
@@ -102,8 +103,9 @@ async fn csv_response<QueryFuture: Future<Output = Result<QueryStream, ApiError>
     } else {
         ReceiverStream::new(run_query().await?).right_stream()
     };
-    let lines = messages.map_ok(|message| {
-        let lines = message.tags.iter().filter_map(csv::lines).collect::<String>();
+    let mut formatter = csv::Formatter::new(is_aggregated);
+    let lines = messages.map_ok(move |message| {
+        let lines = message.tags.iter().filter_map(|tag| formatter.lines(tag)).collect::<String>();
         Bytes::from(lines)
     });
     let header_row = stream::once(async { Ok(Bytes::from_static(csv::HEADER.as_bytes())) });
@@ -141,6 +143,10 @@ pub(super) struct IngestQuery {
     #[serde(default)]
     undeclared: bool,
     #[serde(default)]
+    dry_run: bool,
+    #[serde(default)]
+    keep_existing: bool,
+    #[serde(default)]
     actor: String,
     #[serde(default)]
     source: String,
@@ -152,7 +158,7 @@ pub(super) async fn ingest(
     query: Parameters<IngestQuery>,
     body: RequestBody,
 ) -> JsonResult<v1::IngestHistoryResponse> {
-    let IngestQuery { zone, dates, time, encoding, undeclared, actor, source } = parameters(query)?;
+    let IngestQuery { zone, dates, time, encoding, undeclared, dry_run, keep_existing, actor, source } = parameters(query)?;
     let _slot = state.services.history.acquire_query_slot()?;
     let zone = if zone.is_empty() {
         None
@@ -179,12 +185,17 @@ pub(super) async fn ingest(
     drop(bytes);
     let tags: Vec<(String, SampleRun)> = parsed.tags.into_iter().map(|(tag, run)| (tag.to_string(), run)).collect();
     let hold_ms = u64::try_from(parsed.hold_ms).unwrap_or(0);
-    let request = v1::IngestHistoryRequest { hold_ms, undeclared, actor, source, ..Default::default() };
+    let request = v1::IngestHistoryRequest { hold_ms, undeclared, dry_run, keep_existing, actor, source, ..Default::default() };
     let mut total = v1::IngestHistoryResponse::default();
     let mut import = crate::history::ingest::Import::new(state.services.history.clone(), state.services.cluster.clone());
     for tags in batches(&tags) {
         let imported = import.import_message(v1::IngestHistoryRequest { tags, ..request.clone() }).await?;
-        total = v1::IngestHistoryResponse { samples: total.samples + imported.samples, ..imported };
+        total = v1::IngestHistoryResponse {
+            samples: total.samples + imported.samples,
+            replaced: total.replaced + imported.replaced,
+            skipped: total.skipped + imported.skipped,
+            ..imported
+        };
     }
     total.warnings = parsed.warnings.iter().map(ToString::to_string).collect();
     Ok(Json(total))
@@ -249,7 +260,7 @@ mod tests {
             Ok(v1::QueryHistoryResponse { tags: vec![tag], ..Default::default() })
         };
         let respond = |rows: usize, is_refused: bool| {
-            csv_response(move || async move {
+            csv_response(false, move || async move {
                 let (out, messages) = tokio::sync::mpsc::channel(2);
                 let second = if is_refused { Err(ApiError::new(ErrorCode::TooLarge, "too many")) } else { tag(1) };
                 [tag(rows), second].into_iter().for_each(|message| out.try_send(message).expect("room for two"));

@@ -88,7 +88,9 @@ fn find_split(before: Option<i64>, run: &[TimedRow], after: Option<i64>, usual_m
         [split] if (1..run.len()).contains(&split) && steps[split].is_some_and(is_plausible) => return Some(split),
         _ => return None,
     }
-    let usual_ms = usual_ms?;
+    // A short hourly file has no two adjacent rows outside the repeated hour. It shows the same time twice.
+    let is_same_time_twice = matches!(steps[..], [_, Some(step), _] if step <= repeat_ms / TOLERANCE_DIVISOR);
+    let usual_ms = usual_ms.or(is_same_time_twice.then_some(repeat_ms))?;
     let is_usual = |step: i64| (step - usual_ms).abs() <= usual_ms.min(repeat_ms) / TOLERANCE_DIVISOR;
     let is_continuous = |step: i64| is_usual(step) || step <= repeat_ms / TOLERANCE_DIVISOR;
     match (&step_indices_where(&|step: i64| is_usual(step + repeat_ms))[..], before, after) {

@@ -25,7 +25,7 @@ const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "au
 
 /// The time zone for timestamps without an offset: `Europe/Berlin`, `+01:00` or `UTC`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Zone(pub(super) TimeZone);
+pub struct Zone(pub TimeZone);
 
 impl Zone {
     pub(super) const UTC: Self = Self(TimeZone::UTC);

@@ -26,6 +26,7 @@ pub mod head;
 pub mod holes;
 pub mod import;
 pub mod import_conflicts;
+pub mod import_overlap;
 pub mod origins;
 mod overlay;
 mod packed_rows;

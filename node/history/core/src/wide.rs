@@ -1,4 +1,4 @@
-//! Resamples history into a table with one column per tag and one row at each multiple of an interval.
+//! Resamples history into a table with one column per tag and one row at each multiple of an interval, or at given times.
 //!
 //! A cell has the tag's latest value at the row's time. It is empty from a bad sample or the start of a gap until the next usable sample.
 //! Python's `History.wide` follows the same rule.
@@ -57,16 +57,35 @@ impl Column {
 /// A table that is filled from the messages of history queries. It stores at most one sample per cell.
 #[derive(Debug)]
 pub struct WideTable {
-    every_ms: i64,
-    /// The rows, as multiples of `every_ms`.
+    grid: Grid,
+    /// The numbers of the rows in the grid.
     rows: Range<i64>,
     cells_max: u64,
     columns: Vec<Column>,
 }
 
-/// Returns the number of the first row at or after a time.
-fn row_from(time_ms: i64, every_ms: i64) -> i64 {
-    time_ms.div_euclid(every_ms) + i64::from(time_ms.rem_euclid(every_ms) != 0)
+/// The times at which a table can have rows, in milliseconds.
+#[derive(Clone, Debug)]
+enum Grid {
+    Every(i64),
+    At(Vec<i64>),
+}
+
+impl Grid {
+    /// Returns the number of the first row at or after a time.
+    fn row_from(&self, time_ms: i64) -> i64 {
+        match self {
+            Self::Every(every_ms) => time_ms.div_euclid(*every_ms) + i64::from(time_ms.rem_euclid(*every_ms) != 0),
+            Self::At(times_ms) => times_ms.partition_point(|row_ms| *row_ms < time_ms) as i64,
+        }
+    }
+
+    fn time_ms(&self, row: i64) -> i64 {
+        match self {
+            Self::Every(every_ms) => row * every_ms,
+            Self::At(times_ms) => times_ms[row as usize],
+        }
+    }
 }
 
 impl WideTable {
@@ -79,10 +98,17 @@ impl WideTable {
             let message = format!("an interval of {every_ms} ms is too short");
             return Err(WideError { code: ErrorCode::BadRequest, message, remedy: "choose at least one millisecond" });
         }
-        let first = row_from(period_ms.start.max(0), every_ms);
-        let table = Self { every_ms, rows: first..row_from(period_ms.end, every_ms).max(first), cells_max, columns: vec![] };
+        let grid = Grid::Every(every_ms);
+        let first = grid.row_from(period_ms.start.max(0));
+        let table = Self { rows: first..grid.row_from(period_ms.end).max(first), grid, cells_max, columns: vec![] };
         table.check_size(1)?;
         Ok(table)
+    }
+
+    /// Creates an empty table with a row at each of these ascending times.
+    #[must_use]
+    pub fn at_times(times_ms: Vec<i64>, cells_max: u64) -> Self {
+        Self { rows: 0..times_ms.len() as i64, grid: Grid::At(times_ms), cells_max, columns: vec![] }
     }
 
     fn check_size(&self, tags: usize) -> Result<(), WideError> {
@@ -110,14 +136,14 @@ impl WideTable {
             let gaps = message.gaps.iter().map(|gap| gap.from_unix_ms..gap.to_unix_ms).collect();
             self.columns.push(Column { tag: message.tag.clone(), unit: None, samples: vec![], gaps });
         }
-        let (every_ms, first_row) = (self.every_ms, self.rows.start);
+        let (grid, first_row) = (&self.grid, self.rows.start);
         let Some(column) = self.columns.last_mut().filter(|_| !rows.is_empty()) else { return Ok(()) };
         let unit = column.unit.get_or_insert_with(|| message.unit.clone());
         if *unit != message.unit {
             let message = format!("the unit of {} changed from {unit:?} to {:?}, and a column has one unit", message.tag, message.unit);
             return Err(WideError { code: ErrorCode::BadRequest, message, remedy: "export the periods separately" });
         }
-        let first_row_showing = |time_ms: i64| row_from(time_ms, every_ms).max(first_row);
+        let first_row_showing = |time_ms: i64| grid.row_from(time_ms).max(first_row);
         for row in rows {
             let cell = match (row.quality, row.text) {
                 (Quality::Bad(_), _) => Cell::Number(f64::NAN),
@@ -139,8 +165,8 @@ impl WideTable {
 
     /// Returns the time of each row, in UTC milliseconds.
     pub fn times(&self) -> impl Iterator<Item = i64> + use<> {
-        let every_ms = self.every_ms;
-        self.rows.clone().map(move |row| row * every_ms)
+        let grid = self.grid.clone();
+        self.rows.clone().map(move |row| grid.time_ms(row))
     }
 
     /// Returns the table as chunks of CSV text. The header names each column as `tag [unit]`, which `history import` reads back.
@@ -268,5 +294,12 @@ mod tests {
         let split = |texts: [&str; 3]| queries(&texts.map(str::to_owned));
         assert_eq!(split(["c/b/t", "c/a/t@setpoint", "c/b/t"]), [["c/b/t"], ["c/a/t@setpoint"]]);
         assert_eq!(split(["c/b/t", "c/*/t", "c/a/t"]), [["c/b/t", "c/*/t", "c/a/t"]]);
+    }
+
+    #[test]
+    fn rows_at_uneven_times_have_the_latest_value() {
+        let mut table = WideTable::at_times(vec![10, 35], 10);
+        table.add(&message("c/a/t", "", &[(10, 1.0, GOOD), (11, 2.0, GOOD), (35, 3.0, GOOD), (36, 4.0, GOOD)])).expect("a column");
+        assert_eq!(cells(&table.into_csv().collect::<String>()), ["c/a/t", "1", "3"]);
     }
 }

@@ -5,6 +5,7 @@ mod review;
 
 use super::documents::{self, sync};
 use super::tags::history::time_arg::TimeArg;
+use super::tags::history::zone::ZoneArgs;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
@@ -94,6 +95,8 @@ pub(crate) struct SaveArgs {
     /// Take the values from the history, at a time such as -8h or 2026-12-01T08:00
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<TimeArg>,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// A description of the preset
     #[arg(long)]
     description: Option<String>,
@@ -146,8 +149,9 @@ pub(crate) async fn run(command: PresetCommand) -> Result<(), CliError> {
 
 async fn save(args: SaveArgs) -> Result<(), CliError> {
     let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
+    let [at] = args.zone.unix_ms(&args.client, [args.at]).await?;
     // The time 0 would mean the current values.
-    let at_unix_ms = args.at.map_or(0, |at| at.resolve(clock::now()).as_millis().max(1));
+    let at_unix_ms = at.map_or(0, |at| at.max(1));
     let query = v1::CapturePresetRequest { selectors: args.selectors, at_unix_ms, name: args.name.clone() };
     let capture = async |channel, _| Ok(PresetServiceClient::new(channel).capture_preset(query.clone()).await?.into_inner());
     let v1::CapturePresetResponse { preset, omitted, revision: previous, differences } = client.call(Retry::Idempotent, capture).await?;

@@ -1,6 +1,7 @@
 //! `labkeeper export`: exports the recorded history as Parquet files.
 
 use super::time_arg::TimeArg;
+use super::zone::ZoneArgs;
 use super::{TimeRange, check_names, stream_error};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
@@ -21,12 +22,14 @@ pub(crate) struct ExportArgs {
     /// Tags as segment/device/tag, or globs; append @setpoint for the commanded values
     #[arg(required = true)]
     tags: Vec<String>,
-    /// Start of the time range: -1h, -7d, 2026-12-01 or 2026-12-01T08:00 (UTC)
+    /// Start of the time range: -1h, -7d, 2026-12-01 or 2026-12-01T08:00
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     from: TimeArg,
     /// End of the time range, in the same formats or "now"
     #[arg(long, value_name = "TIME", default_value = "now", allow_hyphen_values = true)]
     to: TimeArg,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// Output directory; it is created if necessary
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -52,7 +55,8 @@ struct FileJson {
 /// files.
 pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
     check_names(&args.tags)?;
-    let range = TimeRange::new(args.from, args.to)?;
+    let zone = args.zone.select(&args.client, args.from.is_local() || args.to.is_local()).await?;
+    let range = TimeRange::new(args.from, args.to, &zone)?;
     let request = v1::ExportHistoryRequest {
         selectors: args.tags.clone(),
         from_unix_ms: range.from_ms,

@@ -1,12 +1,13 @@
 //! `labkeeper history import`: imports samples from CSV files or from Parquet files.
 
+use super::zone::ZoneChoice;
 use super::{import_parquet, time};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::site::fetch_config;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, row};
 use futures::stream;
-use labkeeper_config::{DayMonthOrder, Encoding, OptionHints, SamplesFormat, Zone, parse_samples, tag_lookup};
+use labkeeper_config::{DayMonthOrder, Encoding, OptionHints, SamplesFormat, parse_samples, tag_lookup};
 use labkeeper_history::query::SampleRun;
 use labkeeper_history::restore::Restore;
 use labkeeper_history::series::Series;
@@ -46,9 +47,9 @@ pub(crate) struct ImportArgs {
     /// Header or number of the column with the timestamp; give it twice if the date and the time are in separate columns
     #[arg(long, value_name = "HEAD")]
     time: Vec<String>,
-    /// Time zone for timestamps that have none: Europe/Berlin, +01:00 or UTC
+    /// Time zone for timestamps that have none: site, Europe/Berlin, +01:00 or UTC
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
-    zone: Option<Zone>,
+    zone: Option<ZoneChoice>,
     /// Whether the day, the month or the year comes first in dates such as 01/02/25
     #[arg(long, value_enum, value_name = "WHICH")]
     dates: Option<DateOrder>,
@@ -61,6 +62,9 @@ pub(crate) struct ImportArgs {
     /// Also import tags that are not in the site configuration
     #[arg(long)]
     undeclared: bool,
+    /// Import only the samples that fill a gap, or a period of bad readings
+    #[arg(long)]
+    keep_existing: bool,
     /// Only show what would be imported
     #[arg(long)]
     dry_run: bool,
@@ -85,6 +89,10 @@ fn parse_column_mapping(text: &str) -> Result<(String, TagPath), String> {
 struct ImportJson {
     /// False after a dry run.
     kept: bool,
+    /// The measured samples that get another value; `null` if the node is too old to count them.
+    replaced: Option<u64>,
+    /// The samples that `--keep-existing` leaves out.
+    skipped: u64,
     tags: Vec<TagJson>,
 }
 
@@ -138,12 +146,15 @@ impl<'p> Periods<'p> {
 /// safe.
 pub(crate) async fn run(args: ImportArgs) -> Result<(), CliError> {
     let has_parquet = args.files.iter().any(|file| import_parquet::is_parquet(file));
-    let summary = if has_parquet { import_parquet_files(&args).await? } else { import_csv(&args).await? };
-    show(&summary.tags, !args.dry_run, Output { json: args.client.json })
+    let mut sender = Sender::new(&args)?;
+    let summary = if has_parquet { import_parquet_files(&args, &mut sender).await } else { import_csv(&args, &mut sender).await };
+    // An import that fails may already have replaced samples.
+    sender.report_overlap();
+    show(&summary?.tags, &sender, Output { json: args.client.json })
 }
 
 /// Parses all files before it sends any. The samples stay in memory, because a pipe can be read only once.
-async fn import_csv(args: &ImportArgs) -> Result<Summary, CliError> {
+async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summary, CliError> {
     let contents = args.files.iter().map(|path| read_csv(path, args.encoding)).collect::<Result<Vec<_>, _>>()?;
     let site = fetch_config(&args.client).await?.1.unwrap_or_default();
     let dates = args.dates.map(|first| match first {
@@ -151,10 +162,14 @@ async fn import_csv(args: &ImportArgs) -> Result<Summary, CliError> {
         DateOrder::Month => DayMonthOrder::MonthFirst,
         DateOrder::Year => DayMonthOrder::YearFirst,
     });
+    let zone = match &args.zone {
+        Some(choice) => Some(choice.resolve(&args.client).await?),
+        None => None,
+    };
     let format = SamplesFormat {
         columns: args.columns.iter().cloned().collect(),
         time: args.time.clone(),
-        zone: args.zone.clone(),
+        zone,
         dates,
         skip_invalid: args.skip,
         ..SamplesFormat::new(OptionHints::COMMAND_LINE)
@@ -173,7 +188,6 @@ async fn import_csv(args: &ImportArgs) -> Result<Summary, CliError> {
         }
         files.push((path, tags, u64::try_from(parsed.hold_ms).unwrap_or(0)));
     }
-    let mut sender = Sender::new(args)?;
     let kept_from = send(&sender.client, &v1::IngestHistoryRequest::default()).await?.kept_from_unix_ms;
     let mut summary = Summary::default();
     for (path, tags, _) in &files {
@@ -183,11 +197,9 @@ async fn import_csv(args: &ImportArgs) -> Result<Summary, CliError> {
         }
     }
     summary.check(&site, args.undeclared, kept_from)?;
-    if !args.dry_run {
-        for (path, tags, hold_ms) in files {
-            for tags in batches(&tags) {
-                sender.send(v1::IngestHistoryRequest { tags, hold_ms, ..Default::default() }, path, &summary).await?;
-            }
+    for (path, tags, hold_ms) in files {
+        for tags in batches(&tags) {
+            sender.send(v1::IngestHistoryRequest { tags, hold_ms, ..Default::default() }, path, &summary).await?;
         }
     }
     Ok(summary)
@@ -206,7 +218,7 @@ fn read_csv(path: &Path, encoding: Option<Encoding>) -> Result<Vec<u8>, CliError
 }
 
 /// Reads the files twice, one at a time: first to validate all of them, then to send them.
-async fn import_parquet_files(args: &ImportArgs) -> Result<Summary, CliError> {
+async fn import_parquet_files(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summary, CliError> {
     if !args.columns.is_empty()
         || !args.time.is_empty()
         || args.zone.is_some()
@@ -223,7 +235,6 @@ async fn import_parquet_files(args: &ImportArgs) -> Result<Summary, CliError> {
     }
     let sources = import_parquet::find(&args.files)?;
     let site = fetch_config(&args.client).await?.1.unwrap_or_default();
-    let mut sender = Sender::new(args)?;
     let probe = v1::IngestHistoryRequest { coverage: Some(v1::HistoryCoverage::default()), ..Default::default() };
     let kept_from = send(&sender.client, &probe).await?.kept_from_unix_ms;
     let mut summary = Summary::default();
@@ -236,15 +247,13 @@ async fn import_parquet_files(args: &ImportArgs) -> Result<Summary, CliError> {
         }
     }
     summary.check(&site, args.undeclared, kept_from)?;
-    if !args.dry_run {
-        let mut restore = Restore::default();
-        for source in &sources {
-            let mut contents = source.read()?;
-            // A file exported by version 0.2 may cover a period that ends in the future.
-            contents.period = contents.period.start.max(0)..contents.period.end.min(clock::now().as_millis() + AHEAD_MS_MAX);
-            for request in restore.requests(contents) {
-                sender.send(request, &source.path, &summary).await?;
-            }
+    let mut restore = Restore::default();
+    for source in &sources {
+        let mut contents = source.read()?;
+        // A file exported by version 0.2 may cover a period that ends in the future.
+        contents.period = contents.period.start.max(0)..contents.period.end.min(clock::now().as_millis() + AHEAD_MS_MAX);
+        for request in restore.requests(contents) {
+            sender.send(request, &source.path, &summary).await?;
         }
     }
     Ok(summary)
@@ -309,6 +318,9 @@ struct Sender<'a> {
     args: &'a ImportArgs,
     client: Client,
     sent: u64,
+    /// `None` if a node was too old to count them.
+    replaced: Option<u64>,
+    skipped: u64,
     reported_at: Instant,
 }
 
@@ -317,13 +329,29 @@ impl<'a> Sender<'a> {
         let mut client = Client::with_endpoints(args.client.endpoint.clone(), args.client.timeout.max(BATCH_TIMEOUT))?;
         // Disable hedged requests, because both nodes would store the batch.
         client.hedge_delay = BATCH_TIMEOUT;
-        Ok(Self { args, client, sent: 0, reported_at: Instant::now() })
+        Ok(Self { args, client, sent: 0, replaced: Some(0), skipped: 0, reported_at: Instant::now() })
+    }
+
+    fn report_overlap(&self) {
+        let verb = if self.args.dry_run { "would be" } else { "were" };
+        match self.replaced {
+            Some(0) => {}
+            Some(count) => note(format!("warning: {count} measured samples {verb} replaced; --keep-existing fills only the gaps")),
+            None => note("warning: a node before version 0.4 cannot count the measured samples that an import replaces"),
+        }
+        if self.skipped > 0 {
+            note(format!("{} samples {verb} left out, because the history has no gap at their times", self.skipped));
+        }
     }
 
     async fn send(&mut self, request: v1::IngestHistoryRequest, file: &Path, summary: &Summary) -> Result<(), CliError> {
         let source = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let request = v1::IngestHistoryRequest { undeclared: self.args.undeclared, actor: self.args.client.actor(), source, ..request };
-        self.sent += send(&self.client, &request).await?.samples;
+        let ImportArgs { undeclared, dry_run, keep_existing, .. } = *self.args;
+        let request = v1::IngestHistoryRequest { undeclared, dry_run, keep_existing, actor: self.args.client.actor(), source, ..request };
+        let response = send(&self.client, &request).await?;
+        self.sent += response.samples + response.skipped;
+        self.skipped += response.skipped;
+        self.replaced = self.replaced.filter(|_| response.compares_existing).map(|count| count + response.replaced);
         if self.reported_at.elapsed() > PROGRESS_INTERVAL {
             note(format!("{} of {} samples", self.sent, summary.tags.iter().map(|count| count.rows).sum::<usize>()));
             self.reported_at = Instant::now();
@@ -334,11 +362,24 @@ impl<'a> Sender<'a> {
 
 /// Sends one request. A request without tags stores nothing, and returns the node's retention.
 async fn send(client: &Client, request: &v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, CliError> {
-    let call = async |channel, _| {
-        let responses = HistoryServiceClient::new(channel).ingest_history(stream::iter([request.clone()])).await;
-        responses?.into_inner().message().await?.ok_or_else(|| Status::unavailable("the node did not confirm the import"))
+    let call = async |channel, _| -> Result<v1::IngestHistoryResponse, Status> {
+        let mut service = HistoryServiceClient::new(channel);
+        let unconfirmed = || Status::unavailable("the node did not confirm the import");
+        // An older node would ignore these options, and store all samples. Each attempt can reach another node.
+        if request.dry_run || request.keep_existing {
+            let probe = v1::IngestHistoryRequest { coverage: request.coverage.clone(), ..Default::default() };
+            let response = service.ingest_history(stream::iter([probe])).await?.into_inner().message().await?.ok_or_else(unconfirmed)?;
+            if !response.compares_existing {
+                return Ok(response);
+            }
+        }
+        service.ingest_history(stream::iter([request.clone()])).await?.into_inner().message().await?.ok_or_else(unconfirmed)
     };
     let response = client.call(Retry::Idempotent, call).await?;
+    if request.keep_existing && !response.compares_existing {
+        let remedy = "specify a node of version 0.4 or later with --endpoint";
+        return Err(CliError::failed_with(ErrorCode::NodeTooOld, "this node does not support --keep-existing", remedy));
+    }
     if request.coverage.is_some() && !response.coverage_applied {
         let remedy = "specify a node of version 0.3 or later with --endpoint";
         return Err(CliError::failed_with(ErrorCode::NodeTooOld, "this node cannot import Parquet files", remedy));
@@ -346,11 +387,12 @@ async fn send(client: &Client, request: &v1::IngestHistoryRequest) -> Result<v1:
     Ok(response)
 }
 
-fn show(tags: &[TagCount], kept: bool, output: Output) -> Result<(), CliError> {
+fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), CliError> {
+    let (kept, replaced, skipped) = (!sender.args.dry_run, sender.replaced, sender.skipped);
     if output.json {
         let tag =
             |count: &TagCount| TagJson { tag: count.tag.clone(), samples: count.rows, from: time(count.from_ms), to: time(count.to_ms) };
-        return output.json(&ImportJson { kept, tags: tags.iter().map(tag).collect() }, JsonLayout::Document);
+        return output.json(&ImportJson { kept, replaced, skipped, tags: tags.iter().map(tag).collect() }, JsonLayout::Document);
     }
     let line = |count: &TagCount| row([&count.tag, &count.rows.to_string(), &time(count.from_ms), &time(count.to_ms)]);
     output.table(&std::iter::once(row(["TAG", "SAMPLES", "FROM", "TO"])).chain(tags.iter().map(line)).collect::<Vec<_>>())?;

@@ -11,6 +11,7 @@ mod show;
 mod sparkline;
 pub(crate) mod time_arg;
 mod wide;
+pub(crate) mod zone;
 
 use super::get::check_selectors;
 use crate::client::failure::Failure;
@@ -18,6 +19,7 @@ use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::{JsonLayout, Output};
+use jiff::tz::TimeZone;
 use labkeeper_history::csv;
 use labkeeper_history::series::{Series, split_setpoint_suffix};
 use labkeeper_host::clock;
@@ -26,6 +28,7 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use std::collections::BTreeSet;
 use time_arg::TimeArg;
+use zone::ZoneArgs;
 
 /// The default number of rows in text output: about one screen.
 const POINTS_DEFAULT: u32 = 30;
@@ -42,12 +45,14 @@ pub(crate) struct HistoryArgs {
     /// Tags as segment/device/tag, or globs; append @setpoint for the commanded values
     #[arg(required = true)]
     tags: Vec<String>,
-    /// Start of the time range: -1h, -7d, 2026-12-01 or 2026-12-01T08:00 (UTC)
+    /// Start of the time range: -1h, -7d, 2026-12-01 or 2026-12-01T08:00
     #[arg(long, value_name = "TIME", default_value = "-1h", allow_hyphen_values = true)]
     from: TimeArg,
     /// End of the time range, in the same formats or "now"
     #[arg(long, value_name = "TIME", default_value = "now", allow_hyphen_values = true)]
     to: TimeArg,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// Maximum number of rows per tag; longer series are aggregated
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=100_000))]
     points: Option<u32>,
@@ -93,9 +98,9 @@ struct TimeRange {
 
 impl TimeRange {
     /// Resolves `--from` and `--to` against the current time.
-    fn new(from: TimeArg, to: TimeArg) -> Result<Self, CliError> {
+    fn new(from: TimeArg, to: TimeArg, zone: &TimeZone) -> Result<Self, CliError> {
         let now = clock::now();
-        let range = Self { from_ms: from.resolve(now).as_millis(), to_ms: to.resolve(now).as_millis() };
+        let range = Self { from_ms: from.unix_ms(now, zone)?, to_ms: to.unix_ms(now, zone)? };
         if range.from_ms >= range.to_ms {
             return Err(CliError::usage(ErrorCode::BadRequest, "--from must be before --to", "use an earlier time, such as --from -1d"));
         }
@@ -115,7 +120,9 @@ pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
         None => {}
     }
     check_names(&args.tags)?;
-    let range = TimeRange::new(args.from, args.to)?;
+    let needs_zone = args.from.is_local() || args.to.is_local() || args.every.is_some_and(wide::is_whole_days);
+    let zone = args.zone.select(&args.client, needs_zone).await?;
+    let range = TimeRange::new(args.from, args.to, &zone)?;
     let is_text = !args.csv && !args.client.json;
     let points_max = args.points.unwrap_or(if is_text { POINTS_DEFAULT } else { 0 });
     let request = v1::QueryHistoryRequest {
@@ -131,16 +138,17 @@ pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
         return follow::run(&client, v1::QueryHistoryRequest { to_unix_ms: 0, points_max: 0, ..request }, output).await;
     }
     if let (true, Some(every_ms)) = (args.wide, args.every) {
-        return wide::run(&client, &request, every_ms, output).await;
+        return wide::run(&client, &request, every_ms, &zone, output).await;
     }
     if args.csv {
         let mut tags = BTreeSet::new();
+        let mut formatter = csv::Formatter::new(points_max > 0);
         let mut print = |message: v1::TagHistory| {
             // Print the header only with the first result, so that a rejected request prints no CSV.
             if tags.is_empty() {
                 output.text(csv::HEADER)?;
             }
-            output.text(&csv::lines(&message).ok_or_else(|| bad_response(&"inconsistent column lengths"))?)?;
+            output.text(&formatter.lines(&message).ok_or_else(|| bad_response(&"inconsistent column lengths"))?)?;
             tags.insert(message.tag);
             Ok(())
         };

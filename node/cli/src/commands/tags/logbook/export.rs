@@ -1,7 +1,7 @@
 //! `labkeeper logbook export` and `prune`. Pruning deletes a note only after its export has reached the disk.
 
 use super::entry::{CSV_HEADER, EntryJson};
-use super::{FilterArgs, TimeArg, fetch_page, unix_ms, warn_of_unknown_names};
+use super::{FilterArgs, TimeArg, ZoneArgs, fetch_page, warn_of_unknown_names};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
@@ -38,6 +38,8 @@ pub(super) struct PruneArgs {
     /// Delete the notes that ended before this time, such as -365d or 2026-01-01
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     before: TimeArg,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// File for the deleted notes; it must not exist
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
@@ -65,7 +67,7 @@ enum ExportFormat {
 pub(super) async fn export(args: ExportArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let about = args.filter.about.clone();
-    let (entries, _) = fetch_all(&client, args.filter.into_request()).await?;
+    let (entries, _) = fetch_all(&client, args.filter.into_request(&args.client).await?).await?;
     warn_of_unknown_names(&client, &about).await;
     Output { json: true }.text(&encode(entries, args.format)?)
 }
@@ -73,7 +75,7 @@ pub(super) async fn export(args: ExportArgs) -> Result<(), CliError> {
 pub(super) async fn prune(args: PruneArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let output = Output { json: args.client.json };
-    let before_unix_ms = unix_ms(args.before);
+    let [before_unix_ms] = args.zone.unix_ms(&args.client, [Some(args.before)]).await?.map(Option::unwrap_or_default);
     let query = v1::ListLogbookRequest { kinds: vec!["note".to_owned()], to_unix_ms: Some(before_unix_ms), ..Default::default() };
     let (mut entries, exported_log_index) = fetch_all(&client, query).await?;
     let end_ms = |entry: &v1::LogbookEntry| entry.content.as_ref().and_then(|content| content.end_unix_ms);

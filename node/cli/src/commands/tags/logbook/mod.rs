@@ -5,12 +5,12 @@ mod export;
 pub(crate) mod write;
 
 use super::history::time_arg::TimeArg;
+use super::history::zone::ZoneArgs;
 use crate::client::failure::Failure;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
 use entry::EntryJson;
-use labkeeper_host::clock;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::logbook_service_client::LogbookServiceClient;
@@ -69,21 +69,24 @@ struct FilterArgs {
     /// Only entries before this time
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to: Option<TimeArg>,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// Only pinned notes
     #[arg(long)]
     pinned: bool,
 }
 
 impl FilterArgs {
-    fn into_request(self) -> v1::ListLogbookRequest {
-        v1::ListLogbookRequest {
+    async fn into_request(self, client: &ClientArgs) -> Result<v1::ListLogbookRequest, CliError> {
+        let [from_unix_ms, to_unix_ms] = self.zone.unix_ms(client, [self.from, self.to]).await?;
+        Ok(v1::ListLogbookRequest {
             about: self.about,
             kinds: self.kind,
-            from_unix_ms: self.from.map(unix_ms),
-            to_unix_ms: self.to.map(unix_ms),
+            from_unix_ms,
+            to_unix_ms,
             pinned: self.pinned,
             ..Default::default()
-        }
+        })
     }
 }
 
@@ -125,7 +128,7 @@ pub(crate) async fn run(args: LogbookArgs) -> Result<(), CliError> {
 }
 
 async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
-    let request = v1::ListLogbookRequest { search, limit: args.limit, ..args.filter.into_request() };
+    let request = v1::ListLogbookRequest { search, limit: args.limit, ..args.filter.into_request(&args.client).await? };
     let client = Client::new(&args.client)?;
     let mut response = fetch_page(&client, &request).await?;
     // A node ends a page early after a long search of the audit archive.
@@ -201,8 +204,4 @@ async fn fetch_page(client: &Client, request: &v1::ListLogbookRequest) -> Result
 async fn fetch_note(client: &Client, number: u64) -> Result<v1::LogbookEntry, CliError> {
     let response = fetch_page(client, &v1::ListLogbookRequest { number, ..Default::default() }).await?;
     response.entries.into_iter().next().ok_or_else(|| CliError::failed(ErrorCode::UnknownNote, format!("the logbook has no note {number}")))
-}
-
-fn unix_ms(time: TimeArg) -> i64 {
-    time.resolve(clock::now()).as_millis()
 }

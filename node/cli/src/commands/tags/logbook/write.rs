@@ -1,7 +1,7 @@
 //! The commands that write notes: `labkeeper note`, and `labkeeper logbook edit`, `pin` and `unpin`.
 
 use super::entry::EntryJson;
-use super::{TimeArg, fetch_note, unix_ms};
+use super::{TimeArg, ZoneArgs, fetch_note};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
@@ -66,6 +66,8 @@ struct ContentOptions {
     /// End of the span, in the same formats or "now"
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     until: Option<TimeArg>,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// URL of a view of the trends page, which the note links to
     #[arg(long, value_name = "URL")]
     trend: Option<String>,
@@ -76,15 +78,16 @@ struct ContentOptions {
 
 impl ContentOptions {
     /// Returns `content` with the parts that these options replace.
-    fn apply(&self, content: v1::NoteContent) -> v1::NoteContent {
+    async fn apply(&self, client: &ClientArgs, content: v1::NoteContent) -> Result<v1::NoteContent, CliError> {
+        let [at, until] = self.zone.unix_ms(client, [self.at, self.until]).await?;
         let query = |url: &str| url.split_once('?').map_or(url, |(_, query)| query).to_owned();
-        v1::NoteContent {
+        Ok(v1::NoteContent {
             text: content.text,
-            at_unix_ms: self.at.map(unix_ms).or(content.at_unix_ms),
-            end_unix_ms: self.until.map(unix_ms).or(content.end_unix_ms),
+            at_unix_ms: at.or(content.at_unix_ms),
+            end_unix_ms: until.or(content.end_unix_ms),
             about: if self.about.is_empty() { content.about } else { self.about.clone() },
             trend: self.trend.as_deref().map_or(content.trend, query),
-        }
+        })
     }
 }
 
@@ -97,7 +100,7 @@ pub(crate) async fn add(args: NoteArgs) -> Result<(), CliError> {
         let message = format!("`labkeeper note` only writes notes, and {:?} was not saved as one", args.text);
         return Err(CliError::usage(ErrorCode::BadRequest, message, "read notes with `labkeeper logbook` or `labkeeper logbook search`"));
     }
-    let content = args.options.apply(v1::NoteContent { text: args.text, ..Default::default() });
+    let content = args.options.apply(&args.client, v1::NoteContent { text: args.text, ..Default::default() }).await?;
     let id = args.options.id.unwrap_or_else(new_id);
     let request = v1::AddNoteRequest { id, content: Some(content), pinned: args.pin, actor: args.client.actor() };
     let call = async |channel, _| LogbookServiceClient::new(channel).add_note(request.clone()).await.map(Response::into_inner);
@@ -113,7 +116,7 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let stored = fetch_note(&client, args.number).await?;
     let previous = stored.content.clone().unwrap_or_default();
-    let mut content = options.apply(previous.clone());
+    let mut content = options.apply(&args.client, previous.clone()).await?;
     if let Some(text) = args.text {
         content.text = text;
     }

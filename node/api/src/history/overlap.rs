@@ -1,0 +1,69 @@
+//! Finds the measurements that an import replaces, and applies `keep_existing`.
+
+use super::{History, ROWS_MAX, internal_error, too_many_samples};
+use crate::error::ApiError;
+use labkeeper_history::csv::format_time;
+use labkeeper_history::import::ImportBatch;
+use labkeeper_history::rows::Rollup;
+use labkeeper_history::series::Series;
+use labkeeper_recorder::{ImportComparison, Overlap};
+use std::collections::BTreeSet;
+use tokio::task::spawn_blocking;
+
+/// The most tags that one audit entry names. They fill a few lines.
+const NAMED_TAGS_MAX: usize = 10;
+
+/// The rows of one segment that are to be stored, and their effect on the existing history.
+pub(super) struct ComparedBatch {
+    pub batch: ImportBatch,
+    pub rollups: Vec<Rollup>,
+    pub overlap: Overlap,
+}
+
+impl ComparedBatch {
+    /// Returns the target and the text of the audit entry, if the batch replaces measurements.
+    pub(super) fn describe_replaced(&self) -> Option<(String, String)> {
+        let replaced = &self.overlap.replaced;
+        let (from, to) = (format_time(replaced.first()?.0), format_time(replaced.last()?.0));
+        let numbers: BTreeSet<u32> = replaced.iter().map(|(_, number)| *number).collect();
+        let name = |number: &u32| format!("{}/{}", self.batch.segment, self.batch.tags[*number as usize].tag);
+        let names: Vec<String> = numbers.iter().take(NAMED_TAGS_MAX).map(name).collect();
+        let others = if numbers.len() > names.len() { " and others" } else { "" };
+        let (count, tags, cause) = (replaced.len(), names.join(", "), &self.batch.cause);
+        Some((
+            names.first()?.clone(),
+            format!("IngestHistory: replaces {count} measured samples of {tags}{others}, {from} to {to}; {cause:.200}"),
+        ))
+    }
+}
+
+impl History {
+    pub(super) async fn compare(
+        &self,
+        mut batch: ImportBatch,
+        mut rollups: Vec<Rollup>,
+        keep_existing: bool,
+    ) -> Result<ComparedBatch, ApiError> {
+        let thread_permit = self.threads.clone().acquire_owned().await.map_err(internal_error)?;
+        let history = self.clone();
+        let compare = move || -> Result<ComparedBatch, ApiError> {
+            let _thread = thread_permit;
+            let mut tags = vec![];
+            for header in &batch.tags {
+                tags.push(history.recorder_query(Series::parse(&format!("{}/{}", batch.segment, header.tag)).map_err(internal_error)?));
+            }
+            let (context, interval_ms) = (history.segment_state(&batch.segment), rollups.first().map_or(1, |rollup| rollup.interval_ms));
+            let import = ImportComparison { tags: &tags, samples: &batch.samples, interval_ms, keep_existing, context, rows_max: ROWS_MAX };
+            let overlap = history.recorder.compare_import(&import).map_err(|_| too_many_samples())?;
+            remove(&mut batch.samples, &overlap.skipped);
+            remove(&mut rollups, &overlap.skipped);
+            Ok(ComparedBatch { batch, rollups, overlap })
+        };
+        spawn_blocking(compare).await.map_err(internal_error)?
+    }
+}
+
+fn remove<T>(rows: &mut Vec<T>, indexes: &BTreeSet<usize>) {
+    let mut positions = 0..;
+    rows.retain(|_| positions.next().is_some_and(|position| !indexes.contains(&position)));
+}

@@ -1,0 +1,89 @@
+//! Reads the history under an import, at most one day of one tag at a time. [`labkeeper_history::import_overlap`] compares the samples.
+
+use crate::former_names::QueriedTag;
+use crate::query::{QueryOptions, TooManyRows};
+use crate::recorder::Recorder;
+use labkeeper_history::files::day_of;
+use labkeeper_history::import_overlap::{is_vacant, replaced_time};
+use labkeeper_history::query::{QueryContext, build_result, build_setpoint_result};
+use labkeeper_history::record::TagSample;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The imported samples of one segment, with the options of their comparison.
+pub struct ImportComparison<'a> {
+    /// The tags, by their numbers in the samples.
+    pub tags: &'a [QueriedTag],
+    pub samples: &'a [TagSample],
+    /// The interval of imported rollups, or 1 for raw samples.
+    pub interval_ms: i64,
+    pub keep_existing: bool,
+    pub context: QueryContext,
+    /// The most rows of one tag that are held in memory.
+    pub rows_max: usize,
+}
+
+/// The effect of an import on the existing history.
+#[derive(Debug, Default)]
+pub struct Overlap {
+    /// The time and the tag number of each measurement that gets another value.
+    pub replaced: BTreeSet<(i64, u32)>,
+    /// The indexes of the samples that `keep_existing` leaves out.
+    pub skipped: BTreeSet<usize>,
+}
+
+impl Recorder {
+    /// Compares an import with the history at this node. It blocks while it reads files.
+    ///
+    /// # Errors
+    /// Returns [`TooManyRows`] if even the history around one sample exceeds the row limit.
+    pub fn compare_import(&self, import: &ImportComparison<'_>) -> Result<Overlap, TooManyRows> {
+        let mut days: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
+        for (index, sample) in import.samples.iter().enumerate() {
+            days.entry(day_of(sample.time_ms)).or_default().push(index);
+        }
+        let mut periods: Vec<Vec<usize>> = days.into_values().collect();
+        let mut overlap = Overlap::default();
+        while let Some(mut indexes) = periods.pop() {
+            indexes.sort_by_key(|index| import.samples[*index].tag);
+            if self.compare_period(import, &indexes, &mut overlap).is_ok() {
+                continue;
+            }
+            if indexes.len() == 1 {
+                return Err(TooManyRows);
+            }
+            indexes.sort_by_key(|index| import.samples[*index].time_ms);
+            let later = indexes.split_off(indexes.len() / 2);
+            periods.extend([indexes, later]);
+        }
+        Ok(overlap)
+    }
+
+    /// Compares the samples at `indexes`, which are sorted by tag.
+    fn compare_period(&self, import: &ImportComparison<'_>, indexes: &[usize], overlap: &mut Overlap) -> Result<(), TooManyRows> {
+        let ImportComparison { tags, samples, interval_ms, keep_existing, rows_max, .. } = *import;
+        let times = || indexes.iter().map(|index| samples[*index].time_ms);
+        let (Some(from_ms), Some(last_ms), Some(first)) = (times().min(), times().max(), tags.first()) else { return Ok(()) };
+        let end_of = |time_ms: i64| (time_ms / interval_ms + 1) * interval_ms;
+        let to_ms = end_of(last_ms);
+        // The clock of the import's source may be slightly ahead.
+        let context = QueryContext { now_ms: import.context.now_ms.max(to_ms), ..import.context.clone() };
+        let sources = self.find_sources(first.series.tag.segment(), (from_ms, to_ms), 0, &|_| true);
+        let mut scan = sources.scan(false);
+        for same_tag in indexes.chunk_by(|a, b| samples[*a].tag == samples[*b].tag) {
+            let number = samples[same_tag[0]].tag;
+            let (tag, mut rows_left) = (&tags[number as usize], rows_max);
+            let parts = scan.parts(self, &tag.series.name(), from_ms, to_ms, &mut rows_left).ok_or(TooManyRows)?;
+            let measured = if tag.series.is_setpoint { build_setpoint_result } else { build_result }(parts, from_ms, to_ms, &context);
+            if !keep_existing {
+                overlap.replaced.extend(same_tag.iter().filter_map(|index| Some((replaced_time(&measured, &samples[*index])?, number))));
+                continue;
+            }
+            let options = QueryOptions { rows_max, interval_ms: 0 };
+            for all in self.query_with_former_names(std::slice::from_ref(tag), (from_ms, to_ms), &context, options, |_, all| all)? {
+                let is_taken = |index: &usize| !is_vacant(&measured, &all, samples[*index].time_ms..end_of(samples[*index].time_ms));
+                overlap.skipped.extend(same_tag.iter().copied().filter(is_taken));
+            }
+        }
+        Ok(())
+    }
+}
