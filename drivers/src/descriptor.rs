@@ -25,6 +25,8 @@ pub struct Capabilities {
     pub allows_other_connections: bool,
     /// Whether an action runs in steps, with arguments, progress and a result.
     pub has_action_steps: bool,
+    /// Whether an action is a call that can return a result.
+    pub has_action_results: bool,
     /// Whether the device confirms a write with the value that it uses, so that a tag's own reading will not come closer to the setpoint.
     pub confirms_final_value: bool,
     /// Whether a written tag usually shows the setpoint at once, while the hardware behind it is still moving.
@@ -45,6 +47,7 @@ impl Capabilities {
             has_login: false,
             allows_other_connections: device.fencing.allows_other_connections(),
             has_action_steps: false,
+            has_action_results: false,
             confirms_final_value: false,
             echoes_setpoints: false,
             has_separate_messages: false,

@@ -14,6 +14,7 @@
 use crate::array::Array;
 use crate::bus::UnchangedDevices;
 use crate::send_permit::SendPermit;
+use futures::future::{BoxFuture, Shared};
 use labkeeper_model::{BadReason, Epoch, ErrorCode, Quality, Timestamp, UncertainReason, Value};
 use std::future::{Future, pending};
 use std::sync::Arc;
@@ -311,7 +312,21 @@ pub enum Delivery {
     Forwarded,
     /// The driver has run one step of an action.
     Step(ActionReply),
+    /// The action was sent, and the device answers when it has ended.
+    Running(RunningCall),
 }
+
+/// Gives the result of a sent action as JSON, or fails after the action's timeout. Waiting changes nothing at the device, and needs no bus.
+#[derive(Clone, Debug)]
+pub struct RunningCall(pub Shared<BoxFuture<'static, Result<String, WriteError>>>);
+
+impl PartialEq for RunningCall {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
+}
+
+impl Eq for RunningCall {}
 
 /// The cause of a transient error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

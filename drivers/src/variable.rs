@@ -1,6 +1,7 @@
 //! The parts that the drivers of servers with named variables share: conversion of values, and the result of browsing. It does no I/O.
 //!
-//! A value that does not fit its tag's type gives a bad reading or an unsent write. It is never cut or wrapped.
+//! A value that does not fit its tag's type gives a bad reading or an unsent write. It is never cut or wrapped. The exception is
+//! a text that is too long for any tag, whose start is shown as uncertain.
 
 use crate::array::Array;
 use crate::bus::{BusSpec, UnchangedDevices};
@@ -184,6 +185,14 @@ pub(crate) fn fit(value: &Value, value_type: ValueType) -> Option<Value> {
 
 /// Converts a server's value to the reading of a tag. `time` is the server's own.
 pub(crate) fn reading(tag: &TagSpec, raw: &Value, time: Option<Timestamp>) -> Reading {
+    let len_max = usize::from(ValueType::TEXT_LEN_MAX);
+    if let (Value::Text(text), ValueType::Text(ValueType::TEXT_LEN_MAX)) = (raw, tag.value_type)
+        && text.len() > len_max
+    {
+        let end = (0..=len_max).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
+        let message = format!("{} has {} bytes, and a tag holds only the first {len_max}", tag.source, text.len());
+        return uncertain(Reading::Value(Value::Text(text[..end].to_owned())), message);
+    }
     let no_value = || Reading::Bad(BadReason::NoValue, format!("{} is {raw}, which means no value; check the sensor", tag.source));
     if raw.as_f64().is_some_and(|number| !number.is_finite() || tag.invalid.contains(tag.value_type, number)) {
         return no_value();
@@ -373,5 +382,11 @@ mod tests {
         let read = |last| array_reading(&bytes, [Value::F64(-128.0), Value::I64(last)].into_iter(), vec![2], None);
         assert!(matches!(read(127), Reading::Array(array) if array.data() == [0x80, 0x7F]));
         assert!(matches!(read(128), Reading::Bad(BadReason::Protocol, _)));
+    }
+
+    #[test]
+    fn text_that_no_tag_can_hold_shows_its_start_as_uncertain() {
+        let long = reading(&tag(ValueType::Text(ValueType::TEXT_LEN_MAX)), &Value::Text("€".repeat(85)), None);
+        assert!(matches!(long, Reading::Degraded { value: Some(Value::Text(text)), quality: NOT_LIVE, .. } if text == "€".repeat(83)));
     }
 }

@@ -94,8 +94,10 @@ def test_qualities_come_from_the_server_and_affect_only_their_tag(site):
 def test_refused_and_unfitting_writes_fail_with_the_reason(site):
     with pytest.raises(labkeeper.DeviceFailed, match=r"(?i)refused|deny|denied|writable|readonly"):
         site.lab.set(tag("denied"), 2, wait="verified")
-    with pytest.raises(labkeeper.DeviceFailed, match=r"cannot hold|RangeError"):
+    with pytest.raises(labkeeper.DeviceFailed, match=r"cannot hold|the node's maximum"):
         site.lab.set(tag("count"), 1 << 40, wait="verified")
+    with pytest.raises(labkeeper.DeviceFailed, match="defines no state 7"):
+        site.lab.set(tag("mode"), 7, wait="verified")
     assert site.lab.measure(tag("denied")).value == 1
 
 

@@ -2,9 +2,12 @@
 
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import peers
 import pytest
+from asyncua import ua
 from asyncua.sync import Client
 from harness import until
 from support import reading, running_site, set_secret
@@ -125,3 +128,37 @@ def test_sessions_of_dead_owners_do_not_lock_their_successors_out(kind, tmp_path
             # The bound is the server's session timeout of 10 s, and not the speed of this host.
             assert time.monotonic() - killed_at < 15, f"takeover {number}"
             owner.start()
+
+
+@pytest.mark.quick
+def test_long_method_takes_a_state_and_returns_its_result_while_polls_continue(tmp_path: Path) -> None:
+    speed, weigh, file = "hall/dev/speed", "hall/dev/weigh", tmp_path / "imported.toml"
+    with peers.Asyncua(tmp_path / "peer", encrypts=False, balance=True) as peer, running_site(tmp_path, "") as site:
+        file.write_text(peer.site_toml(with_tags=False))
+        site.cli("site", "import", file, "--opcua", "nsu=urn:plc;s=balance", "--writable")
+        site.apply(file.read_text().replace("needs_value = true", 'needs_value = true, timeout = "1m"'))
+        reading(site.lab, speed)
+        with pytest.raises(labkeeper.DeviceFailed, match="defines no state 7"):
+            site.lab.set(speed, 7, wait="verified")
+        with ThreadPoolExecutor() as pool:
+            call = pool.submit(site.lab.run, weigh, "fast")
+            reading(site.lab, speed, value=2)
+            with Client(f"opc.tcp://{peer.endpoint}/plc") as other:
+                other.get_node(f"ns={other.get_namespace_index('urn:plc')};s=is_stable").write_attribute(
+                    ua.AttributeIds.Value, ua.DataValue(ua.Variant(True))
+                )
+            assert call.result().result == 12.5
+        site.apply(file.read_text().replace("needs_value = true", 'needs_value = true, timeout = "200ms"'))
+        with pytest.raises(labkeeper.LabError, match="within 200ms"):
+            site.lab.run(weigh, "slow")
+
+
+def test_slow_renewal_of_the_channel_loses_no_reading(tmp_path: Path) -> None:
+    with peers.Asyncua(tmp_path / "peer", encrypts=False, slow_renewals=True) as peer, running_site(tmp_path, peer.site_toml()) as site:
+        reading(site.lab, "hall/dev/count", value=100)
+
+        def recorded() -> str:
+            return site.cli("history", "hall/dev/count", "--csv")
+
+        until(lambda: ",100," in recorded(), "the renewal is recorded")
+        assert "bad:" not in recorded().split("good", 1)[1]

@@ -107,3 +107,10 @@ def test_other_equipment_is_neither_read_nor_written(site):
         site.lab.set(tag("t_level"), 5, wait="written", timeout=1)
     probe = json.loads(site.cli("device", "probe", *site.peer.probe_arguments(), "--json"))
     assert [variable["value"] for variable in probe["variables"] if variable["name"] == "t:_writes"] == ["0"]
+
+
+def test_command_keeps_to_a_one_sided_limit_and_may_take_the_default_reply_time(site) -> None:
+    assert tomllib.loads(site.text)["devices"]["dev"]["tags"]["stage_dwell"]["action"] == {"needs_value": True}
+    with pytest.raises(labkeeper.DeviceFailed, match="minimum is 0"):
+        site.lab.run(tag("stage_dwell"), -5)
+    assert site.lab.run(tag("stage_dwell"), 1.5).state == "written"

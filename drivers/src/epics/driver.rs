@@ -8,7 +8,7 @@ use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRe
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use crate::variable::{self, BusTags, no_response};
-use labkeeper_epics::ca::dbr::Form;
+use labkeeper_epics::ca::dbr::{Form, Native};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -43,7 +43,7 @@ impl Driver for EpicsDriver {
     }
 
     fn extra_timeout(&self) -> Duration {
-        LOCATE_TIME_MAX + self.tags.timeout_max()
+        LOCATE_TIME_MAX + 2 * self.tags.timeout_max()
     }
 
     async fn connect(&mut self) -> Result<(), DriverError> {
@@ -86,6 +86,19 @@ impl Driver for EpicsDriver {
         let elements = value::elements(&self.tags.all[position].0, &request.value, connected)?;
         let mut circuit = self.circuit.take().ok_or_else(not_connected)?;
         let wait = self.tags.timeouts[request.device];
+        // An IOC stores any code in an enum. A safe value is never delayed or refused for that.
+        let code = elements.first_chunk::<2>().filter(|_| connected.native == Native::Enum).map(|bytes| u16::from_be_bytes(*bytes));
+        // A binary record has the states 0 and 1 even without names.
+        if let Some(code @ 2..) = code.filter(|_| !self.tags.all[position].0.is_safe(&request.value)) {
+            let properties = circuit.read(&[position], Form::Control, wait).await.map_err(|error| WriteError::NotSent(error.into()))?;
+            if value::state_count(&properties[0]).is_some_and(|count| usize::from(code) >= count) {
+                self.circuit = Some(circuit);
+                return Err(variable::unencodable(
+                    &self.tags.all[position].0,
+                    &format!("the server defines no state {code}; use one of its states"),
+                ));
+            }
+        }
         let outcome = timeout(wait, circuit.write(connected, &elements, permit)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
         self.circuit = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(circuit);

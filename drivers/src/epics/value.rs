@@ -94,6 +94,12 @@ fn value(tag: &TagSpec, count: u32, received: &Received<'_>) -> Reading {
     received.values().next().map_or_else(|| variable::misfit(tag, "empty"), |value| variable::reading(tag, &value, received.time()))
 }
 
+/// Returns the number of an enum's states, if its properties name all of them. Channel Access cuts a longer list to 16.
+pub(super) fn state_count(properties: &Response) -> Option<usize> {
+    let (header, payload) = properties.as_ref().ok()?;
+    Some(Received::parse(*header, payload)?.properties().states.len()).filter(|count| (1..16).contains(count))
+}
+
 /// Encodes a setpoint in the channel's own type, so that the server converts nothing.
 pub(super) fn elements(tag: &TagSpec, value: &Value, channel: Connected) -> Result<Vec<u8>, WriteError> {
     let server_type = match (channel.native, channel.count) {

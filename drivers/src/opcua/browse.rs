@@ -2,20 +2,17 @@
 
 use super::certificate;
 use super::connection::{Connection, attribute};
+use super::metadata::{InputType, input_type, properties, states, states_of_type, structures};
 use super::value::{self, Builtin, scalar};
 use crate::driver::DriverError;
 use crate::variable::{self, BrowseRequest, Catalog, Variable};
 use labkeeper_model::Value;
 use labkeeper_model::site::{Access, ActionSpec, ArraySpec, Limits, TagSpec, ValueType, VariableSource};
-use opcua::types::{
-    Argument, AttributeId, EUInformation, EnumValueType, NodeClass, NodeId, ObjectId, Range, ReferenceDescription, ReferenceTypeId, Variant,
-};
+use opcua::types::{AttributeId, EUInformation, NodeClass, NodeId, ObjectId, Range, ReferenceDescription, ReferenceTypeId, Variant};
 use std::collections::{HashMap, HashSet, VecDeque};
 
 /// The most nodes that one browse visits. It is the design size of a whole site.
 const NODES_MAX: usize = 10_000;
-/// The properties that describe a variable or a data type.
-const PROPERTIES: [&str; 6] = ["EngineeringUnits", "EURange", "EnumStrings", "EnumValues", "InputArguments", "OutputArguments"];
 /// The bit of an access level that allows writing.
 const MAY_WRITE: i64 = 2;
 
@@ -100,7 +97,10 @@ impl Walk<'_> {
     async fn describe(&mut self, found: &Found, children: &[ReferenceDescription]) -> Result<(), DriverError> {
         let described = match found.class {
             NodeClass::Variable => self.variable(found, children).await?,
-            NodeClass::Method => input_type(self.connection, &found.id).await?.map(|input| self.method(found, input)),
+            NodeClass::Method => match input_type(self.connection, &found.id).await? {
+                Ok(input) => Ok(self.method(found, input).await?),
+                Err(reason) => Err(reason),
+            },
             _ => return Ok(()),
         };
         match described {
@@ -110,16 +110,21 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn method(&self, found: &Found, input: Option<Builtin>) -> Variable {
+    async fn method(&mut self, found: &Found, input: Option<InputType>) -> Result<Variable, DriverError> {
+        let states = match &input {
+            Some(input) => self.states_of_type(input.builtin, &input.data_type).await?,
+            None => vec![],
+        };
         let [node, method] = [&found.parent, &found.id].map(|id| Some(self.connection.namespaces.text(id)));
         let tag = TagSpec {
             source: VariableSource { node, method, ..VariableSource::default() }.into(),
-            value_type: input.map_or(ValueType::Bool, |input| input.tag_types().0),
+            value_type: input.as_ref().map_or(ValueType::Bool, |input| input.builtin.tag_types().0),
+            labels: variable::labels(states),
             access: Access::Write,
-            action: Some(ActionSpec::default()),
+            action: Some(ActionSpec { needs_value: input.is_some(), ..ActionSpec::default() }),
             ..TagSpec::default()
         };
-        Variable { name: found.path.clone(), tag, reading: None }
+        Ok(Variable { name: found.path.clone(), tag, reading: None })
     }
 
     async fn variable(&mut self, found: &Found, children: &[ReferenceDescription]) -> Result<Result<Variable, String>, DriverError> {
@@ -152,15 +157,15 @@ impl Walk<'_> {
         variable::set_range(&mut tag, range);
         if tag.value_type.is_integer() {
             let own = states(&properties);
-            tag.labels = variable::labels(if own.is_empty() { self.states_of_type(data_type).await? } else { own });
+            tag.labels = variable::labels(if own.is_empty() { self.states_of_type(builtin, data_type).await? } else { own });
         }
         Ok(Ok(Variable { name: found.path.clone(), reading: Some(value::reading(&tag, &read[0])), tag }))
     }
 
-    async fn states_of_type(&mut self, data_type: &NodeId) -> Result<Vec<(i64, String)>, DriverError> {
+    async fn states_of_type(&mut self, builtin: Builtin, data_type: &NodeId) -> Result<Vec<(i64, String)>, DriverError> {
         if !self.labels.contains_key(data_type) {
-            let children = self.connection.children(data_type).await?.unwrap_or_default();
-            self.labels.insert(data_type.clone(), states(&properties(self.connection, &children).await?));
+            let states = states_of_type(self.connection, builtin, data_type).await?;
+            self.labels.insert(data_type.clone(), states);
         }
         Ok(self.labels[data_type].clone())
     }
@@ -170,57 +175,4 @@ impl Walk<'_> {
 fn is_content(child: &ReferenceDescription, parent: NodeClass) -> bool {
     let describes_parent = parent != NodeClass::Object && child.reference_type_id == ReferenceTypeId::HasProperty;
     !describes_parent && matches!(child.node_class, NodeClass::Object | NodeClass::Variable | NodeClass::Method)
-}
-
-/// Reads those of a node's children that are among [`PROPERTIES`].
-async fn properties(connection: &mut Connection, children: &[ReferenceDescription]) -> Result<HashMap<&'static str, Variant>, DriverError> {
-    let find = |name: &&'static str| Some((*name, children.iter().find(|child| child.browse_name.name.as_ref() == *name)?));
-    let (names, nodes): (Vec<_>, Vec<_>) = PROPERTIES
-        .iter()
-        .filter_map(find)
-        .map(|(name, child)| (name, attribute(child.node_id.node_id.clone(), AttributeId::Value)))
-        .unzip();
-    Ok(names.into_iter().zip(connection.read(&nodes).await?).filter_map(|(name, read)| Some((name, read.value?))).collect())
-}
-
-/// Iterates over the elements of an array, or over a scalar.
-fn elements(value: Option<&Variant>) -> impl Iterator<Item = &Variant> {
-    value.into_iter().flat_map(|value| if let Variant::Array(array) = value { &array.values[..] } else { std::slice::from_ref(value) })
-}
-
-fn structures<T: Send + Sync + 'static>(value: Option<&Variant>) -> impl Iterator<Item = &T> {
-    elements(value).filter_map(|element| if let Variant::ExtensionObject(object) = element { object.inner_as() } else { None })
-}
-
-fn states(properties: &HashMap<&str, Variant>) -> Vec<(i64, String)> {
-    let listed = (0..).zip(elements(properties.get("EnumStrings")).map(scalar));
-    let listed = listed.filter_map(|(code, name)| if let Some(Value::Text(name)) = name { Some((code, name)) } else { None });
-    listed
-        .chain(
-            structures::<EnumValueType>(properties.get("EnumValues"))
-                .map(|state| (state.value, state.display_name.text.as_ref().to_owned())),
-        )
-        .collect()
-}
-
-/// Returns the type of a method's argument, or `None` if it has none. The inner error is the reason why no action can call the method.
-pub(super) async fn input_type(connection: &mut Connection, method: &NodeId) -> Result<Result<Option<Builtin>, String>, DriverError> {
-    let children = match connection.children(method).await? {
-        Ok(children) => children,
-        Err(status) => return Ok(Err(format!("the server reports {}", status.sub_code()))),
-    };
-    let properties = properties(connection, &children).await?;
-    let unsupported = || "an action can pass only one number, flag or text to a method".to_owned();
-    Ok(match structures::<Argument>(properties.get("InputArguments")).collect::<Vec<_>>()[..] {
-        [] => Ok(None),
-        [argument] if argument.value_rank < 0 => Builtin::of(&argument.data_type, None).map(Some).ok_or_else(unsupported),
-        _ => Err(unsupported()),
-    })
-}
-
-/// Returns the names of a method's output arguments, as far as the server describes them.
-pub(super) async fn output_names(connection: &mut Connection, method: &NodeId) -> Result<Vec<String>, DriverError> {
-    let children = connection.children(method).await?.unwrap_or_default();
-    let properties = properties(connection, &children).await?;
-    Ok(structures::<Argument>(properties.get("OutputArguments")).map(|argument| argument.name.as_ref().to_owned()).collect())
 }

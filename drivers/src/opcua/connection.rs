@@ -2,13 +2,14 @@
 
 use super::certificate::{IdentityFiles, fingerprint};
 use super::node_id::Namespaces;
-use super::stream::{OpenStream, PermitSlot};
+use super::stream::OpenStream;
 use super::value::scalar;
 use crate::array::ARRAY_BYTES_MAX;
 use crate::driver::{DriverError, WriteError};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use crate::variable::{Login, no_response};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use labkeeper_model::Value;
 use opcua::client::{Client, ClientBuilder, IdentityToken, Session};
@@ -23,7 +24,11 @@ use tokio::time::timeout;
 /// The time for each step of connecting: finding the endpoints, and creating the session. A small PLC needs seconds for its RSA operations.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a server keeps the session of a dead owner. PLCs allow only a few sessions, and would otherwise refuse its successors.
-const SESSION_TIMEOUT_MS: u32 = 10_000;
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The lifetime that is requested for the keys of a secure channel. It is the usual one, and the longest that many PLCs grant.
+const CHANNEL_LIFETIME_MS: u32 = 3_600_000;
+/// The library's default timeout of a request.
+const LIBRARY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval of the library's own reads, which keep an idle session alive.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// The most nodes of one request, if the server states no limit of its own.
@@ -44,7 +49,7 @@ const POLICIES: [&str; 3] = ["#Aes256_Sha256_RsaPss", "#Aes128_Sha256_RsaOaep", 
 pub(super) struct Connection {
     pub session: Arc<Session>,
     events: BoxFuture<'static, StatusCode>,
-    permit: PermitSlot,
+    pub stream: OpenStream,
     /// The fingerprint of the server's certificate. `None` if the session is not encrypted.
     pub fingerprint: Option<String>,
     pub namespaces: Namespaces,
@@ -57,9 +62,14 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects. If `login` has neither a fingerprint nor `is_unencrypted`, as for a probe, the most secure endpoint is trusted.
     pub(super) async fn open(link: &Link, login: Login, wait: Duration) -> Result<Self, DriverError> {
+        Self::open_for_call(link, login, wait, Duration::ZERO).await
+    }
+
+    /// Like [`Self::open`]. The session outlasts a call of this length, even if the server handles no keep-alive during it.
+    pub(super) async fn open_for_call(link: &Link, login: Login, wait: Duration, call: Duration) -> Result<Self, DriverError> {
         let patience = wait.max(HANDSHAKE_TIMEOUT);
         let bundle = login.certificate.clone();
-        let created = tokio::task::spawn_blocking(move || create_client(bundle.as_deref())).await;
+        let created = tokio::task::spawn_blocking(move || create_client(bundle.as_deref(), call)).await;
         let (client, _files) = created.map_err(|error| DriverError::permanent(error.to_string()))??;
         let url = format!("opc.tcp://{}/", link.address);
         let endpoints = timeout(patience, client.get_server_endpoints_from_url(OpenStream::new(link.open().await?, url.clone()))).await;
@@ -78,14 +88,14 @@ impl Connection {
         let built = builder.and_then(|builder| builder.user_identity_token(identity).build(Arc::clone(client.certificate_store())));
         let (session, events) = built.map_err(|error| failure(error.status()))?;
         session.disable_reconnects();
-        let mut events: BoxFuture<'static, StatusCode> = Box::pin(events.run());
+        let mut events: BoxFuture<'static, StatusCode> = Box::pin(events.run().fuse());
         tokio::select! {
             biased;
             status = &mut events => return Err(refusal(status, fingerprint.as_deref())),
             connected = timeout(patience, session.wait_for_connection()) => connected.map_err(|_| no_response(patience))?,
         };
-        let (permit, namespaces) = (stream.permit, Namespaces::default());
-        let mut connection = Self { session, events, permit, fingerprint, namespaces, nodes_per_request: 1, wait: patience };
+        let namespaces = Namespaces::default();
+        let mut connection = Self { session, events, stream, fingerprint, namespaces, nodes_per_request: 1, wait: patience };
         connection.read_limits().await?;
         connection.read_namespaces().await?;
         Ok(Self { wait, ..connection })
@@ -121,7 +131,7 @@ impl Connection {
         &mut self,
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<Result<T, StatusCode>, DriverError> {
-        let wait = self.wait;
+        let wait = if self.stream.needs_renewal() { self.wait + self.wait.max(HANDSHAKE_TIMEOUT) } else { self.wait };
         tokio::select! {
             biased;
             response = timeout(wait, request) => Ok(response.map_err(|_| no_response(wait))?.map_err(|error| error.status())),
@@ -135,11 +145,11 @@ impl Connection {
         request: impl Future<Output = Result<T, Error>>,
         permit: &Arc<SendPermit>,
     ) -> Result<T, WriteError> {
-        *self.permit.lock() = Some(Arc::clone(permit));
+        *self.stream.permit.lock() = Some(Arc::clone(permit));
         // The library reports its own failures like a server's refusals, so no such error proves that the write had no effect.
         let response = self.request(request).await.and_then(|response| response.map_err(failure));
         let response = response.map_err(|error| WriteError::interrupted(error, permit))?;
-        *self.permit.lock() = None;
+        *self.stream.permit.lock() = None;
         Ok(response)
     }
 
@@ -174,10 +184,25 @@ impl Connection {
 
     /// Returns the children and properties of a node, or the server's refusal.
     pub(super) async fn children(&mut self, node: &NodeId) -> Result<Result<Vec<ReferenceDescription>, StatusCode>, DriverError> {
+        self.references(node, BrowseDirection::Forward, ReferenceTypeId::HierarchicalReferences).await
+    }
+
+    /// Returns the type from which a data type is derived.
+    pub(super) async fn supertype(&mut self, node: &NodeId) -> Result<Option<NodeId>, DriverError> {
+        let found = self.references(node, BrowseDirection::Inverse, ReferenceTypeId::HasSubtype).await?;
+        Ok(found.unwrap_or_default().pop().map(|parent| parent.node_id.node_id))
+    }
+
+    async fn references(
+        &mut self,
+        node: &NodeId,
+        browse_direction: BrowseDirection,
+        kind: ReferenceTypeId,
+    ) -> Result<Result<Vec<ReferenceDescription>, StatusCode>, DriverError> {
         let description = BrowseDescription {
             node_id: node.clone(),
-            browse_direction: BrowseDirection::Forward,
-            reference_type_id: ReferenceTypeId::HierarchicalReferences.into(),
+            browse_direction,
+            reference_type_id: kind.into(),
             include_subtypes: true,
             node_class_mask: 0,
             result_mask: BrowseResultMask::All as u32,
@@ -205,7 +230,7 @@ pub(super) fn attribute(node_id: NodeId, attribute: AttributeId) -> ReadValueId 
 
 /// Creates the library's client. It trusts any certificate, because [`choose_endpoint`] has compared the fingerprint, and the library
 /// refuses a session whose certificate is not the endpoint's. Its own checks would refuse one that lacks the address in use.
-fn create_client(bundle: Option<&str>) -> Result<(Client, IdentityFiles), DriverError> {
+fn create_client(bundle: Option<&str>, call: Duration) -> Result<(Client, IdentityFiles), DriverError> {
     let files = IdentityFiles::create(bundle)?;
     let builder = ClientBuilder::new()
         .application_name("Labkeeper")
@@ -217,7 +242,9 @@ fn create_client(bundle: Option<&str>) -> Result<(Client, IdentityFiles), Driver
         .trust_server_certs(true)
         .verify_server_certs(false)
         .session_retry_limit(0)
-        .session_timeout(SESSION_TIMEOUT_MS)
+        .session_timeout(u32::try_from((SESSION_TIMEOUT + call).as_millis()).unwrap_or(u32::MAX))
+        .request_timeout(LIBRARY_TIMEOUT + call)
+        .channel_lifetime(CHANNEL_LIFETIME_MS)
         .keep_alive_interval(KEEP_ALIVE)
         // The clocks of PLCs are often wrong by hours.
         .ignore_clock_skew(true)

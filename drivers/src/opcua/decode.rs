@@ -26,6 +26,9 @@ impl Read for TrackedReader<'_> {
 }
 
 pub(super) fn response(mut body: Vec<u8>, context: &Context<'_>) -> Result<ResponseMessage, Error> {
+    // The library would shift each DateTime by the difference between the clocks. Only the secure channel needs that.
+    let unshifted = context.with_zero_offset();
+    let context: &Context<'_> = &unshifted;
     let mut repeated = 0;
     loop {
         let mut reader = TrackedReader { body: &body, last: 0..0 };
@@ -52,7 +55,7 @@ fn convert_text(body: &mut Vec<u8>, text: Range<usize>) -> Option<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use opcua::types::{BinaryEncodable as _, ContextOwned, DataValue, ObjectId, ReadResponse, Variant};
+    use opcua::types::{BinaryEncodable as _, ContextOwned, DataValue, DateTime, ObjectId, ReadResponse, Variant};
 
     #[test]
     fn texts_in_latin_1_are_converted_and_other_values_are_unchanged() {
@@ -65,5 +68,16 @@ mod tests {
         let Ok(ResponseMessage::Read(read)) = response(body.clone(), &context) else { panic!("the response was not decoded") };
         assert_eq!(read.results, values(["90 °C", "µ", "°°"]));
         assert!((0..body.len()).all(|length| response(body[..length].to_vec(), &context).is_err()));
+    }
+
+    #[test]
+    fn date_is_not_shifted_by_the_error_of_the_servers_clock() {
+        let noon = DateTime::ymd_hms(2030, 5, 1, 12, 0, 0);
+        let (mut context, mut body, results) = (ContextOwned::default(), vec![], Some(vec![DataValue::value_only(Variant::from(noon))]));
+        NodeId::from(ObjectId::ReadResponse_Encoding_DefaultBinary).encode(&mut body, &context.context()).unwrap();
+        ReadResponse { results: results.clone(), ..ReadResponse::default() }.encode(&mut body, &context.context()).unwrap();
+        context.options_mut().client_offset = DateTime::ymd_hms(2030, 5, 1, 14, 0, 0) - noon;
+        let Ok(ResponseMessage::Read(read)) = response(body, &context.context()) else { panic!("the response was not decoded") };
+        assert_eq!(read.results, results);
     }
 }

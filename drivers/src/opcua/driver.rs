@@ -1,13 +1,13 @@
 //! The OPC UA driver, for the devices of one segment at one address. They share one session.
 
-use super::browse::{input_type, output_names};
 use super::connection::{Connection, HANDSHAKE_TIMEOUT, attribute};
-use super::outputs;
+use super::metadata::{InputType, input_type, listed_states, output_names, states_of_type};
+use super::method::MethodCall;
 use super::subscription::Subscription;
 use super::value::{self, Builtin};
 use crate::ProtocolSettings;
 use crate::bus::{BusSpec, UnchangedDevices};
-use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{ActionReply, Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use crate::variable::{self, BusTags, Login};
@@ -32,10 +32,14 @@ pub(crate) struct OpcUaDriver {
 
 struct OpenSession {
     connection: Connection,
+    /// For the sessions of long methods.
+    server: (Link, Login),
     /// The node of each tag, or the reason why it has none.
     nodes: Vec<Result<NodeId, String>>,
     /// The type of each tag that has been written. `None` for a method without an argument.
-    write_types: BTreeMap<usize, Option<Builtin>>,
+    write_types: BTreeMap<usize, Option<InputType>>,
+    /// The codes that the server defines for each integer that has been written. Empty unless it is an enumeration.
+    codes: BTreeMap<usize, Vec<i64>>,
     /// The names of each method's outputs. They are read together with its type.
     output_names: BTreeMap<usize, Vec<String>>,
     subscription: Subscription,
@@ -90,20 +94,39 @@ impl OpenSession {
             let write_type = write_type.map_err(|error| WriteError::NotSent(error.into()))?;
             self.write_types.insert(position, write_type.map_err(|reason| variable::unencodable(tag, &reason))?);
         }
-        self.write_types[&position].map(|builtin| builtin.variant(tag, value)).transpose()
+        let Some(input) = &self.write_types[&position] else { return Ok(None) };
+        let variant = input.builtin.variant(tag, value)?;
+        // Many servers store any number in an enumeration. A safe value is never delayed or refused for that.
+        if let Some(Value::I64(code)) = value::scalar(&variant).filter(|_| !tag.is_safe(value)) {
+            if !self.codes.contains_key(&position) {
+                let codes = defined_codes(&mut self.connection, target, input).await.map_err(|error| WriteError::NotSent(error.into()))?;
+                self.codes.insert(position, codes);
+            }
+            if !self.codes[&position].is_empty() && !self.codes[&position].contains(&code) {
+                return Err(variable::unencodable(tag, &format!("the server defines no state {code}; use one of its states")));
+            }
+        }
+        Ok(Some(variant))
     }
 
-    async fn variable_type(&mut self, node: &NodeId) -> Result<Result<Builtin, String>, DriverError> {
+    async fn variable_type(&mut self, node: &NodeId) -> Result<Result<InputType, String>, DriverError> {
         let read = self.connection.read(&[AttributeId::DataType, AttributeId::Value].map(|id| attribute(node.clone(), id))).await?;
         Ok(match &read[0].value {
-            Some(Variant::NodeId(data_type)) => {
-                Builtin::of(data_type, read[1].value.as_ref()).ok_or_else(|| "no tag has its type".to_owned())
-            }
+            Some(Variant::NodeId(data_type)) => Builtin::of(data_type, read[1].value.as_ref())
+                .map(|builtin| InputType { builtin, data_type: NodeId::clone(data_type) })
+                .ok_or_else(|| "no tag has its type".to_owned()),
             _ => Err(format!("the server reports {}", read[0].status().sub_code())),
         })
     }
 
-    async fn write(&mut self, position: usize, tag: &TagSpec, value: &Value, permit: &Arc<SendPermit>) -> Result<StatusCode, WriteError> {
+    /// The session is still usable after the inner error.
+    async fn write(
+        &mut self,
+        position: usize,
+        tag: &TagSpec,
+        value: &Value,
+        permit: &Arc<SendPermit>,
+    ) -> Result<Result<Delivery, WriteError>, WriteError> {
         let unknown = |reason: String| variable::unencodable(tag, &reason);
         let node_id = self.nodes[position].clone().map_err(unknown)?;
         let method = tag.source.variable().and_then(|source| source.method.as_deref());
@@ -115,26 +138,36 @@ impl OpenSession {
         }
         let session = Arc::clone(&self.connection.session);
         if let Some(method_id) = method {
-            let call = CallMethodRequest { object_id: node_id, method_id, input_arguments: Some(variant.into_iter().collect()) };
-            let result = self.connection.guarded(session.call_one(call), permit).await?;
-            let failure = outputs::failure(&self.output_names[&position], &result.output_arguments.unwrap_or_default());
-            let Some(failure) = failure.filter(|_| !result.status_code.is_bad()) else { return Ok(result.status_code) };
-            let message = format!("{} returned {failure}", tag.source);
-            return Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message }));
+            let request = CallMethodRequest { object_id: node_id, method_id, input_arguments: Some(variant.into_iter().collect()) };
+            let call = MethodCall { request, output_names: self.output_names[&position].clone(), name: tag.source.to_string() };
+            return Ok(match tag.action.as_ref().and_then(|action| action.timeout) {
+                Some(timeout) => self.start_long_call(call, timeout, permit).await,
+                None => call.run(&mut self.connection, permit).await?.map(|json| Delivery::Step(ActionReply::Returned(json))),
+            });
         }
         // Many PLCs refuse a write that has a time or a status.
         let value = DataValue { value: variant, ..DataValue::null() };
         let write = [WriteValue { node_id, attribute_id: AttributeId::Value as u32, value, ..WriteValue::default() }];
         let statuses = self.connection.guarded(session.write(&write), permit).await?;
-        statuses.first().copied().ok_or_else(|| WriteError::MayHaveReached(DriverError::protocol("the response has no result")))
+        let status = statuses.first().ok_or_else(|| WriteError::MayHaveReached(DriverError::protocol("the response has no result")))?;
+        Ok(value::check_status(&tag.source.to_string(), *status).map(|()| Delivery::Confirmed))
+    }
+
+    async fn start_long_call(&mut self, call: MethodCall, timeout: Duration, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+        let (link, login) = self.server.clone();
+        let connection = Connection::open_for_call(&link, login, self.connection.wait, timeout).await.map_err(|error| {
+            let message = format!("{} was not called, because a method with a timeout needs a session of its own: {error}", call.name);
+            WriteError::Refused(DriverError::Refused { narrower_may_work: false, message })
+        })?;
+        call.start(connection, timeout, permit).await
     }
 }
 
-/// Returns whether a bad status leaves it open whether the device has acted. A server that is a gateway reports its own link's failures so.
-fn is_inconclusive(status: StatusCode) -> bool {
-    [StatusCode::BadTimeout, StatusCode::BadCommunicationError, StatusCode::BadNoCommunication]
-        .iter()
-        .any(|open| open.sub_code() == status.sub_code())
+/// Returns the codes of a node's own states, or else those of its type.
+async fn defined_codes(connection: &mut Connection, node: &NodeId, input: &InputType) -> Result<Vec<i64>, DriverError> {
+    let own = listed_states(connection, node).await?;
+    let states = if own.is_empty() { states_of_type(connection, input.builtin, &input.data_type).await? } else { own };
+    Ok(states.into_iter().map(|(code, _)| code).collect())
 }
 
 impl Driver for OpcUaDriver {
@@ -154,13 +187,15 @@ impl Driver for OpcUaDriver {
         self.close();
         let certificate = self.protocols.secret(self.options.certificate.as_ref()).await?;
         let password = self.protocols.secret(self.options.password.as_ref()).await?.unwrap_or_default();
-        let connection =
-            Connection::open(&self.link, Login { options: self.options.clone(), certificate, password }, self.tags.timeout_max()).await?;
+        let login = Login { options: self.options.clone(), certificate, password };
+        let connection = Connection::open(&self.link, login.clone(), self.tags.timeout_max()).await?;
         let subscription = Subscription::new(&self.tags);
         let mut session = OpenSession {
             connection,
+            server: (self.link.clone(), login),
             nodes: vec![],
             write_types: BTreeMap::new(),
+            codes: BTreeMap::new(),
             output_names: BTreeMap::new(),
             subscription,
             abnormal_state: None,
@@ -209,19 +244,13 @@ impl Driver for OpcUaDriver {
         let position = self.tags.position(request.device, request.tag);
         let tag = &self.tags.all[position].0;
         let outcome = session.write(position, tag, &request.value, permit).await;
-        if outcome.as_ref().is_ok_and(StatusCode::is_bad) {
+        if !matches!(outcome, Ok(Ok(_))) {
             // A new program in the PLC may have changed the type.
             session.write_types.remove(&position);
+            session.codes.remove(&position);
         }
         self.session = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(session);
-        let status = outcome?;
-        let message = format!("the server refused {} with {}", tag.source, status.sub_code());
-        match status.is_bad() {
-            false if status.is_uncertain() => Err(WriteError::MayHaveReached(DriverError::Refused { narrower_may_work: false, message })),
-            false => Ok(Delivery::Confirmed),
-            true if is_inconclusive(status) => Err(WriteError::MayHaveReached(DriverError::timeout(message))),
-            true => Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message })),
-        }
+        outcome?
     }
 
     async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
@@ -239,6 +268,7 @@ impl Driver for OpcUaDriver {
         let Some(mut session) = old.session.take() else { return Ok(()) };
         session.connection.wait = self.tags.timeout_max();
         session.write_types.clear();
+        session.codes.clear();
         session.output_names.clear();
         session.resolve_nodes(&self.tags);
         session.subscription.replace_tags(&mut session.connection, &self.tags, &self.tags.kept_positions(&old.tags, unchanged)).await?;

@@ -5,10 +5,12 @@
 //!                          │                   ├── responses.rs    keeps the connection if decode.rs cannot decode a response
 //!                          │                   └── certificate.rs  the client's certificate, and the server's fingerprint
 //!                          ├── subscription.rs                     the monitors, and their failures
+//!                          ├── method.rs, metadata.rs              calls of methods; types, states and arguments
 //!                          └── value.rs, node_id.rs                variants <-> values, text <-> node ids      (pure)
 //! ```
 //!
-//! The library runs no task of its own: the bus polls its event loop. It never reconnects, and so never repeats a request.
+//! The library runs no task of its own: the bus polls its event loop, and a command polls that of its long method.
+//! It never reconnects, and so never repeats a request.
 
 mod browse;
 mod certificate;
@@ -16,6 +18,8 @@ mod connection;
 mod decode;
 pub(crate) mod descriptor;
 mod driver;
+mod metadata;
+mod method;
 mod node_id;
 mod outputs;
 mod responses;

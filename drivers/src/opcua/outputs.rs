@@ -1,6 +1,11 @@
-//! Decides whether the output arguments of a method report a failure. OPC UA leaves their meaning open, so their names decide. Does no I/O.
+//! Converts the output arguments of a method to its result, and decides whether they report a failure. OPC UA leaves their meaning open, so
+//! their names decide. Does no I/O.
 
+use super::value::scalar;
+use labkeeper_model::Value;
 use opcua::types::Variant;
+use serde_json::Value as Json;
+use std::collections::BTreeSet;
 
 /// The names of an output that is true or not 0 after a failure. PLCopen function blocks use `Error` and `ErrorID`.
 const FAILURE_NAMES: [&str; 7] = ["error", "err", "errorid", "errorcode", "fault", "failed", "failure"];
@@ -28,6 +33,31 @@ pub(super) fn failure(names: &[String], outputs: &[Variant]) -> Option<String> {
     })
 }
 
+/// Returns a single output as JSON. Several become an object, or a list if they lack distinct names. No outputs give an empty text.
+pub(super) fn to_json(names: &[String], outputs: &[Variant]) -> String {
+    let distinct: BTreeSet<&String> = names.iter().filter(|name| !name.is_empty()).collect();
+    let values = outputs.iter().map(json);
+    match outputs {
+        [] => String::new(),
+        [only] => json(only).to_string(),
+        _ if [names.len(), distinct.len()] == [outputs.len(); 2] => Json::Object(names.iter().cloned().zip(values).collect()).to_string(),
+        _ => Json::Array(values.collect()).to_string(),
+    }
+}
+
+fn json(output: &Variant) -> Json {
+    match (output, scalar(output)) {
+        (_, Some(Value::Bool(flag))) => flag.into(),
+        (_, Some(Value::I64(number))) => number.into(),
+        (_, Some(Value::U64(number))) => number.into(),
+        (_, Some(Value::F64(number))) => number.into(),
+        (_, Some(Value::Text(text))) => text.into(),
+        (Variant::Array(array), _) => Json::Array(array.values.iter().map(json).collect()),
+        (Variant::StatusCode(status), _) => status.to_string().into(),
+        _ => Json::Null,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -41,5 +71,12 @@ mod tests {
         assert_eq!(judge("bError", &[true.into()]).as_deref(), Some("bError = true"));
         assert_eq!(judge("bError", &[false.into()]), None);
         assert_eq!(judge("Default,Error,Count", &[true.into(), 0.5_f64.into(), 3_u16.into()]), None);
+    }
+
+    #[test]
+    fn outputs_become_a_value_an_object_or_a_list() {
+        let (names, outputs) = (["Mass", "Unit"].map(str::to_owned), [Variant::from(0.1_f32), Variant::from("g")]);
+        assert_eq!([0, 1, 2].map(|count| to_json(&names[..count], &outputs[..count])), ["", "0.1", r#"{"Mass":0.1,"Unit":"g"}"#]);
+        assert_eq!(to_json(&[], &outputs), r#"[0.1,"g"]"#);
     }
 }

@@ -25,7 +25,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::tcp::OwnedReadHalf;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio_util::codec::Decoder as _;
 
 /// The bytes that the library has received, and that have not been handled here yet.
@@ -71,6 +71,11 @@ pub(super) struct TolerantTransport<T> {
     /// Produces the same request ids as the library's own buffer, which does not reveal them.
     ids: SendBuffer,
     sent: BTreeMap<u32, Pending>,
+    /// Whether the request that was passed on last is a method call.
+    is_call_queued: bool,
+    /// Whether the request that the library has taken last is a method call.
+    is_call_taken: bool,
+    call_sent: Arc<Notify>,
 }
 
 impl<T> TolerantTransport<T> {
@@ -80,6 +85,7 @@ impl<T> TolerantTransport<T> {
         requests: RequestRecv,
         to_inner: RequestSend,
         copy: ReceivedCopy,
+        call_sent: Arc<Notify>,
     ) -> Self {
         Self {
             inner,
@@ -90,10 +96,14 @@ impl<T> TolerantTransport<T> {
             queued: VecDeque::new(),
             ids: SendBuffer::new(0, 0, 0, false),
             sent: BTreeMap::new(),
+            is_call_queued: false,
+            is_call_taken: false,
+            call_sent,
         }
     }
 
     fn forward(&mut self, mut message: OutgoingMessage) {
+        self.is_call_queued = matches!(message.request, RequestMessage::Call(_));
         let callback = if matches!(message.request, RequestMessage::OpenSecureChannel(_)) { None } else { message.callback.take() };
         self.queued.push_back(callback.map(|callback| Pending { callback, deadline: message.deadline, body: vec![] }));
         // Ignore the error: there is room, so the connection has ended, which the next poll reports.
@@ -104,6 +114,7 @@ impl<T> TolerantTransport<T> {
     fn follow(&mut self, step: &TransportPollResult) -> Result<(), StatusCode> {
         match step {
             TransportPollResult::OutgoingMessage => {
+                self.is_call_taken = self.is_call_queued;
                 let id = self.ids.next_request_id();
                 self.sent.extend(self.queued.pop_front().flatten().map(|pending| (id, pending)));
             }
@@ -115,6 +126,8 @@ impl<T> TolerantTransport<T> {
                 let chunk = self.next_chunk().ok_or(StatusCode::BadUnexpectedError)?;
                 self.handle_chunk(chunk).map_err(|error| error.status())?;
             }
+            // A call is one small chunk, which the socket of an idle session accepts as a whole.
+            TransportPollResult::OutgoingMessageSent if self.is_call_taken => self.call_sent.notify_one(),
             TransportPollResult::OutgoingMessageSent => {}
             TransportPollResult::Closed(status) => return Err(*status),
         }

@@ -15,12 +15,12 @@ use parking_lot::Mutex;
 use std::future::ready;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWrite;
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_util::codec::FramedRead;
 
 /// Holds the permit from the moment that a write is handed to the library until its response has arrived.
@@ -60,12 +60,26 @@ impl AsyncWrite for GuardedWriter {
 pub(super) struct OpenStream {
     stream: Arc<Mutex<Option<TcpStream>>>,
     url: String,
+    channel: Arc<OnceLock<Arc<SecureChannelState>>>,
     pub permit: PermitSlot,
+    /// Notified when the socket has accepted a method call.
+    pub call_sent: Arc<Notify>,
 }
 
 impl OpenStream {
     pub(super) fn new(stream: TcpStream, url: String) -> Self {
-        Self { stream: Arc::new(Mutex::new(Some(stream))), url, permit: PermitSlot::default() }
+        Self {
+            stream: Arc::new(Mutex::new(Some(stream))),
+            url,
+            channel: Arc::default(),
+            permit: PermitSlot::default(),
+            call_sent: Arc::default(),
+        }
+    }
+
+    /// Returns whether the next request has to wait for a renewal of the secure channel.
+    pub(super) fn needs_renewal(&self) -> bool {
+        self.channel.get().is_some_and(|channel| channel.secure_channel().read().should_renew_security_token())
     }
 }
 
@@ -78,6 +92,7 @@ impl Connector for OpenStream {
         requests: RequestRecv,
         config: TransportConfiguration,
     ) -> Result<Self::Transport, Error> {
+        self.channel.get_or_init(|| Arc::clone(&channel));
         let copy = ReceivedCopy::default();
         let take = |url, options| {
             let halves = self.stream.lock().take().map(TcpStream::into_split);
@@ -93,7 +108,7 @@ impl Connector for OpenStream {
         // Requests are passed on one at a time.
         let (to_inner, forwarded) = mpsc::channel(1);
         let inner = StreamConnector::new(take, self.url.clone()).connect(Arc::clone(&channel), forwarded, config).await?;
-        Ok(TolerantTransport::new(inner, channel, requests, to_inner, copy))
+        Ok(TolerantTransport::new(inner, channel, requests, to_inner, copy, Arc::clone(&self.call_sent)))
     }
 
     fn default_endpoint(&self) -> EndpointDescription {

@@ -1,10 +1,10 @@
 //! Converts the values of OPC UA to readings, and setpoints to values of a node's own type. Does no I/O.
 
-use crate::driver::{Reading, WriteError};
+use crate::driver::{DriverError, Reading, WriteError};
 use crate::variable;
 use labkeeper_model::site::{ElementType, TagSpec, ValueType};
 use labkeeper_model::{BadReason, Timestamp, Value};
-use opcua::types::{DataValue, Identifier, NodeId, SubStatusCode, Variant};
+use opcua::types::{DataValue, Identifier, NodeId, StatusCode, SubStatusCode, Variant};
 
 /// The built-in types that a tag can have. Their numbers are the ids of their data types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,4 +171,22 @@ pub(super) fn reading(tag: &TagSpec, value: &DataValue) -> Reading {
         },
     };
     if status.is_uncertain() { variable::uncertain(reading, reported("")) } else { reading }
+}
+
+/// Returns whether a bad status leaves it open whether the device has acted. A server that is a gateway reports its own link's failures so.
+fn is_inconclusive(status: StatusCode) -> bool {
+    [StatusCode::BadTimeout, StatusCode::BadCommunicationError, StatusCode::BadNoCommunication]
+        .iter()
+        .any(|open| open.sub_code() == status.sub_code())
+}
+
+/// Interprets the status of a write or a call.
+pub(super) fn check_status(target: &str, status: StatusCode) -> Result<(), WriteError> {
+    let message = format!("the server refused {target} with {}", status.sub_code());
+    match status.is_bad() {
+        false if status.is_uncertain() => Err(WriteError::MayHaveReached(DriverError::Refused { narrower_may_work: false, message })),
+        false => Ok(()),
+        true if is_inconclusive(status) => Err(WriteError::MayHaveReached(DriverError::timeout(message))),
+        true => Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message })),
+    }
 }

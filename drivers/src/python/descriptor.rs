@@ -25,6 +25,7 @@ impl Descriptor for Python {
             // A class may send anything when it is opened or read.
             allows_other_connections: false,
             has_action_steps: true,
+            has_action_results: true,
             is_program: PROGRAM_TAGS.iter().all(|tag| device.tags.contains_key(*tag)),
             ..Capabilities::of_instrument(device)
         }

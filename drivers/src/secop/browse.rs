@@ -24,6 +24,10 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             accessible.describe(DataInfo(&accessible.json["datainfo"]), String::new(), &mut catalog);
         }
     }
+    if members(modules).any(|(module, _)| parameters.has(module, "pollinterval")) {
+        let warning = "it stays good if the node's own polling hangs; give max_age to the values that alarms or interlocks read";
+        catalog.warnings.push(("*:value".to_owned(), warning.to_owned()));
+    }
     Ok(catalog)
 }
 
@@ -98,7 +102,7 @@ impl Accessible<'_> {
         let source = VariableSource { command: Some(specifier.to_owned()), ..VariableSource::default() };
         let flag = serde_json::json!({ "type": "bool" });
         let tag = self.scalar(if argument.0.is_null() { DataInfo(&flag) } else { argument }, source, Access::Write)?;
-        Some(TagSpec { action: Some(ActionSpec::default()), ..tag })
+        Some(TagSpec { action: Some(ActionSpec { needs_value: !argument.0.is_null(), ..ActionSpec::default() }), ..tag })
     }
 
     fn parameter(&self, info: DataInfo<'_>, specifier: &str, pointer: &str) -> Option<TagSpec> {

@@ -83,6 +83,20 @@ impl<'j> DataInfo<'j> {
         }
     }
 
+    /// Returns why the type does not allow an encoded value. Not every node checks its own limits and states.
+    pub(super) fn violation(self, encoded: &Json) -> Option<String> {
+        let number = encoded.as_f64()?;
+        if self.kind() == "enum" {
+            let is_defined = self.0["members"].as_object()?.values().any(|code| code.as_f64() == Some(number));
+            return (!is_defined).then(|| format!("the node defines no state {number}; use one of its states"));
+        }
+        let (Limits { min, max }, number) = (self.range()?, self.scale(number));
+        if number < min {
+            return Some(format!("the node's minimum is {min}; use a larger value"));
+        }
+        (number > max).then(|| format!("the node's maximum is {max}; use a smaller value"))
+    }
+
     /// Converts a value of [`Self::value_type`] for sending.
     pub(super) fn encode(self, value: Value) -> Json {
         match (value, self.step()) {
@@ -108,6 +122,15 @@ mod tests {
         let info = json!({"type": "tuple", "members": [{"type": "enum"}, {"type": "struct", "members": {"a/b": {"type": "array", "members": {"type": "int"}}}}]});
         let kinds = ["", "/0", "/1/a~1b/7", "/2", "/0/0", "/1/a~1b/x"].map(|pointer| DataInfo(&info).at(pointer).map(DataInfo::kind));
         assert_eq!(kinds, [Some("tuple"), Some("enum"), Some("int"), None, None, None]);
+    }
+
+    #[test]
+    fn one_sided_limits_and_states_are_enforced() {
+        let allowed = |info: Json| [-5, 0, 7].map(|number: i32| DataInfo(&info).violation(&number.into()).is_none());
+        assert_eq!(allowed(json!({"type": "double", "min": 0})), [false, true, true]);
+        assert_eq!(allowed(json!({"type": "scaled", "scale": 0.1, "max": 6})), [true, true, false]);
+        assert_eq!(allowed(json!({"type": "enum", "members": {"off": 0, "on": 9}})), [false, true, false]);
+        assert_eq!(allowed(json!({"type": "double"})), [true; 3]);
     }
 
     proptest! {

@@ -1,7 +1,7 @@
 //! The SECoP driver, for the devices of one segment at one address.
 
 use super::connection::{Connection, HANDSHAKE_TIMEOUT};
-use super::parameters::Parameters;
+use super::parameters::{Parameters, REPLY_TIMEOUT_MAX};
 use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{
     Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, Shortfall, TransientCause, WriteError, WriteRequest,
@@ -66,7 +66,9 @@ impl SecopDriver {
     /// Sends a `change` or a `do`, and interprets the reply.
     async fn send(&mut self, device: usize, (action, line): (&str, &str), specifier: &str, permit: &SendPermit) -> Result<(), WriteError> {
         // Take the connection out, so that an error or a dropped future closes it.
-        let (mut connection, wait) = (self.connection.take().ok_or_else(not_connected)?, self.tags.timeouts[device]);
+        let mut connection = self.connection.take().ok_or_else(not_connected)?;
+        // A change may wait for slow hardware. Pings keep the device's timeout, so that a dead node is noticed early.
+        let wait = self.tags.timeouts[device].max(connection.parameters.reply_timeout());
         let keep = |parameters: &Parameters, updated: &str| {
             for &position in self.readers.get(updated).into_iter().flatten() {
                 let ((device, tag), (spec, _)) = (self.tags.locate(position), &self.tags.all[position]);
@@ -110,8 +112,8 @@ impl Driver for SecopDriver {
     }
 
     fn extra_timeout(&self) -> Duration {
-        // This also covers the `go` after a target.
-        HANDSHAKE_TIMEOUT.max(self.tags.timeout_max())
+        // The two replies are those to a target and to its `go`.
+        HANDSHAKE_TIMEOUT.max(self.tags.timeout_max()) + 2 * REPLY_TIMEOUT_MAX
     }
 
     async fn connect(&mut self) -> Result<(), DriverError> {

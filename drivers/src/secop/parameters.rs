@@ -17,7 +17,12 @@ use labkeeper_model::site::{TagSpec, ValueType};
 use labkeeper_model::{BadReason, Timestamp, Value};
 use serde_json::Value as Json;
 use std::collections::HashMap;
+use std::time::Duration;
 
+/// The standard's default for the time within which a node replies.
+const REPLY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+/// The longest such time that a node may state. A safe value can wait behind a request, so a longer one needs the device's `timeout`.
+pub(super) const REPLY_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 const IDLE_MIN: u64 = 100;
 const BUSY: std::ops::RangeInclusive<u64> = 300..=389;
 const ERROR_MIN: u64 = 400;
@@ -49,6 +54,12 @@ pub(super) fn error_report(data: &str) -> (String, String) {
 impl Parameters {
     pub(super) fn new(description: Json) -> Self {
         Self { description, reports: HashMap::new() }
+    }
+
+    /// Returns the time within which the node promises to reply.
+    pub(super) fn reply_timeout(&self) -> Duration {
+        let stated = self.description["timeout"].as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        stated.unwrap_or(REPLY_TIMEOUT_DEFAULT).min(REPLY_TIMEOUT_MAX)
     }
 
     /// Returns the description of `module:accessible`.
@@ -210,6 +221,11 @@ impl Parameters {
             return Ok((action, format!("{action} {specifier}\n")));
         }
         let value_type = info.value_type().ok_or_else(|| variable::unencodable(tag, &format!("it takes a {:.40}", info.kind())))?;
-        Ok((action, format!("{action} {specifier} {}\n", ascii_json(&info.encode(variable::raw_value(tag, value, value_type)?)))))
+        let encoded = info.encode(variable::raw_value(tag, value, value_type)?);
+        // Only the node may refuse a safe value.
+        if let Some(reason) = info.violation(&encoded).filter(|_| !tag.is_safe(value)) {
+            return Err(variable::unencodable(tag, &reason));
+        }
+        Ok((action, format!("{action} {specifier} {}\n", ascii_json(&encoded))))
     }
 }

@@ -203,8 +203,10 @@ impl Stop {
             machine.recent_commands().take(RECENT_MAX).find(|record| record.tag == self.tag && record.dispatched_epoch.is_some()).cloned()
         };
         let latest = self.services.cluster.read(find);
-        let is_long = self.spec(&self.tag)?.1.action.as_ref().is_some_and(|action| action.timeout.is_some());
-        if !is_long && latest.as_ref().is_some_and(|record| matches!(record.state(), CommandState::Written | CommandState::Unknown)) {
+        let (device, spec) = self.spec(&self.tag)?;
+        let can_be_stopped = capabilities(device).has_action_steps && spec.action.as_ref().is_some_and(|action| action.timeout.is_some());
+        if !can_be_stopped && latest.as_ref().is_some_and(|record| matches!(record.state(), CommandState::Written | CommandState::Unknown))
+        {
             return Err(Failed("no command is waiting any more, but an action that was sent cannot be stopped".into()));
         }
         let stopped = latest.filter(|record| record.call.stop_requested_by.is_some());

@@ -11,6 +11,7 @@ from asyncua.crypto.permission_rules import User, UserRole
 from asyncua.crypto.uacrypto import der_from_x509
 from asyncua.server.internal_session import InternalSession
 from asyncua_faults import add_faults
+from asyncua_methods import add_balance, slow_down_renewals
 
 options = json.loads(sys.argv[1])
 Type = ua.VariantType
@@ -114,6 +115,10 @@ async def main():
     service.write = strict_write
     if options.get("faults"):
         await add_faults(server, plc, nodes)
+    if options.get("balance"):
+        await add_balance(server, index)
+    if options.get("slow_renewals"):
+        slow_down_renewals(nodes["count"])
     async with server:
         await asyncio.Future()
 

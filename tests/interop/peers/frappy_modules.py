@@ -1,5 +1,7 @@
 """The modules of a SECoP node of frappy."""
 
+import time
+
 from frappy.core import BUSY, DISABLED, ERROR, IDLE, Command, Drivable, Parameter, Readable
 from frappy.datatypes import ArrayOf, BoolType, EnumType, FloatRange, IntRange, ScaledInteger, StatusType, StringType
 from frappy.errors import HardwareError, IsBusyError
@@ -74,6 +76,11 @@ class Stage(Drivable):
     def go(self):
         """Starts the move"""
         self.value = min(self.target, 5)
+
+    @Command(FloatRange(min=0))
+    def dwell(self, seconds: float) -> None:
+        """Replies late"""
+        time.sleep(seconds)
 
     @Command(result=BoolType())
     def home(self):

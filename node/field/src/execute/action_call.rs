@@ -1,4 +1,4 @@
-//! Calls the method of a Python driver for an action, and runs a long action step by step.
+//! Calls the method behind an action, and reports its result. A long action of a Python driver runs step by step.
 //!
 //! ```text
 //!   start ──► yielded ── resume ──► yielded ── resume ──► returned
@@ -12,15 +12,15 @@ use super::action_runner::has_committed_intent;
 use super::runner::{Runner, WAITS_AFTER_OUTAGE, failure_event, may_execute};
 use crate::segment::reconfigure::is_unchanged;
 use labkeeper_drivers::capabilities;
-use labkeeper_drivers::driver::{ActionReply, ActionStep, Delivery, NotSentReason, WriteError};
+use labkeeper_drivers::driver::{ActionReply, ActionStep, Delivery, NotSentReason, RunningCall, WriteError};
 use labkeeper_host::clock;
-use labkeeper_machine::{CommandReport, FeatureLevel, Machine};
+use labkeeper_machine::{ACTION_JSON_BYTES_MAX, CommandReport, FeatureLevel, Machine};
 use labkeeper_model::{CommandState, Value};
 use labkeeper_ownership::action::{ActionJob, CallEnd, Next};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The shortest time between two progress reports. Each report is an entry in every node's log.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
@@ -28,10 +28,12 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 const STEP_RETRY_MAX: Duration = Duration::from_secs(10);
 /// The delay before a step that was not sent is tried again. The bus has its own backoff.
 const STEP_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How often a running call looks for a handover. It is small against the 1.5 s that a handover waits for commands.
+const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Runner {
-    pub(super) fn is_python_device(&self) -> bool {
-        self.segment.site.tag(&self.record.tag).is_some_and(|(device, _)| capabilities(device).has_action_steps)
+    pub(super) fn has_action_results(&self) -> bool {
+        self.segment.site.tag(&self.record.tag).is_some_and(|(device, _)| capabilities(device).has_action_results)
     }
 
     /// Runs the action's method to its end, and returns the job's next step.
@@ -63,6 +65,11 @@ impl Runner {
         let end = loop {
             let progress = match reply {
                 ActionReply::Yielded(progress) => progress,
+                ActionReply::Returned(result) if result.len() > ACTION_JSON_BYTES_MAX => {
+                    return CallEnd::Returned(
+                        self.storable(format!("\"the result is not stored, because it exceeds {ACTION_JSON_BYTES_MAX} bytes\"")),
+                    );
+                }
                 ActionReply::Returned(result) => return CallEnd::Returned(self.storable(result)),
                 ActionReply::Interrupted(reason) => return CallEnd::Interrupted(reason),
             };
@@ -100,11 +107,27 @@ impl Runner {
         if elapsed >= timeout {
             return Some(CallEnd::Interrupted(format!("it was stopped after its timeout of {timeout:?}")));
         }
+        self.withdrawal().map(|cause| CallEnd::Interrupted(format!("it was stopped because {cause}")))
+    }
+
+    /// Waits for a call that cannot be stopped.
+    async fn wait_for_result(&self, RunningCall(mut call): RunningCall) -> Result<ActionReply, WriteError> {
+        loop {
+            if let Ok(result) = timeout(HANDOVER_CHECK_INTERVAL, &mut call).await {
+                return result.map(ActionReply::Returned);
+            }
+            if let Some(cause) = self.withdrawal() {
+                return Ok(ActionReply::Interrupted(format!("it may still be running, but its result is lost because {cause}")));
+            }
+        }
+    }
+
+    /// Returns why this node must not continue the action.
+    fn withdrawal(&self) -> Option<&'static str> {
         (!self.should_continue()).then(|| {
             let is_changed =
                 self.segment.context.cluster.read(|machine| !is_unchanged(&self.segment.site, machine.site(), self.device.as_str()));
-            let cause = if is_changed { "its device was reconfigured" } else { "its segment was handed over" };
-            CallEnd::Interrupted(format!("it was stopped because {cause}"))
+            if is_changed { "its device was reconfigured" } else { "its segment was handed over" }
         })
     }
 
@@ -150,8 +173,12 @@ impl Runner {
             self.step_condition(value.clone(), matches!(step, ActionStep::Start(_))),
         );
         let receipt = handle.write_step(&self.device, &self.tag, value.clone(), Some(step), condition).await?;
-        // The runtime of version 0.2 only confirms an action.
-        Ok(if let Delivery::Step(reply) = receipt.delivery { reply } else { ActionReply::Returned(String::new()) })
+        match receipt.delivery {
+            Delivery::Step(reply) => Ok(reply),
+            Delivery::Running(call) => self.wait_for_result(call).await,
+            // An action on a variable is only confirmed. So is each action in the Python runtime of version 0.2.
+            Delivery::Confirmed | Delivery::Forwarded => Ok(ActionReply::Returned(String::new())),
+        }
     }
 
     /// Returns the command's own condition for a step. The bus decides to which of the step's sends it applies.

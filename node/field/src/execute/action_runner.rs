@@ -58,7 +58,7 @@ impl Runner {
                     self.read_after(&mut action, probe.as_ref(), Duration::ZERO).await
                 }
                 Next::Verify(pause) => self.read_after(&mut action, readback.as_ref(), pause).await,
-                Next::Write(pause) if self.is_python_device() => {
+                Next::Write(pause) if self.has_action_results() => {
                     sleep_unless_zero(pause).await;
                     self.call_method(&mut action).await
                 }

@@ -71,7 +71,7 @@ pub struct ActionSpec {
     pub probe: Option<Name>,
     /// The longest time from a write until the `probe` counter has counted it. `None` means [`Self::WITHIN_DEFAULT`].
     pub within: Option<Duration>,
-    /// How long the method of a Python driver may run. `None` means the device's timeout.
+    /// How long the method of a Python driver or an OPC UA server may run. `None` means the device's timeout.
     pub timeout: Option<Duration>,
     /// The parameter names of the method of a Python driver, in order.
     pub parameters: Vec<String>,

@@ -87,6 +87,7 @@ fn remaining_key(device: &DeviceSpec) -> Option<String> {
                 ("done", tag.done.is_some()),
                 ("bit", tag.source.variable().is_some_and(|source| source.bit.is_some())),
                 ("action.needs_value", tag.action.as_ref().is_some_and(|action| action.needs_value)),
+                ("action.timeout", tag.source.variable().is_some() && tag.action.as_ref().is_some_and(|action| action.timeout.is_some())),
                 ("max_age", tag.max_age.is_some()),
                 ("setpoint_alarm", !tag.setpoint_alarm),
                 ("measure_needs_operate", tag.measure_needs_operate),

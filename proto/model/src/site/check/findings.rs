@@ -13,6 +13,8 @@ const TEXT_LEN_MAX: usize = 2_000;
 pub(super) struct Findings {
     problems: Vec<Problem>,
     path: Vec<String>,
+    /// Whether the feature level allows a timeout for an OPC UA method.
+    pub(super) allows_method_timeouts: bool,
 }
 
 impl Findings {

@@ -1,7 +1,7 @@
 //! Validates groups, conditions, interlocks, actions, selections and ramps. `labkeeper-expression` validates their expressions.
 
 use super::Findings;
-use crate::site::{ActionSpec, DriverKind, InterlockSpec, SiteSpec, TagSpec};
+use crate::site::{ActionSpec, DriverKind, Fencing, InterlockSpec, SiteSpec, TagSpec};
 use crate::{Name, TagPath};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -97,7 +97,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
         if let Some(within) = action.within.filter(|within| *within > WITHIN_MAX) {
             findings.error(&["action", "within"], format!("{within:?} is longer than {WITHIN_MAX:?}"), "choose a shorter time");
         }
-        check_method(findings, device, action);
+        check_method(findings, device, tag, action);
     }
     if tag.two_person && tag.select.is_none() {
         findings.error(&["two_person"], "the second person countersigns a selection, and the tag has none".into(), "add select = \"2m\"");
@@ -120,9 +120,15 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
     }
 }
 
-/// Validates the keys of an action that describe the method of a Python driver.
-fn check_method(findings: &mut Findings, device: &super::DeviceSpec, action: &ActionSpec) {
-    if device.driver != DriverKind::Python && (action.timeout.is_some() || !action.parameters.is_empty()) {
+/// Validates the keys of an action that describe the method of a Python driver or an OPC UA server.
+fn check_method(findings: &mut Findings, device: &super::DeviceSpec, tag: &TagSpec, action: &ActionSpec) {
+    let is_server_method = tag.source.variable().is_some_and(|source| source.method.is_some());
+    if findings.allows_method_timeouts && is_server_method && action.parameters.is_empty() {
+        if action.timeout.is_some() && matches!(device.fencing, Fencing::Gate { .. }) {
+            let message = "a method with a timeout needs a second connection, and a gate allows only one".into();
+            findings.error(&["action", "timeout"], message, "raise the device's timeout instead");
+        }
+    } else if device.driver != DriverKind::Python && (action.timeout.is_some() || !action.parameters.is_empty()) {
         findings.error(&["action"], "only the actions of Python drivers have a timeout or parameters".into(), "remove these keys");
     }
     if let Some(timeout) = action.timeout.filter(|timeout| timeout.is_zero() || *timeout > ACTION_TIMEOUT_MAX) {

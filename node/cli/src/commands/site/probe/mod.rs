@@ -32,7 +32,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The address schemes, each with its driver and its default port.
-const SCHEMES: [(&str, DriverKind, Option<u16>); 9] = [
+const SCHEMES: [(&str, DriverKind, Option<u16>); 10] = [
     ("modbus-tcp", DriverKind::ModbusTcp, Some(502)),
     ("modbus-rtu", DriverKind::ModbusRtu, None),
     ("scpi", DriverKind::Scpi, Some(5025)),
@@ -41,6 +41,7 @@ const SCHEMES: [(&str, DriverKind, Option<u16>); 9] = [
     ("mqtts", DriverKind::Mqtt, Some(8883)),
     ("epics", DriverKind::Epics, Some(5064)),
     ("opcua", DriverKind::OpcUa, Some(4840)),
+    ("opc.tcp", DriverKind::OpcUa, Some(4840)),
     ("secop", DriverKind::Secop, Some(10767)),
 ];
 
@@ -56,7 +57,7 @@ pub(crate) enum DeviceCommand {
 /// Arguments of `probe`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProbeArgs {
-    /// HOST:PORT of a Modbus TCP device; for other protocols, prefix it with modbus-rtu://, scpi://, line://, mqtt://, mqtts://, epics://, opcua:// or secop://
+    /// HOST:PORT of a Modbus TCP device; for other protocols, prefix it with modbus-rtu://, scpi://, line://, mqtt://, mqtts://, epics://, opcua://, opc.tcp:// or secop://
     #[arg(value_parser = DeviceAddress::parse)]
     address: DeviceAddress,
     /// Register ranges such as holding:0..20 (inclusive), queries such as '*IDN?', a topic filter such as 'weather/#', PV names, OPC UA nodes or SECoP modules
@@ -109,7 +110,8 @@ impl DeviceAddress {
         let known = SCHEMES.into_iter().find(|(name, ..)| scheme.eq_ignore_ascii_case(name));
         let (name, driver, port) =
             known.ok_or_else(|| format!("supported schemes: {}://", SCHEMES.map(|(name, ..)| name).join("://, ")))?;
-        let rest = rest.trim_end_matches('/');
+        // The OPC UA driver takes the path from the server's own list of endpoints.
+        let rest = rest.split_once('/').filter(|_| name.starts_with("opc")).map_or(rest.trim_end_matches('/'), |(host, _)| host);
         let host_port = port.filter(|_| !rest.contains(':')).map_or_else(|| rest.to_owned(), |port| format!("{rest}:{port}"));
         if !is_host_port(&host_port) {
             return Err("expected an address such as 10.1.0.41:502 or scpi://10.1.0.60:5025".into());
@@ -215,6 +217,7 @@ mod tests {
         assert_eq!(parse("oven"), Ok((DriverKind::ModbusTcp, "oven:502".into(), false)));
         assert_eq!(parse("SCPI://psu:23/"), Ok((DriverKind::Scpi, "psu:23".into(), false)));
         assert_eq!(parse("mqtts://broker"), Ok((DriverKind::Mqtt, "broker:8883".into(), true)));
+        assert_eq!(parse("opc.tcp://plc/UA/Server"), Ok((DriverKind::OpcUa, "plc:4840".into(), false)));
         for invalid in ["", "line://bath", "oven:x", "tango://a:1"] {
             assert!(parse(invalid).is_err(), "{invalid}");
         }

@@ -48,7 +48,7 @@ pub(crate) struct ZoneArgs {
 }
 
 impl ZoneArgs {
-    /// Returns the selected zone, or UTC if the command's result does not depend on one. Prints a note if the default is not the site's zone.
+    /// Returns the selected zone, or UTC if the result does not depend on one. Prints a note if the default is not the site's zone.
     pub(super) async fn select(&self, client: &ClientArgs, is_needed: bool) -> Result<TimeZone, CliError> {
         if !is_needed {
             return Ok(TimeZone::UTC);
