@@ -217,6 +217,9 @@ def _format_number(value: float, spec: str) -> str:
     text = format(value, spec)
     if spec.startswith("#.") and spec.endswith("g") and "e+" in text and abs(float(text)) < 1e6:
         return f"{value:.0f}"
+    # The default formats of widgets and readings keep all digits before the point, as the web UI does.
+    if spec in (".5g", ".7g") and "e+" in text and abs(value) < 1e12:
+        return f"{value:.1f}".removesuffix(".0")
     return text.removesuffix(".")
 
 

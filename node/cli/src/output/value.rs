@@ -36,17 +36,36 @@ pub(crate) fn to_json(value: Option<&Value>) -> serde_json::Value {
     }
 }
 
-/// Formats a value for display. Real numbers get six significant digits, which exceeds the precision of the sensors in use. Very small or
-/// large ones, such as pressures, get an exponent.
+/// Rounds to six significant digits. It keeps the first decimal of a large number, and the digits that resolve a fifth of `spread`, up to
+/// the 15 digits that a float has.
+///
+/// A number with at most 12 digits is not rounded, because a user or an instrument has sent these digits. Arithmetic leaves more.
+fn round_for_display(number: f64, spread: f64) -> f64 {
+    let with_digits = |digits: usize| format!("{number:.*e}", digits - 1).parse::<f64>().unwrap_or(number);
+    let fits_f32 = number.to_bits().trailing_zeros() >= f64::MANTISSA_DIGITS - f32::MANTISSA_DIGITS;
+    if !fits_f32 && with_digits(12).to_bits() == number.to_bits() {
+        return number;
+    }
+    let integer_digits = format!("{:.0}", number.abs()).len();
+    let digits = if integer_digits > 15 { 6 } else { (integer_digits + 1).clamp(6, 15) };
+    let is_close = |rounded: &f64| (rounded - number).abs() < spread / 10.0;
+    (digits..=15).map(with_digits).find(is_close).unwrap_or_else(|| with_digits(digits))
+}
+
+/// Formats a number of a series whose values differ by `spread`, which is 0 for a single number.
+#[must_use]
+pub(crate) fn number_to_text(number: f64, spread: f64) -> String {
+    let rounded = round_for_display(number, spread);
+    let size = rounded.abs();
+    if size != 0.0 && !(1e-3..1e9).contains(&size) { format!("{rounded:e}") } else { rounded.to_string() }
+}
+
+/// Formats a value for display. Very small or large real numbers, such as pressures, get an exponent.
 #[must_use]
 pub(crate) fn to_text(value: Option<&Value>) -> String {
     match value {
         None => "-".to_owned(),
-        Some(Value::F64(v)) if v.is_finite() => {
-            let rounded: f64 = format!("{v:.5e}").parse().unwrap_or(*v);
-            let size = rounded.abs();
-            if size != 0.0 && !(1e-3..1e9).contains(&size) { format!("{rounded:e}") } else { rounded.to_string() }
-        }
+        Some(Value::F64(v)) if v.is_finite() => number_to_text(*v, 0.0),
         Some(other) => other.to_string(),
     }
 }
@@ -126,14 +145,17 @@ mod tests {
     }
 
     #[test]
-    fn real_numbers_are_shown_with_six_significant_digits() {
+    fn real_numbers_are_shown_with_at_least_six_significant_digits() {
         let text = |v: f64| to_text(Some(&Value::F64(v)));
         assert_eq!(text(f64::from(12.3f32)), "12.3");
         assert_eq!(text(3.2e-7), "3.2e-7");
         assert_eq!(
             (text(0.0), text(-0.001), text(1013.25), text(123_456_789.0)),
-            ("0".into(), "-0.001".into(), "1013.25".into(), "123457000".into())
+            ("0".into(), "-0.001".into(), "1013.25".into(), "123456789".into())
         );
+        assert_eq!([10_000_014.8, 10.000_012, 6_834_682_610.9].map(text), ["10000014.8", "10.000012", "6.8346826109e9"]);
+        assert_eq!([0.1 + 0.2, 1.0 / 3.0, 1e8 / 3.0].map(text), ["0.3", "0.333333", "33333333.3"]);
+        assert_eq!(number_to_text(10.0 / 3.0, 1e-6), "3.3333333");
         assert_eq!(text(f64::NAN), "NaN");
     }
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from qtpy.QtGui import QColor
 from qtpy.QtWidgets import QGridLayout, QHeaderView, QLineEdit, QPushButton, QTreeWidget, QTreeWidgetItem, QWidget
 
-from ..types import Alarm
+from ..types import Alarm, _format_number
 from ._designer import FeedOrParent, feed_and_parent, qt_property
 from ._label import GREY, MessageLabel, as_tip
 
@@ -114,7 +114,9 @@ class AlarmList(QWidget):
 
 def message(alarm: Alarm) -> str:
     """Describes the alarm's cause. The site's text is in the present tense, also after the condition has ended."""
-    value = f"{alarm.value:.5g}" if isinstance(alarm.value, float) else "" if alarm.value is None else str(alarm.value).lower()
+    value = (
+        _format_number(alarm.value, ".5g") if isinstance(alarm.value, float) else "" if alarm.value is None else str(alarm.value).lower()
+    )
     text = alarm.text or (value and f"Last reported: {value} {alarm.unit}".rstrip())
     return text if alarm.active else f"Ended: {alarm.text}" if alarm.text else "Ended"
 

@@ -89,13 +89,15 @@ fn format_value(value: &Kind) -> String {
     }
 }
 
-/// Formats a number with about four significant digits. Very small and very large numbers, such as pressures, use scientific notation.
+/// Formats a number with at least four significant digits. Very small and very large numbers, such as pressures, use scientific notation.
 fn format_number(value: f64) -> String {
     let magnitude = value.abs();
     let text = match magnitude {
         _ if value.is_nan() => return "not a number".to_owned(),
         _ if magnitude.is_infinite() => "-∞".trim_start_matches(if value > 0.0 { "-" } else { "" }).to_owned(),
-        _ if magnitude != 0.0 && !(1e-2..1e6).contains(&magnitude) => format!("{value:.2e}"),
+        _ if magnitude != 0.0 && !(1e-2..1e12).contains(&magnitude) => format!("{value:.3e}"),
+        _ if (0.01..0.1).contains(&magnitude) => format!("{value:.5}"),
+        _ if (0.1..1.0).contains(&magnitude) => format!("{value:.4}"),
         _ => {
             let integer_digits = format!("{:.0}", magnitude.trunc()).len();
             format!("{value:.*}", 4usize.saturating_sub(integer_digits).max(1))
@@ -183,7 +185,8 @@ mod tests {
     #[test]
     fn number_format_matches_the_web_ui() {
         let texts = [-115.5, 0.0, 1013.25, 3.2e-7, 9.996, 2e6, f64::NEG_INFINITY].map(format_number);
-        assert_eq!(texts, ["−115.5", "0.000", "1013.2", "3.20e−7", "9.996", "2.00e6", "−∞"]);
+        assert_eq!(texts, ["−115.5", "0.000", "1013.2", "3.200e−7", "9.996", "2000000.0", "−∞"]);
+        assert_eq!([0.012_49, 0.35, 10_000_014.8].map(format_number), ["0.01249", "0.3500", "10000014.8"]);
         assert_eq!(format_value(&Kind::Unsigned(45_000)), "45\u{2009}000");
         assert_eq!(format_value(&Kind::Integer(-123_456)), "−123\u{2009}456");
         assert_eq!(format_value(&Kind::Integer(12)), "12");

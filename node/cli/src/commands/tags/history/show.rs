@@ -3,10 +3,9 @@
 use super::{TagResult, TimeRange, sparkline, time};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
-use crate::output::value::{span, to_text};
+use crate::output::value::{number_to_text, span};
 use crate::output::{Output, row};
 use labkeeper_history::wire::{self, Row};
-use labkeeper_model::Value;
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,13 +24,20 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
     output.line(sparkline::line(&rows, &result.gaps, range, SINGLE_TAG_WIDTH))?;
     let value_type = latest_type(result);
     if !rows.is_empty() {
+        let (lowest, highest) = extent(&rows);
+        let spread = highest - lowest;
         let is_aggregated = rows.iter().any(|row| row.min_max.is_some());
         let header = if is_aggregated { row(["FROM", "MEAN", "MIN", "MAX", "QUALITY"]) } else { row(["TIME", "VALUE", "QUALITY"]) };
         let lines = rows.iter().map(|row| {
-            let min_max_cells = is_aggregated
-                .then(|| row.min_max.map_or_else(|| ["-".into(), "-".into()], |(min, max)| [format_number(min), format_number(max)]));
+            let min_max_cells = is_aggregated.then(|| {
+                row.min_max.map_or_else(|| ["-".into(), "-".into()], |(min, max)| [min, max].map(|end| format_number(end, spread)))
+            });
             let quality = row.quality.to_string();
-            [time(row.time_ms), value(row, value_type)].into_iter().chain(min_max_cells.into_iter().flatten()).chain([quality]).collect()
+            [time(row.time_ms), value_in_series(row, value_type, spread)]
+                .into_iter()
+                .chain(min_max_cells.into_iter().flatten())
+                .chain([quality])
+                .collect()
         });
         output.table(&std::iter::once(header).chain(lines).collect::<Vec<Vec<String>>>())?;
     }
@@ -48,17 +54,15 @@ pub(super) fn several(results: &[TagResult], last: &BTreeMap<String, String>, ra
     let mut lines = vec![row(["TAG", "", "MIN", "MAX", "LAST", "UNIT", "GAPS"])];
     for tag in results {
         let rows = rows(tag)?;
-        let bounds = |row: &Row<'_>| row.min_max.unwrap_or((row.value, row.value));
-        let finite_bounds = || rows.iter().map(bounds).filter(|(min, max)| min.is_finite() && max.is_finite());
-        let (min, max) = finite_bounds().fold((f64::NAN, f64::NAN), |(least, most), (min, max)| (least.min(min), most.max(max)));
+        let (min, max) = extent(&rows);
         lines.push(vec![
             tag.tag.clone(),
             sparkline::line(&rows, &tag.gaps, range, MULTI_TAG_WIDTH),
-            format_number(min),
-            format_number(max),
+            format_number(min, max - min),
+            format_number(max, max - min),
             last.get(&tag.tag)
                 .cloned()
-                .or_else(|| rows.last().filter(|row| row.min_max.is_none()).map(|row| value(row, latest_type(tag))))
+                .or_else(|| rows.last().filter(|row| row.min_max.is_none()).map(|row| value_in_series(row, latest_type(tag), max - min)))
                 .unwrap_or_else(|| "-".to_owned()),
             units(tag),
             if tag.gaps.is_empty() { String::new() } else { tag.gaps.len().to_string() },
@@ -70,6 +74,13 @@ pub(super) fn several(results: &[TagResult], last: &BTreeMap<String, String>, ra
 fn rows(result: &TagResult) -> Result<Vec<Row<'_>>, CliError> {
     let rows = |message| wire::rows(message).ok_or_else(|| bad_response(&"inconsistent column lengths"));
     Ok(result.runs.iter().map(rows).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Returns the lowest and the highest finite value; NaN if there is none.
+fn extent(rows: &[Row<'_>]) -> (f64, f64) {
+    let bounds = |row: &Row<'_>| row.min_max.unwrap_or((row.value, row.value));
+    let finite_bounds = rows.iter().map(bounds).filter(|(min, max)| min.is_finite() && max.is_finite());
+    finite_bounds.fold((f64::NAN, f64::NAN), |(least, most), (min, max)| (least.min(min), most.max(max)))
 }
 
 /// Returns the unit, such as "K", or "K, then degC" if the configuration changed.
@@ -86,12 +97,16 @@ fn latest_type(result: &TagResult) -> &str {
 
 /// Formats a value of the given tag type in the same way as `labkeeper get`, unless it is a mean.
 pub(super) fn value(row: &Row<'_>, value_type: &str) -> String {
-    let is_bool = value_type == "bool" && row.min_max.is_none() && row.value.is_finite();
-    row.text.map_or_else(|| if is_bool { (row.value != 0.0).to_string() } else { format_number(row.value) }, str::to_owned)
+    value_in_series(row, value_type, 0.0)
 }
 
-fn format_number(number: f64) -> String {
-    if number.is_nan() { "-".to_owned() } else { to_text(Some(&Value::F64(number))) }
+fn value_in_series(row: &Row<'_>, value_type: &str, spread: f64) -> String {
+    let is_bool = value_type == "bool" && row.min_max.is_none() && row.value.is_finite();
+    row.text.map_or_else(|| if is_bool { (row.value != 0.0).to_string() } else { format_number(row.value, spread) }, str::to_owned)
+}
+
+fn format_number(number: f64, spread: f64) -> String {
+    if number.is_nan() { "-".to_owned() } else { number_to_text(number, spread) }
 }
 
 fn format_gap_duration(gap: &v1::HistoryGap) -> String {
