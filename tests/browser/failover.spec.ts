@@ -176,3 +176,21 @@ test('without a quorum, values show their time and writing is disabled until the
   await expect(lab.page.getByTestId('notice-no-leader')).toHaveCount(0);
   await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeEnabled();
 });
+
+test('Confirm keeps its place when the quorum is lost, and reports that nothing was sent', async ({ lab }) => {
+  const [originUrl = ''] = nodeUrls();
+  const { nodes } = await cluster();
+  await lab.open(originUrl);
+  await lab.filter(WRITABLE_TAG);
+  await lab.doubleClickRow(WRITABLE_TAG);
+  await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.6)));
+  await lab.panel.getByRole('button', { name: 'Review' }).click();
+  const confirm = lab.panel.getByRole('button', { name: /^Confirm/ });
+  const places = () => Promise.all([confirm.boundingBox(), lab.page.getByRole('main').boundingBox()]);
+  const before = await places();
+  for (const { name } of nodes.filter(({ http }) => http !== originUrl)) await inject('fail', name);
+  await expect(lab.page.getByTestId('notice-no-leader')).toBeVisible();
+  expect(await places()).toEqual(before);
+  await confirm.click();
+  await expect(lab.panel.getByRole('alert')).toContainText('Not sent');
+});

@@ -131,7 +131,7 @@ test('an interlock refuses a typed value, and then blocks before the user types'
   await keyboard.press('Enter');
   await keyboard.type('1.5');
   await keyboard.press('Enter');
-  await expect(card.getByTestId('review')).toContainText('1.200 → 1.500 W (+0.300)');
+  await expect(card.getByTestId('review')).toContainText('1.200 → 1.500 W (+0.3000)');
   await inject('trip', 'laser_water');
   try {
     await expect(card.getByTestId('obstacle')).toContainText(/LAB7201 .*its requirement is not met.*Restore its required condition/s);

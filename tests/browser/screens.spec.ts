@@ -379,3 +379,19 @@ test('a drawing’s image is shown, its script does not run, and a bad file is r
   await expect(page.getByTestId('notice-past')).toBeVisible();
   await expect(image).toBeVisible();
 });
+
+test('a closed valve on an image is white in both themes, and a symbol operates another tag', async ({ lab }) => {
+  const { page } = lab;
+  const imageData = Buffer.from('<svg xmlns="http://www.w3.org/2000/svg" width="200" height="80"/>').toString('base64');
+  const items = [{ symbol: 'valve', tag: COLD_HEAD, operate: VALVE_TAG, onAbove: 1e6, x: 50, y: 40 }];
+  await saveScreen('paper', { cards: [{ type: 'drawing', width: 2, image: 'paper.svg', imageData, items }] });
+  await lab.open(NODE, 'screens/paper');
+  await expect(page.getByTestId('drawing').locator('img')).toBeVisible();
+  const valve = page.locator('[data-symbol=valve][data-state=off]');
+  for (const colorScheme of ['light', 'dark'] as const) {
+    await page.emulateMedia({ colorScheme });
+    await expect(valve.locator('.body')).toHaveCSS('fill', 'rgb(255, 255, 255)');
+  }
+  await valve.getByRole('button').click();
+  await expect(button(lab.panel, 'On')).toBeVisible();
+});

@@ -46,7 +46,7 @@ describe('an entry', () => {
   });
   it('is parsed according to the tag’s type', () => {
     check(' 4.5 ', 'f32', 'number 4.500');
-    check('-1.5e-3', 'f32', 'number −1.50e−3');
+    check('-1.5e-3', 'f32', 'number −1.500e−3');
     check('7', 'i16', 'integer 7');
     check('7', 'u16', 'unsigned 7');
     check('-7', 'u16', 'number −7.000');
@@ -58,7 +58,8 @@ describe('an entry', () => {
   });
   it('reports why it is invalid', () => {
     check('', 'f32', 'Type a value.');
-    check('4,5', 'f32', 'Use a point for decimals, not a comma.');
+    check('−4,5', 'f32', 'number −4.500');
+    check('4,500', 'f32', 'Type 4500 or 4.500.');
     check('0x10', 'f32', 'This is not a number.');
     check('Infinity', 'f32', 'This is not a number.');
     check('1e999', 'f32', 'This number is too large.');
@@ -77,12 +78,13 @@ describe('an entry', () => {
 
 describe('a setpoint', () => {
   it.each([
-    ['0.0115', '0.0115'],
+    ['0.0115', '0.01150'],
+    ['0.011512', '0.011512'],
     ['100.04', '100.04'],
     ['-1234567.125', '−1234567.125'],
     ['1.2345e-9', '1.2345e−9'],
     ['20', '20.00'],
-    ['0.30000000000000004', '0.300'],
+    ['0.30000000000000004', '0.3000'],
     [String(Math.fround(23.0712)), '23.0712'],
   ])('%s is shown as %s', (text, shown) => {
     expect(formatSetpoint(parseEntry(text, 'f64').value)).toBe(shown);

@@ -9,6 +9,7 @@ import { Access, type Limits, type Tag } from '../gen/labkeeper/v1/site_pb.js';
 import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import { type Value, ValueSchema } from '../gen/labkeeper/v1/value_pb.js';
 import { numberOf } from '../data/store';
+import { parseNumber } from '../format/parse-number';
 import { formatMoment } from '../format/time';
 
 /** A tag's labels by numeric code. */
@@ -40,14 +41,10 @@ export function parseEntry(text: string, type: string, labels: Labels = {}): Ent
   const codes = Object.keys(labels);
   const code = codes.find((code) => labels[code]?.toLowerCase() === trimmed.toLowerCase());
   if (code) return parseEntry(code, type);
-  if (codes.length > 0 && !/^[+-]?\d+$/.test(trimmed))
+  const { number, plain, problem } = parseNumber(trimmed);
+  if (codes.length > 0 && !/^[+-]?\d+$/.test(plain))
     return { value: undefined, problem: `Type ${Object.values(labels).join(', ')} or a code.` };
-  if (/^[+-]?\d+,\d+$/.test(trimmed)) return { value: undefined, problem: 'Use a point for decimals, not a comma.' };
-  // `Number` also accepts texts that are not meant as numbers here, such as '0x10' and 'Infinity'.
-  if (!/^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(trimmed)) return { value: undefined, problem: 'This is not a number.' };
-  const number = Number(trimmed);
-  if (!Number.isFinite(number)) return { value: undefined, problem: 'This number is too large.' };
-  return { value: integerOrReal(trimmed, number, type), problem: '' };
+  return problem ? { value: undefined, problem } : { value: integerOrReal(plain, number, type), problem: '' };
 }
 
 /** Returns a warning to show before sending, or an empty string. */

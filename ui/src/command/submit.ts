@@ -45,6 +45,11 @@ export interface SubmitListener<Result> {
   onError(error: ErrorInfo, finished: boolean): void;
 }
 
+export const NOT_SENT: ErrorInfo = {
+  code: '',
+  message: 'Not sent: the site had no leader.',
+  remedy: 'Try again when it has one.',
+};
 const NEVER_ARRIVED: ErrorInfo = {
   code: '',
   message: 'No node received this command before its deadline. Nothing was written.',

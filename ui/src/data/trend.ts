@@ -80,5 +80,11 @@ export function extentOf(rows: readonly Row[]): [number, number] {
   return rows.reduce(([lowest, highest], { min, max }) => [Math.min(lowest, min), Math.max(highest, max)], [Infinity, -Infinity]);
 }
 
+/** Returns the difference between the highest and the lowest value. */
+export function spreadOf(rows: readonly Row[]): number {
+  const [lowest, highest] = extentOf(rows);
+  return Math.max(0, highest - lowest);
+}
+
 const round = (number: number) => String(Math.round(number * 10) / 10);
 const point = (x: number, y: number) => `${round(x)} ${round(y)}`;

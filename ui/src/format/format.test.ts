@@ -11,11 +11,12 @@ describe('numbers', () => {
     [21.374, '21.37'],
     [851.25, '851.3'],
     [1012.44, '1012.4'],
-    [-0.35, '−0.350'],
-    [0.0123, '0.012'],
-    [0.0012, '1.20e−3'],
-    [3.1e-9, '3.10e−9'],
-    [1.9e12, '1.90e+12'],
+    [-0.35, '−0.3500'],
+    [0.01249, '0.01249'],
+    [10_000_014.8, '10000014.8'],
+    [0.0012, '1.200e−3'],
+    [3.1e-9, '3.100e−9'],
+    [1.9e12, '1.900e+12'],
     [Number.NaN, '—'],
     [Infinity, '∞'],
   ];
@@ -30,7 +31,7 @@ describe('numbers', () => {
     expect(formatInteger(48_213)).toBe('48\u2009213');
     expect(formatInteger(18_446_744_073_709_551_615n)).toBe('18\u2009446\u2009744\u2009073\u2009709\u2009551\u2009615');
     expect([formatInteger(0), formatInteger(999), formatInteger(-1000)]).toEqual(['0', '999', '−1\u2009000']);
-    expect([formatDelta(0.3), formatDelta(-2), formatDelta(0)]).toEqual(['+0.300', '−2.000', '0.000']);
+    expect([formatDelta(0.3), formatDelta(-2), formatDelta(0)]).toEqual(['+0.3000', '−2.000', '0.000']);
     expect([formatBound(5), formatBound(0.1 + 0.2), formatBound(-1e-9)]).toEqual(['5', '0.3', '−1e−9']);
     expect([formatUnit('degC'), formatUnit('mbar')]).toEqual(['°C', 'mbar']);
   });
@@ -85,4 +86,11 @@ it('formats a value with its tag’s digits, decimals or labels', () => {
   ]);
   expect([21.46, -0.01, NaN].map((value) => formatTagValue(value, { display: { decimals: 1 } }))).toEqual(['21.5', '0.0', '—']);
   expect(formatTagValue(1, { type: 'bool', labels: { 0: 'closed', 1: 'open' } })).toBe('open');
+});
+
+it('keeps the digits in which the values of a curve differ', () => {
+  expect([4.20011, 4.20019].map((value) => formatTagValue(value, { type: 'f64' }, 0.00008))).toEqual(['4.20011', '4.20019']);
+  for (const spread of [0, 1e-15, 3, NaN, -Infinity]) expect(formatTagValue(4.2, { type: 'f64' }, spread)).toBe('4.200');
+  expect(formatTagValue(4.20011, { display: { decimals: 1 } }, 0.00008)).toBe('4.2');
+  expect([10_000_014.8, 10_000_015, 10.000012].map(formatBound)).toEqual(['10000014.8', '10000015', '10.000012']);
 });

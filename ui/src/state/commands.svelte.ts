@@ -1,7 +1,7 @@
 // The site's recent commands, and the commands that are being drafted or were sent in this UI.
 
 import { type Client, describeError, RECENT_MAX } from '../api/client';
-import { submitAndFollow } from '../command/submit';
+import { NOT_SENT, submitAndFollow } from '../command/submit';
 import {
   announcement,
   begin,
@@ -41,6 +41,8 @@ export class Commands implements StatePart {
   /** The list from a node. Live updates are newer. */
   readonly query: Query<readonly Command[]>;
 
+  /** The requests that a stop has overtaken. */
+  private readonly withdrawn = new WeakSet<object>();
   private updates = $state.raw<readonly Command[]>([]);
   /** The latest commands of the whole site, newest first. */
   readonly latest = $derived.by(() => mergeCommands(this.query.data ?? [], this.updates, RECENT_MAX));
@@ -48,7 +50,7 @@ export class Commands implements StatePart {
   constructor(
     private readonly client: Client,
     private readonly timer: Timer,
-    private readonly isLive: () => boolean,
+    private readonly canSend: () => boolean,
     private readonly configOf: (tag: string) => TagConfig | undefined,
   ) {
     this.query = new Query(client.listCommands, timer);
@@ -92,7 +94,7 @@ export class Commands implements StatePart {
   /** Selects the tag, if it requires select before operate. */
   async select(tag: string, actor: string): Promise<void> {
     const reviewed = this.flows.get(tag);
-    if (!reviewed || !this.isLive()) return;
+    if (reviewed?.stage !== 'review' || this.refuseWithoutLeader(reviewed)) return;
     const siteMs = this.timer.siteMs();
     const id = uuidV7(siteMs);
     const selecting = select(reviewed, { id, actor, siteMs });
@@ -133,19 +135,22 @@ export class Commands implements StatePart {
    */
   async send(tag: string, actor: string, label = ''): Promise<boolean> {
     const reviewed = this.flows.get(tag);
-    if (reviewed?.stage !== 'review') return false;
+    if (reviewed?.stage !== 'review' || this.refuseWithoutLeader(reviewed)) return false;
     const siteMs = this.timer.siteMs();
     const sent = confirm({ ...reviewed, reason: `${reviewed.reason} ${label}`.trim() }, { id: uuidV7(siteMs), actor, siteMs });
     if (sent.stage !== 'sent') return false;
     this.setFlow(tag, sent);
     const { request, isVerified } = sent;
+    const follow = () => this.client.followCommand(request.id, isVerified);
     const submission = {
       deadlineMs: Number(request.deadlineUnixMs),
-      submit: () =>
-        request.$typeName === 'labkeeper.v1.RunActionRequest'
+      submit: () => {
+        if (this.withdrawn.has(request)) return follow();
+        return request.$typeName === 'labkeeper.v1.RunActionRequest'
           ? this.client.operations.run(request).then(({ command }) => command)
-          : this.client.setSetpoint(request),
-      follow: () => this.client.followCommand(request.id, isVerified),
+          : this.client.setSetpoint(request);
+      },
+      follow,
       isFinished: (command: Command) => isFinished(command, isVerified),
     };
     const isInTime = () => this.timer.siteMs() < submission.deadlineMs;
@@ -163,6 +168,19 @@ export class Commands implements StatePart {
         onError(describeError(error), true),
       );
     });
+  }
+
+  /** Ends the retries of the tag's command, which could otherwise arrive after a stop. Its outcome is still followed. */
+  withdraw(tag: string): void {
+    const flow = this.flows.get(tag);
+    if (flow?.stage === 'sent') this.withdrawn.add(flow.request);
+  }
+
+  /** Reports in the review that nothing can be sent. Returns whether it did. */
+  private refuseWithoutLeader(flow: Extract<Flow, { stage: 'review' }>): boolean {
+    if (this.canSend()) return false;
+    this.setFlow(flow.tag, { ...flow, error: NOT_SENT });
+    return true;
   }
 
   /** Releases a selection when the user leaves the review, so that others can write. If the request is lost, the selection expires. */

@@ -160,3 +160,18 @@ it('the rest of a batch is not sent if the site comes back long after the confir
   await settled();
   expect([new Set(posted.map(({ id }) => id)).size, commands.flows.get('a/b/second')?.stage]).toEqual([1, 'review']);
 });
+
+it('does not retry a command after a stop', async () => {
+  const { client, timer, posted, settled } = fakeSite(undefined, { command: { tag: TAG, state: 'COMMAND_STATE_VERIFIED' } });
+  const commands = new Commands(
+    client,
+    timer,
+    () => true,
+    () => undefined,
+  );
+  commands.propose(reading, undefined, 'on');
+  void commands.send(TAG, 'ann');
+  commands.withdraw(TAG);
+  await settled();
+  expect(posted).toHaveLength(1);
+});

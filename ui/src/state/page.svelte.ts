@@ -89,7 +89,7 @@ export class AppState {
     this.holders = new ControlHolders(this.client.operations.listControl, this.timer, this.log);
     this.absence = new Absence(this.client, this.timer, browser, this.log);
     this.notes = new Notes(this.client, this.timer, browser, () => access.user ?? '');
-    this.commands = new Commands(this.client, this.timer, this.site.isLive, (tag) => this.config.tagOf(tag));
+    this.commands = new Commands(this.client, this.timer, this.site.canSend, (tag) => this.config.tagOf(tag));
     this.operations = new Operations(this.timer);
     this.trends = new Trends(this.client, this.timer, this.tags, browser, () => !access.isRemote);
     // Order matters: `trends` reads from `tags`, and `holders` reads from `log`.

@@ -4,7 +4,7 @@ import type { Browser } from '../browser';
 import { type LastStatus, updateLastStatus } from '../data/last-status';
 import type { GetClusterStatusResponse } from '../gen/labkeeper/v1/cluster_pb.js';
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
-import type { LinkView, LeaderChange } from '../live/link-view';
+import { ELECTION_MS_MAX, type LinkView, type LeaderChange } from '../live/link-view';
 import { withMajority } from '../live/majority';
 import { Pace } from '../live/pace';
 import { ServerClock } from '../live/server-clock';
@@ -55,6 +55,12 @@ export class Site implements StatePart {
 
   /** Whether a leader with a quorum is sending data. */
   isLive = (): boolean => this.view().phase === 'live';
+
+  /** Checks whether there is a leader, or an election that the retries of a request can outlast. */
+  canSend = (): boolean => {
+    const { phase, sinceMs } = this.view();
+    return phase === 'live' || sinceMs <= ELECTION_MS_MAX;
+  };
 
   onStreamStart(): void {
     this.clock.reset();

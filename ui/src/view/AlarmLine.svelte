@@ -46,18 +46,27 @@
 
 <style>
   footer {
-    grid-area: line;
     display: flex;
     align-items: center;
     gap: 10px;
-    min-height: 37px;
+    min-height: 36px;
     padding: 4px 12px;
-    background: var(--panel);
-    border-top: 1px solid var(--line);
   }
   .description {
     flex: 1;
     min-width: 0;
+  }
+  /* It shares the status bar with the notices, and must not make it higher. */
+  @media (min-width: 700px) {
+    footer {
+      flex: 1 0 460px;
+      min-width: 0;
+    }
+    .description {
+      overflow: hidden;
+      text-overflow: ellipsis;
+      white-space: nowrap;
+    }
   }
   /* The buttons get a line of their own. */
   @media (max-width: 499px) {

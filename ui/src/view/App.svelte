@@ -77,7 +77,7 @@
 {#key user}{#if !isLocked || user !== undefined}
     <div class="frame" class:kiosk={isKiosk} class:lost={page.site.link.phase !== 'live'}>
       <TopBar {page} onoperator={() => userDialog?.open()} onreplay={() => replayDialog?.open()} />
-      <div class="strips"><NoticeStrip {page} {replayMs} onlogin={() => (isLoginOpen = true)} /></div>
+      <div class="strips"><NoticeStrip {page} {replayMs} place="top" /></div>
       {#if !isKiosk}<Navigation {page} {pages} {current} />{/if}
       <main bind:this={main} class:past={replayMs !== undefined}>
         <h1 class="sr-only">{current.title}</h1>
@@ -97,10 +97,13 @@
           {/key}
         {/if}
       </main>
-      {#if (page.operator.hasAlarmLine && !current.listsAlarms) || replayMs !== undefined}<AlarmLine
-          {page}
-          isReplay={replayMs !== undefined}
-        />{/if}
+      <div class="status-bar">
+        <div class="notices"><NoticeStrip {page} {replayMs} place="bar" onlogin={() => (isLoginOpen = true)} /></div>
+        {#if (page.operator.hasAlarmLine && !current.listsAlarms) || replayMs !== undefined}<AlarmLine
+            {page}
+            isReplay={replayMs !== undefined}
+          />{/if}
+      </div>
       <div class="sr-only" role="status" aria-live="polite">{page.commands.announced}</div>
       <CriticalAlert {page} />
     </div>
@@ -122,6 +125,22 @@
   }
   .strips {
     grid-area: strip;
+  }
+  .status-bar {
+    grid-area: line;
+    display: flex;
+    background: var(--panel);
+    border-top: 1px solid var(--line);
+  }
+  /* The height is the same with and without notices. */
+  .notices {
+    display: flex;
+    min-height: 36px;
+    overflow-x: auto;
+    scrollbar-width: none;
+  }
+  .kiosk .notices {
+    flex-wrap: wrap;
   }
   main {
     grid-area: main;
@@ -160,6 +179,9 @@
     }
   }
   @media (max-width: 699px) {
+    .status-bar {
+      flex-direction: column-reverse;
+    }
     main {
       padding: 8px;
     }

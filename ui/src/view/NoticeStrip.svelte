@@ -1,9 +1,12 @@
-<!-- Notices about the connection, the session and replay, one per row. It has no height if there are none. -->
+<!-- Notices that last as long as the page's mode have rows at the top. Notices that can appear at any moment share the status bar, whose
+     space is reserved, so that they neither move nor cover a control. -->
 <script lang="ts">
   import { formatZonedClock } from '../format/time';
   import {
     expiryNotice,
+    type Notice,
     noticesOf,
+    outdatedNotice,
     NO_AUTH_NOTICE,
     replayNotice,
     describeRechecked,
@@ -12,10 +15,17 @@
     versionNotice,
   } from './notices';
   import type { AppState } from '../state/page.svelte';
+  import { outdated } from './parts/outdated';
   import { formatUrlTime } from './route';
 
-  /** `replayMs` is the replay time (UTC), or undefined for live data. */
-  let { page, replayMs, onlogin }: { page: AppState; replayMs: number | undefined; onlogin: () => void } = $props();
+  interface Props {
+    page: AppState;
+    place: 'top' | 'bar';
+    /** The replay time (UTC), or undefined for live data. */
+    replayMs: number | undefined;
+    onlogin?: () => void;
+  }
+  let { page, place, replayMs, onlogin }: Props = $props();
 
   const MINUTE = 60_000;
 
@@ -26,21 +36,24 @@
 
   const valuesAt = $derived.by(() => {
     void page.site.ms;
-    if (page.tags.snapshots === 0) return '';
+    if (page.tags.snapshots === 0 || (place === 'top' && !isRemote)) return '';
     const newest = page.tags.store.times.reduce((a, b) => Math.max(a, b), 0);
     return newest > 0 ? `${formatZonedClock(newest)}` : '';
   });
   // An uninitialized site has no leader to lose. The page shows setup instructions instead.
   const isUninitialized = $derived(page.site.cluster?.initialised === false);
-  const notices = $derived.by(() => {
+  const notices = $derived.by((): Notice[] => {
     const { link, ms, version, firstVersion } = page.site;
+    if (place === 'top') {
+      const modes = [replayMs !== undefined && replayNotice(replayMs, ms), isRemote ? remoteNotice(valuesAt) : isExposed && NO_AUTH_NOTICE];
+      return modes.filter((notice) => notice !== false);
+    }
     const all = [
-      replayMs !== undefined && replayNotice(replayMs, ms),
-      isRemote ? remoteNotice(valuesAt) : isExposed && NO_AUTH_NOTICE,
+      me && expiryNotice(me, ms),
       // The remote view always relays, so that needs no notice.
       ...(isUninitialized || isLocked ? [] : noticesOf(isRemote ? { ...link, via: '' } : link, page.now(), valuesAt)),
       me?.caFingerprint && link.isOnlyReachable && link.phase === 'live' && page.base.startsWith('https:') && trustNotice(me.caFingerprint),
-      me && expiryNotice(me, ms),
+      outdated.size > 0 && outdatedNotice(outdated.values()),
       version !== firstVersion && versionNotice(version),
     ];
     return all.flatMap((notice) => (notice && !dismissed.includes(notice.id) ? [notice] : []));
@@ -54,23 +67,20 @@
 </script>
 
 {#each notices as { kind, id, title, detail, link } (id)}
-  <div class="strip {kind}" role={kind === 'urgent' ? 'alert' : 'status'} data-testid="notice-{id}">
+  <div class="strip {kind}" class:bar={place === 'bar'} role={kind === 'urgent' ? 'alert' : 'status'} data-testid="notice-{id}">
     <span class="mark" aria-hidden="true">{kind === 'urgent' ? '!' : kind === 'warning' ? '△' : id === 'past' ? '◷' : '↔'}</span>
-    <b>{title}</b>
-    <span
-      >{detail}
-      {#if link}<a href={new URL(link.url, `${page.base}/`).href} onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a
-        >.{/if}</span
-    >
+    <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard must be able to scroll a long text) -->
+    <p tabindex={place === 'bar' ? 0 : undefined}>
+      <b>{title}</b>
+      {detail}
+      {#if link}<a href={new URL(link.url, `${page.base}/`).href} onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a>.{/if}
+      {#if id === 'switched' && page.site.switches[0]}{describeRechecked(page.commands.flows.values(), page.site.switches[0])}{/if}
+    </p>
     {#if id === 'idle' || id === 'ending'}
-      <span class="gap"></span>
       <button onclick={id === 'idle' ? page.access.renew : onlogin}>{id === 'idle' ? 'Stay logged in' : 'Log in again'}</button>
     {:else if id === 'relay' || id === 'trust'}
-      <span class="gap"></span>
       <button onclick={() => (dismissed = [...dismissed, id])}>Dismiss</button>
     {:else if id === 'switched'}
-      {#if page.site.switches[0]}{describeRechecked(page.commands.flows.values(), page.site.switches[0])}{/if}
-      <span class="gap"></span>
       <button onclick={() => page.dismissSwitch()}>Dismiss</button>
     {:else if id === 'past' && replayMs !== undefined}
       <span class="steps">
@@ -105,13 +115,31 @@
     color: var(--p1);
   }
   b {
-    max-width: calc(100% - 30px);
+    margin-right: 8px;
   }
   a {
     overflow-wrap: anywhere;
   }
-  .gap {
-    flex: 1;
+  p {
+    flex: 1 1 16em;
+  }
+  .bar {
+    flex: 1 1 auto;
+    flex-wrap: nowrap;
+    min-width: min(90%, 340px);
+    padding-block: 0;
+    border-bottom: 0;
+  }
+  .bar p {
+    max-height: 36px;
+    overflow-y: auto;
+    line-height: 18px;
+  }
+  .bar button {
+    flex: none;
+  }
+  :global(.kiosk) .bar p {
+    max-height: none;
   }
   .steps {
     display: flex;

@@ -5,6 +5,7 @@
   import type { AppState } from '../state/page.svelte';
   import Icon from './parts/Icon.svelte';
   import PriorityMark from './parts/PriorityMark.svelte';
+  import { steadyHeight } from './parts/steady-height';
 
   let { page, onoperator, onreplay }: { page: AppState; onoperator: () => void; onreplay: () => void } = $props();
 
@@ -42,7 +43,7 @@
   });
 </script>
 
-<header>
+<header {@attach steadyHeight(page)}>
   <svg class="logo" viewBox="0 0 16 16" aria-hidden="true"><rect width="16" height="16" rx="4" /><path d="M3 9h2l2-5 2 8 2-5h2" /></svg>
   <b class="site">{page.site.cluster?.siteName || 'Labkeeper'}</b>
   {#if query.data === undefined}

@@ -1,5 +1,4 @@
-// The notices in the strip below the top bar. They take their own rows and never overlap a control, so a click cannot land on one by
-// accident. This module does no I/O.
+// The notices about the connection, the session and replay. This module does no I/O.
 
 import type { Flow } from '../command/flow';
 import { isFinished, nameOf } from '../command/progress';
@@ -24,6 +23,7 @@ export interface Notice {
     | 'remote'
     | 'idle'
     | 'ending'
+    | 'outdated'
     | 'trust';
   title: string;
   detail: string;
@@ -56,6 +56,11 @@ export function replayNotice(ms: number, nowMs: number): Notice {
 /** The notice that the leader's version has changed since the UI was loaded. */
 export function versionNotice(version: string): Notice {
   return { kind: 'info', id: 'version', title: `The leader runs ${version} now.`, detail: 'Reload this page when convenient.' };
+}
+
+/** The notice that displayed data could not be updated. Each sentence names some data and its time. */
+export function outdatedNotice(sentences: Iterable<string>): Notice {
+  return { kind: 'warning', id: 'outdated', title: 'An update failed.', detail: `${[...new Set(sentences)].join(' ')} Retrying.` };
 }
 
 export const NO_AUTH_NOTICE: Notice = {

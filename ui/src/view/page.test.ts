@@ -206,6 +206,30 @@ describe('the live table', () => {
   });
 });
 
+describe('Confirm without a leader', () => {
+  async function confirmAfter(outageMs: number) {
+    const { browser, page } = await open();
+    page.address.go({ subject: SETPOINT });
+    const reading = page.tags.readingOf(SETPOINT);
+    if (reading) page.commands.propose(reading, undefined, '21');
+    browser.sockets.get(N1)?.onclose?.();
+    await browser.advance(outageMs);
+    panel()?.querySelector<HTMLButtonElement>('[aria-label=Review] button.primary')?.click();
+    await browser.advance(16);
+    return browser.posted.filter(({ url }) => url.endsWith('/commands'));
+  }
+
+  it('is sent during an election', async () => {
+    expect((await confirmAfter(600))[0]?.body).toMatchObject({ tag: SETPOINT });
+    expect(document.querySelector('.status-bar [data-testid=notice-lost]')).not.toBeNull();
+  });
+
+  it('is reported as not sent during a longer outage', async () => {
+    expect(await confirmAfter(20_000)).toEqual([]);
+    expect(panel()?.querySelector('[aria-label=Review] [role=alert]')?.textContent).toContain('Not sent');
+  });
+});
+
 describe('a takeover', () => {
   const cluster = (epoch: bigint, more: object): ResponseKind => ({
     case: 'cluster',
@@ -360,7 +384,7 @@ describe('setting a setpoint with the keyboard', () => {
   it('goes back without losing the input, and writes nothing without a leader', async () => {
     const { browser } = await reviewed('22.5');
     browser.sockets.get(N1)?.onclose?.();
-    await browser.advance(0);
+    await browser.advance(4_000);
     press(panel(), 'Enter', { ctrlKey: true });
     await browser.advance(0);
     expect(browser.posted).toEqual([]);

@@ -33,7 +33,7 @@
 
   const tag = $derived(tagOfAlarm(alarm.alarm));
   const op = $derived(page.alarms.operations.get(alarm.alarm));
-  const isBusy = $derived(page.site.link.phase !== 'live' || op?.error === '');
+  const isBusy = $derived(op?.error === '');
   const denial = $derived(page.access.denial('AcknowledgeAlarm', alarm.alarm));
   const needsComment = $derived(page.config.needsComment(alarm.alarm));
   const target = $derived(alarmTargetOf(alarm, page.config.site));

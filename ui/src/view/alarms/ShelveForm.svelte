@@ -1,6 +1,7 @@
 <!-- A form to shelve an alarm for a time that its class allows, or to take it out of service until a user returns it. Both need a
      reason. -->
 <script lang="ts">
+  import { parseNumber } from '../../format/parse-number';
   import { formatAge } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Alarm } from '../../gen/labkeeper/v1/site_pb.js';
@@ -34,7 +35,7 @@
 
   const maxMs = $derived(maxShelveMs(config, page.config.site?.classes ?? {}));
   const durationOptions = $derived([...DURATIONS.filter(({ name }) => Number(name) * MINUTE <= maxMs), CUSTOM]);
-  const minutes = $derived(Number(duration === CUSTOM.name ? customMinutes : duration));
+  const minutes = $derived(parseNumber(duration === CUSTOM.name ? customMinutes : duration).number);
   const isValid = $derived(minutes > 0 && minutes * MINUTE <= maxMs);
   const hasReason = $derived(reason.trim() !== '');
 

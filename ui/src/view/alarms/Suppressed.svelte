@@ -38,7 +38,7 @@
             {page}
             call={op.name === 'unshelve' ? 'UnshelveAlarm' : 'ReturnAlarmToService'}
             on={alarm.alarm}
-            disabled={pending?.error === '' || page.site.link.phase !== 'live'}
+            disabled={pending?.error === ''}
             onclick={() => void page.alarms.act(op.name, alarm.alarm, { actor: page.operator.actor, reason: op.reason })}
             >{op.text}</GuardedButton
           >

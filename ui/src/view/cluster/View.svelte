@@ -31,11 +31,11 @@
   <!-- svelte-ignore a11y_no_noninteractive_tabindex (a read-only user has no button to focus for keyboard scrolling) -->
   <div tabindex="0">
     {#if page.site.cluster.demonstration}<DemoPanel {page} url={page.site.cluster.demonstration} />{/if}
-    {#if !page.access.isRemote}<Warnings {page} />{/if}
     <Nodes {page} onoperation={(op, { name }) => (pending = { op, node: name })} />
     {#if pending}
       {#key pending}<NodeReview {page} {...pending} onclose={() => (pending = undefined)} />{/key}
     {/if}
+    {#if !page.access.isRemote}<Warnings {page} />{/if}
     {#if page.site.cluster.segments.length > 0}
       <Segments {page} />
       {#if !page.access.isRemote}<Takeovers {page} />{/if}

@@ -33,6 +33,7 @@
   function warningFor(flow: Extract<Flow, { stage: 'review' }>): string {
     const reading = page.tags.snapshots >= 0 ? page.tags.readingOf(flow.tag) : undefined;
     if (needsSelection(flow)) return 'must be selected on its device page';
+    if (flow.error) return `${flow.error.message} ${flow.error.remedy}`;
     if (!reading) return '';
     if (flow.kind !== 'action' && hasConflict(flow, reading)) return 'was changed by another user: the site will refuse it';
     return warningOf(flow.value, reading.limits, reading.unit);
@@ -91,7 +92,7 @@
         <p class="quiet">
           {ready.length > 1 ? 'They are sent in this order. If one is refused or times out, the rest stay here.' : ''}
         </p>
-        <button class="primary" disabled={isSending || page.site.link.phase !== 'live'} onclick={confirm}>
+        <button class="primary" disabled={isSending} onclick={confirm}>
           Confirm {ready.length === 1 ? 'it' : `all ${ready.length}`}
         </button>
       </div>

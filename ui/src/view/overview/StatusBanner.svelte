@@ -5,9 +5,10 @@
   import Acknowledge from '../parts/Acknowledge.svelte';
   import Link from '../parts/Link.svelte';
   import PriorityMark from '../parts/PriorityMark.svelte';
+  import { steadyHeight } from '../parts/steady-height';
   import { statusOf } from './status';
 
-  let { page }: { page: AppState } = $props();
+  let { page, hasControlsBelow = false }: { page: AppState; hasControlsBelow?: boolean } = $props();
 
   const control = $derived(page.holders.query);
   $effect(() => (page.replayMs === undefined && !page.access.isRemote ? page.holders.subscribe() : undefined));
@@ -45,7 +46,7 @@
   });
 </script>
 
-<section class="card {status.kind}" aria-label="Site status">
+<section class="card {status.kind}" aria-label="Site status" {@attach hasControlsBelow && steadyHeight(page)}>
   {#if status.priority}
     <PriorityMark priority={status.priority} unacknowledged={status.alarm?.acknowledged === false} />
   {:else if status.kind === 'normal'}
@@ -87,7 +88,7 @@
     display: grid;
     grid-template-columns: 28px minmax(0, 1fr) auto;
     align-items: start;
-    align-content: center;
+    align-content: safe center;
     gap: 0 12px;
     min-height: 92px;
     padding: 10px 14px;

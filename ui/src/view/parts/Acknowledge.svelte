@@ -22,7 +22,6 @@
 
   const op = $derived(page.alarms.operations.get(alarm.alarm));
   const isPending = $derived(op !== undefined && op.error === '');
-  const isOffline = $derived(page.site.link.phase !== 'live');
   /** The last comment by the user who acknowledged it. */
   const savedComment = $derived(alarm.comments.findLast(({ by }) => by === alarm.acknowledgedBy)?.text);
   const acknowledgedAt = $derived(
@@ -43,11 +42,9 @@
 {:else}
   <span class="action">
     {#if op?.error && !isCompact && !commented}<span class="error" role="alert">{op.error}</span>{/if}
-    <GuardedButton {page} call="AcknowledgeAlarm" on={alarm.alarm} disabled={isPending || isOffline} onclick={acknowledge}
-      >Acknowledge</GuardedButton
-    >
+    <GuardedButton {page} call="AcknowledgeAlarm" on={alarm.alarm} disabled={isPending} onclick={acknowledge}>Acknowledge</GuardedButton>
     {#if comment === undefined && !page.access.denial('AcknowledgeAlarm', alarm.alarm)}
-      <button title="With a comment" disabled={isPending || isOffline} onclick={() => (commented = alarm)}
+      <button title="With a comment" disabled={isPending} onclick={() => (commented = alarm)}
         ><Icon name="note" /><span class="sr-only">With a comment</span></button
       >
     {/if}

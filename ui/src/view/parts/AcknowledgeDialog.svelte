@@ -17,7 +17,7 @@
   const { displayName, source } = $derived(describeAlarm(alarm.alarm, page.config.site));
   const op = $derived(page.alarms.operations.get(alarm.alarm));
   const isRequired = $derived(page.config.needsComment(alarm.alarm));
-  const isBlocked = $derived(op?.error === '' || page.site.link.phase !== 'live' || (isRequired && !comment.trim()));
+  const isBlocked = $derived(op?.error === '' || (isRequired && !comment.trim()));
 
   $effect(() => dialog?.showModal());
 

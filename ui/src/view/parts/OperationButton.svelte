@@ -1,6 +1,7 @@
 <!-- A button that runs an operation once, and shows its error. -->
 <script lang="ts">
   import type { ComponentProps, Snippet } from 'svelte';
+  import { NOT_SENT } from '../../command/submit';
   import GuardedButton from './GuardedButton.svelte';
 
   interface Props extends Pick<ComponentProps<typeof GuardedButton>, 'page' | 'call' | 'on'> {
@@ -12,7 +13,7 @@
     disabled?: boolean;
     /** Set if the request has no id. It is then not retried. */
     noRetry?: boolean;
-    /** Whether it is disabled while there is no leader. */
+    /** Whether a click is reported as not sent while the site has no leader and no election. */
     needsLeader?: boolean;
     primary?: boolean;
     children: Snippet;
@@ -32,18 +33,22 @@
   }: Props = $props();
 
   const op = $derived(page.operations.all.get(name));
-  const isOffline = $derived(needsLeader && page.site.link.phase !== 'live');
-  const isDisabled = $derived(disabled || isOffline || op?.isPending === true);
+  /** The operation that the last click could not send. */
+  let unsent = $state<string>();
+  const error = $derived(unsent === name ? NOT_SENT : op?.error);
+  const isDisabled = $derived(disabled || op?.isPending === true);
 
   /** Runs the operation, like a click on the button. */
   export async function run(): Promise<void> {
-    if (!isDisabled && (await page.operations.run(name, send, noRetry))) ondone?.();
+    if (isDisabled) return;
+    unsent = needsLeader && !page.site.canSend() ? name : undefined;
+    if (unsent === undefined && (await page.operations.run(name, send, noRetry))) ondone?.();
   }
 </script>
 
 <GuardedButton {page} {call} {on} {primary} disabled={isDisabled} onclick={run} {children} />
-{#if op?.error}
-  <span class="error" role="alert">{op.error.code} {op.error.message} {op.error.remedy}</span>
+{#if error}
+  <span class="error" role="alert">{error.code} {error.message} {error.remedy}</span>
 {/if}
 
 <style>

@@ -48,7 +48,7 @@
     return longest.sort((a, b) => a.from - b.from);
   });
   const formatTime = $derived(chosen.ms < DAY ? formatClock : formatDay);
-  const format = (value: number) => formatTagValue(value, page.config.tagOf(tag));
+  const format = (value: number) => formatTagValue(value, page.config.tagOf(tag), shown && shown.highest - shown.lowest);
   const range = $derived(
     shown && !Number.isNaN(shown.lowest)
       ? `lowest ${format(shown.lowest)}, highest ${format(shown.highest)} ${formatUnit(unit)}`

@@ -1,5 +1,6 @@
 // The forms for managing users and tokens: their fields, and the request that each sends.
 
+import { parseNumber } from '../../format/parse-number';
 import type { AuthApi } from '../../api/auth';
 import { Refusal } from '../../api/nodes';
 import type { PersonStatus, TokenStatus } from '../../gen/labkeeper/v1/access_pb.js';
@@ -80,7 +81,7 @@ export function tokenForm(ofSite: boolean): FormSpec {
     { name: 'days', label: 'Days', value: '90' },
   ];
   return form(ofSite ? 'Create a site token' : 'Create a token', '', ROLES_NOTE, fields, (auth, field, { reason }) => {
-    const days = Number(field('days'));
+    const days = parseNumber(field('days')).number;
     if (!(days >= 1 && days <= 365)) invalid('A token lasts 1 to 365 days.');
     return auth.createToken({
       reason,

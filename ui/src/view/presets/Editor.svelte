@@ -50,7 +50,7 @@
 
   function entryOf({ tag, value }: PresetRow) {
     const [text, config] = [typed[tag], page.config.tagOf(tag)];
-    return text === undefined ? { value, problem: '' } : parseEntry(text.replaceAll('−', '-'), config?.type ?? 'f64', config?.labels);
+    return text === undefined ? { value, problem: '' } : parseEntry(text, config?.type ?? 'f64', config?.labels);
   }
 
   function move(row: PresetRow, by: number) {

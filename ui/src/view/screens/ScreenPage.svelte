@@ -59,7 +59,7 @@
 {:else if !stored}
   <QueryResult {query} subject="The screen">{#snippet children()}{/snippet}</QueryResult>
 {:else}
-  {#if screens.start === name}<StatusBanner {page} />{/if}
+  {#if screens.start === name}<StatusBanner {page} hasControlsBelow />{/if}
   <div class="toolbar">
     <h2 class="page-title">{screenTitle({ name, title: stored.screen.title })}</h2>
     {#if page.isOperable}

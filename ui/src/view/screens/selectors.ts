@@ -46,6 +46,6 @@ export function tagsMatching(selector: string, site: Site | undefined): string[]
 export function unknownTags({ tag, readback, tags, traces, items }: Card, site: Site): string[] {
   // System alarms and interlocks have no tags.
   const selectors = tags.filter((each) => !/^(system|interlock)(\/|$)/.test(each));
-  const named = [tag, readback, ...selectors, ...[...traces, ...items].map((each) => each.tag)];
+  const named = [tag, readback, ...selectors, ...[...traces, ...items].map((each) => each.tag), ...items.map((item) => item.operate)];
   return [...new Set(named)].filter((each) => each !== '' && tagsMatching(each, site).length === 0);
 }

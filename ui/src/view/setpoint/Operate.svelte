@@ -144,6 +144,10 @@
   }
 </script>
 
+{#snippet blockers()}
+  {#if reading}<Blockers {page} {reading} reasons={explanation.data?.reasons ?? []} onchange={explanation.start} />{/if}
+{/snippet}
+
 {#snippet choices()}
   <div class="buttons" title={denial}>
     {#if kind === 'switch'}
@@ -174,7 +178,7 @@
     {#if denial}<p class="quiet" data-testid="lack">{denial}</p>{/if}
     <!-- A countersignature and the release of a hold also approve a write. -->
     {#if flow?.stage !== 'review' && (twoPersonSelection || reading.hold)}<PinnedNotes {page} {tag} />{/if}
-    <Blockers {page} {reading} reasons={explanation.data?.reasons ?? []} onchange={explanation.start} />
+    {#if flow?.stage !== 'review'}{@render blockers()}{/if}
     {#if isRamping}<RampProgress {page} {reading} beside={hasDraft ? undefined : choices} />{/if}
     {#if flow?.stage === 'editing'}
       <SetpointForm {page} {reading} {flow} {focusEntry} {keepFocus} />
@@ -195,6 +199,8 @@
     {/if}
     {#if isStoppable && !isRamping}<div class="buttons"><StopButton {page} {tag} /></div>{/if}
     {#if twoPersonSelection}<Countersign {page} {reading} selection={twoPersonSelection} ondone={explanation.start} />{/if}
+    <!-- A takeover adds blockers. Above the review, they would move Confirm. -->
+    {#if flow?.stage === 'review'}{@render blockers()}{/if}
   {:else if reading && isWritable(reading) && phone.current && page.isOperable}
     {#if isRamping}<RampProgress {page} {reading} />{/if}
     <p class="quiet">Read-only on a phone, unless the site file has <code>phone_writes = true</code>.</p>

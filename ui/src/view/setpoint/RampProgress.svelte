@@ -34,6 +34,7 @@
   });
 
   function steer(id: string, how: RampSteer) {
+    if (how !== RampSteer.RESUME) page.commands.withdraw(tag);
     const request = { id, tag, how, actor: page.operator.actor, waitMsMax: STEER_WAIT_MS };
     return untilConfirmed(() => page.client.operations.steer(request));
   }
@@ -66,6 +67,7 @@
             on={how === RampSteer.RESUME ? tag : ANYWHERE}
             name={how === RampSteer.STOP ? stopName(tag) : `${text} ${tag}`}
             disabled={!isEnabled}
+            needsLeader={how === RampSteer.RESUME}
             send={(id) => steer(id, how)}>{text}</OperationButton
           >
         {/each}

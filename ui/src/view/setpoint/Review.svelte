@@ -47,7 +47,7 @@
     [...page.commands.flows.values()].filter(({ stage, tag }) => stage === 'review' && tag !== reading.tag).length,
   );
   const mustSelect = $derived(needsSelection(flow) && leftMs === 0);
-  const isBlocked = $derived(offline || (needsCountersign && leftMs > 0));
+  const isBlocked = $derived(needsCountersign && leftMs > 0);
 
   /** Sends the command, or selects the tag first if that is required. */
   export function confirm(): void {
@@ -75,7 +75,8 @@
         {formatSetpoint(flow.seen.value, reading.labels)} →
         <b>{`${formatSetpoint(flow.value, reading.labels)} ${unit}`.trim()}</b>{#if delta}{' '}<span class="quiet">({delta})</span>{/if}
       {/if}
-    </span><span class="quiet">, {segment} on {reading.owner || 'whichever node takes it over'}</span>
+    </span>
+    <span class="quiet owner">{segment} on {reading.owner || 'its next owner'}</span>
   </p>
   {#if rate !== undefined}
     <p class="quiet">
@@ -100,14 +101,6 @@
   {/if}
   <PinnedNotes {page} tag={reading.tag} />
   {#if warning}<p class="warning">{warning}</p>{/if}
-  {#if isConflict}
-    <p class="warning">
-      The setpoint changed while you were typing: it is {formatSetpoint(reading.setpoint?.value, reading.labels)}
-      {unit}{origin && `, set ${origin}`}. The site will refuse this.
-    </p>
-  {/if}
-  {#if flow.error}<p class="warning" role="alert">{flow.error.code} {flow.error.message} {flow.error.remedy}</p>{/if}
-  {#if offline}<p class="warning">There is no leader to accept it.</p>{/if}
   {#if needsSelection(flow)}
     <p data-testid="selection">
       {#if mustSelect}Select it first: this blocks other writers and announces the value to the site.
@@ -122,6 +115,15 @@
     <button onclick={onback}>Back</button>
     {#if otherDrafts > 0}<Link {page} to={{ page: 'commands' }} class="button">With {otherDrafts} more …</Link>{/if}
   </div>
+  <!-- These can appear at any moment. They are below the buttons, so that they do not move them. -->
+  {#if isConflict}
+    <p class="warning">
+      The setpoint changed while you were typing: it is {formatSetpoint(reading.setpoint?.value, reading.labels)}
+      {unit}{origin && `, set ${origin}`}. The site will refuse this.
+    </p>
+  {/if}
+  {#if flow.error}<p class="warning" role="alert">{flow.error.code} {flow.error.message} {flow.error.remedy}</p>{/if}
+  {#if offline && !flow.error}<p class="warning">There is no leader to accept it.</p>{/if}
 </div>
 
 <style>
@@ -135,6 +137,9 @@
   }
   .change [data-testid] {
     font-size: 15px;
+  }
+  .owner {
+    display: block;
   }
   .who {
     display: grid;

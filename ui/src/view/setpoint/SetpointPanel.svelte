@@ -69,7 +69,6 @@
           {#if shown.glyph}<span class="mark {shown.trust}" aria-hidden="true">{shown.glyph}</span>{/if}
           <span class="quiet aside">{shown.quality} · {shown.age}</span>
         </p>
-        {#if reading.why && shown.trust !== 'good'}<p style:overflow-wrap="anywhere">{reading.why}</p>{/if}
         {#if expression}
           <p class="quiet">Computed as <code class="expression" data-testid="expression">{expression}</code></p>
         {/if}
@@ -104,6 +103,7 @@
       {/if}
     {/snippet}
     {#snippet below()}
+      {#if reading?.why && shown?.trust !== 'good'}<p style:overflow-wrap="anywhere">{reading.why}</p>{/if}
       {#if reading?.isArray}<ArrayPlot {page} {tag} />{:else if reading && !page.access.isRemote}<Trend
           {page}
           {tag}

@@ -10,11 +10,12 @@
   const name = $derived(stopName(tag));
 
   function send(id: string) {
+    page.commands.withdraw(tag);
     const request = { id, tag, how: RampSteer.HALT, actor: page.operator.actor, waitMsMax: STEER_WAIT_MS };
     return untilConfirmed(() => page.client.operations.steer(request));
   }
 </script>
 
-<OperationButton {page} call="SteerRamp" on={tag} {name} {send}
+<OperationButton {page} call="SteerRamp" on={tag} {name} {send} needsLeader={false}
   >{page.operations.all.get(name)?.isPending ? 'Stopping …' : 'Stop'}</OperationButton
 >

@@ -9,7 +9,8 @@ const widthsFor = (...tags: object[]) => {
 };
 
 it('makes each column wide enough for the longest value that its tags can have', () => {
-  expect(widthsFor()).toMatchObject({ value: 9 });
+  expect(widthsFor()).toMatchObject({ value: 10 });
+  expect(widthsFor({ sample: { value: { kind: { case: 'number', value: 6_834_682_610.9 } } } })).toMatchObject({ value: 12 });
   expect(widthsFor({ type: 'u32' }, { type: 'bool' })).toMatchObject({ value: 14 });
   expect(widthsFor({ unit: 'mg/(l·s)' })['unit']).toBeGreaterThan(6);
   expect(widthsFor({ type: 'string(200)' })).toMatchObject({ value: 24 });

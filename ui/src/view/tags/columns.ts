@@ -2,7 +2,7 @@
 
 import { formatSetpoint } from '../../command/entry';
 import { type Column, MARK_DIGITS, NAME_LETTER_WIDTH } from '../../data/columns';
-import { formatUnit } from '../../format/number';
+import { formatTagValue, formatUnit } from '../../format/number';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 
 export type TagColumn = 'tag' | 'title' | 'value' | 'unit' | 'quality' | 'age' | 'setpoint' | 'owner' | 'fence';
@@ -13,8 +13,8 @@ const LETTER_WIDTH = 0.77;
 const REGULAR_DIGIT_WIDTH = 0.92;
 /** Enough for −115.5 and most typed values. */
 const SETPOINT_DIGITS = 6;
-/** The longest real number: −1.23e−10. */
-const REAL_DIGITS = 9;
+/** The longest real number: −1.234e−10. */
+const REAL_DIGITS = 10;
 /** The width that a number needs besides its configured digits or decimals: a sign, a point, and an exponent or an integer part. */
 const AROUND_DIGITS = 6;
 /** Width of an integer by its number of bits, including the sign and the thin spaces between groups. */
@@ -55,11 +55,16 @@ export function isOptional({ name }: Column<TagColumn>): boolean {
   return !['tag', 'value', 'unit'].includes(name);
 }
 
+/** Smaller real numbers fit into the narrowest column. */
+const LONG_NUMBER_MIN = 1e6;
+
 /** Returns the width of a tag's longest value, in digits. */
-function digitsOf({ type, labels, display }: TagReading): number {
+function digitsOf({ type, labels, display, sample }: TagReading): number {
   const [, textLength] = /^string\((\d+)\)$/.exec(type) ?? [];
   if (textLength) return Number(textLength) * LETTER_WIDTH;
   const [, bits = ''] = /^[iu](\d+)$/.exec(type) ?? [];
   const configured = (display?.digits ?? display?.decimals ?? -Infinity) + AROUND_DIGITS;
-  return Math.max(configured, INTEGER_DIGITS[bits] ?? 0, ...Object.values(labels).map((label) => label.length));
+  const kind = sample?.value?.kind;
+  const current = kind?.case === 'number' && Math.abs(kind.value) >= LONG_NUMBER_MIN ? formatTagValue(kind.value, { display }).length : 0;
+  return Math.max(configured, current, INTEGER_DIGITS[bits] ?? 0, ...Object.values(labels).map((label) => label.length));
 }

@@ -1,6 +1,7 @@
 <!-- Chooses a trace's lane and side, and the scale and range of that axis. -->
 <script lang="ts">
   import { untrack } from 'svelte';
+  import { parseNumber } from '../../format/parse-number';
   import FormDialog from './FormDialog.svelte';
   import { rangeError, type TraceSettings } from './settings';
   import type { Lane } from './value-axis';
@@ -39,7 +40,7 @@
     showAxis();
   }
 
-  const parse = (text: string) => (text.trim() === '' ? undefined : Number(text.replaceAll('−', '-')));
+  const parse = (text: string) => (text.trim() === '' ? undefined : parseNumber(text).number);
   const range = $derived({ min: parse(minText), max: parse(maxText) });
 
   /** Leaves out the settings that a tag without `display` has anyway, to keep the URL short. */

@@ -43,7 +43,8 @@
   );
 
   function describeCurve({ trace, rows }: Curve): string {
-    const [lowest, highest] = extentOf(rows).map((value) => formatTagValue(value, trace));
+    const [min, max] = extentOf(rows);
+    const [lowest, highest] = [min, max].map((value) => formatTagValue(value, trace, max - min));
     return `${trace.displayName}, ${rows.length > 0 ? `from ${lowest} to ${highest}` : 'no data'}`;
   }
 

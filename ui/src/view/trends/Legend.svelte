@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import { rowAt } from '../../data/series';
+  import { spreadOf } from '../../data/trend';
   import { formatTagValue, formatUnit } from '../../format/number';
   import Icon from '../parts/Icon.svelte';
   import { hueOf } from './palette';
@@ -19,7 +20,9 @@
   }
   let { traces, at, endMs, current, onisolate, onedit }: Props = $props();
 
-  const valueAt = (trace: PlottedTrace, time: number) => formatTagValue(rowAt(trace.series, time)?.value ?? NaN, trace);
+  const spreads = $derived(new Map(traces.map(({ tag, series }) => [tag, spreadOf(series.rows)])));
+  const valueAt = (trace: PlottedTrace, time: number) =>
+    formatTagValue(rowAt(trace.series, time)?.value ?? NaN, trace, spreads.get(trace.tag));
 </script>
 
 <ul>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import { rowAt, type Span } from '../../data/series';
+  import { spreadOf } from '../../data/trend';
   import { formatTagValue, formatUnit } from '../../format/number';
   import { formatClock, formatDay } from '../../format/time';
   import { actionOf, TRENDS } from '../keys';
@@ -76,7 +77,8 @@
       .flatMap(({ traces }) => traces)
       .map((trace) => {
         const row = rowAt(trace.series, cursor ?? span.to);
-        return `${trace.displayName} ${row ? `${formatTagValue(row.value, trace)} ${formatUnit(trace.unit)}`.trim() : 'no data'}`;
+        const spread = spreadOf(trace.series.rows);
+        return `${trace.displayName} ${row ? `${formatTagValue(row.value, trace, spread)} ${formatUnit(trace.unit)}`.trim() : 'no data'}`;
       }),
   );
 

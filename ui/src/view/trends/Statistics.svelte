@@ -36,11 +36,12 @@
       <tr>
         <th scope="row" title={tag}>{displayName} <span class="quiet">{source}</span><span class="above">, {formatUnit(unit)}</span></th>
         {#if stats}
-          {@render statCell(formatTagValue(stats.highest, { type, labels, display }), unit, stats.highestAt)}
-          {@render statCell(formatTagValue(stats.lowest, { type, labels, display }), unit, stats.lowestAt)}
+          {@const spread = stats.highest - stats.lowest}
+          {@render statCell(formatTagValue(stats.highest, { type, labels, display }, spread), unit, stats.highestAt)}
+          {@render statCell(formatTagValue(stats.lowest, { type, labels, display }, spread), unit, stats.lowestAt)}
           <!-- Codes have no mean. The mean of a bool is the fraction of the time in which it was true. -->
           {@render statCell(
-            formatTagValue(type !== 'bool' && labels[stats.highest] && labels[stats.lowest] ? NaN : stats.mean, { display }),
+            formatTagValue(type !== 'bool' && labels[stats.highest] && labels[stats.lowest] ? NaN : stats.mean, { display }, spread),
             unit,
           )}
         {:else}<td colspan="3" class="quiet">no data in this span</td>{/if}

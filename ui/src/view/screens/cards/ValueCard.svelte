@@ -40,7 +40,11 @@
   $effect(() => (hasCurve ? query.start() : undefined));
 
   const drawn = $derived(query.error || Number.isNaN(query.data?.lowest) ? undefined : query.data);
-  const range = $derived([...new Set(drawn && [drawn.lowest, drawn.highest].map((end) => formatTagValue(end, config)))].join(' to '));
+  const range = $derived(
+    [...new Set(drawn && [drawn.lowest, drawn.highest].map((end) => formatTagValue(end, config, drawn.highest - drawn.lowest)))].join(
+      ' to ',
+    ),
+  );
 </script>
 
 <p><Reading {live} isLarge /></p>

@@ -53,6 +53,7 @@
   <div class="container" style:min-width="{columns * 160}px">
     <div
       class="canvas"
+      class:light-theme={url}
       data-testid="drawing"
       style:--columns={columns}
       style:aspect-ratio="100 / {card.height || (url && imageHeight) || HEIGHT_DEFAULT}"
@@ -85,8 +86,5 @@
     object-fit: contain;
     background: #fff;
     border-radius: var(--radius-small);
-  }
-  .canvas:has(img) {
-    color-scheme: light;
   }
 </style>

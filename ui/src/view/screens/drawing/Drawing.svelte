@@ -19,8 +19,9 @@
         {#snippet control(name)}
           {#if item.symbol === 'link'}
             <Link {page} to={{ page: 'screens', screen: item.screen }} class="target"><span class="sr-only">{name}</span></Link>
-          {:else if item.tag}
-            <button type="button" class="target" aria-label={name} title={item.tag} onclick={() => onopen(item.tag)}></button>
+          {:else if item.operate || item.tag}
+            {@const tag = item.operate || item.tag}
+            <button type="button" class="target" aria-label={name} title={tag} onclick={() => onopen(tag)}></button>
           {/if}
         {/snippet}
       </Item>

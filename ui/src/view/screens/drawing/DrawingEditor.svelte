@@ -13,7 +13,8 @@
   import ImageField from './ImageField.svelte';
   import Item from './Item.svelte';
   import ItemFields from './ItemFields.svelte';
-  import { specOf, symbolFor, SYMBOLS } from './symbols';
+  import StateFields from './StateFields.svelte';
+  import { specOf, symbolFor, SYMBOLS, takesTag } from './symbols';
 
   let { page, card, onchange }: { page: AppState; card: Card; onchange: (card: Card) => void } = $props();
 
@@ -248,6 +249,9 @@
     {/if}
     <label class="push quiet small"><input type="checkbox" bind:checked={isSnapping} /> Snap to the grid</label>
   </div>
+  {#if selected && takesTag(selected.symbol)}
+    {#key index}<StateFields {page} item={selected} onchange={replace} />{/key}
+  {/if}
   <ImageField {card} {onchange} />
 </div>
 

@@ -1,4 +1,4 @@
-<!-- The shape of a symbol. It is filled while its tag is on, and hatched while the tag's value is unreliable. -->
+<!-- The shape of a symbol. It is filled while it is on, and hatched unless it is reliably on or off. -->
 <script lang="ts">
   import { specOf } from './symbols';
 

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Card } from '../../../gen/labkeeper/v1/screen_pb.js';
   import Icon from '../../parts/Icon.svelte';
+  import NumberField from '../../parts/NumberField.svelte';
   import { readImage } from './image';
 
   let { card, onchange }: { card: Card; onchange: (card: Card) => void } = $props();
@@ -21,10 +22,6 @@
     }
     input.value = '';
   }
-
-  function setHeight({ currentTarget: { valueAsNumber } }: { currentTarget: HTMLInputElement }) {
-    onchange({ ...card, height: valueAsNumber ? Math.max(10, Math.min(400, valueAsNumber)) : 0 });
-  }
 </script>
 
 <div class="toolbar">
@@ -36,9 +33,16 @@
       Remove image
     </button>
   {/if}
-  <label class="push quiet small">
-    Height, % of the width <input type="number" step="any" placeholder="auto" value={card.height || ''} onchange={setHeight} />
-  </label>
+  <div class="push">
+    <NumberField
+      label="Height, % of the width"
+      placeholder="auto"
+      min={10}
+      max={400}
+      value={card.height || undefined}
+      onchange={(height = 0) => onchange({ ...card, height })}
+    />
+  </div>
 </div>
 {#if error}<p class="error-text" role="alert">{error}</p>{/if}
 
@@ -46,7 +50,7 @@
   span {
     overflow-wrap: anywhere;
   }
-  label input {
-    width: 76px;
+  div.push {
+    width: 130px;
   }
 </style>

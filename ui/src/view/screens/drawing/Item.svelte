@@ -9,6 +9,7 @@
   import PriorityMark from '../../parts/PriorityMark.svelte';
   import { centreOf, sizeOf } from './geometry';
   import Glyph from './Glyph.svelte';
+  import { hasState, stateOf } from './state';
   import { fillPercent, specOf, stateText } from './symbols';
 
   interface Props {
@@ -23,6 +24,9 @@
   }
   let { page, item, columns, control, onpress }: Props = $props();
 
+  /** A lower symbol has its caption above it. Two lines and half a symbol take a fifth of a drawing's default height. */
+  const CAPTION_BELOW_Y_MAX = 80;
+
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => item.tag);
   const { symbol, tag, rotation } = $derived(item);
@@ -34,10 +38,14 @@
   const label = $derived(item.label || (tag ? titleOf(tag, page.config.site) : isText ? screenName || spec.name : ''));
 
   const trust = $derived(tag ? (live.shown?.trust ?? (page.tags.loaded ? 'bad' : 'stale')) : 'good');
-  const isOn = $derived(trust === 'good' && Math.abs(live.number) > 0);
+  const isTextTag = $derived(/^(string|text)/.test(live.reading?.type ?? ''));
+  const state = $derived(tag ? stateOf(item, isTextTag ? (live.shown?.value ?? '') : live.number, live.reading) : 'off');
+  const isOn = $derived(trust === 'good' && state === 'on');
+  const isHatched = $derived(trust !== 'good' || (state !== 'on' && state !== 'off'));
   const text = $derived.by(() => {
     if (!live.shown) return tag ? (page.tags.loaded ? 'Unknown tag' : '…') : '';
-    return stateText(symbol, live.shown, live.number, live.reading?.type === 'bool' && !live.reading.labels[1]);
+    const isCode = hasState(symbol) && !isTextTag && (live.reading?.type === 'bool' || Object.keys(item.states).length > 0);
+    return stateText(symbol, live.shown, state, isCode && !live.reading?.labels[live.number]);
   });
   const fill = $derived.by(() => {
     const range = live.reading?.type === 'bool' ? { min: 0, max: 1 } : page.config.scaleOf(tag);
@@ -49,7 +57,7 @@
 </script>
 
 {#if symbol === 'pipe'}
-  <svg class="line {trust}" class:on={isOn} viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
+  <svg class="line {trust}" class:on={isOn} class:dashed={isHatched} viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
     <polyline {points} style:stroke-width="{size.width}cqw" />
     <!-- svelte-ignore a11y_no_static_element_interactions (the item's control takes the keyboard) -->
     {#if onpress}<polyline class="grip" {points} onpointerdown={onpress} />{/if}
@@ -57,10 +65,11 @@
 {/if}
 <div
   class="item {trust}"
+  class:low={centre.y > CAPTION_BELOW_Y_MAX}
   class:words={isText}
   class:upright={!isText && !size.height && rotation % 180 === 90}
   data-symbol={symbol}
-  data-state={trust === 'good' ? (isOn ? 'on' : 'off') : trust}
+  data-state={trust === 'good' ? state : trust}
   style:left="{centre.x}%"
   style:top="{centre.y}%"
   style:width={isText ? undefined : `${size.width}%`}
@@ -71,7 +80,7 @@
   {#if size.height}
     <div class="tank" style:rotate="{rotation}deg"><span style:height="{fill}%"></span></div>
   {:else if !isText && symbol !== 'pipe'}
-    <div style:rotate="{rotation}deg"><Glyph {symbol} {isOn} isHatched={trust !== 'good'} /></div>
+    <div style:rotate="{rotation}deg"><Glyph {symbol} {isOn} {isHatched} /></div>
   {/if}
   {#if label || text}
     <div class="legend">
@@ -96,7 +105,8 @@
   .bad {
     --outline: var(--bad);
   }
-  .uncertain {
+  .uncertain,
+  [data-state='fault'] {
     --outline: var(--p2);
   }
   .stale {
@@ -121,7 +131,7 @@
   .on polyline {
     stroke: var(--outline);
   }
-  .line:not(.good) polyline {
+  .dashed polyline {
     stroke-dasharray: 3 4;
     stroke-linecap: butt;
   }
@@ -167,6 +177,10 @@
     color: var(--ink2);
     text-align: center;
     overflow-wrap: anywhere;
+  }
+  .low:not(.upright) .legend {
+    top: auto;
+    bottom: 100%;
   }
   .upright .legend {
     top: 50%;

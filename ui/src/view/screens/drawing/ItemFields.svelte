@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { DrawingItem } from '../../../gen/labkeeper/v1/screen_pb.js';
   import type { AppState } from '../../../state/page.svelte';
+  import NumberField from '../../parts/NumberField.svelte';
   import TagPicker from '../../parts/TagPicker.svelte';
   import { sizeOf } from './geometry';
   import { specOf, takesTag } from './symbols';
@@ -14,18 +15,19 @@
 </script>
 
 {#snippet number(label: string, key: 'width' | 'height' | 'rotation' | 'min' | 'max', value: number | undefined, max?: number)}
-  <label class="form-field number">
-    {label}
-    <input
-      type="number"
-      step="any"
-      value={value && max ? Number(value.toFixed(2)) : value}
-      onchange={({ currentTarget: { valueAsNumber: typed } }) => {
-        if (max === undefined) set({ [key]: Number.isFinite(typed) ? typed : undefined });
-        else set({ [key]: Math.max(0, Math.min(max, (key === 'rotation' ? Math.round(typed) : typed) || 0)) });
-      }}
-    />
-  </label>
+  <div class="number">
+    {#if max === undefined}
+      <NumberField {label} {value} onchange={(typed) => set({ [key]: typed })} />
+    {:else}
+      <NumberField
+        {label}
+        value={value && Number(value.toFixed(2))}
+        min={0}
+        {max}
+        onchange={(typed = 0) => set({ [key]: key === 'rotation' ? Math.round(typed) : typed })}
+      />
+    {/if}
+  </div>
 {/snippet}
 
 <div class="toolbar">

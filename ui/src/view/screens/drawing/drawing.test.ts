@@ -40,10 +40,10 @@ test('a new symbol does not cover the previous one', () => {
 });
 
 test('the state is a word, and an unreliable state names its quality', () => {
-  expect(stateText('valve', good, 1, true)).toBe('open');
-  expect(stateText('valve', { ...good, value: 'venting' }, 1, false)).toBe('venting');
-  expect(stateText('valve', { ...good, trust: 'stale', quality: 'Stale' }, 0, true)).toBe('closed\n(Stale)');
-  expect(stateText('valve', { ...good, trust: 'bad', quality: 'No answer' }, NaN, true)).toBe('No answer');
+  expect(stateText('valve', good, 'on', true)).toBe('open');
+  expect(stateText('valve', { ...good, value: 'venting' }, 'on', false)).toBe('venting');
+  expect(stateText('valve', { ...good, trust: 'stale', quality: 'Stale' }, 'off', true)).toBe('closed\n(Stale)');
+  expect(stateText('valve', { ...good, trust: 'bad', quality: 'No answer' }, 'unknown', true)).toBe('No answer');
 });
 
 test('the symbol follows from the tag, and an unknown symbol is a value', () => {

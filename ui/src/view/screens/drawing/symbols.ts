@@ -1,6 +1,7 @@
 // The symbols of a drawing: their shapes, their default sizes, and the state that they show. This module does no I/O.
 
 import type { FormattedReading } from '../../tags/reading';
+import type { SymbolState } from './state';
 
 export interface SymbolSpec {
   name: string;
@@ -15,7 +16,7 @@ export interface SymbolSpec {
   height?: number;
   /** Whether the symbol consists only of its text. Its width then scales the text. */
   isText?: boolean;
-  /** The words for a bool without labels: off, then on. */
+  /** Its words for the states off and on. */
   words?: readonly [string, string];
 }
 
@@ -51,10 +52,15 @@ export function symbolFor(tag: string, type: string): SymbolName {
   return (['valve', 'pump', 'heater'] as const).find((symbol) => name.includes(symbol)) ?? 'lamp';
 }
 
+/** Returns a symbol's word for a state. */
+export function wordFor(symbol: string, state: SymbolState): string {
+  return specOf(symbol).words?.[['off', 'on'].indexOf(state)] ?? state;
+}
+
 /** Returns the state in words. An unreliable reading names its quality on a second line, so that it does not cover its neighbours. */
-export function stateText(symbol: string, shown: FormattedReading, number: number, isPlainBool: boolean): string {
+export function stateText(symbol: string, shown: FormattedReading, state: SymbolState, isUnlabelledCode: boolean): string {
   if (shown.trust === 'bad') return shown.quality;
-  const value = (isPlainBool && specOf(symbol).words?.[number]) || `${shown.value} ${shown.unit}`.trim();
+  const value = isUnlabelledCode && state !== 'unknown' ? wordFor(symbol, state) : `${shown.value} ${shown.unit}`.trim();
   return shown.trust === 'good' ? value : `${value}\n(${shown.quality})`;
 }
 

@@ -51,8 +51,14 @@
 
   const leave = (screen: string) => page.address.go({ page: 'screens', ...(screen && { screen }), tab: '' });
 
-  /** Runs one of the draft's ways to save, unless a card is incomplete. */
+  /** Runs one of the draft's ways to save, unless a field is invalid or a card is incomplete. */
   async function save(send = () => draft.save()) {
+    await tick();
+    const invalid = root?.querySelector<HTMLElement>('[aria-invalid=true]');
+    if (invalid) {
+      invalid.closest('details')?.setAttribute('open', '');
+      return invalid.focus();
+    }
     const incomplete = slots.find(({ card }) => missingIn(card));
     wasIncomplete = incomplete !== undefined;
     if (incomplete) await select(incomplete.id);

@@ -4,6 +4,7 @@
   import type { Card, Trace } from '../../../gen/labkeeper/v1/screen_pb.js';
   import type { AppState } from '../../../state/page.svelte';
   import Check from '../../parts/Check.svelte';
+  import NumberField from '../../parts/NumberField.svelte';
   import TagPicker from '../../parts/TagPicker.svelte';
   import { TRACES_MAX } from '../../trends/lanes';
   import { settingsOfCard } from '../../trends/settings';
@@ -20,7 +21,6 @@
   const add = (tag: string) => onchange({ traces: [...traces, newTrace(tag, page.config.tagOf(tag))] });
   const update = (at: number, change: object) =>
     onchange({ traces: traces.map((trace, i): Trace => (i === at ? { ...trace, ...change } : trace)) });
-  const numberIn = ({ valueAsNumber }: HTMLInputElement) => (Number.isFinite(valueAsNumber) ? valueAsNumber : undefined);
   const isLog = (trace: Trace) => settingsOfCard(trace).isLog ?? page.config.tagOf(trace.tag)?.display?.log ?? false;
 
   /** A trace without a lane or range follows its tag's `display.log`. It needs a lane of its own to be linear in spite of that. */
@@ -39,16 +39,7 @@
       <summary class="quiet small">Axis and lane</summary>
       <div class="axis">
         {#each [['min', 'Minimum'], ['max', 'Maximum']] as const as [end, label] (end)}
-          <label class="form-field">
-            {label}
-            <input
-              type="number"
-              step="any"
-              placeholder="automatic"
-              value={trace[end]}
-              onchange={(event) => update(at, { [end]: numberIn(event.currentTarget) })}
-            />
-          </label>
+          <NumberField {label} placeholder="automatic" value={trace[end]} onchange={(value) => update(at, { [end]: value })} />
         {/each}
         <label class="form-field">
           Lane
