@@ -1,11 +1,14 @@
 """Computed tags on three real nodes. The inputs are in the segments `hall` and `yard`, which have different owners."""
 
+import random
 import re
 import subprocess
 import time
 from datetime import UTC, datetime
 
+import pint
 import pytest
+import unit_cases
 from harness import PROGRAM, ROOT, Site, on_free_ports, until
 
 import labkeeper
@@ -51,6 +54,7 @@ tags.slow = { expr = "yard/remote/slow", unit = "K" }
 tags.filling = { expr = "rate(hall/probe/level, 1 h)", unit = "l/min" }
 tags.average = { expr = "mean(hall/probe/level, 1 h)", unit = "l" }
 tags.unfilled = { expr = "mean(hall/probe/level, 8 h)", unit = "l" }
+tags.uptime = { expr = "integral(1)", unit = "s" }
 [interlocks.rise]
 stage = "interlock"
 require = "hall/calc/sqrt_rise < 100"
@@ -130,10 +134,49 @@ def test_configuration_round_trips_and_an_input_cannot_be_removed(site, tmp_path
         site.cli("site", "apply", file)
 
 
-def test_new_owner_refills_the_windows_from_the_history(site, lab):
+def plan(site, file, formulas):
+    """Returns what `site plan` shows for new tags with these expressions and units."""
+    tags = "".join(f'tags.x{index:03} = {{ expr = "{expr}", unit = "{unit}" }}\n' for index, (expr, unit) in enumerate(formulas))
+    file.write_text(site.cli("site", "show") + '\n[devices.draft]\nsegment = "hall"\ndriver = "computed"\n' + tags)
+    return site.json("site", "plan", file)["formulas"]
+
+
+def test_plan_shows_the_present_value_of_each_new_formula(site, lab, tmp_path):
+    file = tmp_path / "draft.toml"
+    formulas = [(f"1.02 * {COLD} - 0.3", "K"), ("hall/draft/x000", "degC"), ("integral(2 kW)", "kWh"), ("500 W / 1000", "kW")]
+    expected = ["293.25", "20.1", "2", "0.0005"]
+    until(lambda: [shown["value"] for shown in plan(site, file, formulas)] == expected, "the plan has the values")
+    assert "computes hall/draft/x002: 2 kWh (the increase in one hour)" in site.cli("site", "plan", file)
+    checked = subprocess.run([PROGRAM, "site", "check", file], capture_output=True, text=True)
+    assert (checked.stdout + checked.stderr).count("looks like a unit conversion") == 1
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_units_agree_with_pint(site, tmp_path, seed):
+    registry, rng = pint.UnitRegistry(), random.Random(seed)
+    cases = [unit_cases.generate(registry, rng) for _ in range(300)]
+    valid = [case for case in cases if case.value is not None]
+    for case, shown in zip(valid, plan(site, tmp_path / "valid.toml", [case[:2] for case in valid]), strict=True):
+        assert float(shown["value"]) == pytest.approx(case.value, rel=1e-8, abs=0), case
+    for case in [case for case in cases if case.value is None][:10]:
+        with pytest.raises(AssertionError, match="cannot be converted"):
+            plan(site, tmp_path / "invalid.toml", [case[:2]])
+
+
+def test_integral_continues_from_the_history_in_a_new_unit(site, lab):
+    until(lambda: (lab.history("hall/calc/uptime").to_pandas().value > 3).any(), "a total is recorded")
+    site.apply(site.text + COMPUTED.replace('"integral(1)", unit = "s"', '"integral(0)", unit = "ms"'))
+    until(lambda: (reading := lab.read("hall/calc/uptime")).is_good and reading.value > 3_000, "the total is converted")
+
+
+def test_new_owner_gets_windows_and_totals_from_the_history(site, lab):
     wait_for(lab, "hall/calc/filling", 60)
     owner = site.owner("hall")
+    until(lambda: lab.read("hall/calc/uptime").is_good, "the integral has a value")
+    before = lab.read("hall/calc/uptime").value
     owner.kill()
+    until(lambda: (reading := lab.read("hall/calc/uptime")).is_good and reading.owner != owner.name, "another node has the total")
+    assert lab.read("hall/calc/uptime").value >= before
     until(lambda: (reading := lab.read(RISE)).is_good and reading.owner != owner.name, "another node evaluates the tags")
     wait_for(lab, "hall/calc/filling", 60)
     wait_for(lab, "hall/calc/average", 1_800)

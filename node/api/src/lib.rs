@@ -25,6 +25,7 @@ pub mod control;
 mod documents;
 pub mod drain;
 pub mod error;
+mod formula_preview;
 pub mod grpc;
 pub mod history;
 pub mod http;

@@ -7,6 +7,7 @@ use super::{pagination, wire};
 use crate::auth::caller;
 use crate::commit::Proposals;
 use crate::error::ApiError;
+use crate::formula_preview;
 use crate::interruptions::SiteEdit;
 use crate::tags::Tags;
 use crate::trip_warnings::SiteChange;
@@ -92,11 +93,16 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
         let (old, moves) = cluster.read(|machine| (machine.site().clone(), machine.moves_that_raise_epochs(&site)));
         let edit = SiteEdit::new(&old, &site, &moves);
         let interruptions = cluster.read(|machine| edit.interruptions(machine));
-        let trips = SiteChange { old: &old, new: &site, sample: &sample }.trip_warnings(&edit);
+        let change = SiteChange { old: &old, new: &site, sample: &sample };
+        let trips = change.trip_warnings(&edit);
+        let formulas = formula_preview::previews(&change);
+        let needs_level =
+            if cluster.read(Machine::feature_level) < FeatureLevel::Four { formula_preview::level_warning(&site) } else { None };
         let broken = crate::documents::broken_by(&cluster.read(|machine| machine.documents().clone()), &old, &site);
         Ok(cluster.read(|machine| {
             let mut plan = machine.plan_site(&site);
             plan.problems.extend(trips);
+            plan.problems.extend(needs_level);
             plan.problems.extend(broken);
             if !may_see_secrets {
                 // Redact both sides. Otherwise the plan would reveal whether a guessed URL is correct.
@@ -109,6 +115,7 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
                 changes: plan.changes,
                 problems,
                 interruptions,
+                formulas,
                 level: machine.feature_level().number(),
             }
         }))

@@ -54,7 +54,7 @@ impl SiteChange<'_> {
         old.as_ref() != Some(requirement)
     }
 
-    fn keeps_reading(&self, path: &TagPath) -> bool {
+    pub(crate) fn keeps_reading(&self, path: &TagPath) -> bool {
         self.old.tag(path).zip(self.new.tag(path)).is_some_and(|(old, new)| has_same_reading(old, new))
     }
 

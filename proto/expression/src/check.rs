@@ -8,7 +8,7 @@ use labkeeper_model::site::Labels;
 use labkeeper_model::{Name, TagPath};
 use std::fmt;
 
-const REMOVE_UNIT: &str = "remove the unit with number(x, UNIT)";
+pub(crate) const REMOVE_UNIT: &str = "remove the unit with number(x, UNIT)";
 
 /// Resolves the names that an expression can use.
 pub trait Scope {

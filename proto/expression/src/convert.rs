@@ -3,19 +3,22 @@
 //! Converting 5 degC to kelvin gives 278.15 for a temperature, but 5 for a temperature difference. An expression's *weight* distinguishes
 //! the two cases. It is the sum of the coefficients of its absolute temperatures: 1 for `a` and `(a + b) / 2`, and 0 for `a - b`. A
 //! conversion adds the weight times the offset between the units. A constant such as `5 degC` can be either, so its weight is unknown.
+//!
+//! These are the rules up to feature level 3. They decide which log entries are valid, so they must not change. `quantity` has the current
+//! rules.
 
 use crate::check::{Scope, Type, check, expect_number, mismatch_at};
 use crate::error::ExpressionError;
 use crate::formula::{Statistic, Window};
 use crate::node::{Function, Node, NodeKind, Operator};
-use crate::parse::{FunctionSet, parse_with};
+use crate::parse::{FunctionSet, Rules, parse_with};
 use crate::site::CHAIN_MAX;
 use crate::unit::{Conversion, Unit};
 use labkeeper_model::TagPath;
 
 /// The maximum number of computed tags that are inspected to find one weight. It bounds the cost of validation to about a millisecond for
 /// each tag. Beyond it, the weight is unknown.
-const INSPECTED_MAX: usize = 100;
+pub(crate) const INSPECTED_MAX: usize = 100;
 
 /// Adds the conversions that a node needs. Its operands already have theirs.
 pub(crate) fn insert(node: Node, scope: &dyn Scope) -> Result<Node, ExpressionError> {
@@ -79,23 +82,27 @@ fn sum_in_one_unit(first: &Node, rest: &[(Operator, Node)], scope: &dyn Scope) -
 /// Returns the weight of a temperature, or `None` if it is unknown or the node is not a temperature.
 pub(crate) fn weight_of(node: &Node, scope: &dyn Scope) -> Option<f64> {
     let mut analysis = Analysis { scope, inspected: 0, depth: 0 };
-    match analysis.weight(node) {
-        // Rounding makes the weight of `a * 0.1 + b * 0.2 + c * 0.7` exactly 1.
-        Weight::Known(weight) => Some((weight * 1e9).round() / 1e9),
-        Weight::Unknown | Weight::NoTemperature => None,
-    }
+    analysis.weight(node).known()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Weight {
+pub(crate) enum Weight {
     NoTemperature,
     Known(f64),
     Unknown,
 }
 
 impl Weight {
+    pub(crate) fn known(self) -> Option<f64> {
+        match self {
+            // Rounding makes the weight of `a * 0.1 + b * 0.2 + c * 0.7` exactly 1.
+            Self::Known(weight) => Some((weight * 1e9).round() / 1e9),
+            Self::Unknown | Self::NoTemperature => None,
+        }
+    }
+
     /// Returns the weight after a multiplication. `factor` is `None` if it is not a constant.
-    fn times(self, factor: Option<f64>) -> Self {
+    pub(crate) fn times(self, factor: Option<f64>) -> Self {
         match (self, factor) {
             (Self::Known(weight), Some(factor)) => Self::Known(weight * factor),
             (Self::Known(weight), None) if weight != 0.0 => Self::Unknown,
@@ -103,7 +110,7 @@ impl Weight {
         }
     }
 
-    fn plus(self, other: Self) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
         match (self, other) {
             (Self::Known(left), Self::Known(right)) => Self::Known(left + right),
             (Self::NoTemperature, weight) | (weight, Self::NoTemperature) => weight,
@@ -141,7 +148,7 @@ impl Analysis<'_> {
         if self.inspected >= INSPECTED_MAX || self.depth >= CHAIN_MAX {
             return Weight::Unknown;
         }
-        let Ok(root) = parse_with(text, FunctionSet::All) else { return Weight::Unknown };
+        let Ok(root) = parse_with(text, FunctionSet::All, Rules::Level3) else { return Weight::Unknown };
         self.inspected += 1;
         self.depth += 1;
         let weight = self.weight(&root);

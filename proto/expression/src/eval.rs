@@ -31,7 +31,7 @@ pub trait Inputs {
     /// Returns the latest reading of a tag, or `None` if the site has no such tag.
     fn input(&self, tag: &TagPath) -> Option<Input>;
 
-    /// Returns the value of a call of `mean` or `rate`. It is called only while the window's tag has a usable value.
+    /// Returns the value of a statistic over a window. It is called only while the window's tag has a usable value.
     ///
     /// # Errors
     /// Returns the reason for a bad quality and a message if the window has too few readings.
@@ -296,13 +296,23 @@ fn eval_unitless(function: Function, arguments: &[Node], inputs: &dyn Inputs) ->
         *number = value;
         quality = worse(quality, argument_quality);
     }
-    let [x, exponent] = numbers;
+    let [x, y] = numbers;
     let (result, cause) = match function {
         Function::Sqrt => (x.sqrt(), "its argument is negative"),
         Function::Exp => (x.exp(), "its argument is too large"),
         Function::Ln => (x.ln(), "its argument is zero or negative"),
         Function::Log10 => (x.log10(), "its argument is zero or negative"),
-        Function::Pow => (x.powf(exponent), "the power is infinite or not a real number"),
+        Function::Pow => (x.powf(y), "the power is infinite or not a real number"),
+        Function::Round => (round(x, y), "it has too many decimals"),
+        Function::Floor => (x.floor(), "its argument is infinite"),
+        Function::Ceil => (x.ceil(), "its argument is infinite"),
+        Function::Sin => (x.sin(), "its argument is infinite"),
+        Function::Cos => (x.cos(), "its argument is infinite"),
+        Function::Tan => (x.tan(), "its argument is infinite"),
+        Function::Atan => (x.atan(), "its argument is infinite"),
+        Function::Atan2 => (x.atan2(y), "its argument is infinite"),
+        Function::Asin => (x.asin(), "its argument is outside -1 to 1"),
+        Function::Acos => (x.acos(), "its argument is outside -1 to 1"),
         _ => return Err(config_error(format!("{} was not resolved", function.as_str()))),
     };
     if !result.is_finite() {
@@ -311,7 +321,13 @@ fn eval_unitless(function: Function, arguments: &[Node], inputs: &dyn Inputs) ->
     Ok(Known { term: Term::Number(result, Unit::ANY), quality })
 }
 
-/// Evaluates `mean` or `rate`. The result has the quality of the tag's current reading, so old readings cannot hide a failed input.
+/// Rounds halves away from zero. Negative decimals round to tens, hundreds and so on.
+fn round(x: f64, decimals: f64) -> f64 {
+    let scale = 10.0_f64.powf(decimals.abs().round());
+    if decimals < 0.0 { (x / scale).round() * scale } else { (x * scale).round() / scale }
+}
+
+/// Evaluates a window. The result has the quality of the tag's current reading, so old readings cannot hide a failed input.
 fn eval_window(window: &Window, inputs: &dyn Inputs) -> Outcome {
     let Known { term: Term::Number(_, unit), quality } = eval_tag(&window.tag, inputs.input(&window.tag))? else {
         return Err(config_error(format!("{} is not a number", window.tag)));

@@ -1,16 +1,20 @@
 //! The expression of a computed tag. Its result is converted to the tag's unit, and it may use windows.
 //!
-//! A formula keeps no state. The caller maintains the windows, and supplies their values through [`Inputs::window`].
+//! A formula keeps no state. The caller maintains the windows, and supplies their values through [`Inputs::window`]. It also keeps the
+//! total of an integral.
 
 use crate::check::{self, Type};
 use crate::eval::{Evaluation, Inputs, NOT_FINITE};
-use crate::node::{Node, NodeKind};
-use crate::parse::FunctionSet;
+use crate::node::{Function, Node, NodeKind, Operator};
+use crate::parse::{FunctionSet, Rules, parse_with};
+use crate::quantity::{Converter, Warning};
+use crate::resolve::inline;
 use crate::site::SiteScope;
 use crate::unit::Unit;
 use crate::{Expression, ExpressionError, convert};
 use labkeeper_model::site::{SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{BadReason, Quality, TagPath, Value};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The shortest window. It spans two polls at the default interval.
@@ -25,9 +29,19 @@ pub enum Statistic {
     Mean,
     /// The least-squares slope, in the tag's unit per second.
     Rate,
+    /// The increase of a counter per second. A decrease counts as a restart from zero.
+    CounterRate,
+    Min,
+    Max,
 }
 
-/// A call of `mean` or `rate`.
+impl Statistic {
+    pub(crate) const fn is_rate(self) -> bool {
+        matches!(self, Self::Rate | Self::CounterRate)
+    }
+}
+
+/// A call of a statistic, such as `mean`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Window {
     pub statistic: Statistic,
@@ -38,10 +52,7 @@ pub struct Window {
 impl Window {
     /// Returns the unit of the statistic for a tag in `unit`.
     pub(crate) fn unit(&self, unit: Unit) -> Unit {
-        match self.statistic {
-            Statistic::Mean => unit,
-            Statistic::Rate => unit.per_second(),
-        }
+        if self.statistic.is_rate() { unit.per_second() } else { unit }
     }
 }
 
@@ -51,6 +62,20 @@ pub struct Formula {
     expression: Expression,
     tags: Vec<TagPath>,
     windows: Vec<Window>,
+    /// The condition that resets an integral. It is `None` for any other formula.
+    reset: Option<Expression>,
+    warning: Option<Warning>,
+}
+
+/// Splits an integral into its increase in one second and its reset condition. Any other tree stays as it is.
+fn split_integral(root: Node) -> (Node, Option<Node>) {
+    let NodeKind::Call(Function::Integral, arguments) = &root.kind else { return (root, None) };
+    let Some(x) = arguments.first() else { return (root, None) };
+    let node = |kind| Node { offset: x.offset, kind };
+    let increase = NodeKind::Chain(Box::new(x.clone()), vec![(Operator::Multiply, node(NodeKind::Number(1.0, Unit::seconds())))]);
+    // `All` makes the checker require a condition.
+    let reset = arguments.get(1).map_or(NodeKind::Bool(false), |reset| NodeKind::All(vec![reset.clone()]));
+    (node(increase), Some(node(reset)))
 }
 
 impl Formula {
@@ -59,9 +84,23 @@ impl Formula {
     /// # Errors
     /// Returns [`ExpressionError`] if the expression is invalid, or if its result does not have the tag's type and unit.
     pub fn new(tag: &TagSpec, site: &SiteSpec) -> Result<Self, ExpressionError> {
+        Self::compile(tag, site, Rules::Level4).or_else(|error| {
+            let Ok(formula) = Self::compile(tag, site, Rules::Level3) else { return Err(error) };
+            let message = format!("this is calculated by the unit rules of version 0.3, because {}", error.message);
+            Ok(Self { warning: Some((message, error.remedy)), ..formula })
+        })
+    }
+
+    pub(crate) fn compile(tag: &TagSpec, site: &SiteSpec, rules: Rules) -> Result<Self, ExpressionError> {
         let scope = SiteScope { site, functions: FunctionSet::All };
-        let root = Expression::parse_in(tag.source.expression().unwrap_or_default(), &scope)?.resolve(&scope)?.root;
+        let (root, reset) = split_integral(parse_with(tag.source.expression().unwrap_or_default(), FunctionSet::All, rules)?);
+        let reset = reset.map(|root| Expression { root }.resolve(&scope)).transpose()?;
         let unit = Unit::new(&tag.unit);
+        let mut converter = Converter::new(&scope);
+        let (weight, root) = match rules {
+            Rules::Level3 => inline(&root, &scope, rules).map(|root| (convert::weight_of(&root, &scope), root))?,
+            Rules::Level4 => converter.resolve(&root).map(|result| (converter.result_weight(&result, &unit), result.node))?,
+        };
         let error = |message: String, remedy: String| Err(ExpressionError::new(0, message, remedy));
         let root = match (check::check(&root, &scope)?, tag.value_type == ValueType::Bool) {
             (Type::Bool, true) => root,
@@ -72,22 +111,44 @@ impl Formula {
                 return error(format!("the result is in {result}, but the tag has no unit"), format!("add unit = \"{result}\""));
             }
             (Type::Number(result), false) => {
-                let weight = convert::weight_of(&root, &scope);
-                let conversion = result.conversion_to(&unit, weight).map_err(|(message, _)| {
+                let conversion =
+                    if rules == Rules::Level3 { result.conversion_to(&unit, weight) } else { result.si_conversion_to(&unit, weight) };
+                let conversion = conversion.map_err(|(message, _)| {
                     let message = format!("the result cannot be converted to the tag's unit: {message}");
                     ExpressionError::new(0, message, format!("use unit = \"{result}\", or remove the unit with number(x, UNIT)"))
                 })?;
                 Node { offset: root.offset, kind: NodeKind::Convert(Box::new(root), conversion, Unit::ANY) }
             }
         };
-        let mut windows = vec![];
-        root.visit(&mut |node| {
-            if let NodeKind::Window(window) = &node.kind {
-                windows.push(window.clone());
-            }
-        });
         let expression = Expression { root };
-        Ok(Self { tags: expression.tags(), windows, expression })
+        let (mut windows, mut tags) = (vec![], BTreeSet::new());
+        for Expression { root } in [&expression].into_iter().chain(&reset) {
+            tags.extend(root.tags());
+            root.visit(&mut |node| {
+                if let NodeKind::Window(window) = &node.kind {
+                    windows.push(window.clone());
+                }
+            });
+        }
+        Ok(Self { expression, tags: tags.into_iter().collect(), windows, reset, warning: converter.observations.warning })
+    }
+
+    /// Returns a message and a remedy if the result is probably not what the author means.
+    #[must_use]
+    pub fn warning(&self) -> Option<(&str, &str)> {
+        self.warning.as_ref().map(|(message, remedy)| (message.as_str(), remedy.as_str()))
+    }
+
+    /// Returns whether the formula is an integral. [`Self::eval`] then returns the increase of the total in one second.
+    #[must_use]
+    pub const fn is_integral(&self) -> bool {
+        self.reset.is_some()
+    }
+
+    /// Evaluates whether an integral is reset. Returns `None` for any other formula.
+    #[must_use]
+    pub fn eval_reset(&self, inputs: &dyn Inputs) -> Option<Evaluation> {
+        self.reset.as_ref().map(|reset| reset.eval(inputs))
     }
 
     /// Returns the inputs, sorted and without duplicates.
@@ -96,7 +157,7 @@ impl Formula {
         &self.tags
     }
 
-    /// Returns the calls of `mean` and `rate`.
+    /// Returns the statistics over windows.
     #[must_use]
     pub fn windows(&self) -> &[Window] {
         &self.windows

@@ -18,7 +18,9 @@
 //! | `if(condition, x, y)` | `x` if the condition is true, and otherwise `y` |
 //! | `number(x, UNIT)` | `x` in that unit, as a number without a unit |
 //! | `table(x, x1, y1, x2, y2, ..)` | linear interpolation between constant points |
-//! | `mean(tag, 5 min)`, `rate(tag, 5 min)` | statistics over a window; only in the [`Formula`] of a computed tag |
+//! | `round`, `floor`, `ceil`, `sin`, `cos`, `tan`, `asin`, `acos`, `atan`, `atan2` | rounding and trigonometry |
+//! | `mean(tag, 5 min)`, `rate`, `counter_rate`, `window_min`, `window_max` | statistics over a window; only in a [`Formula`] |
+//! | `integral(x)`, `integral(x, reset)` | a running total; only as a whole [`Formula`] |
 //!
 //! Names may contain `-` and paths contain `/`, so the operators `-` and `/` need spaces around them next to a name.
 //!
@@ -27,7 +29,7 @@
 //! the result is unknown: [`Evaluation::value`] is `None`, and [`Evaluation::reason`] names the input. `good` and `age` are always known.
 //!
 //! **Units.** A number without a unit is compatible with every unit. Units of the same dimension are converted (25 mbar < 1 bar). A unit
-//! that is not in the table is compatible only with itself. See [`Unit`] for temperatures.
+//! that is not recognized is compatible only with itself. See [`Unit`] for temperatures.
 //!
 //! **Cost.** An expression has at most [`TEXT_LEN_MAX`] bytes, [`NODES_MAX`] syntax nodes and [`DEPTH_MAX`] levels of nesting. There are no
 //! loops, and an evaluation visits each node at most once.
@@ -41,7 +43,9 @@ mod eval;
 mod formula;
 mod node;
 mod parse;
+mod quantity;
 mod resolve;
+mod si;
 mod site;
 mod table;
 mod token;
@@ -51,7 +55,7 @@ pub use check::{Scope, Type};
 pub use error::ExpressionError;
 pub use eval::{Evaluation, Input, Inputs};
 pub use formula::{Formula, Statistic, WINDOW_MAX, WINDOW_MIN, Window};
-pub use parse::{DEPTH_MAX, FunctionSet, NODES_MAX, TEXT_LEN_MAX};
+pub use parse::{DEPTH_MAX, FunctionSet, NODES_MAX, Rules, TEXT_LEN_MAX};
 pub use resolve::{RESOLVED_DEPTH_MAX, RESOLVED_NODES_MAX};
 pub use site::{CHAIN_MAX, COMPUTED_TAGS_MAX, check_site, check_site_with};
 pub use unit::Unit;
@@ -75,18 +79,17 @@ impl Expression {
         parse::parse(text).map(|root| Self { root })
     }
 
-    /// Parses an expression that may call the functions of `scope`.
-    fn parse_in(text: &str, scope: &dyn Scope) -> Result<Self, ExpressionError> {
-        parse::parse_with(text, scope.functions()).map(|root| Self { root })
-    }
-
     /// Parses, resolves and type-checks a boolean expression. The result is ready for evaluation.
     ///
     /// # Errors
     /// Returns [`ExpressionError`] if [`Expression::parse`], [`Expression::resolve`] or [`Expression::check`] fails, or if the expression
     /// is not boolean.
     pub fn condition(text: &str, scope: &dyn Scope) -> Result<Self, ExpressionError> {
-        let resolved = Self::parse_in(text, scope)?.resolve(scope)?;
+        Rules::Level4.or_earlier(|rules| Self::condition_with(text, scope, rules))
+    }
+
+    fn condition_with(text: &str, scope: &dyn Scope, rules: Rules) -> Result<Self, ExpressionError> {
+        let resolved = Self { root: parse::parse_with(text, scope.functions(), rules)? }.resolve_with(scope, rules)?;
         match check::check(&resolved.root, scope)? {
             Type::Bool => Ok(resolved),
             other => Err(ExpressionError::new(
@@ -101,9 +104,17 @@ impl Expression {
     ///
     /// # Errors
     /// Returns [`ExpressionError`] if a condition does not exist, cannot be parsed or is part of a cycle, which the message lists. Also
-    /// fails if the result exceeds [`RESOLVED_NODES_MAX`] or [`RESOLVED_DEPTH_MAX`].
+    /// fails if the result exceeds [`RESOLVED_NODES_MAX`] or [`RESOLVED_DEPTH_MAX`], or if types or units are incompatible.
     pub fn resolve(&self, scope: &dyn Scope) -> Result<Self, ExpressionError> {
-        resolve::resolve(&self.root, scope).map(|root| Self { root })
+        self.resolve_with(scope, Rules::Level4)
+    }
+
+    fn resolve_with(&self, scope: &dyn Scope, rules: Rules) -> Result<Self, ExpressionError> {
+        let root = match rules {
+            Rules::Level3 => resolve::inline(&self.root, scope, rules)?,
+            Rules::Level4 => quantity::Converter::new(scope).resolve(&self.root)?.node,
+        };
+        Ok(Self { root })
     }
 
     /// Checks types and units, and returns the type of the result.
@@ -124,13 +135,7 @@ impl Expression {
     /// Returns the referenced tags, sorted and without duplicates. Includes the tags of named conditions only after they are inlined.
     #[must_use]
     pub fn tags(&self) -> Vec<TagPath> {
-        let mut tags = BTreeSet::new();
-        self.root.visit(&mut |node| {
-            if let NodeKind::Tag(tag) | NodeKind::Good(tag) | NodeKind::Age(tag) | NodeKind::Window(Window { tag, .. }) = &node.kind {
-                tags.insert(tag.clone());
-            }
-        });
-        tags.into_iter().collect()
+        self.root.tags().into_iter().collect()
     }
 
     /// Returns the named conditions that are referenced but not inlined, sorted and without duplicates.

@@ -4,6 +4,7 @@ use crate::formula::Window;
 use crate::table::Table;
 use crate::unit::{Conversion, Unit};
 use labkeeper_model::{Name, TagPath};
+use std::collections::BTreeSet;
 
 /// A node of the syntax tree.
 #[derive(Clone, Debug, PartialEq)]
@@ -81,6 +82,17 @@ pub(crate) enum Function {
     If,
     /// `number(x, UNIT)`. The second argument is the constant 1 in that unit.
     Number,
+    Round,
+    Floor,
+    Ceil,
+    Sin,
+    Cos,
+    Tan,
+    Asin,
+    Acos,
+    Atan,
+    Atan2,
+    Integral,
 }
 
 impl Function {
@@ -101,14 +113,32 @@ impl Function {
         })
     }
 
+    /// Looks up a function that needs feature level 4.
+    pub(crate) fn parse_level_4(name: &str) -> Option<Self> {
+        let functions = [
+            Self::Round,
+            Self::Floor,
+            Self::Ceil,
+            Self::Sin,
+            Self::Cos,
+            Self::Tan,
+            Self::Asin,
+            Self::Acos,
+            Self::Atan,
+            Self::Atan2,
+            Self::Integral,
+        ];
+        functions.into_iter().find(|function| function.as_str() == name)
+    }
+
     /// Returns whether every feature level has the function.
     pub(crate) const fn is_basic(self) -> bool {
         matches!(self, Self::Abs | Self::Min | Self::Max | Self::Between)
     }
 
-    /// Returns whether the arguments and the result are numbers without a unit.
+    /// Returns whether the arguments and the result are numbers without a unit, once the conversions are inserted.
     pub(crate) const fn is_unitless(self) -> bool {
-        matches!(self, Self::Sqrt | Self::Exp | Self::Ln | Self::Log10 | Self::Pow)
+        !self.is_basic() && !matches!(self, Self::If | Self::Number | Self::Integral)
     }
 
     pub(crate) const fn as_str(self) -> &'static str {
@@ -124,6 +154,17 @@ impl Function {
             Self::Pow => "pow",
             Self::If => "if",
             Self::Number => "number",
+            Self::Round => "round",
+            Self::Floor => "floor",
+            Self::Ceil => "ceil",
+            Self::Sin => "sin",
+            Self::Cos => "cos",
+            Self::Tan => "tan",
+            Self::Asin => "asin",
+            Self::Acos => "acos",
+            Self::Atan => "atan",
+            Self::Atan2 => "atan2",
+            Self::Integral => "integral",
         }
     }
 
@@ -132,13 +173,21 @@ impl Function {
         match (self, count) {
             (Self::Abs | Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, 1)
             | (Self::Min | Self::Max, 2..)
-            | (Self::Pow | Self::Number, 2)
+            | (Self::Floor | Self::Ceil | Self::Sin | Self::Cos | Self::Tan | Self::Asin | Self::Acos | Self::Atan, 1)
+            | (Self::Round | Self::Integral, 1 | 2)
+            | (Self::Pow | Self::Number | Self::Atan2, 2)
             | (Self::Between | Self::If, 3) => None,
             (Self::Abs, _) => Some("write abs(x)"),
             (Self::Min, _) => Some("write min(x, y), with two or more"),
             (Self::Max, _) => Some("write max(x, y), with two or more"),
             (Self::Between, _) => Some("write between(x, low, high)"),
             (Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, _) => Some("give it one number"),
+            (Self::Floor | Self::Ceil | Self::Sin | Self::Cos | Self::Tan | Self::Asin | Self::Acos | Self::Atan, _) => {
+                Some("give it one number")
+            }
+            (Self::Round, _) => Some("write round(x) or round(x, decimals)"),
+            (Self::Atan2, _) => Some("write atan2(y, x)"),
+            (Self::Integral, _) => Some("write integral(x) or integral(x, reset_condition)"),
             (Self::Pow, _) => Some("write pow(x, exponent)"),
             (Self::If, _) => Some("write if(condition, x, y)"),
             (Self::Number, _) => Some("write number(x, UNIT)"),
@@ -147,6 +196,17 @@ impl Function {
 }
 
 impl Node {
+    /// Returns the tags that this node and its descendants refer to.
+    pub(crate) fn tags(&self) -> BTreeSet<TagPath> {
+        let mut tags = BTreeSet::new();
+        self.visit(&mut |node| {
+            if let NodeKind::Tag(tag) | NodeKind::Good(tag) | NodeKind::Age(tag) | NodeKind::Window(Window { tag, .. }) = &node.kind {
+                tags.insert(tag.clone());
+            }
+        });
+        tags
+    }
+
     /// Calls `visitor` with this node and all its descendants.
     pub(crate) fn visit(&self, visitor: &mut dyn FnMut(&Self)) {
         visitor(self);

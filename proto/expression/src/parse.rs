@@ -29,19 +29,35 @@ const NOT_A_PATH: &str = "a tag is written segment/device/tag, a named condition
 pub enum FunctionSet {
     /// The functions of conditions below feature level 3: `abs`, `min`, `max`, `between`, `good` and `age`.
     Basic,
-    /// The functions of conditions from feature level 3: all except `mean` and `rate`.
+    /// The functions of conditions from feature level 3: all except windows and `integral`.
     Stateless,
     /// The functions of computed tags.
     All,
 }
 
+/// The version of the language. The state machine must accept and reject the same expressions as the other nodes of its feature level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rules {
+    /// Up to feature level 3.
+    Level3,
+    /// Adds prefixes, products of units, rounding, trigonometry, integrals and further windows.
+    Level4,
+}
+
+impl Rules {
+    /// Compiles with these rules, or else with those of level 3, so that a stored expression stays valid.
+    pub(crate) fn or_earlier<T>(self, compile: impl Fn(Self) -> Result<T, ExpressionError>) -> Result<T, ExpressionError> {
+        compile(self).or_else(|error| if self == Self::Level3 { Err(error) } else { compile(Self::Level3).map_err(|_| error) })
+    }
+}
+
 /// Parses a complete condition.
 pub(crate) fn parse(text: &str) -> Result<Node, ExpressionError> {
-    parse_with(text, FunctionSet::Stateless)
+    parse_with(text, FunctionSet::Stateless, Rules::Level4)
 }
 
 /// Parses a complete expression that may call `functions`.
-pub(crate) fn parse_with(text: &str, functions: FunctionSet) -> Result<Node, ExpressionError> {
+pub(crate) fn parse_with(text: &str, functions: FunctionSet, rules: Rules) -> Result<Node, ExpressionError> {
     if text.len() > TEXT_LEN_MAX {
         return Err(ExpressionError::new(
             0,
@@ -49,7 +65,7 @@ pub(crate) fn parse_with(text: &str, functions: FunctionSet) -> Result<Node, Exp
             "split it into named conditions",
         ));
     }
-    let mut parser = Parser { tokens: tokenize(text)?, next: 0, end: text.len(), nodes: 0, depth: 0, functions };
+    let mut parser = Parser { tokens: tokenize(text)?, next: 0, end: text.len(), nodes: 0, depth: 0, functions, rules };
     let root = parser.or_expr()?;
     match parser.tokens.get(parser.next) {
         None => Ok(root),
@@ -68,6 +84,7 @@ struct Parser {
     nodes: usize,
     depth: usize,
     functions: FunctionSet,
+    rules: Rules,
 }
 
 impl Parser {
@@ -238,15 +255,23 @@ impl Parser {
             return self.tag_function(offset, word);
         }
         let is_basic = self.functions == FunctionSet::Basic;
+        let is_level_4 = self.rules == Rules::Level4;
         match word {
+            "window_min" if is_level_4 => return self.window(offset, word, Statistic::Min),
+            "window_max" if is_level_4 => return self.window(offset, word, Statistic::Max),
+            "counter_rate" if is_level_4 => return self.window(offset, word, Statistic::CounterRate),
             "mean" if !is_basic => return self.window(offset, word, Statistic::Mean),
             "rate" if !is_basic => return self.window(offset, word, Statistic::Rate),
             "table" if !is_basic => return self.table(offset),
             _ => {}
         }
-        let Some(function) = Function::parse(word).filter(|function| function.is_basic() || !is_basic) else {
+        let function = Function::parse(word).or_else(|| Function::parse_level_4(word).filter(|_| is_level_4));
+        let Some(function) = function.filter(|function| function.is_basic() || !is_basic) else {
             let remedy = if is_basic {
                 "use abs, min, max, between, good or age"
+            } else if is_level_4 {
+                "use abs, min, max, between, good, age, sqrt, exp, ln, log10, pow, round, floor, ceil, sin, cos, tan, asin, acos, atan, \
+                 atan2, if, number, table, mean, rate, counter_rate, window_min, window_max or integral"
             } else {
                 "use abs, min, max, between, good, age, sqrt, exp, ln, log10, pow, if, number, table, mean or rate"
             };
@@ -294,7 +319,7 @@ impl Parser {
         self.node(offset, NodeKind::Table(Box::new(x), Box::new(table)))
     }
 
-    /// Parses the arguments of `mean` or `rate`. The first must be a tag, because a new owner refills the window from that tag's history.
+    /// Parses the arguments of a window. The first must be a tag, because a new owner refills the window from that tag's history.
     fn window(&mut self, offset: usize, word: &str, statistic: Statistic) -> Result<Node, ExpressionError> {
         if self.functions != FunctionSet::All {
             return Err(ExpressionError::new(offset, format!("only a computed tag can use {word}"), "define one, and use that tag here"));

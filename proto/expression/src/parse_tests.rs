@@ -48,7 +48,7 @@ fn syntax_errors_report_their_offset() {
         ("1 < a/b/c < 2", 10),
         ("a/b > 5", 0),
         ("temperature > 5", 0),
-        ("sin(a/b/c) > 0", 0),
+        ("sinc(a/b/c) > 0", 0),
         ("abs(1, 2)", 0),
         ("good(5)", 5),
         ("(a/b/c", 6),

@@ -1,11 +1,11 @@
 //! Inlines named conditions and replaces labels with their codes, so that evaluation works on one tree of bounded size.
-//! It also inserts the unit conversions of `convert.rs`.
+//! Under the rules of level 3, it also inserts the unit conversions of `convert.rs`.
 
 use crate::check::Scope;
 use crate::convert;
 use crate::error::ExpressionError;
 use crate::node::{Node, NodeKind};
-use crate::parse::{self, NODES_MAX};
+use crate::parse::{self, NODES_MAX, Rules};
 use crate::unit::Unit;
 use labkeeper_model::{Name, Value};
 
@@ -17,14 +17,15 @@ pub const RESOLVED_NODES_MAX: usize = 5 * NODES_MAX;
 pub const RESOLVED_DEPTH_MAX: usize = 10;
 
 /// Returns the tree with its named conditions inlined.
-pub(crate) fn resolve(root: &Node, scope: &dyn Scope) -> Result<Node, ExpressionError> {
-    let mut resolver = Resolver { scope, path: Vec::new(), nodes: 0 };
+pub(crate) fn inline(root: &Node, scope: &dyn Scope, rules: Rules) -> Result<Node, ExpressionError> {
+    let mut resolver = Resolver { scope, rules, path: Vec::new(), nodes: 0 };
     resolver.count_nodes(root, root.offset)?;
     resolver.resolve_node(root)
 }
 
 struct Resolver<'a> {
     scope: &'a dyn Scope,
+    rules: Rules,
     /// The conditions that are being inlined, outermost first.
     path: Vec<Name>,
     nodes: usize,
@@ -54,7 +55,8 @@ impl Resolver<'_> {
             NodeKind::Table(x, table) => NodeKind::Table(self.resolve_boxed(x)?, table.clone()),
             leaf => leaf.clone(),
         };
-        convert::insert(Node { offset: node.offset, kind }, self.scope)
+        let node = Node { offset: node.offset, kind };
+        if self.rules == Rules::Level3 { convert::insert(node, self.scope) } else { Ok(node) }
     }
 
     fn resolve_boxed(&mut self, node: &Node) -> Result<Box<Node>, ExpressionError> {
@@ -99,7 +101,7 @@ impl Resolver<'_> {
         // An error inside the condition is reported at the position of the reference to it.
         let in_condition =
             |error: ExpressionError| ExpressionError::new(offset, format!("in condition {name}: {}", error.message), error.remedy);
-        let root = parse::parse_with(text, self.scope.functions()).map_err(in_condition)?;
+        let root = parse::parse_with(text, self.scope.functions(), self.rules).map_err(in_condition)?;
         self.count_nodes(&root, offset)?;
         self.path.push(name.clone());
         let body = self.resolve_node(&root).map_err(in_condition);

@@ -2,7 +2,7 @@
 
 use crate::check::{Scope, Type};
 use crate::unit::Unit;
-use crate::{Expression, ExpressionError, Formula, FunctionSet};
+use crate::{Expression, ExpressionError, Formula, FunctionSet, Rules};
 use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, Labels, Problem, Severity, SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{Name, TagPath};
 use std::collections::BTreeMap;
@@ -68,16 +68,16 @@ impl Scope for SiteScope<'_> {
 /// `labkeeper_model::site::check` validates the rest of the configuration.
 #[must_use]
 pub fn check_site(site: &SiteSpec) -> Vec<Problem> {
-    check_site_with(site, FunctionSet::Stateless)
+    check_site_with(site, FunctionSet::Stateless, Rules::Level4)
 }
 
-/// Like [`check_site`], with the functions that conditions may call at the site's feature level.
+/// Like [`check_site`], with the functions of conditions and the rules of the site's feature level.
 #[must_use]
-pub fn check_site_with(site: &SiteSpec, functions: FunctionSet) -> Vec<Problem> {
+pub fn check_site_with(site: &SiteSpec, functions: FunctionSet, rules: Rules) -> Vec<Problem> {
     let scope = SiteScope { site, functions };
     let mut problems = Vec::new();
     let mut check_expr = |path: &[&str], text: &str| {
-        if let Err(error) = Expression::condition(text, &scope) {
+        if let Err(error) = rules.or_earlier(|rules| Expression::condition_with(text, &scope, rules)) {
             problems.push(problem(path, text, error));
         }
     };
@@ -97,11 +97,11 @@ pub fn check_site_with(site: &SiteSpec, functions: FunctionSet) -> Vec<Problem> 
             }
         }
     }
-    problems.extend(check_computed(site));
+    problems.extend(check_computed(site, rules));
     problems
 }
 
-fn check_computed(site: &SiteSpec) -> Vec<Problem> {
+fn check_computed(site: &SiteSpec, rules: Rules) -> Vec<Problem> {
     let computed: Vec<_> = site.computed_tags().collect();
     if computed.len() > COMPUTED_TAGS_MAX {
         let message = format!("{} computed tags are more than {COMPUTED_TAGS_MAX}", computed.len());
@@ -110,7 +110,7 @@ fn check_computed(site: &SiteSpec) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut formulas = BTreeMap::new();
     for (path, device, tag) in computed {
-        match Formula::new(tag, site) {
+        match rules.or_earlier(|rules| Formula::compile(tag, site, rules)) {
             Ok(formula) => {
                 problems.extend(check_inputs(site, (&path, device, tag), &formula));
                 formulas.insert(path, formula);
@@ -131,6 +131,10 @@ fn check_inputs(site: &SiteSpec, (path, device, tag): (&TagPath, &DeviceSpec, &T
     let is_write_only = |input: &&TagPath| site.tag(input).is_some_and(|(_, spec)| !spec.access.is_readable());
     if let Some(input) = formula.tags().iter().find(is_write_only) {
         return Some(formula_problem(path, format!("{input} is write-only, so it has no value"), "use a readable tag"));
+    }
+    if formula.is_integral() && (tag.on_request || tag.record.is_none_or(|record| record.deadband != 0.0)) {
+        let message = "an integral continues from its own history, so it must be polled and every change must be recorded";
+        return Some(formula_problem(path, message.into(), "remove poll = false, record = false and record.deadband from this tag"));
     }
     formula.windows().iter().find_map(|window| {
         let (input_device, input) = site.tag(&window.tag)?;

@@ -5,9 +5,10 @@
 //! either an absolute temperature or a difference. It can therefore be compared with any value in the same unit, but in another unit only
 //! with a difference.
 //!
-//! Compound units are not supported. A product or quotient of two units is rejected, except for a ratio within one dimension. The
-//! result of `rate` is the exception: it converts to any unit that is written as a unit per time, such as `K/min`.
+//! The table is frozen, because the state machine validates older feature levels with it. `si.rs` adds prefixes and compound units. The
+//! result of `rate` converts to any unit that is written as a unit per time, such as `K/min`.
 
+use crate::si::{SiUnit, split_prefix};
 use std::fmt;
 
 /// The unit of a number.
@@ -161,6 +162,15 @@ impl Conversion {
         Self { from: (from.scale, 0.0), to: (to.scale, 0.0) }
     }
 
+    /// Returns the conversion between two units with these scales.
+    pub(crate) const fn ratio(from: f64, to: f64) -> Self {
+        Self { from: (from, 0.0), to: (to, 0.0) }
+    }
+
+    pub(crate) fn factor(self) -> f64 {
+        self.from.0 / self.to.0
+    }
+
     /// Converts a number. If both units are the same, returns it without rounding.
     pub(crate) fn apply(self, number: f64) -> f64 {
         if self.from == self.to { number } else { (number * self.from.0 + self.from.1 - self.to.1) / self.to.0 }
@@ -200,6 +210,67 @@ impl Unit {
 
     pub(crate) fn is_temperature(&self) -> bool {
         matches!(self.0, UnitKind::Known { row, .. } if row.dimension == Dimension::Temperature)
+    }
+
+    /// Returns the size and the zero of a temperature unit in kelvins. Kelvin may have any prefix.
+    pub(crate) fn kelvins(&self) -> Option<(f64, f64)> {
+        match &self.0 {
+            UnitKind::Known { row, .. } if self.is_temperature() => Some((row.scale, row.offset)),
+            UnitKind::Custom(name) => split_prefix(name).filter(|(_, rest)| *rest == "K").map(|(scale, _)| (scale, 0.0)),
+            _ => None,
+        }
+    }
+
+    /// Returns whether this is a temperature unit that does not start at absolute zero.
+    pub(crate) fn has_offset(&self) -> bool {
+        self.kelvins().is_some_and(|(_, zero)| zero != 0.0)
+    }
+
+    /// Returns a unit of the table as a multiple of a unit that `si.rs` defines.
+    pub(crate) fn definition(&self) -> Option<(f64, &'static str)> {
+        let UnitKind::Known { row, .. } = self.0 else { return None };
+        let base = match row.dimension {
+            Dimension::Angle => return Some((row.scale.to_radians(), "rad")),
+            Dimension::Current => "A",
+            Dimension::Energy => "J",
+            Dimension::Field => "T",
+            Dimension::Flow => "l/min",
+            Dimension::Force => "N",
+            Dimension::Frequency => "Hz",
+            Dimension::Fraction => "1",
+            Dimension::Length => "m",
+            Dimension::Mass => "kg",
+            Dimension::Power => "W",
+            Dimension::Pressure => "Pa",
+            Dimension::Resistance => "Ohm",
+            Dimension::Rotation => "rev/min",
+            Dimension::StandardFlow => "scc/min",
+            Dimension::Temperature => "K",
+            Dimension::Time => "s",
+            Dimension::Velocity => "m/s",
+            Dimension::Voltage => "V",
+            Dimension::Volume => "l",
+        };
+        Some((row.scale, base))
+    }
+
+    /// Converts an amount, such as a total, to `target`. Returns `None` if the units measure different quantities.
+    #[must_use]
+    pub fn convert_amount(&self, amount: f64, target: &Self) -> Option<f64> {
+        self.si_conversion_to(target, Some(0.0)).ok().map(|conversion| conversion.apply(amount))
+    }
+
+    /// Like [`Self::conversion_to`], with all prefixes and compound units.
+    pub(crate) fn si_conversion_to(&self, target: &Self, weight: Option<f64>) -> Result<Conversion, Mismatch> {
+        let through_si = || {
+            if self.has_offset() || target.has_offset() {
+                let (from, to, weight) = (self.kelvins()?, target.kelvins()?, weight?);
+                return Some(Conversion { from: (from.0, from.1 * weight), to: (to.0, to.1 * weight) });
+            }
+            let (from, to) = (SiUnit::of(self)?, SiUnit::of(target)?);
+            (from.exponents == to.exponents).then_some(Conversion::ratio(from.scale, to.scale))
+        };
+        self.conversion_to(target, weight).or_else(|mismatch| through_si().ok_or(mismatch))
     }
 
     /// Returns the same unit, marked as the unit of a difference or of an absolute value.

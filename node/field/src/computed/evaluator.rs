@@ -1,7 +1,8 @@
-//! Evaluates the computed tags of one segment, and maintains their windows. The readings and the time are passed in.
+//! Evaluates the computed tags of one segment, and maintains their windows and totals. The readings and the time are passed in.
 //!
 //! A computed input of the same segment is evaluated first, so a chain of computed tags adds no delay.
 
+use super::integral::Total;
 use super::window::{Point, SlidingWindow};
 use labkeeper_expression::{Evaluation, Formula, Input, Inputs, Statistic, Window};
 use labkeeper_model::site::{Limits, SiteSpec, TagSpec};
@@ -41,6 +42,10 @@ pub(super) struct InputWindow {
 pub(super) type SharedWindow = Arc<Mutex<InputWindow>>;
 /// The windows by input, unit, length and poll interval.
 pub(super) type Windows = BTreeMap<(TagPath, String, Duration, Duration), SharedWindow>;
+
+pub(super) type SharedTotal = Arc<Mutex<Total>>;
+/// The totals of integrals by tag and unit.
+pub(super) type Totals = BTreeMap<(TagPath, String), SharedTotal>;
 
 impl InputWindow {
     /// Ends a query of the history. The refilled window is used if it is more complete than the current one.
@@ -99,11 +104,13 @@ pub(super) struct Round<'a> {
     outcomes: BTreeMap<usize, Option<Outcome>>,
     /// The windows that the caller must refill, and then pass to [`InputWindow::finish_refill`].
     pub(super) refills: Vec<SharedWindow>,
+    /// The totals for which the caller must call [`Total::resume`].
+    pub(super) new_totals: Vec<(TagPath, SharedTotal)>,
 }
 
 impl<'a> Round<'a> {
     pub(super) const fn new(sources: &'a dyn Sources, now: Timestamp) -> Self {
-        Self { sources, now, boot: None, is_poll: true, outcomes: BTreeMap::new(), refills: Vec::new() }
+        Self { sources, now, boot: None, is_poll: true, outcomes: BTreeMap::new(), refills: Vec::new(), new_totals: Vec::new() }
     }
 
     pub(super) fn between_polls(sources: &'a dyn Sources, now: Timestamp) -> Self {
@@ -124,17 +131,20 @@ struct Compiled {
     computed_inputs: Vec<Option<usize>>,
     /// One entry for each window of the formula.
     windows: Vec<SharedWindow>,
+    /// The total, if the formula is an integral.
+    total: Option<SharedTotal>,
 }
 
 /// The computed tags of one segment, indexed in the order of [`SiteSpec::computed_tags`].
 pub(super) struct Evaluator {
     tags: Vec<ComputedTag>,
     pub(super) windows: Windows,
+    pub(super) totals: Totals,
 }
 
 impl Evaluator {
     pub(super) fn new(site: &SiteSpec, segment: &str) -> Self {
-        let mut evaluator = Self { tags: vec![], windows: BTreeMap::new() };
+        let mut evaluator = Self { tags: vec![], windows: BTreeMap::new(), totals: BTreeMap::new() };
         evaluator.set_tags(site, segment);
         evaluator
     }
@@ -173,6 +183,7 @@ impl Evaluator {
     pub(super) fn compile(&mut self, site: &SiteSpec) {
         let indexes: BTreeMap<TagPath, usize> = self.paths().cloned().zip(0..).collect();
         let mut previous = std::mem::take(&mut self.windows);
+        let mut previous_totals = std::mem::take(&mut self.totals);
         for tag in &mut self.tags {
             let formula = match Formula::new(&tag.spec, site) {
                 Ok(formula) => formula,
@@ -204,7 +215,13 @@ impl Evaluator {
                 windows.push(Arc::clone(self.windows.entry(key).or_insert_with(|| kept.unwrap_or_else(create))));
             }
             let computed_inputs = formula.tags().iter().map(|input| indexes.get(input).copied()).collect();
-            tag.compiled = Ok(Compiled { formula, computed_inputs, windows });
+            let key = (tag.path.clone(), tag.spec.unit.clone());
+            let total = formula.is_integral().then(|| previous_totals.remove(&key).unwrap_or_default());
+            if let Some(total) = &total {
+                total.lock().set_poll(tag.poll);
+                self.totals.insert(key, Arc::clone(total));
+            }
+            tag.compiled = Ok(Compiled { formula, computed_inputs, windows, total });
         }
     }
 
@@ -218,14 +235,14 @@ impl Evaluator {
         }
         round.outcomes.insert(index, None);
         let outcome = match &self.tags[index].compiled {
-            Ok(compiled) => self.evaluate_compiled(compiled, round),
+            Ok(compiled) => self.evaluate_compiled(&self.tags[index].path, compiled, round),
             Err(reason) => Outcome::invalid(reason.clone()),
         };
         round.outcomes.insert(index, Some(outcome.clone()));
         outcome
     }
 
-    fn evaluate_compiled(&self, compiled: &Compiled, round: &mut Round<'_>) -> Outcome {
+    fn evaluate_compiled(&self, path: &TagPath, compiled: &Compiled, round: &mut Round<'_>) -> Outcome {
         let mut readings = Vec::with_capacity(compiled.computed_inputs.len());
         let mut keeps_last_good = true;
         for (tag, index) in compiled.formula.tags().iter().zip(&compiled.computed_inputs) {
@@ -255,9 +272,39 @@ impl Evaluator {
                 round.refills.push(Arc::clone(shared));
             }
         }
-        let evaluation = compiled.formula.eval(&snapshot);
+        let mut evaluation = compiled.formula.eval(&snapshot);
+        if let Some((total, reset)) = compiled.total.as_ref().zip(compiled.formula.eval_reset(&snapshot)) {
+            evaluation = integrate(path, total, evaluation, reset, round);
+        }
         keeps_last_good &= evaluation.value.is_none() && evaluation.quality != Quality::Bad(BadReason::NoValue);
         Outcome { evaluation, input_age: snapshot.input_age.get(), keeps_last_good }
+    }
+}
+
+/// Adds the rate of an integral to its total, and returns the total with the rate's quality.
+fn integrate(path: &TagPath, shared: &SharedTotal, rate: Evaluation, reset: Evaluation, round: &mut Round<'_>) -> Evaluation {
+    let mut total = shared.lock();
+    if let Some(per_second) = rate.value.as_ref().and_then(Value::as_f64).filter(|_| round.is_poll) {
+        if rate.quality == Quality::Good {
+            let time = round.boot.map_or(seconds(round.now), |boot| boot.saturating_since(Moment::default()).as_secs_f64());
+            total.add(per_second, time, round.now);
+        }
+        if !std::mem::replace(&mut total.is_requested, true) {
+            round.new_totals.push((path.clone(), Arc::clone(shared)));
+        }
+    }
+    match reset.as_bool() {
+        Some(true) if round.is_poll => total.reset(),
+        Some(_) => {}
+        None => return reset,
+    }
+    match total.value() {
+        _ if rate.value.is_none() => rate,
+        Some(sum) => Evaluation { value: Some(Value::F64(sum)), ..rate },
+        None => {
+            let reason = "the previous total is being read from the history".to_owned();
+            Evaluation { value: None, quality: Quality::Bad(BadReason::NotYetRead), reason: Some(reason) }
+        }
     }
 }
 
@@ -310,6 +357,9 @@ impl Inputs for Snapshot<'_> {
         match (state.readings.statistics(end), window.statistic) {
             (Ok(statistics), Statistic::Mean) => Ok(statistics.mean()),
             (Ok(statistics), Statistic::Rate) => Ok(statistics.slope()),
+            (Ok(statistics), Statistic::CounterRate) => Ok(statistics.counter_rate()),
+            (Ok(statistics), Statistic::Min) => Ok(statistics.min),
+            (Ok(statistics), Statistic::Max) => Ok(statistics.max),
             (Err(_), _) if state.refills == 0 && (state.is_refilling || !self.is_poll) => {
                 Err((BadReason::NotYetRead, format!("the window over {} is being read from the history", window.tag)))
             }

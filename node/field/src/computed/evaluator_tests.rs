@@ -86,3 +86,23 @@ fn window_is_bad_until_it_is_full_and_survives_a_configuration_change() {
     assert!(step(&evaluator, 11, Quality::Good).value.expect("a rate").within(&Value::F64(2.0), 1e-9));
     assert_eq!(step(&evaluator, 12, TIMEOUT).quality, TIMEOUT, "a full window does not hide a failed input");
 }
+
+#[test]
+fn integral_survives_a_configuration_change_and_a_failed_input_until_it_is_reset() {
+    let site = site(&["integral(s/d/a * 1 Hz, s/d/b > 0)"]);
+    let mut evaluator = Evaluator::new(&site, "s");
+    let step = |evaluator: &Evaluator, second: i64, quality, reset| {
+        let sources = TwoTags { a: (2.0, quality), b: (reset, Quality::Good), second };
+        let mut round = Round::new(&sources, Timestamp::from_millis(second * 1_000));
+        let value = evaluator.evaluate(0, &mut round).evaluation.value;
+        round.new_totals.iter().for_each(|(_, total)| total.lock().resume(Some((Timestamp(0), 100.0))));
+        value.as_ref().and_then(Value::as_f64)
+    };
+    assert_eq!(step(&evaluator, 1, Quality::Good, 0.0), None, "the history is being read");
+    assert_eq!(step(&evaluator, 2, Quality::Good, 0.0), Some(104.0));
+    evaluator.set_tags(&site, "s");
+    assert_eq!(step(&evaluator, 3, TIMEOUT, 0.0), None);
+    assert_eq!(step(&evaluator, 4, Quality::Good, 0.0), Some(108.0));
+    assert_eq!(step(&evaluator, 5, Quality::Good, 1.0), Some(0.0));
+    assert_eq!(step(&evaluator, 6, Quality::Good, 0.0), Some(2.0));
+}

@@ -3,11 +3,13 @@
 //! ```text
 //!   own buses, relay ─► TagInputs ─► evaluator ─► bus ─► alarms, interlocks, history, latest samples
 //!                                        │
-//!   history ─► refill ───────────────► windows
+//!   history ─► refill ───────────────► windows, totals
 //! ```
 
 mod changes;
 mod evaluator;
+mod integral;
+mod previous_total;
 mod refill;
 mod window;
 
@@ -16,7 +18,7 @@ use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::raw_readings::{RawReadings, SharedReadings};
 use crate::telemetry::readers::evaluated_inputs;
 use changes::InputChanges;
-use evaluator::{Evaluator, InputWindow, Outcome, Round, SharedWindow, Sources, Windows};
+use evaluator::{Evaluator, InputWindow, Outcome, Round, SharedWindow, Sources, Totals, Windows};
 use labkeeper_drivers::computed::Calculator;
 use labkeeper_drivers::driver::Reading;
 use labkeeper_expression::{Evaluation, Formula, Input};
@@ -28,6 +30,7 @@ use labkeeper_model::{Name, Quality, TagPath, Timestamp};
 use labkeeper_raft::Cluster;
 use labkeeper_recorder::{QueryOptions, Recorder};
 use parking_lot::{Mutex, MutexGuard};
+use previous_total::PreviousTotals;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
@@ -36,8 +39,8 @@ use tokio::sync::Semaphore;
 const REFILL_ROWS_MAX: usize = 2_000_000;
 /// One thread of the process refills windows at a time, so that a takeover leaves the other cores to control.
 static REFILL_THREAD: Semaphore = Semaphore::const_new(1);
-/// The latest windows of each segment on this node. Setting the time back starts a new epoch, and the history cannot refill them then.
-static LATEST_WINDOWS: Mutex<BTreeMap<String, Windows>> = Mutex::new(BTreeMap::new());
+/// The latest windows and totals of each segment. Setting the time back starts a new epoch, and the history cannot refill them then.
+static LATEST_WINDOWS: Mutex<BTreeMap<String, (Windows, Totals)>> = Mutex::new(BTreeMap::new());
 
 /// Returns the tags that a computed tag reads directly. Any other tag has none.
 #[must_use]
@@ -51,6 +54,7 @@ pub(crate) struct SegmentCalculator {
     cluster: Cluster,
     recorder: Arc<Recorder>,
     inputs: TagInputs,
+    previous_totals: PreviousTotals,
     state: Mutex<State>,
 }
 
@@ -73,7 +77,7 @@ impl State {
         let Some(first) = paths.first() else { return };
         let mut latest = LATEST_WINDOWS.lock();
         latest.retain(|segment, _| site.segments.contains_key(segment.as_str()));
-        latest.insert(first.segment().to_owned(), self.evaluator.windows.clone());
+        latest.insert(first.segment().to_owned(), (self.evaluator.windows.clone(), self.evaluator.totals.clone()));
         drop(latest);
         let evaluated: BTreeSet<TagPath> = evaluated_inputs(site).into_iter().map(|(_, tag)| tag).collect();
         for (tag, (index, _)) in self.devices.values().flat_map(|tags| tags.iter().enumerate()) {
@@ -104,14 +108,22 @@ impl SegmentCalculator {
             followed: BTreeMap::new(),
         };
         if context.cluster.read(|machine| machine.has_kept_owner(segment)) {
-            state.evaluator.windows = LATEST_WINDOWS.lock().remove(segment).unwrap_or_default();
+            (state.evaluator.windows, state.evaluator.totals) = LATEST_WINDOWS.lock().remove(segment).unwrap_or_default();
             state.evaluator.compile(site);
         }
         state.index_tags(raw_readings);
         let inputs =
             TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), Arc::clone(raw_readings));
         state.follow_inputs(site, &inputs);
-        Arc::new(Self { cluster: context.cluster.clone(), recorder: Arc::clone(&context.recorder), inputs, state: Mutex::new(state) })
+        let (cluster, recorder) = (context.cluster.clone(), Arc::clone(&context.recorder));
+        let previous_totals = PreviousTotals {
+            me: context.me,
+            cluster: cluster.clone(),
+            recorder: Arc::clone(&recorder),
+            latest: context.latest.clone(),
+            peers: context.peers.clone(),
+        };
+        Arc::new(Self { cluster, recorder, inputs, previous_totals, state: Mutex::new(state) })
     }
 
     /// Changes to the computed tags of a new configuration, which `raw_readings` must already have.
@@ -221,6 +233,9 @@ impl Calculator for SegmentCalculator {
                 raw.lock().readings.set_input_age(outcome.input_age);
             }
             readings.push(to_reading(outcome));
+        }
+        for (tag, total) in &round.new_totals {
+            tokio::spawn(self.previous_totals.clone().resume(tag.clone(), Arc::downgrade(total)));
         }
         if !round.refills.is_empty() {
             self.start_refill(&round.refills);

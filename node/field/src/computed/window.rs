@@ -1,7 +1,7 @@
-//! A sliding window over the readings of one tag, for its time-weighted mean and its least-squares slope. The time is passed in.
+//! A sliding window over the readings of one tag, for its mean, slope, extremes and increase. The time is passed in.
 //!
-//! Consecutive readings are joined by straight lines, and both statistics are integrals over those lines. They therefore do not depend on
-//! how often the tag is read or recorded. The lines are merged into buckets, so a window of any length takes at most 6 kB.
+//! Consecutive readings are joined by straight lines, and the statistics are taken over those lines. They therefore do not depend on
+//! how often the tag is read or recorded. The lines are merged into buckets, so a window of any length takes at most 11 kB.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -33,10 +33,14 @@ pub(super) struct Moments {
     time_time: f64,
     /// The integral of `(time - mean_time) * (value - mean_value)`.
     time_value: f64,
+    /// The increase of the value as a counter.
+    increase: f64,
+    pub(super) min: f64,
+    pub(super) max: f64,
 }
 
 impl Moments {
-    fn of_line(from: Point, to: Point) -> Self {
+    fn of_line(from: Point, to: Point, counter_rate: f64) -> Self {
         let duration = to.time - from.time;
         Self {
             duration,
@@ -44,6 +48,9 @@ impl Moments {
             mean_value: from.value + (to.value - from.value) / 2.0,
             time_time: duration * duration * duration / 12.0,
             time_value: duration * duration * (to.value - from.value) / 12.0,
+            increase: counter_rate * duration,
+            min: from.value.min(to.value),
+            max: from.value.max(to.value),
         }
     }
 
@@ -53,6 +60,10 @@ impl Moments {
         if added <= 0.0 {
             return;
         }
+        let is_first = self.duration == 0.0;
+        self.min = if is_first { other.min } else { self.min.min(other.min) };
+        self.max = if is_first { other.max } else { self.max.max(other.max) };
+        self.increase += other.increase * fraction;
         let share = added / (self.duration + added);
         let time_difference = other.mean_time - self.mean_time;
         let value_difference = other.mean_value - self.mean_value;
@@ -65,6 +76,11 @@ impl Moments {
 
     pub(super) const fn mean(&self) -> f64 {
         self.mean_value
+    }
+
+    /// Returns the increase of a counter per second.
+    pub(super) fn counter_rate(&self) -> f64 {
+        self.increase / self.duration
     }
 
     /// Returns the least-squares slope, per second.
@@ -159,11 +175,13 @@ impl SlidingWindow {
     fn add_line(&mut self, from: Point, to: Point) {
         let width = self.length * BUCKET_FRACTION;
         let at = |time: f64| Point { time, value: from.value + (to.value - from.value) * ((time - from.time) / (to.time - from.time)) };
+        // A counter that has decreased has started again from zero.
+        let increase = if to.value < from.value { to.value.max(0.0) } else { to.value - from.value };
         let oldest = to.time - self.length;
         let mut start = from.time.max(oldest);
         while start < to.time {
             let end = (start + width).min(to.time);
-            let moments = Moments::of_line(at(start), at(end));
+            let moments = Moments::of_line(at(start), at(end), increase / (to.time - from.time));
             match self.buckets.back_mut().filter(|bucket| end - bucket.start <= width) {
                 Some(bucket) => {
                     bucket.moments.add(&moments, 1.0);
@@ -196,7 +214,11 @@ impl SlidingWindow {
 
     /// Returns the statistics of the window that ends at `end`, or its coverage if that is too low.
     pub(super) fn statistics(&self, end: f64) -> Result<Moments, f64> {
-        let sum = self.sum(end);
+        let mut sum = self.sum(end);
+        // The first reading after an outage is not part of a line yet.
+        if let Some(last) = self.last {
+            (sum.min, sum.max) = (sum.min.min(last.value), sum.max.max(last.value));
+        }
         let coverage = sum.duration / self.length;
         if coverage >= COVERAGE_MIN { Ok(sum) } else { Err(coverage) }
     }

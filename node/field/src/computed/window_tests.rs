@@ -24,6 +24,22 @@ fn rate_falls_to_exactly_zero_after_the_input_stops_changing() {
 }
 
 #[test]
+fn counter_rate_is_not_disturbed_by_a_reset() {
+    let counter = window(60, (0..=100).map(f64::from), |second| 3.0 * if second > 70.0 { second - 70.0 } else { second });
+    assert!((counter.statistics(START + 100.0).expect("a full window").counter_rate() - 3.0).abs() < 1e-6);
+}
+
+#[test]
+fn extreme_counts_until_it_leaves_the_window() {
+    let extremes = |end: u32| {
+        let window = window(60, (0..=end).map(f64::from), |second| if second == 30.0 { 9.0 } else { 4.0 });
+        let statistics = window.statistics(START + f64::from(end)).expect("a full window");
+        (statistics.min, statistics.max)
+    };
+    assert_eq!([extremes(89), extremes(93)], [(4.0, 9.0), (4.0, 4.0)]);
+}
+
+#[test]
 fn mean_is_weighted_by_time_and_not_by_the_number_of_readings() {
     let seconds = (0..50).map(f64::from).chain((5_000..=10_000).map(|step| f64::from(step) / 100.0));
     let mean = window(100, seconds, |second| if second < 50.0 { 0.0 } else { 10.0 }).statistics(START + 100.0).expect("full").mean();

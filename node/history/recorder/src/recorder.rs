@@ -94,6 +94,12 @@ impl Recorder {
         self.is_open.load(Ordering::Relaxed).then(|| self.head.read())
     }
 
+    /// Returns whether queries see all data on this node's disk. They do not while the node is starting.
+    #[must_use]
+    pub fn is_readable(&self) -> bool {
+        self.is_open.load(Ordering::Relaxed) && self.stores.read().is_some()
+    }
+
     /// Returns whether samples are currently being lost because the disk is full or cannot be written.
     #[must_use]
     pub fn is_write_failing(&self) -> bool {

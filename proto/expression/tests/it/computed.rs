@@ -1,6 +1,8 @@
 //! The expressions of computed tags: functions, units, quality and validation.
 
-use labkeeper_expression::{CHAIN_MAX, Evaluation, Formula, FunctionSet, Input, Inputs, Statistic, Window, check_site, check_site_with};
+use labkeeper_expression::{
+    CHAIN_MAX, Evaluation, Formula, FunctionSet, Input, Inputs, Rules, Statistic, Window, check_site, check_site_with,
+};
 use labkeeper_model::site::{Access, ConditionSpec, DeviceSpec, DriverKind, SiteSpec, Source, TagSpec, ValueType};
 use labkeeper_model::{BadReason, Name, Quality, TagPath, UncertainReason, Value};
 use proptest::prelude::*;
@@ -8,7 +10,8 @@ use proptest::test_runner::RngSeed;
 use std::time::Duration;
 
 /// The tags of the device `s/d`, with their units, values and qualities.
-const TAGS: [(&str, &str, f64, Quality); 9] = [
+const TAGS: [(&str, &str, f64, Quality); 10] = [
+    ("margin", "K", 5.0, Quality::Good),
     ("hot", "degC", 25.0, Quality::Good),
     ("cold", "degC", 20.0, Quality::Good),
     ("kelvin", "K", 290.0, Quality::Good),
@@ -58,7 +61,8 @@ fn eval(expression: &str, unit: &str) -> Evaluation {
 
 /// Returns the problems of a site as one text.
 fn problems(site: &SiteSpec, functions: FunctionSet) -> String {
-    check_site_with(site, functions).iter().map(ToString::to_string).collect()
+    let rules = if functions == FunctionSet::Basic { Rules::Level3 } else { Rules::Level4 };
+    check_site_with(site, functions, rules).iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -88,6 +92,32 @@ fn results_are_converted_to_the_unit_of_the_tag() {
         ("if(s/d/amps > 5 A, 1 V, s/d/volts)", "V", 0.5),
         ("if(s/d/amps > 5 A, s/d/hot, s/d/kelvin)", "K", 290.0),
         ("table(s/d/volts, 1 V, -10 degC, 0.4, 50, 0.1, 90)", "K", 313.15),
+        ("1.02 * s/d/hot - 0.3", "K", 298.35),
+        ("1.02 * s/d/kelvin", "degC", 22.65),
+        ("1.02 * s/d/hot - s/d/cold", "K", 5.5),
+        ("s/d/kelvin - (1.02 * s/d/hot - 0.3)", "K", -8.35),
+        ("30 - s/d/hot", "K", 5.0),
+        ("s/d/hot + s/d/margin", "degC", 30.0),
+        ("s/d/margin + s/d/hot", "K", 303.15),
+        ("s/d/hot + 5 K", "degC", 30.0),
+        ("s/d/hot + 2 W * 3 K/W", "degC", 31.0),
+        ("(s/d/hot + s/d/kelvin) / 2", "K", 294.075),
+        ("0.2 * s/d/kelvin + 0.8 * s/d/hot", "K", 296.52),
+        ("if(s/d/hot - s/calc/rise > s/d/kelvin - s/calc/rise, 1, 0)", "", 1.0),
+        ("s/d/hot", "kK", 0.29815),
+        ("s/d/volts * s/d/amps", "W", 2.0),
+        ("s/d/volts / s/d/amps", "mohm", 125.0),
+        ("500 pA + 1 nA", "nA", 1.5),
+        ("4 [kJ/(kg K)] * 2 kg/s * s/calc/rise", "kW", 40.0),
+        ("s/d/volts * 50 % + 1", "mV", 251.0),
+        ("2 kW * 30 min * 3 EUR/kWh", "EUR", 3.0),
+        ("integral(s/d/volts * s/d/amps)", "mJ", 2_000.0),
+        ("counter_rate(s/d/level, 1 h)", "l/min", 30.0),
+        ("window_max(s/d/hot, 1 h)", "K", 273.65),
+        ("round(2.5) + round(1.26, 1) + round(149, -2) + floor(-0.5) + ceil(0.1)", "", 104.3),
+        ("round(s/d/volts / 3)", "mV", 167.0),
+        ("sin(30 deg) + cos(0) + tan(45 deg)", "", 2.5),
+        ("atan2(s/d/volts, 0.5 V) + asin(1) + acos(1) + atan(1)", "deg", 180.0),
         ("sqrt(16) + pow(2, 3) + log10(1000) + ln(exp(2))", "", 17.0),
     ] {
         let result = eval(expression, unit);
@@ -137,7 +167,13 @@ fn invalid_computed_tag_is_refused_at_its_key() {
         ("s/d/hot - 20 degC", "K", "may be a temperature or a temperature difference"),
         ("rate(s/d/hot, 1 min)", "K", "cannot be converted"),
         ("rate(s/d/hot, 1 min)", "bar/min", "cannot be converted"),
-        ("s/d/volts * s/d/amps", "W", "number(x, UNIT)"),
+        ("s/d/volts * s/d/amps", "J", "cannot be converted"),
+        ("s/d/hot * s/d/amps", "K*A", "depends on the zero"),
+        ("2 [N m] * 60 rpm", "W", "cannot be converted"),
+        ("2 [J/kg K] * 1 kg", "J/K", "number(x, UNIT)"),
+        ("sin(s/d/volts)", "", "do not go together"),
+        ("2 * integral(s/d/amps)", "Ah", "whole expression"),
+        ("integral(s/d/amps, 1 h)", "Ah", "true or false is wanted"),
         ("log10(s/d/volts)", "", "number(x, UNIT)"),
         ("number(s/d/volts, A)", "", "do not go together"),
         ("if(true, s/d/volts, s/d/amps)", "V", "do not go together"),
@@ -154,6 +190,56 @@ fn invalid_computed_tag_is_refused_at_its_key() {
     }
     let slow = TagSpec { poll: Some(Duration::from_secs(40)), ..computed("mean(s/d/amps, 1 min)", "A") };
     assert!(problems(&site(vec![("x".into(), slow)]), FunctionSet::Stateless).contains("shorter than two polls"));
+}
+
+#[test]
+fn surprising_result_has_a_warning_and_an_ordinary_one_has_none() {
+    for (expression, unit, expected) in [
+        ("s/d/hot * 1.8 + 32", "degF", "applied twice"),
+        ("s/d/kelvin - 273.15", "degC", "applied twice"),
+        ("2 mbar * 0.750062", "Torr", "applied twice"),
+        ("s/d/volts / 1000", "V", "applied twice"),
+        ("s/d/volts * s/d/amps / 1000", "W", "applied twice"),
+        ("s/d/volts / 1 V", "%", "ratio is not converted"),
+        ("s/d/hot - s/d/margin", "degC", "counts as a temperature"),
+        ("2 * s/d/hot", "K", "as one temperature"),
+        ("s/d/volts + 1", "V", "added in mV"),
+        ("round(s/d/volts)", "V", "rounded in mV"),
+        ("1.02 * s/d/hot - 0.3", "K", ""),
+        ("s/d/hot + s/d/margin", "degC", ""),
+        ("s/d/hot - s/d/kelvin", "K", ""),
+        ("(s/d/hot + s/d/cold) / 2", "K", ""),
+        ("100 * s/d/volts / 1 V", "%", ""),
+        ("number(s/d/volts, mV) / 1000", "V", ""),
+    ] {
+        let formula = Formula::new(&computed(expression, unit), &site(vec![])).expect(expression);
+        let (message, _) = formula.warning().unwrap_or_default();
+        assert!(message.contains(expected) && message.is_empty() == expected.is_empty(), "{expression}: {message}");
+    }
+}
+
+#[test]
+fn level_3_refuses_newer_expressions_with_its_own_texts() {
+    for (expression, unit, expected) in [
+        ("s/d/volts * s/d/amps", "W", "mV times A is a unit that there is no name for"),
+        ("1 / s/d/amps", "1/A", "a number by A is a unit that there is no name for"),
+        ("s/d/amps", "pA", "pA and A do not go together"),
+        ("s/d/hot + 5 K", "degC", "may be a temperature or a temperature difference"),
+        ("sin(1)", "", "pow, if, number, table, mean or rate"),
+        ("window_min(s/d/amps, 1 h)", "A", "there is no function"),
+        ("integral(s/d/amps)", "Ah", "there is no function"),
+    ] {
+        let site = site(vec![("x".into(), computed(expression, unit))]);
+        let text: String = check_site_with(&site, FunctionSet::Stateless, Rules::Level3).iter().map(ToString::to_string).collect();
+        assert!(text.contains(expected), "{expression}: {text}");
+        assert_eq!(check_site(&site), [], "{expression}");
+    }
+}
+
+#[test]
+fn integral_must_be_recorded() {
+    let unrecorded = TagSpec { record: None, ..computed("integral(s/d/amps)", "Ah") };
+    assert!(problems(&site(vec![("x".into(), unrecorded)]), FunctionSet::Stateless).contains("must be recorded"));
 }
 
 #[test]
@@ -185,13 +271,15 @@ fn conditions_get_the_new_functions_at_level_3_and_cannot_mistake_a_difference_f
 fn expression() -> impl Strategy<Value = String> {
     let leaf = "s/d/(hot|cold|kelvin|odd|old|lost)|s/calc/rise|-?[0-9]{1,3}( K)?|0|1e308|(mean|rate)\\(s/d/(hot|odd), [0-9] min\\)";
     leaf.prop_recursive(4, 16, 2, |inner| {
-        (0..8, inner.clone(), inner, "[-+*/]", "sqrt|exp|ln|log10|abs").prop_map(|(form, a, b, operator, function)| match form {
-            0 => format!("{function}({a})"),
-            1 => format!("pow({a}, {b})"),
-            2 => format!("if({a} < {b}, {a}, {b})"),
-            3 => format!("number({a}, K)"),
-            4 => format!("table({a}, -5, 1, 30, 2)"),
-            _ => format!("({a} {operator} {b})"),
+        (0..8, inner.clone(), inner, "[-+*/]", "sqrt|exp|ln|log10|abs|round|sin|acos").prop_map(|(form, a, b, operator, function)| {
+            match form {
+                0 => format!("{function}({a})"),
+                1 => format!("pow({a}, {b})"),
+                2 => format!("if({a} < {b}, {a}, {b})"),
+                3 => format!("number({a}, K)"),
+                4 => format!("table({a}, -5, 1, 30, 2)"),
+                _ => format!("({a} {operator} {b})"),
+            }
         })
     })
 }
@@ -217,6 +305,15 @@ proptest! {
         let damaged = format!("{}{inserted}{}", &text[..at], text.get(at + 1..).unwrap_or_default());
         if let Err(error) = Formula::new(&computed(&damaged, "K"), &site(vec![])) {
             prop_assert!(error.offset <= damaged.len() && !error.remedy.is_empty());
+        }
+    }
+
+    #[test]
+    fn calibration_gives_the_same_temperature_in_every_unit(gain in 0.1..3.0_f64, offset in -9.0..9.0_f64) {
+        let celsius = gain * 25.0 + offset;
+        for (unit, expected) in [("degC", celsius), ("K", celsius + 273.15), ("degF", celsius * 1.8 + 32.0)] {
+            let value = eval(&format!("{gain} * s/d/hot + {offset}"), unit).value.expect("a value");
+            prop_assert!(value.within(&Value::F64(expected), 1e-9), "{} {}", value, unit);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::TakeoverCause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, diff};
-use labkeeper_expression::{FunctionSet, check_site_with};
+use labkeeper_expression::{FunctionSet, Rules, check_site_with};
 use labkeeper_model::site::{DeviceSpec, Fencing, Problem, Severity, SiteSpec, UnitSharing, ValueType, check_with};
 use labkeeper_model::{CommandState, ErrorCode, Name, TagPath};
 use std::collections::BTreeSet;
@@ -189,8 +189,9 @@ fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
         .collect();
     let units = if level >= FeatureLevel::Two { UnitSharing::Shared } else { UnitSharing::Exclusive };
     let functions = if level >= FeatureLevel::Three { FunctionSet::Stateless } else { FunctionSet::Basic };
+    let rules = if level >= FeatureLevel::Four { Rules::Level4 } else { Rules::Level3 };
     if problems.is_empty() {
-        check_with(site, units, level >= FeatureLevel::Four).into_iter().chain(check_site_with(site, functions)).collect()
+        check_with(site, units, level >= FeatureLevel::Four).into_iter().chain(check_site_with(site, functions, rules)).collect()
     } else {
         problems
     }

@@ -89,6 +89,16 @@ pub(crate) struct PlanJson {
     problems: Vec<ProblemJson>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     interruptions: Vec<InterruptionJson>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    formulas: Vec<FormulaJson>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct FormulaJson {
+    tag: String,
+    value: String,
+    unit: String,
+    note: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -108,6 +118,11 @@ impl From<v1::PlanSiteResponse> for PlanJson {
             changes: plan.changes,
             problems: problems(plan.problems),
             interruptions: interruptions(plan.interruptions),
+            formulas: plan
+                .formulas
+                .into_iter()
+                .map(|v1::FormulaPreview { tag, value, unit, note }| FormulaJson { tag, value, unit, note })
+                .collect(),
         }
     }
 }

@@ -242,6 +242,11 @@ fn print_plan(output: Output, plan: &v1::PlanSiteResponse) -> Result<(), CliErro
         0 => output.line("this would apply an empty site configuration"),
         count => {
             plan.changes.iter().try_for_each(|change| output.line(change))?;
+            for v1::FormulaPreview { tag, value, unit, note } in &plan.formulas {
+                let result = if value.is_empty() { "no value yet".to_owned() } else { format!("{value} {unit}") };
+                let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
+                output.line(format!("computes {tag}: {}{note}", result.trim_end()))?;
+            }
             for v1::Interruption { device, description } in &plan.interruptions {
                 output.line(format!("interrupts {device}: {description}"))?;
             }

@@ -34,6 +34,11 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
             warn(&[path.device(), "tags", path.tag(), "safe"], &message, "add decimals to the format");
         }
     }
+    for (path, _, tag) in site.computed_tags() {
+        if let Some((message, remedy)) = Formula::new(tag, site).ok().as_ref().and_then(Formula::warning) {
+            warn(&[path.device(), "tags", path.tag(), "expr"], message, remedy);
+        }
+    }
     let mut by_address: BTreeMap<&str, Vec<(&str, &DeviceSpec)>> = BTreeMap::new();
     for (name, device) in site.devices.iter().filter(|(_, device)| device.driver.is_modbus()) {
         by_address.entry(&device.address).or_default().push((name.as_str(), device));
