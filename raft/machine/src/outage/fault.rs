@@ -28,9 +28,12 @@ impl Machine {
     fn has_program_lost_a_device(&self, record: &TagCommand) -> bool {
         let sender = self.outages.programs.iter().find(|(_, sent)| sent.commands.get(&record.tag) == Some(&record.id));
         let Some((program, sent)) = sender else { return false };
-        let is_safe = self.site.tag(&record.tag).zip(record.accepted.as_ref()).is_some_and(|((_, spec), value)| spec.is_safe(value));
         let is_lost = |tag: &TagPath| *tag != record.tag && self.has_comm_fault(tag) && self.must_keep_setpoint(tag);
-        !is_safe && sent.commands.keys().any(is_lost) && !self.is_cleanup(program, record)
+        !self.sets_safe_value(record) && sent.commands.keys().any(is_lost) && !self.is_cleanup(program, record)
+    }
+
+    pub(super) fn sets_safe_value(&self, record: &TagCommand) -> bool {
+        self.site.tag(&record.tag).zip(record.accepted.as_ref()).is_some_and(|((_, spec), value)| spec.is_safe(value))
     }
 
     fn has_comm_fault(&self, tag: &TagPath) -> bool {
@@ -44,7 +47,7 @@ impl Machine {
     }
 
     /// Returns whether a command follows a stop of its program, or the start of its current cleanup. An earlier ramp keeps waiting.
-    fn is_cleanup(&self, program: &Name, record: &TagCommand) -> bool {
+    pub(super) fn is_cleanup(&self, program: &Name, record: &TagCommand) -> bool {
         let running = self.running_tag(program).and_then(|tag| self.setpoints.get(&tag));
         let stop =
             running.filter(|setpoint| setpoint.value == Value::Bool(false)).and_then(|setpoint| self.commands.get(&setpoint.command_id));

@@ -64,13 +64,17 @@ impl Machine {
         }
         let tags: Vec<TagPath> = self.unwritten_commands_of(work).iter().map(|record| record.tag.clone()).collect();
         for resumed in tags.iter().cloned().map(Work::Ramp).chain([work.clone()]) {
-            if let Some(outage) = self.outages.work.get_mut(&resumed) {
-                // The user has seen the lab, so a later correction of the time changes nothing.
-                (outage.state, outage.follows_restart) = (OutageState::Continued(Duration::ZERO), false);
-            }
+            self.release_work(&resumed);
         }
         effects.extend(tags.into_iter().map(|tag| Effect::TagChanged { tag }));
         Ok(())
+    }
+
+    fn release_work(&mut self, work: &Work) {
+        if let Some(outage) = self.outages.work.get_mut(work) {
+            // The user has seen the lab, so a later correction of the time changes nothing.
+            (outage.state, outage.follows_restart) = (OutageState::Continued(Duration::ZERO), false);
+        }
     }
 
     /// Refuses a resume that would fail at a write hold or an interlock, or that would pass another user's control lock.
@@ -93,6 +97,8 @@ impl Machine {
     }
 
     fn end_work(&mut self, work: &Work, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+        // This comes before the new stop, which would hide the cleanup after an earlier one.
+        let cleanup = self.cleanup_commands(work);
         match work {
             Work::Program(device) => self.stop_program(device, origin, effects)?,
             Work::Restore(id) => drop(self.cancel_restore(id, origin, effects)?),
@@ -100,17 +106,29 @@ impl Machine {
         }
         self.cancel_single_writes(work, &origin.actor, effects);
         for record in self.unwritten_commands_of(work) {
+            if cleanup.contains(&record.id) {
+                self.release_work(&Work::Ramp(record.tag.clone()));
+                effects.push(Effect::TagChanged { tag: record.tag.clone() });
+                continue;
+            }
             // This is rejected for an action that has started, which runs to its end.
             let _ = self.ramp_op(&record.tag, RampOp::Stop, (origin.actor.as_str(), origin.reason.as_str()), effects);
         }
         Ok(())
     }
 
-    /// Cancels the suspended commands of work, except for ramps that have started or are suspended themselves.
+    /// Returns the open commands with which a program cleans up, or sets a safe value. Its replay does not send them again.
+    fn cleanup_commands(&self, work: &Work) -> Vec<CommandId> {
+        let Work::Program(device) = work else { return Vec::new() };
+        let open = self.unwritten_commands_of(work).into_iter();
+        open.filter(|record| self.sets_safe_value(record) || self.is_cleanup(device, record)).map(|record| record.id).collect()
+    }
+
+    /// Cancels the suspended commands of work, except for ramps that have started, are suspended themselves, or lead to a safe value.
     pub(super) fn cancel_single_writes(&mut self, work: &Work, actor: &str, effects: &mut Vec<Effect>) {
         for record in self.unwritten_commands_of(work) {
             let has_started_ramp = self.ramp_of(&record).is_some() || self.suspension(&Work::Ramp(record.tag.clone())).is_some();
-            if self.is_suspended(&record) && !has_started_ramp {
+            if self.is_suspended(&record) && !has_started_ramp && !self.sets_safe_value(&record) {
                 let error = (ErrorCode::Cancelled, format!("ended by {actor} after an outage"));
                 self.end_command(&record.id, CommandState::Cancelled, error, effects);
             }

@@ -329,6 +329,18 @@ fn ended_work_writes_nothing_more() {
 }
 
 #[test]
+fn ended_program_finishes_its_ramp_to_the_safe_value() {
+    let mut lab = Lab::new();
+    lab.set_to("field", 0.0, "program hall/anneal");
+    lab.report("field", CommandState::Dispatched);
+    lab.restart_after(DAYS_S);
+    lab.resolve(program(), false).expect("ended");
+    lab.report("running", CommandState::Written);
+    assert_eq!(lab.machine.setpoint(&path("field")).expect("a setpoint").state, CommandState::Dispatched);
+    assert!(!lab.is_blocked("field") && lab.machine.ramp(&path("field")).is_none_or(|ramp| ramp.state == RampState::Ramping));
+}
+
+#[test]
 fn write_hold_refuses_the_resume() {
     let mut lab = Lab::with(FeatureLevel::Four, site(Takeover::Hold));
     lab.restart_after(DAYS_S);
