@@ -193,13 +193,28 @@ def test_output_that_is_still_on_shows_that_there_was_no_trip(start, tmp_path):
 
 
 def test_ramp_does_not_restart_from_a_safe_value_that_was_never_reported(start, tmp_path):
-    site, lab = start()
+    site, lab = start(edit=lambda text: text.replace("[site]\n", "[site]\nresume_unattended = true\n"))
     good(lab, POWER)
     ramp = lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
     until(lambda: lab.command(ramp.id).state == "dispatched", "the ramp runs")
     die_after_safe_write(site, lab, tmp_path)
     until(lambda: lab.command(ramp.id).state == "failed" or power(tmp_path), "the ramp fails or continues")
     assert power(tmp_path) == 0
+
+
+def test_ramp_that_is_found_at_its_safe_value_waits_for_an_operator(start, tmp_path):
+    site, lab = start()
+    good(lab, POWER)
+    # The safe value is the start of this new ramp, so its position alone would pass the check.
+    lab.set(POWER, 0, wait="verified")
+    lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
+    until(lambda: power(tmp_path) > 1, "the ramp runs")
+    die_after_safe_write(site, lab, tmp_path)
+    until(lambda: power(tmp_path) or active(lab, "outage"), "the ramp is paused or continues")
+    wait_until_healthy(site)
+    assert power(tmp_path) == 0
+    site.cli("outage", "resume", f"ramp/{POWER}")
+    until(lambda: power(tmp_path) > 0, "the ramp continues")
 
 
 def test_takeover_policy_waits_for_the_first_verdict(start, tmp_path):

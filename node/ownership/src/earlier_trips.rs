@@ -8,15 +8,18 @@
 //! | the replicated state has the trip | fail | skipped | as recorded |
 //! | only the device, for a tag of a `protect` interlock | fail | skipped | yes, unless another of its outputs is on |
 //! | only the device, for the stage `interlock` or for `on_lease_loss = "safe"` | fail | applies | no |
+//!
+//! A power cut leaves the same evidence as the last row. A ramp that waits after an outage is therefore paused for a user instead.
 
 use crate::Moment;
 use crate::interlock::safe_values;
 use crate::takeover::REPORT_AFTER;
 use labkeeper_machine::interlocks::Verdict;
+use labkeeper_machine::outage::Work;
 use labkeeper_machine::state::TakeoverCause;
 use labkeeper_machine::{Machine, ReconcileOutcome};
 use labkeeper_model::site::{InterlockStage, OnLeaseLoss, SiteSpec, TagSpec, Takeover};
-use labkeeper_model::{CommandState, Epoch, Name, TagPath, Value};
+use labkeeper_model::{CommandState, Epoch, Name, TagPath, Timestamp, Value};
 use std::collections::BTreeMap;
 
 /// Returns the current value of a tag, if it has a good reading.
@@ -58,10 +61,30 @@ impl Output {
         self.is_recorded || !self.latching.is_empty()
     }
 
+    /// Returns whether the check after an outage keeps this output's ramp from continuing, so that the ramp need not fail.
+    #[must_use]
+    pub fn is_left_to_outage_check(&self, machine: &Machine) -> bool {
+        !self.forbids_reassert()
+            && machine.suspension(&Work::Ramp(self.tag.clone())).is_some()
+            && machine.ramp(&self.tag).is_some_and(|ramp| ramp.start.is_some())
+    }
+
     fn was_made_safe(&self, site: &SiteSpec, readings: Readings<'_>) -> bool {
         let shows = |value| shows(site, &self.tag, value, readings);
         self.is_recorded || (shows(&self.safe) == Some(true) && shows(&self.setpoint) == Some(false))
     }
+}
+
+/// Returns whether only the device suggests that an owner, which was lost after `since`, has made an output safe.
+#[must_use]
+pub fn may_have_been_made_safe(machine: &Machine, tag: &TagPath, since: Timestamp, readings: Readings<'_>) -> bool {
+    let was_owner_lost = machine.takeovers().any(|grant| grant.segment == tag.segment() && grant.assigned >= since && is_loss(grant.cause));
+    Output::of(machine, tag.clone(), was_owner_lost)
+        .is_some_and(|output| !output.is_recorded && output.was_made_safe(machine.site(), readings))
+}
+
+const fn is_loss(cause: TakeoverCause) -> bool {
+    matches!(cause, TakeoverCause::SessionExpired | TakeoverCause::Restarted)
 }
 
 /// The open questions of one takeover.
@@ -77,7 +100,7 @@ impl EarlierTrips {
     #[must_use]
     pub fn new(machine: &Machine, segment: &str, epoch: Epoch) -> Self {
         let grant = machine.takeovers().rev().find(|takeover| takeover.segment == segment && takeover.epoch == epoch);
-        let was_owner_lost = grant.is_some_and(|grant| matches!(grant.cause, TakeoverCause::SessionExpired | TakeoverCause::Restarted));
+        let was_owner_lost = grant.is_some_and(|grant| is_loss(grant.cause));
         let unread = machine.site().tags_of(segment).filter_map(|(tag, ..)| Output::of(machine, tag, was_owner_lost)).collect();
         Self { unread, suspected: BTreeMap::new() }
     }

@@ -1,8 +1,8 @@
 //! Compares suspended work with readings. This module does no I/O.
 
 use crate::presets::lab::is_equal;
-use labkeeper_field::capabilities;
 use labkeeper_field::telemetry::setpoint_loss::VerifiedSetpoint;
+use labkeeper_field::{capabilities, may_have_been_made_safe};
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::restores::RestoreRow;
 use labkeeper_machine::{Machine, Ramp, RampState, ReconcileOutcome};
@@ -80,6 +80,9 @@ fn difference(machine: &Machine, tag: &TagPath, command: Option<CommandId>, sinc
         let expected = format!("on its way from {} to {}", show(&ramp.start.as_ref()?.0), show(&ramp.target));
         let position = usable(if spec.access.is_readable() { tag } else { &readback }).and_then(|sample| sample.value);
         let Some(position) = position else { return differs(expected, None) };
+        if may_have_been_made_safe(machine, tag, since, &|read| usable(read).and_then(|sample| sample.value)) {
+            return differs(expected, Some(format!("at its safe value {}", show(&position))));
+        }
         let name = Name::new(tag.tag()).ok()?;
         let tolerance = spec.verification(&name, &ramp.target)?.tolerance.max(spec.verification(&name, &position)?.tolerance);
         let step = if spec.value_type.is_integer() { spec.scale.abs() } else { 0.0 };

@@ -208,6 +208,9 @@ impl Control {
                 // A setpoint with a decision has no open command.
                 continue;
             }
+            if segment.context.cluster.read(|machine| output.is_left_to_outage_check(machine)) {
+                continue;
+            }
             let (applied, code) = (self.inherited_until, ErrorCode::WriteFailed);
             let reason = "the tag went to its safe value before the takeover, after the command was accepted".to_owned();
             segment.overrides.insert(output.tag, Override { safe: output.safe, applied, blocks_until: now, code, reason });
