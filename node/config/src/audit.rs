@@ -19,7 +19,7 @@ pub struct AuditConfig {
 impl AuditConfig {
     /// Ten years of 365.25 days, which is the meaning of `"10y"`.
     const DEFAULT_RETENTION: Duration = Duration::from_secs(10 * 31_557_600);
-    /// At 100 bytes an entry, this holds ten years of about four entries a minute. With its backup, it fits a small computer's disk.
+    /// At the measured 85 bytes a setpoint, this holds ten years of four a minute. With its backup, it fits a small computer's disk.
     const DEFAULT_BUDGET_BYTES: u64 = 2_000_000_000;
 
     pub(super) fn read(table: Option<Table<'_>>) -> Self {

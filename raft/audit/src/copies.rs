@@ -85,14 +85,14 @@ impl Store {
         }
     }
 
-    /// Verifies the files that lead up to the entries of a state, and changes nothing. Returns their range, or `None` if the archive has
-    /// another chain.
+    /// Verifies the files up to the newest one that matches a state, and changes nothing. Returns their range, or `None` if the
+    /// archive has another chain.
     ///
     /// # Errors
     /// Names the first file that is damaged.
     pub fn verify_up_to(&self, state: &Block) -> io::Result<Option<Numbers>> {
         let index = self.index();
-        let shared = index.headers().find(|header| state.hash_at(header.last).is_some_and(|hash| header.last_hash == hash));
+        let shared = index.headers().rfind(|header| state.hash_at(header.last).is_some_and(|hash| header.last_hash == hash));
         let Some(last) = shared.map(|header| header.last) else { return Ok(None) };
         for header in index.headers().take_while(|header| header.last <= last) {
             self.read_verified(header).map_err(|error| invalid(format!("{}: {error}", file::name(header))))?;

@@ -120,7 +120,12 @@ fn damaged_oldest_file_is_missing_after_a_restart_and_is_repaired() {
     assert!(!store.check(&header).unwrap());
     let store = Store::open(disk).unwrap();
     assert_eq!((store.index().expected_from(), store.index().missing(1, 30).pop()), (Some(1), Some(1..=10)));
+    let store = Arc::new(store);
+    let has_gap = || View::new(Some(Arc::clone(&store)), Vec::new(), all.slice(25, 30)).has_gap();
+    assert!(has_gap());
     store.import(&store_of(&all).1).unwrap();
+    assert!(!has_gap());
+    assert_eq!(store.verify_up_to(&all.slice(15, 30)).unwrap(), Some(1..=30));
     assert_eq!(stored(&store), all.entries);
     assert_eq!(store.verify_up_to(&all.slice(25, 30)).unwrap(), Some(1..=30));
 }

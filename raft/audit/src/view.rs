@@ -69,6 +69,12 @@ impl View {
         Self::new(None, Vec::new(), state)
     }
 
+    /// Checks whether any entries are missing that the node should have.
+    #[must_use]
+    pub fn has_gap(&self) -> bool {
+        self.parts.iter().try_fold(self.expected_from, |next, part| (part.first <= next).then_some(part.last + 1)).is_none()
+    }
+
     pub(crate) fn new(store: Option<Arc<Store>>, queued: Vec<Arc<Block>>, state: Block) -> Self {
         let mut parts: Vec<Part> = queued.into_iter().map(Part::in_memory).collect();
         let mut expected_from = state.first();

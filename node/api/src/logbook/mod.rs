@@ -39,10 +39,11 @@ pub(crate) async fn list(cluster: &Proposals, request: v1::ListLogbookRequest) -
     let (archive, reader) = (cluster.audit_archive(), caller());
     let scan = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let reasons = query.find_reasons(&archive.view(audit), visible_to(&site, &reader));
-        reasons.map(|reasons| query.page(&logbook, &reasons))
+        let reasons = query.find_reasons(&archive.view(audit.clone()), visible_to(&site, &reader));
+        // A new view also lacks the damaged files that the search has found.
+        reasons.map(|reasons| (query.page(&logbook, &reasons), archive.view(audit).has_gap()))
     });
-    let (entries, next_page_token) =
+    let ((entries, next_page_token), has_audit_gap) =
         scan.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?.map_err(archive_error)?;
     Ok(v1::ListLogbookResponse {
         entries,
@@ -52,6 +53,7 @@ pub(crate) async fn list(cluster: &Proposals, request: v1::ListLogbookRequest) -
         used_bytes,
         alarm_bytes: LOGBOOK_ALARM_BYTES as u64,
         max_bytes: LOGBOOK_BYTES_MAX as u64,
+        has_audit_gap,
     })
 }
 

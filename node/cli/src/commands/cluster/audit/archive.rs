@@ -2,7 +2,7 @@
 //! downloads only the new entries.
 
 use super::row::AuditRow;
-use super::{PAGE_SIZE, chain_rows, fetch_complete_page};
+use super::{PAGE_SIZE, chain_rows, fetch_complete_page, warn_of_gap};
 use crate::client::Client;
 use crate::error::CliError;
 use crate::output::note;
@@ -45,7 +45,9 @@ pub(crate) async fn download(client: &Client, file: &Path, state: &Machine) -> R
     for numbers in missing {
         let (mut from, last) = numbers.into_inner();
         while from <= last {
-            let rows = chain_rows(fetch_complete_page(client, from, PAGE_SIZE).await?);
+            let page = fetch_complete_page(client, from, PAGE_SIZE).await?;
+            warn_of_gap(from, &page);
+            let rows = chain_rows(page);
             let Some(first) = rows.first().filter(|row| row.number >= from && row.number <= last) else { break };
             let block = to_block(first, &rows).map_err(|error| failed(io::Error::other(error)))?;
             let block = block.slice(first.number, first.number.next_multiple_of(BLOCK_ENTRIES));

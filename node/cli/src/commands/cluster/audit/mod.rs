@@ -100,12 +100,22 @@ pub(crate) async fn run(args: AuditArgs) -> Result<(), CliError> {
 
 async fn ls(args: &LsArgs) -> Result<(), CliError> {
     let page = fetch_page(&Client::new(&args.client)?, args.from.unwrap_or(0), args.limit).await?;
+    warn_of_gap(args.from.unwrap_or(0), &page);
     if page.next_from > 0 {
         note(format!("the list ends early; continue with --from {}", page.next_from));
     }
     let rows = chain_rows(page);
     let output = Output { json: args.client.json };
     if output.json { output.json(&rows, JsonLayout::Document) } else { output.table(&row::table(&rows)) }
+}
+
+/// Warns if a page that was requested from a number skips entries that its node should have.
+fn warn_of_gap(from: u64, page: &v1::ListAuditResponse) {
+    let expected = from.max(page.expected_from);
+    let first = page.entries.first().map_or(page.next_from, |entry| entry.number);
+    if from > 0 && page.expected_from > 0 && !page.partial && first > expected {
+        note(format!("warning: at this node, entries {expected} to {} are missing", first - 1));
+    }
 }
 
 /// Writes the entries in batches, because an archive does not fit in memory.

@@ -1,7 +1,7 @@
 //! `labkeeper logbook export` and `prune`. Pruning deletes a note only after its export has reached the disk.
 
 use super::entry::{CSV_HEADER, EntryJson};
-use super::{FilterArgs, TimeArg, ZoneArgs, fetch_page, warn_of_unknown_names};
+use super::{FilterArgs, TimeArg, ZoneArgs, fetch_page, warn_of_audit_gap, warn_of_unknown_names};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
@@ -107,11 +107,14 @@ async fn fetch_all(client: &Client, query: v1::ListLogbookRequest) -> Result<(Ve
     let mut request = v1::ListLogbookRequest { limit: PAGE_SIZE, ..query };
     let mut entries = Vec::new();
     let mut log_index = u64::MAX;
+    let mut has_audit_gap = false;
     loop {
         let page = fetch_page(client, &request).await?;
         log_index = log_index.min(page.log_index);
+        has_audit_gap |= page.has_audit_gap;
         entries.extend(page.entries);
         if page.next_page_token.is_empty() {
+            warn_of_audit_gap(has_audit_gap);
             entries.reverse();
             return Ok((entries, log_index));
         }

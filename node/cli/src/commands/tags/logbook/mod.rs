@@ -138,7 +138,9 @@ async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
         let page = fetch_page(&client, &next).await?;
         response.entries.extend(page.entries);
         response.next_page_token = page.next_page_token;
+        response.has_audit_gap |= page.has_audit_gap;
     }
+    warn_of_audit_gap(response.has_audit_gap);
     warn_of_unknown_names(&client, &request.about).await;
     if !response.next_page_token.is_empty() {
         note("older entries are not shown; raise --limit, or use `labkeeper logbook export`");
@@ -152,6 +154,12 @@ async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
         note("no entries were found");
     }
     entries.iter().try_for_each(|entry| output.line(entry.describe()))
+}
+
+fn warn_of_audit_gap(has_gap: bool) {
+    if has_gap {
+        note("warning: this node's audit archive has a gap, so reasons and comments may be missing; `labkeeper audit verify` names it");
+    }
 }
 
 async fn show(args: &NumberArgs) -> Result<(), CliError> {
