@@ -210,7 +210,9 @@ def test_ramp_that_is_found_at_its_safe_value_waits_for_an_operator(start, tmp_p
     lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
     until(lambda: power(tmp_path) > 1, "the ramp runs")
     die_after_safe_write(site, lab, tmp_path)
-    until(lambda: power(tmp_path) or active(lab, "outage"), "the ramp is paused or continues")
+    until(
+        lambda: power(tmp_path) or any(item["state"] == "paused" for item in site.json("outage")["work"]), "the ramp is paused or continues"
+    )
     wait_until_healthy(site)
     assert power(tmp_path) == 0
     site.cli("outage", "resume", f"ramp/{POWER}")
