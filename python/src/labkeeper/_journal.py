@@ -142,7 +142,7 @@ class Journal:
         """The code with which the run started."""
         self.ending: tuple[str, str] | None = None
         """The final state and message, if an earlier process has ended the run."""
-        self.is_stored = self.is_full = self._is_suspended = False
+        self.is_stored = self.is_full = self.is_suspended = False
         self.written_at = lab._monotonic()
         try:
             stored = self._read(device=device, limit=1, linearizable=True).run
@@ -181,12 +181,12 @@ class Journal:
 
     def wait_while_suspended(self, on_poll: Callable[[], object]) -> bool:
         """Waits while the site suspends the run after an outage. Returns whether the last write had found it suspended."""
-        if not self._is_suspended:
+        if not self.is_suspended:
             return False
         while self._read(device=self._identity["device"], limit=1).suspended:
             on_poll()
             self._lab._pause(POLL_EVERY_S)
-        self._is_suspended = False
+        self.is_suspended = False
         return True
 
     def refresh_wait(self, step: Step) -> None:
@@ -194,7 +194,7 @@ class Journal:
         if not self.is_stored or step.number < 0 or step.wait is None or step.deadline is None:
             return
         page = self._read(device=self._identity["device"], limit=1, **{"from": step.number})
-        self._is_suspended = page.suspended
+        self.is_suspended = page.suspended
         for stored in page.run.steps:
             if stored.repeats == step.repeats and (extension := (stored.wait_ms - round(step.wait * 1e3)) / 1e3) > 0:
                 step.wait, step.deadline = step.wait + extension, step.deadline + extension
@@ -230,7 +230,7 @@ class Journal:
         fields |= self._identity | {"actor": session.actor}
         response = retry(lambda: self._lab._execute(session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)))
         self.is_full, self.written_at = response.full, self._lab._monotonic()
-        self._is_suspended = response.suspended
+        self.is_suspended = response.suspended
         return response
 
     def _read(self, **fields: Any) -> Message:

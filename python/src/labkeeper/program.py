@@ -135,6 +135,8 @@ class Program(Computed):
         """The current step, or the reason for the failure"""
         run = self._active_run
         activity = f"{'(the run journal is full) ' if run.journal.is_full else ''}{run.activity}" if run else ""
+        if run and run.journal.is_suspended:
+            activity = f"(waiting after an outage) {activity}".strip()
         return truncate(self._checkpoint_error or self._read_checkpoint()[2] or activity, _TEXT_BYTES_MAX)
 
     step = _StepTag(_describe_step, {})
