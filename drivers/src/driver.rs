@@ -48,6 +48,9 @@ pub trait Driver: Send {
     /// ends.
     const RECEIVES_PUSHES: bool = false;
 
+    /// Whether a write may wait for longer than the device's timeout. The bus drops such a write if it blocks a safe value or a stop.
+    const HAS_SLOW_WRITES: bool = false;
+
     /// Returns the requests that read `tags`, which are all readable. A tag that appears in no request is pushed by the device. Does no
     /// I/O.
     fn plan(&self, device: usize, tags: &[usize]) -> Vec<ReadRequest<Self::Query>>;
@@ -137,6 +140,16 @@ pub trait Driver: Send {
     /// with no await in between, and then calls [`SendPermit::mark_sent`]. [`crate::socket::send`] does all of this. A value that cannot be
     /// encoded results in [`NotSentReason::Unencodable`].
     fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> impl Future<Output = Result<Delivery, WriteError>> + Send;
+
+    /// Like [`Driver::write`]. A driver with slow writes passes the readings that are pushed meanwhile to `report`.
+    fn write_and_report(
+        &mut self,
+        request: &WriteRequest,
+        permit: &Arc<SendPermit>,
+        _report: &(dyn Fn(Change) + Sync),
+    ) -> impl Future<Output = Result<Delivery, WriteError>> + Send {
+        self.write(request, permit)
+    }
 
     /// Waits for pushed updates. An error means that the connection has ended. The bus calls this whenever it is connected and has no
     /// request to send. It drops the future for the next request, so the future must be cancel safe. Updates that are ready immediately
@@ -258,7 +271,7 @@ pub enum Pushed {
     Online { device: usize },
 }
 
-/// A change that the monitor of a polled tag has reported.
+/// A change that the monitor of a polled tag has reported, or that was pushed during a write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
     pub device: usize,

@@ -3,6 +3,7 @@
 import json
 import socket
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 
 import peers
 import pytest
@@ -114,3 +115,12 @@ def test_command_keeps_to_a_one_sided_limit_and_may_take_the_default_reply_time(
     with pytest.raises(labkeeper.DeviceFailed, match="minimum is 0"):
         site.lab.run(tag("stage_dwell"), -5)
     assert site.lab.run(tag("stage_dwell"), 1.5).state == "written"
+
+
+def test_slow_command_hides_no_update_and_gives_way_to_a_stop(site) -> None:
+    with ThreadPoolExecutor() as pool:
+        call = pool.submit(site.lab.run, tag("stage_dwell"), 9)
+        reading(site.lab, tag("stage_value"), quality="", value=9)
+        site.lab.run(tag("magnet_stop"), expires="1m")
+        with pytest.raises(labkeeper.LabError, match="before a safe value or a stop was due"):
+            call.result()

@@ -12,7 +12,7 @@ use super::queues::{ProbeJob, ReadJob, WriteJob, WriteReceipt};
 use super::task::BusLoop;
 use super::timer::now;
 use super::write_trace::{PendingWrite, WriteEntry, WriteStatus};
-use crate::driver::{ActionStep, Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{ActionStep, Change, Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
 use labkeeper_model::{Name, Sample, Timestamp};
 use std::sync::Arc;
@@ -84,9 +84,18 @@ impl<D: Driver> BusLoop<D> {
         let device = request.device;
         let pending = self.begin_write_trace(device, Some(tag), permit);
         self.count_request(device);
+        let (shared, timeout) = (Arc::clone(&self.shared), self.devices[device].timeout);
+        let report = |Change { device, tag, reading }: Change| {
+            let (mut last_values, at) = (shared.last_values.lock(), now());
+            last_values.store_pushed(device, tag, reading, at);
+            last_values.report_pushed(device, &[tag], at);
+        };
         let outcome = tokio::select! {
             biased;
-            outcome = self.driver.write(request, permit) => cross_check(outcome, permit),
+            outcome = self.driver.write_and_report(request, permit, &report) => cross_check(outcome, permit),
+            () = shared.priority.slow_write_overdue(timeout), if D::HAS_SLOW_WRITES => {
+                Err(WriteError::interrupted(DriverError::timeout("no response arrived before a safe value or a stop was due"), permit))
+            }
             () = self.shared.priority.write_overdue(), if is_interruptible => {
                 let reason = "the driver was restarted, because an action blocked a safe value or a stop";
                 self.interruption = Some(reason.to_owned());

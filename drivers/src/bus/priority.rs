@@ -5,7 +5,7 @@
 //! | the queue is full | refused | never: a caller has at most one job for each tag |
 //! | the device or the connection is in backoff | refused | attempted |
 //! | the device has not been read | refused | attempted |
-//! | a step of an action blocks the bus | waits | a write interrupts the step |
+//! | a step of an action or a slow write blocks the bus | waits | a write interrupts it |
 //! | any request blocks the bus while the lease ends | waits | the caller interrupts it ([`BusHandle::interrupt`]) |
 //! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
 //!
@@ -157,6 +157,15 @@ impl PriorityLane {
             }
             added.await;
         }
+    }
+
+    /// Waits until the running write has exceeded its device's timeout and must give way. A priority write never has to.
+    pub(super) async fn slow_write_overdue(&self, device_timeout: Duration) {
+        let is_priority_write = self.writing.try_lock().is_err();
+        if is_priority_write {
+            std::future::pending::<()>().await;
+        }
+        futures::future::join(sleep(device_timeout), self.write_overdue()).await;
     }
 }
 

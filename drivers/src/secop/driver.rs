@@ -4,13 +4,13 @@ use super::connection::{Connection, HANDSHAKE_TIMEOUT};
 use super::parameters::{Parameters, REPLY_TIMEOUT_MAX};
 use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{
-    Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, Shortfall, TransientCause, WriteError, WriteRequest,
+    Change, Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, Shortfall, TransientCause, WriteError, WriteRequest,
 };
 use crate::link::Link;
 use crate::mqtt::parse_json;
 use crate::send_permit::SendPermit;
 use crate::variable::{BusTags, no_response};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,6 @@ use tokio::time::timeout;
 
 /// The longest interval between pings. A shorter poll interval applies instead, so that a dead node is noticed as fast as a polled one.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// The most readings that are kept during a write. They cover 1,000 updates a second for the protocol's default timeout of 10 s.
-const BACKLOG_MAX: usize = 10_000;
 /// The error classes with which a node refuses a request before it acts. After any other, the hardware may have been changed.
 const REFUSALS: [&str; 12] = [
     "ProtocolError",
@@ -45,10 +43,6 @@ pub(crate) struct SecopDriver {
     /// The positions of the tags whose reading depends on each parameter.
     readers: BTreeMap<String, Vec<usize>>,
     connection: Option<Connection>,
-    /// The readings that arrived during a write. The connection keeps only the last value of each parameter.
-    backlog: Vec<Pushed>,
-    /// The positions of the tags whose readings did not fit into the backlog.
-    dropped: BTreeSet<usize>,
 }
 
 impl SecopDriver {
@@ -60,26 +54,33 @@ impl SecopDriver {
         }
         let equipment_id = spec.devices.values().find_map(|device| device.server.equipment_id.clone());
         let ping_interval = spec.devices.values().map(|device| device.poll).fold(PING_INTERVAL_MAX, Duration::min);
-        Self { link, equipment_id, ping_interval, tags, readers, connection: None, backlog: vec![], dropped: BTreeSet::new() }
+        Self { link, equipment_id, ping_interval, tags, readers, connection: None }
     }
 
     /// Sends a `change` or a `do`, and interprets the reply.
-    async fn send(&mut self, device: usize, (action, line): (&str, &str), specifier: &str, permit: &SendPermit) -> Result<(), WriteError> {
+    async fn send(
+        &mut self,
+        device: usize,
+        (action, line): (&str, &str),
+        specifier: &str,
+        permit: &SendPermit,
+        report: &(dyn Fn(Change) + Sync),
+    ) -> Result<(), WriteError> {
         // Take the connection out, so that an error or a dropped future closes it.
         let mut connection = self.connection.take().ok_or_else(not_connected)?;
         // A change may wait for slow hardware. Pings keep the device's timeout, so that a dead node is noticed early.
         let wait = self.tags.timeouts[device].max(connection.parameters.reply_timeout());
-        let keep = |parameters: &Parameters, updated: &str| {
+        let on_update = |parameters: &Parameters, updated: &str| {
             for &position in self.readers.get(updated).into_iter().flatten() {
-                let ((device, tag), (spec, _)) = (self.tags.locate(position), &self.tags.all[position]);
-                if self.backlog.len() >= BACKLOG_MAX {
-                    self.dropped.insert(position);
-                } else if spec.array.is_none() {
-                    self.backlog.extend(parameters.reading(spec).map(|reading| Pushed::Reading { device, tag, reading }));
+                let (spec, _) = &self.tags.all[position];
+                if spec.array.is_none()
+                    && let Some(reading) = parameters.reading(spec)
+                {
+                    report(self.tags.change(position, reading));
                 }
             }
         };
-        let outcome = timeout(wait, connection.write((action, line), specifier, permit, keep)).await;
+        let outcome = timeout(wait, connection.write((action, line), specifier, permit, on_update)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
         self.connection = outcome.as_ref().err().is_none_or(WriteError::keeps_connection).then_some(connection);
         let refusal = |message| DriverError::Refused { narrower_may_work: false, message };
@@ -106,6 +107,7 @@ fn not_connected() -> WriteError {
 impl Driver for SecopDriver {
     type Query = Infallible;
     const RECEIVES_PUSHES: bool = true;
+    const HAS_SLOW_WRITES: bool = true;
 
     fn plan(&self, _: usize, _: &[usize]) -> Vec<ReadRequest<Infallible>> {
         vec![]
@@ -150,14 +152,23 @@ impl Driver for SecopDriver {
     }
 
     async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+        self.write_and_report(request, permit, &drop::<Change>).await
+    }
+
+    async fn write_and_report(
+        &mut self,
+        request: &WriteRequest,
+        permit: &Arc<SendPermit>,
+        report: &(dyn Fn(Change) + Sync),
+    ) -> Result<Delivery, WriteError> {
         let (tag, source) = &self.tags.all[self.tags.position(request.device, request.tag)];
         let (parameters, specifier) = (&self.connection.as_ref().ok_or_else(not_connected)?.parameters, source.name().to_owned());
         let (action, line) = parameters.request(tag, &request.value)?;
         // A module with the command `go` does not move before it gets that command.
         let go = specifier.strip_suffix(":target").filter(|module| parameters.has(module, "go")).map(|module| format!("{module}:go"));
-        self.send(request.device, (action, &line), &specifier, permit).await?;
+        self.send(request.device, (action, &line), &specifier, permit, report).await?;
         let Some(go) = go else { return Ok(Delivery::Confirmed) };
-        match self.send(request.device, ("do", &format!("do {go}\n")), &go, permit).await {
+        match self.send(request.device, ("do", &format!("do {go}\n")), &go, permit, report).await {
             Ok(()) => Ok(Delivery::Confirmed),
             Err(error @ WriteError::MayHaveReached(_)) => Err(error),
             Err(WriteError::NotSent(NotSentReason::Driver(error))) => Err(WriteError::MayHaveReached(error)),
@@ -178,8 +189,7 @@ impl Driver for SecopDriver {
             let (device, tag) = self.tags.locate(*position);
             Some(Pushed::Reading { device, tag, reading: connection.parameters.reading(&self.tags.all[*position].0)? })
         };
-        let dropped = self.tags.dropped(std::mem::take(&mut self.dropped));
-        Ok(self.backlog.drain(..).chain(positions.filter_map(push)).chain(dropped).collect())
+        Ok(positions.filter_map(push).collect())
     }
 
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
@@ -201,6 +211,5 @@ impl Driver for SecopDriver {
 
     fn close(&mut self) {
         self.connection = None;
-        self.backlog.clear();
     }
 }

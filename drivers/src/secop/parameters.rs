@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// The standard's default for the time within which a node replies.
 const REPLY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
-/// The longest such time that a node may state. A safe value can wait behind a request, so a longer one needs the device's `timeout`.
+/// The longest such time that a node may state. No ping is sent meanwhile, so a longer one needs the device's `timeout`.
 pub(super) const REPLY_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 const IDLE_MIN: u64 = 100;
 const BUSY: std::ops::RangeInclusive<u64> = 300..=389;

@@ -79,7 +79,8 @@ class Stage(Drivable):
 
     @Command(FloatRange(min=0))
     def dwell(self, seconds: float) -> None:
-        """Replies late"""
+        """Shows its argument as the value, and replies late"""
+        self.value = seconds
         time.sleep(seconds)
 
     @Command(result=BoolType())
