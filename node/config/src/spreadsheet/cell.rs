@@ -38,8 +38,8 @@ pub(super) enum CellType {
     Flag,
     /// A value of the type of the row's tag.
     Value,
-    /// `true`, or `probe:` and the counter tag, optionally followed by ` within ` and a duration. An action with a timeout or
-    /// parameters is a table in TOML syntax.
+    /// `true`, or `probe:` and the counter tag, optionally followed by ` within ` and a duration. An action with other
+    /// keys is a table in TOML syntax.
     Action,
     /// A list, a table or a value that can have several types, in TOML syntax.
     Toml,
@@ -85,7 +85,7 @@ pub(super) fn encode(kind: CellType, value: &Value) -> String {
         },
         (CellType::Toml, other) => escape_cell(other.to_string().trim()),
         (CellType::Text | CellType::Value, Value::String(text)) => escape_cell(text.value()),
-        (CellType::Action, Value::InlineTable(table)) if table.contains_key("timeout") || table.contains_key("parameters") => {
+        (CellType::Action, Value::InlineTable(table)) if table.iter().any(|(key, _)| !["probe", "within"].contains(&key)) => {
             encode(CellType::Toml, value)
         }
         (CellType::Action, Value::InlineTable(table)) => {
@@ -265,10 +265,11 @@ mod tests {
     }
 
     #[test]
-    fn action_round_trips_with_timeout_and_parameters() {
-        let cell = r#"{ timeout = "2m", parameters = ["exposure", "averages"] }"#;
-        let value = decode(CellType::Action, cell, ValueType::Bool, DecimalSeparator::Point).expect(cell).expect("not empty");
-        assert_eq!(encode(CellType::Action, &value), cell);
+    fn action_round_trips_with_other_keys() {
+        for cell in [r#"{ timeout = "2m", parameters = ["exposure", "averages"] }"#, r#"{ probe = "moves", needs_value = true }"#] {
+            let value = decode(CellType::Action, cell, ValueType::Bool, DecimalSeparator::Point).expect(cell).expect("not empty");
+            assert_eq!(encode(CellType::Action, &value), cell);
+        }
     }
 
     #[test]
