@@ -50,7 +50,7 @@ impl Buttons {
 mod tests {
     use super::Meaning::{Command, Ignored, Release};
     use super::*;
-    use labkeeper_model::site::ActionSpec;
+    use labkeeper_model::site::{ActionSpec, Labels};
 
     /// Each put has its client, its value and its time in seconds.
     fn meanings<const N: usize>(value_type: ValueType, needs_value: bool, puts: [(&str, i64, u64); N]) -> [Meaning; N] {
@@ -66,6 +66,13 @@ mod tests {
         assert_eq!(meanings(ValueType::U16, false, puts), [Command, Ignored, Command]);
         assert_eq!(meanings(ValueType::U16, true, puts), [Command; 3]);
         assert_eq!(meanings(ValueType::Bool, true, puts), [Command; 3]);
+    }
+
+    #[test]
+    fn labelled_or_safe_zero_is_no_release() {
+        let tag = || TagSpec { value_type: ValueType::U16, action: Some(ActionSpec::default()), ..TagSpec::default() };
+        assert!(!TagSpec { labels: Labels([(0, "close".to_owned())].into()), ..tag() }.is_trigger());
+        assert!(!TagSpec { safe: Some(Value::U64(0)), ..tag() }.is_trigger());
     }
 
     #[test]

@@ -80,7 +80,8 @@ impl TagSpec {
     pub fn is_trigger(&self) -> bool {
         let has_parameters = self.action.as_ref().is_some_and(|action| !action.parameters.is_empty());
         let is_call = has_parameters || self.source.variable().is_some_and(|source| source.method.is_some() || source.command.is_some());
-        self.has_default_value() && (self.value_type == ValueType::Bool || !is_call)
+        let has_meaningful_zero = self.labels.0.contains_key(&0) || self.safe.as_ref().and_then(Value::as_f64) == Some(0.0);
+        self.has_default_value() && (self.value_type == ValueType::Bool || !(is_call || has_meaningful_zero))
     }
 
     /// Validates a client's value for a write and converts it to the tag's type. An integer becomes a float for a float tag, a whole float
