@@ -6,6 +6,7 @@
 
 import { create } from '@bufbuild/protobuf';
 import { FastTags } from './fast-tags';
+import { Spread } from './spread';
 import type { LiveChanges, LiveFrame, LiveSnapshot } from '../gen/labkeeper/v1/live_pb.js';
 import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import { Quality, type Sample, type Value, ValueSchema } from '../gen/labkeeper/v1/value_pb.js';
@@ -20,6 +21,8 @@ export class TagStore {
   qualities = new Uint8Array(0);
   /** The values of text tags, by id. */
   texts = new Map<number, string>();
+  /** The variation of the numbers that have changed, by id. */
+  spreads: (Spread | undefined)[] = [];
 
   private readonly fast = new FastTags();
   private ids = new Map<string, number>();
@@ -110,6 +113,7 @@ export class TagStore {
     this.isDirty = new Uint8Array(tags.length);
     this.dirty = [];
     if (!same) {
+      this.spreads = tags.map(() => undefined);
       this.ids = new Map(tags.map((tag, id) => [tag.tag, id]));
       this.fast.reindex(this.idOf);
     }
@@ -136,7 +140,10 @@ export class TagStore {
       const id = (isFast ? this.fast.indexOf(ids[i] ?? Infinity) : ids[i]) ?? Infinity;
       // For a fast tag, a sample from the slow subscription is older than the stored one.
       if (id >= this.values.length || (!isFast && this.fast.has(id))) continue;
-      this.values[id] = values[i] ?? NaN;
+      const from = this.values[id] ?? NaN;
+      const to = values[i] ?? NaN;
+      if (from !== to && Number.isFinite(to - from)) (this.spreads[id] ??= new Spread()).record(from, to);
+      this.values[id] = to;
       this.times[id] = base + (dtMs[i] ?? 0);
       this.qualities[id] = qualities[i] ?? Quality.UNSPECIFIED;
       const text = texts[ids[i] ?? Infinity];

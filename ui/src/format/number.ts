@@ -17,6 +17,8 @@ const F64_DIGITS = 15;
 const DECIMAL_DIGITS_MAX = 12;
 /** The number of steps into which the digits must divide the spread of a curve. An axis has about as many. */
 const SPREAD_STEPS = 5;
+/** The width of a column of real numbers, in characters: −1.234e−10. */
+export const REAL_WIDTH = 10;
 
 const exponentOf = (value: number) => Number(value.toExponential().split('e')[1]);
 
@@ -78,6 +80,12 @@ export function formatTagValue(value: number, tag: TagFormat | undefined, spread
     return formatTyped(value, tag?.type ?? '', tag?.labels, spread);
   const text = digits === undefined ? value.toFixed(decimals) : withDigits(value, digits);
   return withMinusSigns(Number(text) === 0 ? text.replace('-', '') : text);
+}
+
+/** Formats a live reading. The default format reaches the first digit that varies within `spread`, as far as a column has room. */
+export function formatLive(value: number, tag: TagFormat | undefined, spread = 0): string {
+  const text = formatTagValue(value, tag, spread * SPREAD_STEPS);
+  return text.length <= REAL_WIDTH || text === formatTagValue(value, tag) ? text : formatLive(value, tag, spread * 10);
 }
 
 /** Rounds to significant digits. The digits before the point are never replaced with zeros. */

@@ -2,7 +2,7 @@
 
 import { formatSetpoint } from '../../command/entry';
 import { type Column, MARK_DIGITS, NAME_LETTER_WIDTH } from '../../data/columns';
-import { formatTagValue, formatUnit } from '../../format/number';
+import { formatTagValue, formatUnit, REAL_WIDTH } from '../../format/number';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 
 export type TagColumn = 'tag' | 'title' | 'value' | 'unit' | 'quality' | 'age' | 'setpoint' | 'owner' | 'fence';
@@ -13,8 +13,6 @@ const LETTER_WIDTH = 0.77;
 const REGULAR_DIGIT_WIDTH = 0.92;
 /** Enough for −115.5 and most typed values. */
 const SETPOINT_DIGITS = 6;
-/** The longest real number: −1.234e−10. */
-const REAL_DIGITS = 10;
 /** The width that a number needs besides its configured digits or decimals: a sign, a point, and an exponent or an integer part. */
 const AROUND_DIGITS = 6;
 /** Width of an integer by its number of bits, including the sign and the thin spaces between groups. */
@@ -40,7 +38,7 @@ export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] 
       isNeverCut: true,
     },
     ...(titleDigits > 0 ? [{ name: 'title', title: 'Title', digits: Math.max(5, titleDigits), hideOrder: 2.5 } as const] : []),
-    { name: 'value', title: 'Value', digits: widest(REAL_DIGITS, digitsOf), isNumeric: true },
+    { name: 'value', title: 'Value', digits: widest(REAL_WIDTH, digitsOf), isNumeric: true },
     { name: 'unit', title: 'Unit', digits: widest('Unit'.length, ({ unit }) => formatUnit(unit).length) * LETTER_WIDTH },
     { name: 'quality', title: 'Quality', digits: QUALITY_DIGITS, hideOrder: 3 },
     { name: 'age', title: 'Age', digits: 5, hideOrder: 4, isNumeric: true },

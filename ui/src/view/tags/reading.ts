@@ -4,7 +4,7 @@ import { type Flow } from '../../command/flow';
 import { formatSetpoint, formatValue, isWritable } from '../../command/entry';
 import { isFailure, isFinal, nameOf } from '../../command/progress';
 import type { TagStore } from '../../data/store';
-import { formatTagValue, formatUnit } from '../../format/number';
+import { formatLive, formatUnit } from '../../format/number';
 import { GLYPHS, type Trust, trustOf } from '../../format/quality';
 import { formatAge, formatZonedClock } from '../../format/time';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
@@ -27,7 +27,7 @@ export function formatReading(store: TagStore, id: number, nowMs: number): Forma
   const at = store.times[id] ?? 0;
   const { trust, text } = trustNow(store, id, nowMs);
   const number = store.values[id] ?? NaN;
-  const last = store.texts.get(id) ?? formatTagValue(number, reading);
+  const last = store.texts.get(id) ?? formatLive(number, reading, store.spreads[id]?.size);
   // Hide a bad value, so that it cannot be mistaken for a reading.
   const value = trust === 'bad' ? '—' : last;
   return {
