@@ -64,12 +64,14 @@ export function stateOf(item: DrawingItem, value: number | string, tag: TagForma
 function defaultState({ symbol, tag }: DrawingItem, value: number | string, { type, labels = {} }: TagFormat = {}): SymbolState {
   const words = WORDS.get(symbol) ?? [];
   if (typeof value === 'string') return meaningOf(value, words) ?? 'unknown';
+  // The labels "on" and "off" describe the contact, not its valve.
+  const contact = Object.keys(labels).length === 0 ? (['off', 'on'] as const)[value] : meaningOf(labels[value], SWITCH_WORDS);
+  if (contact && ['valve', 'pipe'].includes(symbol) && CLOSED_CONTACT.test(tag)) return onIf(contact === 'off');
   const labelled = meaningOf(labels[value], words);
   if (labelled) return labelled;
   const opposite = type === 'bool' && meaningOf(labels[1 - value], words);
   if (opposite === 'on' || opposite === 'off') return onIf(opposite === 'off');
   if (symbol === 'valve' && Object.keys(labels).length > 0) return 'unknown';
-  if (['valve', 'pipe'].includes(symbol) && type === 'bool' && CLOSED_CONTACT.test(tag)) return onIf(value === 0);
   // A closed valve's flow or position can read slightly below zero.
   return onIf(symbol === 'valve' ? value > 0 : value !== 0);
 }
