@@ -177,20 +177,24 @@ test('without a quorum, values show their time and writing is disabled until the
   await expect(lab.panel.getByRole('button', { name: /^Set/ })).toBeEnabled();
 });
 
-test('Confirm keeps its place when the quorum is lost, and reports that nothing was sent', async ({ lab }) => {
-  const [originUrl = ''] = nodeUrls();
-  const { nodes } = await cluster();
-  await lab.open(originUrl);
-  await lab.filter(WRITABLE_TAG);
-  await lab.doubleClickRow(WRITABLE_TAG);
-  await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.6)));
-  await lab.panel.getByRole('button', { name: 'Review' }).click();
-  const confirm = lab.panel.getByRole('button', { name: /^Confirm/ });
-  const places = () => Promise.all([confirm.boundingBox(), lab.page.getByRole('main').boundingBox()]);
-  const before = await places();
-  for (const { name } of nodes.filter(({ http }) => http !== originUrl)) await inject('fail', name);
-  await expect(lab.page.getByTestId('notice-no-leader')).toBeVisible();
-  expect(await places()).toEqual(before);
-  await confirm.click();
-  await expect(lab.panel.getByRole('alert')).toContainText('Not sent');
-});
+for (const [at, width] of [
+  ['tags', 800],
+  ['overview', 1280],
+] as const)
+  test(`Confirm keeps its place when the quorum is lost, and reports that nothing was sent: ${at}`, async ({ lab }) => {
+    const [originUrl = ''] = nodeUrls();
+    const { nodes } = await cluster();
+    await lab.page.setViewportSize({ width, height: 720 });
+    await lab.open(originUrl, `${at}?of=${WRITABLE_TAG}`);
+    await lab.panel.getByRole('button', { name: /^Set/ }).click();
+    await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.6)));
+    await lab.panel.getByRole('button', { name: 'Review' }).click();
+    const confirm = lab.panel.getByRole('button', { name: /^Confirm/ });
+    const places = () => Promise.all([confirm.boundingBox(), lab.page.getByRole('main').boundingBox()]);
+    const before = await places();
+    for (const { name } of nodes.filter(({ http }) => http !== originUrl)) await inject('fail', name);
+    await expect(lab.page.getByTestId('notice-no-leader')).toBeVisible();
+    expect(await places()).toEqual(before);
+    await confirm.click();
+    await expect(lab.panel.getByRole('alert')).toContainText('Not sent');
+  });

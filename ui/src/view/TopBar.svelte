@@ -5,7 +5,6 @@
   import type { AppState } from '../state/page.svelte';
   import Icon from './parts/Icon.svelte';
   import PriorityMark from './parts/PriorityMark.svelte';
-  import { steadyHeight } from './parts/steady-height';
 
   let { page, onoperator, onreplay }: { page: AppState; onoperator: () => void; onreplay: () => void } = $props();
 
@@ -43,7 +42,7 @@
   });
 </script>
 
-<header {@attach steadyHeight(page)}>
+<header>
   <svg class="logo" viewBox="0 0 16 16" aria-hidden="true"><rect width="16" height="16" rx="4" /><path d="M3 9h2l2-5 2 8 2-5h2" /></svg>
   <b class="site">{page.site.cluster?.siteName || 'Labkeeper'}</b>
   {#if query.data === undefined}
@@ -86,7 +85,6 @@
   header {
     grid-area: top;
     display: flex;
-    flex-wrap: wrap;
     align-items: center;
     gap: 0 20px;
     min-height: 42px;
@@ -96,6 +94,7 @@
     white-space: nowrap;
   }
   .logo {
+    flex: none;
     width: 22px;
     margin: 0 -12px 0 -1px;
     fill: var(--ink);
@@ -109,6 +108,11 @@
   }
   .site {
     font-size: 14px;
+  }
+  /* Long texts are shortened, because another row would move the whole page. */
+  .site,
+  .wide,
+  .link {
     overflow: hidden;
     text-overflow: ellipsis;
   }
@@ -182,12 +186,18 @@
       display: none;
     }
     header {
+      flex-wrap: wrap;
       gap: 2px 12px;
       padding: 6px 12px;
       font-size: 13px;
     }
     .gap {
       flex: 0 0 100%;
+    }
+    .site,
+    .wide {
+      flex: 1;
+      max-width: max-content;
     }
     .link {
       flex: 1;

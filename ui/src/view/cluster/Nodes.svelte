@@ -27,8 +27,7 @@
     const summary = summarizeLastStatus(node, page.site.known.get(node.name), page.operator.hasInternals);
     return node.role === NodeRole.UNREACHABLE ? summary : { ...summary, role: isLost(node) ? 'Connection lost' : 'Status unknown' };
   }
-  const alarmsOf = ({ name }: NodeStatus) =>
-    page.alarms.all.filter((alarm) => isAnnunciated(alarm) && isAboutNode(alarm.alarm, name));
+  const alarmsOf = ({ name }: NodeStatus) => page.alarms.all.filter((alarm) => isAnnunciated(alarm) && isAboutNode(alarm.alarm, name));
   const isAboutNode = (alarm: string, name: string) =>
     (alarm.startsWith('system/') && alarm.endsWith(`/${name}`)) || alarm.startsWith(`system/not-published/${name}.`);
   const ownedCount = ({ name }: NodeStatus) => (cluster?.segments ?? []).filter(({ owner }) => owner === name).length;

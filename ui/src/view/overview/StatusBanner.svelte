@@ -4,11 +4,11 @@
   import type { AppState } from '../../state/page.svelte';
   import Acknowledge from '../parts/Acknowledge.svelte';
   import Link from '../parts/Link.svelte';
+  import { canOperate } from '../parts/phone';
   import PriorityMark from '../parts/PriorityMark.svelte';
-  import { steadyHeight } from '../parts/steady-height';
   import { statusOf } from './status';
 
-  let { page, hasControlsBelow = false }: { page: AppState; hasControlsBelow?: boolean } = $props();
+  let { page }: { page: AppState } = $props();
 
   const control = $derived(page.holders.query);
   $effect(() => (page.replayMs === undefined && !page.access.isRemote ? page.holders.subscribe() : undefined));
@@ -44,9 +44,15 @@
     comment = '';
     promptsForName = untrack(() => !page.operator.name);
   });
+
+  let isExpanded = $state(false);
+  let textHeight = $state(0);
+  let shownHeight = $state(0);
+  /** Where devices can be operated, only the user changes the banner's height, so that it moves no control. */
+  const isSteady = $derived(canOperate(page) && !isExpanded && !comment && !page.alarms.operations.get(alarm?.alarm ?? '')?.error);
 </script>
 
-<section class="card {status.kind}" aria-label="Site status" {@attach hasControlsBelow && steadyHeight(page)}>
+<section class="card {status.kind}" aria-label="Site status" class:steady={isSteady}>
   {#if status.priority}
     <PriorityMark priority={status.priority} unacknowledged={status.alarm?.acknowledged === false} />
   {:else if status.kind === 'normal'}
@@ -54,10 +60,15 @@
   {:else}
     <span class="mark bad" aria-hidden="true">{status.kind === 'dead' ? '!' : '?'}</span>
   {/if}
-  <div>
-    <h2>{withNoBreakSpaces(status.title)}</h2>
-    <p class="todo">{status.advice}</p>
-    <p class="quiet">{status.context}</p>
+  <div class="text" bind:clientHeight={shownHeight}>
+    <div bind:clientHeight={textHeight}>
+      <h2>{withNoBreakSpaces(status.title)}</h2>
+      <p class="todo">{status.advice}</p>
+      <p class="quiet">{status.context}</p>
+    </div>
+    {#if isExpanded || textHeight > shownHeight}
+      <button onclick={() => (isExpanded = !isExpanded)}>{isExpanded ? 'Show less' : 'Show all'}</button>
+    {/if}
   </div>
   {#if alarm || target}
     <div class="actions">
@@ -76,7 +87,9 @@
       {#if target === 'cluster'}
         <Link {page} to={{ page: 'cluster' }} class="button primary">Go to Cluster</Link>
       {:else if target}
-        <Link {page} to={{ page: 'devices', subject: target.path }} class="button primary">Go to {target.name}</Link>
+        <Link {page} to={{ page: 'devices', subject: target.path }} class="button primary"
+          ><span class="target">Go to {target.name}</span></Link
+        >
       {/if}
     </div>
   {/if}
@@ -92,6 +105,27 @@
     gap: 0 12px;
     min-height: 92px;
     padding: 10px 14px;
+  }
+  .steady {
+    height: 92px;
+    grid-template-rows: minmax(0, auto) max-content;
+  }
+  .steady .text {
+    position: relative;
+    max-height: 100%;
+    overflow: hidden;
+  }
+  .steady .text button {
+    position: absolute;
+    right: 0;
+    bottom: 0;
+    outline-offset: -2px;
+  }
+  .target {
+    max-width: 124px;
+    overflow: hidden;
+    text-overflow: ellipsis;
+    white-space: nowrap;
   }
   section > :global(svg),
   section > .mark {
@@ -136,7 +170,15 @@
   .actions :global(button) {
     width: 100%;
   }
+  @media (max-width: 1199px) {
+    .steady {
+      height: 136px;
+    }
+  }
   @media (max-width: 699px) {
+    .steady {
+      height: 210px;
+    }
     .actions {
       grid-column: 1 / -1;
       max-width: none;

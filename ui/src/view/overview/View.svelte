@@ -17,6 +17,7 @@
   import { actionOf, ROWS } from '../keys';
   import QueryResult from '../parts/QueryResult.svelte';
   import { phone } from '../parts/phone';
+  import { steadyHeight } from '../parts/steady-height';
   import SetpointPanel from '../setpoint/SetpointPanel.svelte';
   import RecentCommands from '../setpoint/RecentCommands.svelte';
   import EmptyState from '../tags/EmptyState.svelte';
@@ -46,6 +47,7 @@
   let isClosed = $state(false);
   const worst = $derived(alarms.map((alarm) => tagToOperate(alarm, site)).find((tag) => tag !== '') ?? '');
   const shown = $derived(chosen || (isClosed ? '' : worst));
+  const isReviewing = $derived(page.commands.flows.get(shown)?.stage === 'review');
 
   let cards = $state<HTMLElement>();
   let panel = $state<SetpointPanel>();
@@ -82,20 +84,22 @@
   <EmptyState {page} />
 {:else}
   <StatusBanner {page} />
-  {#if alarms.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote}<PausedWork {page} />{/if}
-  <Missed {page} />
-  <!-- svelte-ignore a11y_no_static_element_interactions (keys bubble here from the links within) -->
-  <div class="cards" bind:this={cards} onkeydown={onKey}>
-    {#each segmentsWithTags as { segment, tags } (segment.name)}
-      <Segment
-        {page}
-        {segment}
-        {tags}
-        subtitle={site?.segments[segment.name]?.description ?? ''}
-        expandedTag={phone.current ? chosen : ''}
-      />
-    {/each}
-    {#if !site}<QueryResult query={page.config.query} subject="The site configuration">{#snippet children()}{/snippet}</QueryResult>{/if}
+  <div class="above" {@attach isReviewing && steadyHeight}>
+    {#if alarms.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote}<PausedWork {page} />{/if}
+    <Missed {page} />
+    <!-- svelte-ignore a11y_no_static_element_interactions (keys bubble here from the links within) -->
+    <div class="cards" bind:this={cards} onkeydown={onKey}>
+      {#each segmentsWithTags as { segment, tags } (segment.name)}
+        <Segment
+          {page}
+          {segment}
+          {tags}
+          subtitle={site?.segments[segment.name]?.description ?? ''}
+          expandedTag={phone.current ? chosen : ''}
+        />
+      {/each}
+      {#if !site}<QueryResult query={page.config.query} subject="The site configuration">{#snippet children()}{/snippet}</QueryResult>{/if}
+    </div>
   </div>
   <div class="below">
     <ActiveAlarms {page} {alarms} limit={ALARMS_MAX} />
@@ -112,6 +116,12 @@
 {/if}
 
 <style>
+  .above {
+    flex: none;
+    display: flex;
+    flex-direction: column;
+    gap: 10px;
+  }
   .cards {
     display: grid;
     grid-template-columns: repeat(3, minmax(0, 1fr));
@@ -155,6 +165,9 @@
   }
   /* On a phone alarms come first. */
   @media (max-width: 699px) {
+    .above {
+      display: contents;
+    }
     .cards {
       order: 1;
       grid-template-columns: minmax(0, 1fr);

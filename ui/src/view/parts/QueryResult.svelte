@@ -1,9 +1,9 @@
 <!-- Renders a query's result, with a message while it is loading, stale or failed. -->
 <script lang="ts" generics="T">
-  import { type Snippet, untrack } from 'svelte';
+  import type { Snippet } from 'svelte';
   import { formatZonedClock } from '../../format/time';
   import type { Query } from '../../state/query.svelte';
-  import { outdated } from './outdated';
+  import OutdatedNotice from './OutdatedNotice.svelte';
 
   interface Props {
     query: Query<T>;
@@ -12,17 +12,10 @@
     children: Snippet<[T]>;
   }
   let { query, subject, children }: Props = $props();
-
-  const id = $props.id();
-  $effect(() => {
-    if (query.data === undefined || !query.error) return;
-    const text = `${subject} is as of ${formatZonedClock(query.fetchedMs)}.`;
-    untrack(() => outdated.set(id, text));
-    return () => void outdated.delete(id);
-  });
 </script>
 
 {#if query.data !== undefined}
+  {#if query.error}<OutdatedNotice text="{subject} is as of {formatZonedClock(query.fetchedMs)}." />{/if}
   {@render children(query.data)}
 {:else if query.error}
   <p class="quiet" title={query.error}>{subject} could not be loaded. Retrying.</p>

@@ -1,12 +1,7 @@
-// Keeps a banner from moving the Confirm button below it.
+// Keeps changing content from moving the Confirm button below it.
 
-import type { AppState } from '../../state/page.svelte';
-
-/** Returns an attachment that fixes an element's height while a write is in review. A longer text then scrolls. */
-export const steadyHeight =
-  (page: AppState) =>
-  (element: HTMLElement): void => {
-    const isReviewing = [...page.commands.flows.values()].some(({ stage }) => stage === 'review');
-    element.style.height = isReviewing ? `${element.getBoundingClientRect().height}px` : '';
-    element.style.overflowY = isReviewing ? 'auto' : '';
-  };
+/** An attachment that fixes an element's present height. Longer content then scrolls. */
+export function steadyHeight(element: HTMLElement): () => void {
+  Object.assign(element.style, { height: `${element.getBoundingClientRect().height}px`, overflowY: 'auto' });
+  return () => void Object.assign(element.style, { height: '', overflowY: '' });
+}

@@ -10,6 +10,7 @@
   import GuardedButton from '../parts/GuardedButton.svelte';
   import Icon from '../parts/Icon.svelte';
   import Link from '../parts/Link.svelte';
+  import OutdatedNotice from '../parts/OutdatedNotice.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import SetpointPanel from '../setpoint/SetpointPanel.svelte';
   import CardView from './CardView.svelte';
@@ -59,7 +60,7 @@
 {:else if !stored}
   <QueryResult {query} subject="The screen">{#snippet children()}{/snippet}</QueryResult>
 {:else}
-  {#if screens.start === name}<StatusBanner {page} hasControlsBelow />{/if}
+  {#if screens.start === name}<StatusBanner {page} />{/if}
   <div class="toolbar">
     <h2 class="page-title">{screenTitle({ name, title: stored.screen.title })}</h2>
     {#if page.isOperable}
@@ -69,7 +70,7 @@
       >
     {/if}
   </div>
-  {#if query.error && revision > stored.revision}<p class="quiet" role="status">A newer revision could not be loaded. Retrying.</p>{/if}
+  {#if revision > stored.revision && query.error}<OutdatedNotice text="A newer revision of the screen could not be loaded." />{/if}
   <div class="work" class:open={subject}>
     {#if subject}
       <aside aria-label="Selected tag"><SetpointPanel {page} tag={subject} onleave={close} onclose={close} bind:this={panel} /></aside>
