@@ -281,11 +281,11 @@ impl Evaluator {
     }
 }
 
-/// Adds the rate of an integral to its total, and returns the total with the rate's quality.
+/// Adds the rate of an integral to its total, and returns the total with the rate's quality. A total with an omission is uncertain.
 fn integrate(path: &TagPath, shared: &SharedTotal, rate: Evaluation, reset: Evaluation, round: &mut Round<'_>) -> Evaluation {
     let mut total = shared.lock();
     if let Some(per_second) = rate.value.as_ref().and_then(Value::as_f64).filter(|_| round.is_poll) {
-        if rate.quality == Quality::Good {
+        if rate.quality == Quality::Good && reset.as_bool().is_some() {
             let time = round.boot.map_or(seconds(round.now), |boot| boot.saturating_since(Moment::default()).as_secs_f64());
             total.add(per_second, time, round.now);
         }
@@ -300,6 +300,11 @@ fn integrate(path: &TagPath, shared: &SharedTotal, rate: Evaluation, reset: Eval
     }
     match total.value() {
         _ if rate.value.is_none() => rate,
+        Some(sum) if total.omission.is_some() => Evaluation {
+            value: Some(Value::F64(sum)),
+            quality: Quality::Uncertain(UncertainReason::Source),
+            reason: total.omission.clone(),
+        },
         Some(sum) => Evaluation { value: Some(Value::F64(sum)), ..rate },
         None => {
             let reason = "the previous total is being read from the history".to_owned();

@@ -1,4 +1,5 @@
 use super::*;
+use crate::computed::integral::PreviousTotal;
 use labkeeper_model::Name;
 use labkeeper_model::site::{DeviceSpec, DriverKind, Source, ValueType};
 
@@ -95,7 +96,7 @@ fn integral_survives_a_configuration_change_and_a_failed_input_until_it_is_reset
         let sources = TwoTags { a: (2.0, quality), b: (reset, Quality::Good), second };
         let mut round = Round::new(&sources, Timestamp::from_millis(second * 1_000));
         let value = evaluator.evaluate(0, &mut round).evaluation.value;
-        round.new_totals.iter().for_each(|(_, total)| total.lock().resume(Some((Timestamp(0), 100.0))));
+        round.new_totals.iter().for_each(|(_, total)| total.lock().resume(Some(PreviousTotal::good(Timestamp(0), 100.0))));
         value.as_ref().and_then(Value::as_f64)
     };
     assert_eq!(step(&evaluator, 1, Quality::Good, 0.0), None, "the history is being read");

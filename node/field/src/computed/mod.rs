@@ -14,6 +14,7 @@ mod refill;
 mod window;
 
 use crate::segment::context::OwnerContext;
+use crate::segment::owner_alarms::OwnerAlarms;
 use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::raw_readings::{RawReadings, SharedReadings};
 use crate::telemetry::readers::evaluated_inputs;
@@ -25,8 +26,9 @@ use labkeeper_expression::{Evaluation, Formula, Input};
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::series::Series;
 use labkeeper_host::clock;
+use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{Name, Quality, TagPath, Timestamp};
+use labkeeper_model::{Epoch, Name, Quality, TagPath, Timestamp};
 use labkeeper_raft::Cluster;
 use labkeeper_recorder::{QueryOptions, Recorder};
 use parking_lot::{Mutex, MutexGuard};
@@ -111,6 +113,8 @@ impl SegmentCalculator {
             (state.evaluator.windows, state.evaluator.totals) = LATEST_WINDOWS.lock().remove(segment).unwrap_or_default();
             state.evaluator.compile(site);
         }
+        let had_owner = context.cluster.read(|machine| machine.ownership(segment).epoch > Epoch(1));
+        state.evaluator.totals.values().for_each(|total| total.lock().expects_previous = had_owner);
         state.index_tags(raw_readings);
         let inputs =
             TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), Arc::clone(raw_readings));
@@ -132,6 +136,27 @@ impl SegmentCalculator {
         state.evaluator.set_tags(site, segment);
         state.index_tags(raw_readings);
         state.follow_inputs(site, &self.inputs);
+    }
+
+    /// Sets `system/total-incomplete/DEVICE`. An acknowledgement accepts the omissions in the alarm's text. Newer ones raise it again.
+    pub(crate) fn update_total_alarm(&self, segment: &str, device: &Name, alarms: &OwnerAlarms) {
+        let (state, kind) = (self.state.lock(), OwnerAlarm::TotalIncomplete);
+        let totals = || state.evaluator.totals.iter().filter(|((tag, _), _)| tag.device() == device.as_str());
+        let omissions: Vec<String> =
+            totals().filter_map(|((tag, _), total)| total.lock().omission.clone().map(|omission| format!("{tag}: {omission}"))).collect();
+        let text = (!omissions.is_empty()).then(|| omissions.join("; "));
+        let (is_acknowledged, is_shown) = self.cluster.read(|machine| {
+            (
+                machine.is_owner_alarm_acknowledged(kind, device),
+                machine.owner_alarm_change(segment, kind, device, text.as_deref()).is_none(),
+            )
+        });
+        if is_acknowledged && is_shown {
+            totals().for_each(|(_, total)| total.lock().omission = None);
+        }
+        if is_acknowledged || text.is_some() || totals().all(|(_, total)| total.lock().value().is_some()) {
+            alarms.set(kind, device, text.filter(|_| !is_acknowledged));
+        }
     }
 
     /// Locks the state, with its expressions resolved in the current configuration.

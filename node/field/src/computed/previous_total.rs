@@ -1,7 +1,7 @@
 //! Finds the total from which an integral continues: the last value of its tag, from the history or from the previous owner's relay.
 
 use super::REFILL_ROWS_MAX;
-use super::integral::Total;
+use super::integral::{PreviousTotal, Total};
 use crate::peers::Peers;
 use crate::telemetry::history_sync::positions_from_wire;
 use crate::telemetry::latest::LatestSamples;
@@ -28,8 +28,8 @@ const FUTURE_MS: i64 = 86_400_000;
 /// One search runs at a time, so that a takeover leaves the other cores to control.
 static SEARCH_THREAD: Semaphore = Semaphore::const_new(1);
 
-/// A recorded value, with its date and unit.
-type Recorded = (Timestamp, f64, Unit);
+/// A recorded value, with its unit.
+type Recorded = (PreviousTotal, Unit);
 
 /// The sources of previous totals on one node.
 #[derive(Clone)]
@@ -73,15 +73,19 @@ impl PreviousTotals {
         self.recorder.is_readable() && nodes.into_iter().filter(|node| *node != self.me).all(has_no_more)
     }
 
-    fn find(&self, tag: &TagPath, relayed: Option<(Timestamp, f64)>) -> Option<(Timestamp, f64)> {
+    fn find(&self, tag: &TagPath, relayed: Option<(Timestamp, f64)>) -> Option<PreviousTotal> {
         let spec = self.cluster.read(|machine| machine.site().tag(tag).map(|(_, spec)| spec.clone()))?;
         let unit = Unit::new(&spec.unit);
         let under_former_name = || {
             let found = spec.was.iter().filter_map(|former| {
-                let (date, value, former_unit) = self.last_recorded(&former.tag)?;
-                Some(former.factor.map_or((date, value, former_unit), |factor| (date, value * factor, unit.clone())))
+                let (total, former_unit) = self.last_recorded(&former.tag)?;
+                Some(
+                    former
+                        .factor
+                        .map_or((total, former_unit), |factor| (PreviousTotal { value: total.value * factor, ..total }, unit.clone())),
+                )
             });
-            found.max_by_key(|(date, ..)| date.0)
+            found.max_by_key(|(total, _)| total.date.0)
         };
         newest(self.last_recorded(tag).or_else(under_former_name), relayed, &unit)
     }
@@ -106,19 +110,27 @@ impl PreviousTotals {
 
 fn last_value(history: &QueryResult) -> Option<Recorded> {
     history.runs.iter().rev().find_map(|run| {
-        let mut rows = run.rows.time_ms.iter().zip(&run.rows.value).zip(&run.rows.quality_byte);
-        let ((time_ms, value), _) = rows.rfind(|((_, value), quality)| {
-            value.is_finite() && matches!(quality.quality(), Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange))
-        })?;
-        Some((Timestamp::from_millis(*time_ms), *value, Unit::new(&run.unit)))
+        let rows = &run.rows;
+        let is_uncertain = |row: usize| rows.quality_byte[row].quality() == Quality::Uncertain(UncertainReason::Source);
+        let is_usable =
+            |row: usize| matches!(rows.quality_byte[row].quality(), Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange));
+        let row = (0..rows.len()).rfind(|row| rows.value[*row].is_finite() && (is_usable(*row) || is_uncertain(*row)))?;
+        let time_ms = rows.time_ms[row];
+        let gaps = history.gaps.iter().filter(|gap| gap.to_ms > time_ms).map(|gap| gap.from_ms.max(time_ms));
+        let until_ms = gaps.chain(rows.time_ms.get(row + 1).copied()).min().unwrap_or(time_ms);
+        let [date, held_until] = [time_ms, until_ms].map(Timestamp::from_millis);
+        Some((PreviousTotal { date, value: rows.value[row], held_until, is_uncertain: is_uncertain(row) }, Unit::new(&run.unit)))
     })
 }
 
 /// Returns the newer of two totals in `unit`. A relayed value has no unit, so it counts only if the unit has not changed.
-fn newest(recorded: Option<Recorded>, relayed: Option<(Timestamp, f64)>, unit: &Unit) -> Option<(Timestamp, f64)> {
-    let Some((date, value, recorded_unit)) = recorded else { return relayed };
-    let newer = relayed.filter(|(relayed_date, _)| relayed_date.0 > date.0 && recorded_unit == *unit);
-    newer.or_else(|| Some((date, recorded_unit.convert_amount(value, unit)?)))
+fn newest(recorded: Option<Recorded>, relayed: Option<(Timestamp, f64)>, unit: &Unit) -> Option<PreviousTotal> {
+    let relayed = relayed.map(|(date, value)| PreviousTotal::good(date, value));
+    let Some((total, recorded_unit)) = recorded else { return relayed };
+    match relayed.filter(|relayed| relayed.date.as_millis() > total.date.as_millis() && recorded_unit == *unit) {
+        Some(newer) => Some(PreviousTotal { held_until: newer.date.max(total.held_until), ..newer }),
+        None => Some(PreviousTotal { value: recorded_unit.convert_amount(total.value, unit)?, ..total }),
+    }
 }
 
 #[cfg(test)]
@@ -128,8 +140,8 @@ mod tests {
     #[test]
     fn total_continues_from_the_newest_value_in_the_current_unit() {
         let total = |relayed_at, unit: &str| {
-            let recorded = (Timestamp(5), 2.0, Unit::new("kWh"));
-            newest(Some(recorded), Some((Timestamp(relayed_at), 3.0)), &Unit::new(unit)).map(|(_, total)| total)
+            let recorded = (PreviousTotal::good(Timestamp::from_millis(5), 2.0), Unit::new("kWh"));
+            newest(Some(recorded), Some((Timestamp::from_millis(relayed_at), 3.0)), &Unit::new(unit)).map(|total| total.value)
         };
         assert_eq!([total(4, "kWh"), total(6, "kWh"), total(6, "Wh"), total(6, "l")], [Some(2.0), Some(3.0), Some(2_000.0), None]);
     }

@@ -8,6 +8,7 @@ use super::system::{self, parts};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
+use labkeeper_alarm::Ack;
 use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, Epoch, ErrorCode, Name, NodeId};
 
@@ -27,10 +28,13 @@ pub enum OwnerAlarm {
     SetpointLost,
     /// The device has refused to send the changes of a tag.
     NotSubscribed,
+    /// An integral lacks a period, or has lost its previous total.
+    TotalIncomplete,
 }
 
 impl OwnerAlarm {
-    const ALL: &[Self] = &[Self::NotSafe, Self::NotWritable, Self::NotEvaluated, Self::SetpointLost, Self::NotSubscribed];
+    const ALL: &[Self] =
+        &[Self::NotSafe, Self::NotWritable, Self::NotEvaluated, Self::SetpointLost, Self::NotSubscribed, Self::TotalIncomplete];
 
     /// Returns the kind as it appears in the alarm's id.
     #[must_use]
@@ -41,13 +45,14 @@ impl OwnerAlarm {
             Self::NotEvaluated => "not-evaluated",
             Self::SetpointLost => "setpoint-lost",
             Self::NotSubscribed => "not-subscribed",
+            Self::TotalIncomplete => "total-incomplete",
         }
     }
 
     pub(super) const fn priority(self) -> Priority {
         match self {
             Self::NotSafe | Self::NotWritable => Priority::High,
-            Self::NotSubscribed => Priority::Medium,
+            Self::NotSubscribed | Self::TotalIncomplete => Priority::Medium,
             Self::NotEvaluated | Self::SetpointLost => Priority::Low,
         }
     }
@@ -62,6 +67,13 @@ impl Machine {
     #[must_use]
     pub fn owner_alarm_text(&self, kind: OwnerAlarm, subject: &Name) -> Option<&str> {
         self.active_text(&system::id(kind.as_str(), subject.as_str())?)
+    }
+
+    /// Returns whether an owner's alarm is active and acknowledged.
+    #[must_use]
+    pub fn is_owner_alarm_acknowledged(&self, kind: OwnerAlarm, subject: &Name) -> bool {
+        let alarm = system::id(kind.as_str(), subject.as_str()).and_then(|id| self.alarms.get(&id));
+        alarm.is_some_and(|alarm| alarm.reported().active.is_some() && matches!(alarm.ack, Ack::Acked { .. }))
     }
 
     /// Returns the report that makes an alarm active with `text`, or clears it if there is no text. Returns `None` if the report would

@@ -84,6 +84,7 @@ impl DeviceAlarms {
                 (alarms.unwrap_or_default(), setpoints.update(&readings, name, device, running_time))
             });
             segment.owner_alarms.set(OwnerAlarm::SetpointLost, name, lost);
+            segment.calculator.update_total_alarm(&segment.name, name, &segment.owner_alarms);
             let delay = NOT_EVALUATED_AFTER.saturating_add(device.timeout.saturating_mul(COMM_FAULT_TIMEOUTS));
             let text = match debounce.update(Some(!alarms.is_empty()), delay, running_time) {
                 _ if announcer == Some(name) => self.loss.as_ref().map(|(_, text)| text.clone()),
