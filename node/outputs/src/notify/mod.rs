@@ -171,7 +171,7 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
         if context.cluster.status().role == Role::Leader {
             for mut delivery in context.cluster.read(|machine| due_deliveries(machine, clock::now(), &in_flight)) {
                 if let Some(progress) = partial.remove(&delivery.number) {
-                    delivery.progress = progress;
+                    delivery.progress = DeliveryProgress { posted: progress.posted || delivery.progress.posted, ..progress };
                 } else if delivery.is_about_own_route {
                     delivery.progress.recipients = senders.rejections().remove(&delivery.route).unwrap_or_default();
                 }
@@ -204,10 +204,18 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
     }
 }
 
-/// Returns the deliveries that are due and not in flight, oldest first.
+/// Returns the deliveries that are due and not in flight, oldest first. A route with `resolved` has one webhook request at a time for each
+/// alarm, so that a return to normal cannot overtake the alarm. Batched notifications share a request.
 fn due_deliveries(machine: &Machine, now: Timestamp, in_flight: &BTreeSet<u64>) -> Vec<Delivery> {
+    let is_ordered = |pending: &PendingNotification| {
+        !pending.posted
+            && machine.site().routes.get(&pending.route).is_some_and(|spec| spec.resolved && spec.webhook.is_some() && !spec.together)
+    };
+    let posting = machine.pending_notifications().filter(|pending| in_flight.contains(&pending.number) && is_ordered(pending));
+    let mut busy: BTreeSet<_> = posting.map(|pending| (pending.route.clone(), pending.alarm.clone())).collect();
     let waiting = machine.pending_notifications().filter(|pending| pending.next <= now && !in_flight.contains(&pending.number));
-    waiting.filter_map(|pending| prepare_delivery(machine, pending)).collect()
+    let ready = waiting.filter(|pending| !is_ordered(pending) || busy.insert((pending.route.clone(), pending.alarm.clone())));
+    ready.filter_map(|pending| prepare_delivery(machine, pending)).collect()
 }
 
 fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<Delivery> {

@@ -117,7 +117,12 @@ impl Machine {
             NotificationCommand::Sent { numbers } => numbers.into_iter().for_each(|number| self.record_delivery(number)),
             NotificationCommand::Failed { number, attempt, error } => self.record_failed_attempt(number, attempt, error, false),
             NotificationCommand::FailedPermanently { number, attempt, error } => self.record_failed_attempt(number, attempt, error, true),
-            NotificationCommand::Posted { number } => self.notifications.mark_posted(number),
+            NotificationCommand::Posted { number } => {
+                for earlier in self.overtaken_by(number) {
+                    self.notifications.mark_posted(earlier.number);
+                }
+                self.notifications.mark_posted(number);
+            }
             NotificationCommand::RecipientsRefused { route, error } if self.site.routes.contains_key(&route) => {
                 self.notifications.set_refused_recipients(&route, truncate(error, MESSAGE_LEN_MAX));
             }
@@ -130,7 +135,28 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    /// Returns whether a route's recipient tracks the state of alarms, and must therefore get their changes in order.
+    fn keeps_order(&self, route: &Name) -> bool {
+        self.feature_level >= FeatureLevel::Four && self.site.routes.get(route).is_some_and(|spec| spec.resolved)
+    }
+
+    /// Returns the failed notifications that must not arrive after this one.
+    fn overtaken_by(&self, number: u64) -> Vec<Arc<PendingNotification>> {
+        let Some(later) = self.notifications.pending().get(&number).filter(|later| self.keeps_order(&later.route)) else { return vec![] };
+        self.pending_notifications().filter(|earlier| earlier.attempts > 0 && earlier.precedes(later)).cloned().collect()
+    }
+
+    fn queue_notification(&mut self, route: &Name, notification: &Notification) {
+        self.notifications.push(route, notification, self.applied, self.time);
+        if self.keeps_order(route) {
+            self.notifications.retry_predecessor(self.time);
+        }
+    }
+
     fn record_delivery(&mut self, number: u64) {
+        for earlier in self.overtaken_by(number) {
+            self.notifications.abandon(&earlier, "a newer notification about this alarm was delivered".to_owned());
+        }
         if self.feature_level >= FeatureLevel::Four {
             self.notifications.mark_sent_and_recover(number, self.time);
         } else {
@@ -187,7 +213,7 @@ impl Machine {
     pub(crate) fn notify(&mut self, notification: &Notification) {
         let site = Arc::clone(&self.site);
         for (route, _) in site.routes.iter().filter(|(_, spec)| route::accepts(spec, notification, self.time)) {
-            self.notifications.push(route, notification, self.applied, self.time);
+            self.queue_notification(route, notification);
         }
     }
 
@@ -195,7 +221,7 @@ impl Machine {
     pub(crate) fn notify_resolved_routes(&mut self, notification: &Notification, raised_at: Timestamp) {
         let site = Arc::clone(&self.site);
         for (route, _) in site.routes.iter().filter(|(_, spec)| spec.resolved && route::accepts(spec, notification, raised_at)) {
-            self.notifications.push(route, notification, self.applied, self.time);
+            self.queue_notification(route, notification);
         }
     }
 

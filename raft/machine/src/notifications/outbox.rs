@@ -65,6 +65,12 @@ impl PendingNotification {
         self.alarm == AlarmId::notify_failed(&self.route)
     }
 
+    /// Returns whether this is an earlier notification about the same alarm on the same route. Tests are independent of each other.
+    #[must_use]
+    pub fn precedes(&self, later: &Self) -> bool {
+        self.number < later.number && self.route == later.route && self.alarm == later.alarm && self.transition != super::TEST_TRANSITION
+    }
+
     /// Builds the idempotency key from its parts.
     #[must_use]
     pub fn key_of(alarm: &AlarmId, occurrence: u64, transition: &str, route: &Name, log_index: LogIndex) -> String {
@@ -189,6 +195,14 @@ impl Outbox {
         self.pending.insert(self.last, Arc::new(pending));
     }
 
+    /// Makes the predecessor of the newest notification due, so that the two can arrive in order.
+    pub(super) fn retry_predecessor(&mut self, now: Timestamp) {
+        let Some(newest) = self.pending.get(&self.last).cloned() else { return };
+        if let Some(earlier) = self.pending.values_mut().rfind(|earlier| earlier.precedes(&newest)) {
+            Arc::make_mut(earlier).next = now;
+        }
+    }
+
     /// Removes a notification that was delivered.
     pub(super) fn mark_sent(&mut self, number: u64, now: Timestamp) {
         let Some(pending) = self.pending.remove(&number) else { return };
@@ -262,14 +276,19 @@ impl Outbox {
     }
 
     pub(super) fn give_up(&mut self, pending: &PendingNotification, error: String) {
+        self.set_failing(&pending.route, error.clone());
+        self.abandon(pending, error);
+    }
+
+    /// Gives a notification up without raising its route's alarm.
+    pub(super) fn abandon(&mut self, pending: &PendingNotification, error: String) {
         self.pending.remove(&pending.number);
         let stats = self.routes.entry(pending.route.clone()).or_default();
-        (stats.given_up, stats.failing) = (stats.given_up.saturating_add(1), Some(error.clone()));
+        stats.given_up = stats.given_up.saturating_add(1);
         self.given_up.push_back(Arc::new(PendingNotification { error, ..pending.clone() }));
         if self.given_up.len() > GIVEN_UP_MAX {
             self.given_up.pop_front();
         }
-        self.dirty_routes.insert(pending.route.clone());
     }
 
     /// Removes and returns a route whose alarm needs an update.

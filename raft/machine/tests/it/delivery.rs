@@ -111,3 +111,17 @@ fn each_publisher_has_its_own_alarm_from_level_four() {
     lab.configure(&["cloud"]);
     assert_eq!((lab.is_active(house), lab.is_active(cloud)), (false, true));
 }
+
+#[test]
+fn raised_is_retried_before_its_cleared_and_never_after_it() {
+    let mut lab = Lab::at_level(FeatureLevel::Four);
+    let mut site = SiteSpec::clone(lab.0.site());
+    site.routes.values_mut().for_each(|route| route.resolved = true);
+    assert!(lab.apply(Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("ann", ""))));
+    lab.fail(1, 1..=3);
+    assert!(lab.report(DISK, false));
+    assert_eq!(lab.0.pending_notifications().filter(|pending| pending.next == lab.0.time()).count(), 2);
+    lab.fail(1, 4..=4);
+    lab.record(NotificationCommand::Sent { numbers: vec![2] });
+    assert_eq!((lab.is_pending(1), lab.0.given_up_notifications().count(), lab.is_active(ROUTE_FAILED)), (false, 1, false));
+}
