@@ -292,6 +292,7 @@ impl History {
         let former = |former: &FormerName| PreviousName {
             series: Series { tag: former.tag.clone(), ..series },
             factor: former.factor,
+            is_reused: site.tag(&former.tag).is_some(),
             context: Arc::new(self.segment_state(former.tag.segment())),
         };
         let former_names = spec.was.iter().map(former).collect();

@@ -67,7 +67,7 @@ pub(crate) fn subtract_range(gaps: Vec<Gap>, (from_ms, to_ms): (i64, i64)) -> Ve
 }
 
 /// Adds imported rows to `base`. If `base` has only a rollup for an hour, the imported rows of that hour are merged into it.
-fn overlay_rows(base: &mut Rows, overlay: &Rows, rows: Range<usize>) {
+pub(crate) fn overlay_rows(base: &mut Rows, overlay: &Rows, rows: Range<usize>) {
     if base.rollups.is_empty() {
         return base.extend(overlay, rows);
     }

@@ -4,6 +4,7 @@ use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::Series;
+use labkeeper_history::trend::FINE_ROLLUP_MS;
 use std::sync::Arc;
 
 /// A series in a query, with its current configuration and its former names.
@@ -24,6 +25,8 @@ pub struct PreviousName {
     pub series: Series,
     /// The factor that converts its values to the current unit.
     pub factor: Option<f64>,
+    /// Whether another tag has this name now.
+    pub is_reused: bool,
     /// The current state of the former name's segment.
     pub context: Arc<QueryContext>,
 }
@@ -45,26 +48,41 @@ impl Recorder {
         let mut next = queried.iter();
         let complete = |result: QueryResult| {
             let queried = next.next()?;
-            Some(self.prepend_former_names(queried, result, (from_ms, to_ms), options).map(|result| reduce(queried, result)))
+            Some(self.prepend_former_names(queried, result, (from_ms, to_ms), context, options).map(|result| reduce(queried, result)))
         };
         self.query_many(&series, from_ms, to_ms, context, options, complete)?.into_iter().flatten().collect()
     }
 
+    /// A former name ends at the first measured sample of the next name. A reused name also ends at an imported one, because a restored
+    /// history consists of imports and must not mix two tags.
     fn prepend_former_names(
         &self,
         queried: &QueriedTag,
         mut result: QueryResult,
         (from_ms, to_ms): (i64, i64),
+        current_context: &QueryContext,
         options: QueryOptions,
     ) -> Result<QueryResult, TooManyRows> {
-        for PreviousName { series, factor, context } in &queried.former_names {
-            let at_ms = result.first_sample_ms().unwrap_or(to_ms).min(to_ms);
+        let (mut next_name, mut next_context) = (&queried.series, current_context);
+        let (mut at_ms, mut next_start_ms) = (to_ms, result.first_sample_ms());
+        for PreviousName { series, factor, is_reused, context } in &queried.former_names {
+            if !is_reused && self.has_imports(next_name.tag.segment(), (from_ms, at_ms), options.interval_ms) {
+                next_start_ms = self.query_measured(next_name, (from_ms, at_ms), next_context, options)?.first_sample_ms();
+            }
+            at_ms = next_start_ms.unwrap_or(at_ms).min(at_ms);
             if at_ms <= from_ms {
                 break;
             }
             let rows = result.runs.iter().map(|run| run.rows.len()).sum::<usize>();
             let remaining = QueryOptions { rows_max: options.rows_max.saturating_sub(rows), ..options };
             let former = self.query(series, from_ms, at_ms, context, remaining)?;
+            // Rollups would still include the samples that an import corrects.
+            if options.interval_ms >= FINE_ROLLUP_MS && result.first_sample_ms() < Some(at_ms) && result.overlaps(&former) {
+                let exact = QueryOptions { interval_ms: 0, ..options };
+                let samples = self.query(&queried.series, from_ms, to_ms, current_context, exact)?;
+                return self.prepend_former_names(queried, samples, (from_ms, to_ms), current_context, exact);
+            }
+            (next_name, next_context, next_start_ms) = (series, &**context, former.first_sample_ms());
             result = result.prepend_former(former, *factor, [from_ms, at_ms, to_ms], &queried.unit, &queried.kind);
         }
         Ok(result)

@@ -73,12 +73,19 @@ impl Recorder {
             let number = samples[same_tag[0]].tag;
             let (tag, mut rows_left) = (&tags[number as usize], rows_max);
             let parts = scan.parts(self, &tag.series.name(), from_ms, to_ms, &mut rows_left).ok_or(TooManyRows)?;
-            let measured = if tag.series.is_setpoint { build_setpoint_result } else { build_result }(parts, from_ms, to_ms, &context);
+            let mut measured = if tag.series.is_setpoint { build_setpoint_result } else { build_result }(parts, from_ms, to_ms, &context);
+            let options = QueryOptions { rows_max, interval_ms: 0 };
+            for former in &tag.former_names {
+                let at_ms = measured.first_sample_ms().unwrap_or(to_ms);
+                if at_ms > from_ms {
+                    let earlier = self.query_measured(&former.series, (from_ms, at_ms), &former.context, options)?;
+                    measured = measured.prepend_former(earlier, former.factor, [from_ms, at_ms, to_ms], &tag.unit, &tag.kind);
+                }
+            }
             if !keep_existing {
                 overlap.replaced.extend(same_tag.iter().filter_map(|index| Some((replaced_time(&measured, &samples[*index])?, number))));
                 continue;
             }
-            let options = QueryOptions { rows_max, interval_ms: 0 };
             for all in self.query_with_former_names(std::slice::from_ref(tag), (from_ms, to_ms), &context, options, |_, all| all)? {
                 let is_taken = |index: &usize| !is_vacant(&measured, &all, samples[*index].time_ms..end_of(samples[*index].time_ms));
                 overlap.skipped.extend(same_tag.iter().copied().filter(is_taken));

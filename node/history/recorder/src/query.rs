@@ -201,6 +201,27 @@ impl Recorder {
         Ok(results)
     }
 
+    /// Like [`Self::query`], but without imported samples.
+    pub(crate) fn query_measured(
+        &self,
+        series: &Series,
+        (from_ms, to_ms): (i64, i64),
+        context: &QueryContext,
+        options: QueryOptions,
+    ) -> Result<QueryResult, TooManyRows> {
+        let sources = self.find_sources(series.tag.segment(), (from_ms, to_ms), options.interval_ms, &|_| true);
+        let (mut scan, mut rows_left) = (sources.scan(options.interval_ms >= FINE_ROLLUP_MS), options.rows_max);
+        let parts = scan.parts(self, &series.name(), from_ms, to_ms, &mut rows_left).ok_or(TooManyRows)?;
+        let build = if series.is_setpoint { build_setpoint_result } else { build_result };
+        Ok(build(parts, from_ms, to_ms, context))
+    }
+
+    /// Returns whether a segment may have imported samples in a time range.
+    pub(crate) fn has_imports(&self, segment: &str, range_ms: (i64, i64), interval_ms: i64) -> bool {
+        let sources = self.find_sources(&import_segment(segment), range_ms, interval_ms, &|_| true);
+        !sources.chunks.is_empty() || !sources.files.is_empty()
+    }
+
     /// Returns the imported and the recorded parts of "device/tag", unless they exceed `rows_left`.
     fn parts<'f>(
         &self,
