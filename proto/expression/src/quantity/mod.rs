@@ -84,7 +84,7 @@ impl<'a> Converter<'a> {
     pub(crate) fn resolve(&mut self, root: &Node) -> Result<Quantity, ExpressionError> {
         let root = inline(root, self.scope, Rules::Level4)?;
         self.weigh_inputs(&root, 0);
-        self.observations = Observations::default();
+        self.observations = Observations { reads_mixed: self.observations.subtracts_mixed, ..Observations::default() };
         self.is_formula = self.scope.functions() == FunctionSet::All;
         self.quantity(&root, false)
     }
@@ -200,6 +200,9 @@ impl<'a> Converter<'a> {
         let first_with_unit = arguments.iter().find(|argument| !argument.unit().is_any());
         let (unit, first_weight) = first_with_unit.map_or((Unit::ANY, weight), |first| (first.unit(), first.weight));
         let last_unit = arguments.last().map_or(Unit::ANY, Quantity::unit);
+        if matches!(function, Function::Number) && first_weight.known() == Some(0.0) && last_unit.has_offset() {
+            self.observations.has_difference_in_degrees = true;
+        }
         let mut nodes = Vec::new();
         for (index, argument) in arguments.into_iter().enumerate() {
             nodes.push(match function {

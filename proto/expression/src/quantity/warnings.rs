@@ -26,6 +26,10 @@ pub(crate) struct Observations {
     pub(super) mixes_temperatures: bool,
     /// Whether such a sum subtracts a temperature.
     pub(super) subtracts_mixed: bool,
+    /// Whether the formula of a computed input has such a subtraction.
+    pub(super) reads_mixed: bool,
+    /// Whether `number` converts a difference to degrees.
+    pub(super) has_difference_in_degrees: bool,
     pub(crate) warning: Option<Warning>,
 }
 
@@ -76,6 +80,11 @@ impl Observations {
         if (self.mixes_temperatures && is_multiple) || (self.subtracts_mixed && !is_plain_difference) {
             let message = "a value in kelvin counts as a temperature in this sum, and not as a difference";
             return Some((message.into(), "write number(x, K) for a difference, or number(x, degC) for each temperature".into()));
+        }
+        let is_in_degrees = self.has_difference_in_degrees || (weight.known() == Some(0.0) && target.has_offset());
+        if (self.reads_mixed || self.subtracts_mixed) && is_in_degrees {
+            let message = "degrees minus kelvin is a difference of two temperatures, so it is converted to degrees without an offset";
+            return Some((message.into(), "to subtract a margin, write number(x, K) in that subtraction".into()));
         }
         let meaning = if offset_weight(weight) == Some(1.0) { "one temperature" } else { "a difference" };
         (is_multiple && unit.kelvins()?.1 != target.kelvins()?.1).then(|| {

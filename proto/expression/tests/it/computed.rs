@@ -219,6 +219,17 @@ fn surprising_result_has_a_warning_and_an_ordinary_one_has_none() {
 }
 
 #[test]
+fn subtracted_margin_is_right_in_kelvin_and_has_a_warning_when_another_tag_converts_it() {
+    assert!(eval("s/d/hot - s/d/margin", "K").value.expect("a value").within(&Value::F64(293.15), 1e-9));
+    let site = site(vec![("limit".into(), computed("s/d/hot - s/d/margin", "K"))]);
+    for (expression, unit, warns) in
+        [("s/calc/limit", "degC", true), ("number(s/calc/limit, degC)", "", true), ("s/calc/limit", "mK", false)]
+    {
+        assert_eq!(Formula::new(&computed(expression, unit), &site).expect(expression).warning().is_some(), warns, "{expression}");
+    }
+}
+
+#[test]
 fn level_3_refuses_newer_expressions_with_its_own_texts() {
     for (expression, unit, expected) in [
         ("s/d/volts * s/d/amps", "W", "mV times A is a unit that there is no name for"),
