@@ -76,6 +76,11 @@ pub struct OutageCheck {
     pub problem: String,
 }
 
+impl OutageCheck {
+    /// The `index` with which an owner asks for a check, because a device has restarted. No outage has this index.
+    pub const REQUEST: LogIndex = 0;
+}
+
 impl Machine {
     /// Returns the work that is being checked or is paused.
     pub fn suspended_work(&self) -> impl Iterator<Item = (&Work, &Outage)> {
@@ -144,7 +149,9 @@ impl Machine {
         }
     }
 
-    fn work_using(&self, is_affected: impl Fn(&TagPath) -> bool) -> Vec<Work> {
+    /// Returns the work that an outage of these tags would suspend.
+    #[must_use]
+    pub fn work_using(&self, is_affected: impl Fn(&TagPath) -> bool) -> Vec<Work> {
         if self.feature_level < FeatureLevel::Four || self.site.resume_unattended {
             return Vec::new();
         }
@@ -166,6 +173,12 @@ impl Machine {
     /// Applies the result of a check, unless a newer outage or a user has made it obsolete.
     pub(crate) fn report_outage_check(&mut self, check: OutageCheck, effects: &mut Vec<Effect>) -> Reply {
         let OutageCheck { work, index, problem } = check;
+        if index == OutageCheck::REQUEST {
+            if self.work_using(|_| true).contains(&work) {
+                self.suspend(work, self.time, false, effects);
+            }
+            return Reply::Done;
+        }
         let current = self.outages.work.get_mut(&work).filter(|outage| outage.index == index && outage.state == OutageState::Checking);
         let Some(outage) = current else { return Reply::Done };
         let length = self.time.saturating_since(outage.since);

@@ -257,6 +257,15 @@ fn program_relies_on_the_preset_that_it_has_restored() {
 }
 
 #[test]
+fn owner_can_request_a_check_after_a_quick_restart_of_a_device() {
+    let mut lab = Lab::new();
+    lab.report_checks(all_work().map(|work| OutageCheck { work, index: OutageCheck::REQUEST, problem: String::new() }).into());
+    assert!(lab.is_blocked("heater") && !lab.has_alarm());
+    lab.report_checks(lab.checks("it is off"));
+    assert!(lab.is_all_paused());
+}
+
+#[test]
 fn outages_without_a_check_between_them_add_up() {
     let mut lab = Lab::new();
     lab.restart_after(200);

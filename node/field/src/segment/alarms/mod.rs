@@ -11,6 +11,7 @@
 //! flight, further reports accumulate for the next, so a burst of alarms needs few log entries.
 
 mod device_alarms;
+mod restarts;
 mod setpoint_lost;
 mod view;
 
@@ -27,6 +28,7 @@ use labkeeper_machine::{LogCommand, Reply};
 use labkeeper_model::{LogIndex, Name, TagPath};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
+use restarts::Restarts;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -104,6 +106,7 @@ struct AlarmTask {
     detectors: SegmentDetectors,
     inputs: DetectorInputs,
     device_alarms: DeviceAlarms,
+    restarts: Restarts,
     /// Keeps the inputs from other segments connected to the feed.
     remote_inputs: Vec<Arc<TagInput>>,
     /// At most one proposal is in flight.
@@ -129,6 +132,7 @@ impl AlarmTask {
             reports: JoinSet::new(),
             last_report_index: 0,
             device_alarms: DeviceAlarms::new(now().moment),
+            restarts: Restarts::default(),
             checked_at: Instant::now(),
             reconciled_at: Instant::now(),
         }
@@ -165,6 +169,7 @@ impl AlarmTask {
             }
         }
         self.detectors.handle_time(now, &self.inputs);
+        self.restarts.update(&self.segment, now);
         if self.checked_at.elapsed() >= RECONCILE_INTERVAL {
             self.checked_at = Instant::now();
             self.device_alarms.update(&self.segment, &self.segment.site, &self.detectors, now);
