@@ -12,7 +12,7 @@ impl OutageService for Services {
         &self,
         _: Request<v1::ListSuspendedWorkRequest>,
     ) -> Result<Response<v1::ListSuspendedWorkResponse>, Status> {
-        Ok(Response::new(outage::list(&self.tags).await))
+        Ok(Response::new(outage::list(&self.tags).await?))
     }
 
     async fn resume_work(&self, request: Request<v1::ResolveWorkRequest>) -> Result<Response<v1::ResolveWorkResponse>, Status> {

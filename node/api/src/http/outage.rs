@@ -17,7 +17,7 @@ pub(super) fn router() -> Routes<HttpState> {
 }
 
 async fn list(State(state): State<HttpState>) -> JsonResult<v1::ListSuspendedWorkResponse> {
-    Ok(Json(outage::list(&state.services.tags).await))
+    Ok(Json(outage::list(&state.services.tags).await?))
 }
 
 async fn resume(State(state): State<HttpState>, body: Body) -> JsonResult<v1::ResolveWorkResponse> {

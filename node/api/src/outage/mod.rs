@@ -24,8 +24,11 @@ const ITEMS_MAX: usize = 200;
 const DIFFERENCES_MAX: usize = 50;
 
 /// Lists the suspended work. The ramp of a suspended restore or program is a part of that item.
-pub(crate) async fn list(tags: &Tags) -> v1::ListSuspendedWorkResponse {
-    let _ = try_catch_up(&tags.cluster).await;
+///
+/// # Errors
+/// Fails without a quorum. Work is suspended only when control returns, so the list would be incomplete.
+pub(crate) async fn list(tags: &Tags) -> Result<v1::ListSuspendedWorkResponse, ApiError> {
+    try_catch_up(&tags.cluster).await?;
     let mut items: Vec<(Work, Outage)> = tags.cluster.read(|machine| {
         let listed = machine.suspended_work().filter(|(work, _)| machine.suspended_parent(work).is_none());
         listed.map(|(work, outage)| (work.clone(), outage.clone())).collect()
@@ -36,7 +39,7 @@ pub(crate) async fn list(tags: &Tags) -> v1::ListSuspendedWorkResponse {
     let mut latest = readings(tags, paths);
     tags.refresh_from_owners(&mut latest).await;
     let samples = samples(latest);
-    v1::ListSuspendedWorkResponse { work: items.iter().map(|(work, outage)| to_wire(tags, work, outage, &samples)).collect(), total }
+    Ok(v1::ListSuspendedWorkResponse { work: items.iter().map(|(work, outage)| to_wire(tags, work, outage, &samples)).collect(), total })
 }
 
 /// Resumes or ends one item.
