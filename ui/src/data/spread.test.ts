@@ -8,7 +8,8 @@ import { TagStore } from './store';
 function shownAfter(values: number[], display = {}): string {
   const store = new TagStore();
   store.loadSnapshot(create(LiveSnapshotSchema, { tags: [{ tag: 'a/b/c', type: 'f64', display }] }));
-  for (const value of values) store.applyFrame(create(LiveFrameSchema, { ids: [0], values: [value], qualities: [Quality.GOOD] }));
+  for (const [i, value] of values.entries())
+    store.applyFrame(create(LiveFrameSchema, { baseUnixMs: BigInt(i * 2_000), ids: [0], values: [value], qualities: [Quality.GOOD] }));
   return formatReading(store, 0, 0).value;
 }
 
@@ -21,6 +22,7 @@ test('a live reading keeps the first digit that varies', () => {
 
 test('the digits return after a step, and fit into a column', () => {
   const noise = Array.from({ length: 70 }, (_, i) => (i % 2 ? 10.000012 : 10.000015));
-  expect(shownAfter([0, NaN, ...noise])).toBe('10.000012');
+  expect(shownAfter([NaN, 0, ...noise.slice(0, 40)])).toBe('10.00');
+  expect(shownAfter([NaN, 0, ...noise])).toBe('10.000012');
   expect(shownAfter([-1.23456781e-9, -1.23456783e-9])).toBe('−1.2346e−9');
 });

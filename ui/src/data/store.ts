@@ -142,7 +142,7 @@ export class TagStore {
       if (id >= this.values.length || (!isFast && this.fast.has(id))) continue;
       const from = this.values[id] ?? NaN;
       const to = values[i] ?? NaN;
-      if (from !== to && Number.isFinite(to - from)) (this.spreads[id] ??= new Spread()).record(from, to);
+      if (from !== to && Number.isFinite(to - from)) (this.spreads[id] ??= new Spread()).record(from, to, base);
       this.values[id] = to;
       this.times[id] = base + (dtMs[i] ?? 0);
       this.qualities[id] = qualities[i] ?? Quality.UNSPECIFIED;

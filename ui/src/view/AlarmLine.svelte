@@ -59,13 +59,14 @@
   /* It shares the status bar with the notices, and must not make it higher. */
   @media (min-width: 700px) {
     footer {
-      flex: 1 0 460px;
+      flex: 1 0 480px;
+      padding-block: 0;
       min-width: 0;
     }
     .description {
       overflow: hidden;
-      text-overflow: ellipsis;
-      white-space: nowrap;
+      max-height: 36px;
+      line-height: 18px;
     }
   }
   /* The buttons get a line of their own. */

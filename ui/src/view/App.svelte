@@ -139,6 +139,7 @@
     overflow-x: auto;
     scrollbar-width: none;
   }
+  .notices:has(:global([aria-expanded='true'])),
   .kiosk .notices {
     flex-wrap: wrap;
   }

@@ -64,8 +64,22 @@
     event.preventDefault();
     void page.moveTo(page.site.link.url);
   }
+
+  let isExpanded = $state(false);
+  $effect(() => {
+    if (notices.length === 0) isExpanded = false;
+  });
 </script>
 
+{#if place === 'bar' && notices.length > 0 && !page.address.route.kiosk}
+  <button
+    class="expand ghost"
+    aria-label="Full notices"
+    title="Full notices"
+    aria-expanded={isExpanded}
+    onclick={() => (isExpanded = !isExpanded)}>…</button
+  >
+{/if}
 {#each notices as { kind, id, title, detail, link } (id)}
   <div class="strip {kind}" class:bar={place === 'bar'} role={kind === 'urgent' ? 'alert' : 'status'} data-testid="notice-{id}">
     <span class="mark" aria-hidden="true">{kind === 'urgent' ? '!' : kind === 'warning' ? '△' : id === 'past' ? '◷' : '↔'}</span>
@@ -138,6 +152,11 @@
   .bar button {
     flex: none;
   }
+  .expand {
+    flex: none;
+    min-height: 36px;
+  }
+  .expand[aria-expanded='true'] ~ .bar p,
   :global(.kiosk) .bar p {
     max-height: none;
   }

@@ -177,7 +177,7 @@
   }
   @media (max-width: 699px) {
     .steady {
-      height: 210px;
+      height: 244px;
     }
     .actions {
       grid-column: 1 / -1;
