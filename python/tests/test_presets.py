@@ -190,3 +190,28 @@ def test_review_names_missing_permissions_and_another_users_control(tmp_path):
 def test_oversized_request_is_refused_before_it_is_parsed(site, route):
     response = http(site.nodes["lab-a"].http_port, "POST", f"/api/v1/{route}", "x" * (7 << 20))[1]
     assert "larger than the limit" in json.loads(response)["message"]
+
+
+RARELY_POLLED = """
+[site]
+name = "Supply"
+[segments.hall]
+[devices.psu]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+simulate = "bank"
+tags.voltage = { register = "holding:0", type = "u16", access = "rw", poll = "10min" }
+tags.knob = { register = "holding:0", type = "u16", access = "w" }
+"""
+
+
+def test_save_and_restore_see_a_change_since_the_last_poll(tmp_path):
+    voltage, knob = "hall/psu/voltage", "hall/psu/knob"
+    with Site(tmp_path, on_free_ports(RARELY_POLLED)) as site, labkeeper.connect(site.endpoints, timeout=60) as lab:
+        assert lab.measure(voltage).value == 0
+        lab.set(knob, 5, wait="written")
+        assert lab.save_preset("low", voltage).rows == (PresetRow(voltage, 5),)
+        lab.set(knob, 33, wait="written")
+        lab.restore_preset("low")
+        assert lab.measure(voltage).value == 5

@@ -9,7 +9,7 @@ use crate::commit::Proposals;
 use crate::error::ApiError;
 use crate::tags::{Tags, check_named_tags_exist, selectors};
 use crate::{measure_access, request, wire};
-use futures::future::{join_all, try_join_all};
+use futures::future::{join, join_all, try_join_all};
 use labkeeper_field::measure::read_owned;
 use labkeeper_field::telemetry::readings::stale_after;
 use labkeeper_host::clock;
@@ -129,6 +129,30 @@ impl Tags {
             calls.push(self.refresh_batch(batch, &readbacks, until));
         }
         join_all(calls).await;
+    }
+
+    /// Like [`Self::refresh_from_owners`], but also reads the devices in that time, except for restricted tags. Returns the measured tags.
+    pub(crate) async fn refresh_from_devices(&self, site: &SiteSpec, tags: &mut [v1::TagReading]) -> BTreeSet<String> {
+        let mut fresh = Vec::new();
+        for reading in tags.iter() {
+            let is_open =
+                TagPath::parse(&reading.tag).is_ok_and(|path| site.tag(&path).is_some_and(|(_, spec)| !spec.measure_needs_operate));
+            if is_open && matches!(quality(reading), v1::Quality::Good | v1::Quality::BadNotYetRead) {
+                fresh.push(v1::TagReading { sample: Some(v1::Sample::default()), ..reading.clone() });
+            }
+        }
+        // After a failure, the tags that were not measured still have the empty sample.
+        let _ = join(self.measure_readings(&mut fresh, Instant::now() + GET_TIMEOUT), self.refresh_from_owners(tags)).await;
+        let mut measured = BTreeSet::new();
+        for reading in fresh {
+            if !matches!(quality(&reading), v1::Quality::Unspecified | v1::Quality::BadNotYetRead | v1::Quality::BadTimeout)
+                && let Some(polled) = tags.iter_mut().find(|polled| polled.tag == reading.tag)
+            {
+                measured.insert(reading.tag.clone());
+                *polled = reading;
+            }
+        }
+        measured
     }
 
     async fn refresh_batch(&self, batch: Batch<'_>, readbacks: &Readbacks, until: Instant) {

@@ -29,7 +29,7 @@ export const presetsApi = (client: Client) => ({
 
   get: (name: string) => client.call(GetPresetResponseSchema, query('presets/get', { name })),
 
-  compare: async (params: { name: string; other?: string; undo?: string; actor: string }) =>
+  compare: async (params: { name: string; other?: string; undo?: string; cached?: 'true'; actor: string }) =>
     (await client.call(ComparePresetResponseSchema, query('presets/compare', params))).rows,
 
   capture: (request: MessageInitShape<typeof CapturePresetRequestSchema>) =>

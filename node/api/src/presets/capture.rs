@@ -1,6 +1,6 @@
 //! Collects the current or past values of the selected tags as a preset. Lists the omitted tags, and the differences from the setpoints.
 
-use super::lab::{LabValue, is_equal, lab_values, without_noise};
+use super::lab::{LabValue, OUTDATED_NOTE, ReadFrom, is_equal, lab_values, without_noise};
 use super::programs::{CONTROL_REASON, is_control_tag};
 use super::{load, order, preset_to_wire, try_catch_up};
 use crate::error::ApiError;
@@ -52,7 +52,7 @@ pub(crate) async fn capture(services: &Services, request: v1::CapturePresetReque
     } else {
         let mut paths: BTreeSet<TagPath> = wanted.iter().filter_map(|tag| readback(&site, tag)).collect();
         paths.extend(wanted.iter().cloned());
-        lab_values(&services.tags, paths).await
+        lab_values(&services.tags, paths, ReadFrom::Devices).await
     };
     for tag in wanted {
         let Some(((_, spec), known)) = site.tag(&tag).zip(lab.get(&tag)) else { continue };
@@ -83,6 +83,9 @@ fn readback(site: &SiteSpec, tag: &TagPath) -> Option<TagPath> {
 /// Describes how the device differs from the setpoint of a row. A separate readback is a measurement, so it is named but not saved.
 fn difference(site: &SiteSpec, row: &PresetRow, lab: &LabValues) -> Option<String> {
     let ((_, spec), known) = site.tag(&row.tag).zip(lab.get(&row.tag))?;
+    if known.is_outdated {
+        return Some(OUTDATED_NOTE.to_owned());
+    }
     let show =
         |value: &Value| site.label(&row.tag, value).map_or_else(|| format!("{value} {}", spec.unit).trim_end().to_owned(), str::to_owned);
     if let Some(setpoint) = known.setpoint.as_ref().filter(|setpoint| !is_equal(&row.tag, spec, setpoint, &row.value)) {

@@ -1,6 +1,6 @@
 //! Compares a preset with the lab or with another preset. A comparison with the lab is also the review of a restore or an undo.
 
-use super::lab::{LabValue, is_equal, lab_values};
+use super::lab::{LabValue, OUTDATED_NOTE, ReadFrom, is_equal, lab_values};
 use super::restores::find;
 use super::{label, load, order, programs, try_catch_up};
 use crate::auth::caller;
@@ -53,7 +53,7 @@ pub(crate) async fn compare(services: &Services, request: v1::ComparePresetReque
         return Ok(v1::ComparePresetResponse { name, rows: with_preset(&site, rows, &other) });
     }
     let paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
-    let lab = lab_values(&services.tags, paths).await;
+    let lab = lab_values(&services.tags, paths, if request.cached { ReadFrom::LastPoll } else { ReadFrom::Devices }).await;
     let actor = caller().name(&request.actor);
     let refusals = services.cluster.read(|machine| refusals(machine, &rows, &actor));
     let (mut review, mut to_write) = (Vec::new(), Vec::new());
@@ -121,6 +121,9 @@ fn with_lab(site: &SiteSpec, row: &Row, lab: Option<&LabValue>) -> v1::ComparedR
     if lab.is_in_progress {
         result.equal = false;
         "a command is in progress".clone_into(&mut result.note);
+    } else if lab.is_outdated {
+        result.equal = false;
+        OUTDATED_NOTE.clone_into(&mut result.note);
     } else if current.is_none() {
         result.note = lab.describe_missing_reading();
     }

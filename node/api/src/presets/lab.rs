@@ -6,6 +6,18 @@ use labkeeper_model::site::{TagSpec, ValueType};
 use labkeeper_model::{CommandState, Name, Quality, Revision, Sample, TagPath, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The longest poll interval whose reading can stand in for a measurement. A review takes at least as long to confirm.
+const RECENT_POLL_MS_MAX: u64 = 1_000;
+/// Explains [`LabValue::is_outdated`].
+pub(super) const OUTDATED_NOTE: &str = "the device was not read again, so this is its last reading";
+
+/// Where the readings come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadFrom {
+    Devices,
+    LastPoll,
+}
+
 /// The setpoint and the reading of a tag.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LabValue {
@@ -17,6 +29,8 @@ pub(super) struct LabValue {
     pub(super) is_in_progress: bool,
     /// The tag's own reading, if it is good.
     pub(super) reading: Option<Value>,
+    /// Whether the reading should have come from the device, but is an older one.
+    pub(super) is_outdated: bool,
     /// The quality of the reading; `None` if the tag is write-only.
     pub(super) quality: Option<Quality>,
 }
@@ -58,7 +72,7 @@ pub(super) fn without_noise(spec: &TagSpec, value: Value) -> Value {
 }
 
 /// Returns the values of those tags that exist. No reading is older than a verified setpoint.
-pub(super) async fn lab_values(tags: &Tags, paths: BTreeSet<TagPath>) -> BTreeMap<TagPath, LabValue> {
+pub(super) async fn lab_values(tags: &Tags, paths: BTreeSet<TagPath>, from: ReadFrom) -> BTreeMap<TagPath, LabValue> {
     let (site, mut readings, mut values) = tags.with_readings(|machine, samples| {
         let (mut readings, mut values) = (Vec::new(), Vec::new());
         for path in paths {
@@ -75,12 +89,18 @@ pub(super) async fn lab_values(tags: &Tags, paths: BTreeSet<TagPath>) -> BTreeMa
         }
         (machine.site().clone(), readings, values)
     });
-    tags.refresh_from_owners(&mut readings).await;
+    let mut measured: Option<BTreeSet<String>> = None;
+    match from {
+        ReadFrom::Devices => measured = Some(tags.refresh_from_devices(&site, &mut readings).await),
+        ReadFrom::LastPoll => tags.refresh_from_owners(&mut readings).await,
+    }
     for ((path, value), reading) in values.iter_mut().zip(readings) {
         let sample = reading.sample.and_then(|sample| Sample::try_from(sample).ok());
         let Some((sample, (_, spec))) = sample.zip(site.tag(path)) else { continue };
         value.quality = Some(sample.quality);
         value.reading = sample.value.filter(|_| sample.quality == Quality::Good).map(|reading| without_noise(spec, reading));
+        let may_be_old = value.reading.is_some() && (reading.on_request || reading.poll_ms > RECENT_POLL_MS_MAX);
+        value.is_outdated = may_be_old && measured.as_ref().is_some_and(|measured| !measured.contains(path.as_str()));
     }
     values.into_iter().collect()
 }

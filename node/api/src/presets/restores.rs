@@ -1,6 +1,6 @@
 //! Starts, lists and cancels restores. The state machine runs them (ADR 0045).
 
-use super::lab::{is_equal, lab_values};
+use super::lab::{ReadFrom, is_equal, lab_values};
 use super::programs::{CONTROL_REASON, is_control_tag};
 use super::{label, load, row_from_wire, try_catch_up};
 use crate::commit::{Proposals, commit_and_wait};
@@ -62,7 +62,7 @@ pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest)
         follow_in_rows(&site, &mut omitted);
         omitted.retain(|row| !is_control_tag(&site, &row.tag) && paths.insert(row.tag.clone()));
     }
-    let lab = lab_values(&services.tags, paths).await;
+    let lab = lab_values(&services.tags, paths, ReadFrom::Devices).await;
     let mut restore = RestoreRequest {
         id,
         preset,

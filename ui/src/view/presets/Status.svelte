@@ -25,7 +25,7 @@
   const api = $derived(presetsApi(page.client));
   /** Returns the rows, or the message that the preset does not exist. */
   const compare = () =>
-    api.compare({ name, other, actor: page.operator.actor }).catch((error: unknown) => {
+    api.compare({ name, other, cached: 'true', actor: page.operator.actor }).catch((error: unknown) => {
       if (error instanceof Refusal && error.status === 404) return describeError(error).message;
       throw error;
     });

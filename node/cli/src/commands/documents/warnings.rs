@@ -39,7 +39,7 @@ async fn unknown_documents(remote: Remote<'_>, name: &str, text: &str) -> Result
 }
 
 async fn refused_values(remote: Remote<'_>, name: &str) -> Result<Vec<String>, CliError> {
-    let request = v1::ComparePresetRequest { name: name.to_owned(), ..Default::default() };
+    let request = v1::ComparePresetRequest { name: name.to_owned(), cached: true, ..Default::default() };
     let call = async |channel, _| PresetServiceClient::new(channel).compare_preset(request.clone()).await;
     let rows = remote.client.call(Retry::Idempotent, call).await?.into_inner().rows;
     let codes = VALUE_ERRORS.map(|code| code.to_string());

@@ -235,7 +235,7 @@ async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
 async fn diff(args: DiffArgs) -> Result<(), CliError> {
     let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
     let (other, actor) = (args.other.unwrap_or_default(), args.client.actor());
-    let query = v1::ComparePresetRequest { name: args.name, other, undo: String::new(), actor };
+    let query = v1::ComparePresetRequest { name: args.name, other, actor, ..Default::default() };
     let v1::ComparePresetResponse { name, mut rows } = match compare(&client, &query).await {
         Err(error) if error.has_code(ErrorCode::UnknownDocument) && std::path::Path::new(&query.name).is_dir() => {
             return Err(error.with_hint(&format!("to compare the directory, add a slash: `labkeeper preset diff {}/`", query.name)));
