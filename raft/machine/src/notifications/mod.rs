@@ -211,8 +211,8 @@ impl Machine {
 
     /// Queues a notification once for each route whose filters match it.
     pub(crate) fn notify(&mut self, notification: &Notification) {
-        let site = Arc::clone(&self.site);
-        for (route, _) in site.routes.iter().filter(|(_, spec)| route::accepts(spec, notification, self.time)) {
+        let (site, now) = (Arc::clone(&self.site), self.time);
+        for (route, _) in site.routes.iter().filter(|(_, spec)| route::accepts(spec, notification, now)) {
             self.queue_notification(route, notification);
         }
     }
