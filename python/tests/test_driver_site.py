@@ -214,6 +214,8 @@ def test_program_resumes_on_another_node_with_its_state(start, instrument):
     site.owner("hall").freeze()
     good(lab, "hall/steps/pid", lambda new: new != pid)
     assert state_of(pid) == "Z"
+    # The check after the takeover must end first, because it would take the new level for a lost setpoint.
+    good(lab, "hall/steps/step", lambda step: step.startswith("waiting"))
     instrument.twin.level = b"60"
     assert (wait_for_final_state(lab), operations(instrument), good(lab, "hall/steps/goal")) == ("done", ["first", "LEVEL", "second"], 20)
 
