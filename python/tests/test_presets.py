@@ -201,17 +201,27 @@ segment = "hall"
 driver = "modbus-tcp"
 address = "127.0.0.1:1"
 simulate = "bank"
-tags.voltage = { register = "holding:0", type = "u16", access = "rw", poll = "10min" }
-tags.knob = { register = "holding:0", type = "u16", access = "w" }
+poll = "10min"
+tags.voltage = { register = "holding:0", type = "u16", access = "rw" }
+tags.current = { register = "holding:1", type = "u16", access = "rw", verify = { readback = "actual" } }
+tags.actual = { register = "holding:2", type = "u16" }
 """
 
 
-def test_save_and_restore_see_a_change_since_the_last_poll(tmp_path):
-    voltage, knob = "hall/psu/voltage", "hall/psu/knob"
-    with Site(tmp_path, on_free_ports(RARELY_POLLED)) as site, labkeeper.connect(site.endpoints, timeout=60) as lab:
+def test_save_and_restore_see_a_change_since_the_last_poll_and_in_a_readback(tmp_path):
+    voltage, text = "hall/psu/voltage", on_free_ports(RARELY_POLLED)
+
+    def turn_knob(register, value):
+        with socket.create_connection(("127.0.0.1", int(re.search(r"127.0.0.1:(\d+)", text)[1]))) as panel:
+            panel.sendall(struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, register, value))
+            assert panel.recv(12)[7] == 6
+
+    with Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE) as site, labkeeper.connect(site.endpoints, timeout=60) as lab:
         assert lab.measure(voltage).value == 0
-        lab.set(knob, 5, wait="written")
-        assert lab.save_preset("low", voltage).rows == (PresetRow(voltage, 5),)
-        lab.set(knob, 33, wait="written")
+        turn_knob(0, 5)
+        assert [row.value for row in lab.save_preset("low", "hall/**").rows] == [0, 5]
+        turn_knob(0, 33)
         lab.restore_preset("low")
         assert lab.measure(voltage).value == 5
+        turn_knob(2, 7)
+        assert [row.equal for row in lab.compare_preset("low")] == [False, True]

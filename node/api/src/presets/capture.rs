@@ -1,6 +1,6 @@
 //! Collects the current or past values of the selected tags as a preset. Lists the omitted tags, and the differences from the setpoints.
 
-use super::lab::{LabValue, OUTDATED_NOTE, ReadFrom, is_equal, lab_values, without_noise};
+use super::lab::{LabValue, OUTDATED_NOTE, ReadFrom, is_equal, lab_values, readback, without_noise};
 use super::programs::{CONTROL_REASON, is_control_tag};
 use super::{load, order, preset_to_wire, try_catch_up};
 use crate::error::ApiError;
@@ -73,11 +73,6 @@ fn describe_missing_value(known: &LabValue, is_past: bool) -> String {
     } else {
         format!("it has no valid setpoint, and {}", known.describe_missing_reading())
     }
-}
-
-fn readback(site: &SiteSpec, tag: &TagPath) -> Option<TagPath> {
-    let verify = site.tag(tag)?.1.verify.as_ref()?;
-    TagPath::parse(&format!("{}/{}/{}", tag.segment(), tag.device(), verify.readback)).ok()
 }
 
 /// Describes how the device differs from the setpoint of a row. A separate readback is a measurement, so it is named but not saved.

@@ -1,6 +1,6 @@
 //! Compares a preset with the lab or with another preset. A comparison with the lab is also the review of a restore or an undo.
 
-use super::lab::{LabValue, OUTDATED_NOTE, ReadFrom, is_equal, lab_values};
+use super::lab::{LabValue, OUTDATED_NOTE, ReadFrom, is_equal, lab_values, readback};
 use super::restores::find;
 use super::{label, load, order, programs, try_catch_up};
 use crate::auth::caller;
@@ -52,13 +52,18 @@ pub(crate) async fn compare(services: &Services, request: v1::ComparePresetReque
         let (other, _) = load(&services.cluster, &request.other)?;
         return Ok(v1::ComparePresetResponse { name, rows: with_preset(&site, rows, &other) });
     }
-    let paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
+    let paths: BTreeSet<TagPath> = rows.iter().flat_map(|row| [Some(row.tag.clone()), readback(&site, &row.tag)]).flatten().collect();
     let lab = lab_values(&services.tags, paths, if request.cached { ReadFrom::LastPoll } else { ReadFrom::Devices }).await;
     let actor = caller().name(&request.actor);
     let refusals = services.cluster.read(|machine| refusals(machine, &rows, &actor));
     let (mut review, mut to_write) = (Vec::new(), Vec::new());
     for (row, refusals) in rows.iter().zip(refusals) {
         let mut compared = with_lab(&site, row, lab.get(&row.tag));
+        if compared.equal
+            && let Some(note) = readback_difference(&site, row, &lab)
+        {
+            (compared.equal, compared.note) = (false, note);
+        }
         if programs::is_control_tag(&site, &row.tag) {
             // Clients of every version omit an equal row, so the other rows of a stored preset are still restored.
             compared.equal = true;
@@ -112,6 +117,20 @@ fn refusals(machine: &Machine, rows: &[Row], actor: &str) -> Vec<Vec<v1::Error>>
     }
     let unknown = |row: &Row| vec![convert::error(ErrorCode::BadRequest, format!("the earlier value of {} is unknown", row.tag))];
     rows.iter().map(|row| by_tag.remove(&row.tag).unwrap_or_else(|| unknown(row))).collect()
+}
+
+/// Returns why the readback does not confirm a row's value. A front panel may change only the readback.
+fn readback_difference(site: &SiteSpec, row: &Row, lab: &BTreeMap<TagPath, LabValue>) -> Option<String> {
+    let (tag, (_, spec)) = readback(site, &row.tag).zip(site.tag(&row.tag))?;
+    let (known, wanted) = lab.get(&tag).zip(row.value.as_ref())?;
+    match known.reading.as_ref().filter(|_| !known.is_outdated) {
+        Some(reading) if is_equal(&row.tag, spec, wanted, reading) => None,
+        Some(reading) => {
+            let shown = site.label(&tag, reading).map_or_else(|| reading.to_string(), str::to_owned);
+            Some(format!("the readback {} has {shown}", tag.tag()))
+        }
+        None => Some(format!("the readback {} has no current reading", tag.tag())),
+    }
 }
 
 fn with_lab(site: &SiteSpec, row: &Row, lab: Option<&LabValue>) -> v1::ComparedRow {

@@ -2,7 +2,7 @@
 
 use crate::tags::Tags;
 use crate::wire;
-use labkeeper_model::site::{TagSpec, ValueType};
+use labkeeper_model::site::{SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{CommandState, Name, Quality, Revision, Sample, TagPath, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,6 +57,12 @@ pub(crate) fn is_equal(tag: &TagPath, spec: &TagSpec, wanted: &Value, actual: &V
     let [wanted, actual] = [wanted, actual].map(|value| spec.coerce(value).unwrap_or_else(|_| value.clone()));
     let verification = Name::new(tag.tag()).ok().and_then(|name| spec.verification(&name, &wanted));
     wanted.within(&actual, verification.map_or(0.0, |verify| verify.tolerance))
+}
+
+/// Returns the tag that `verify` names as the readback.
+pub(super) fn readback(site: &SiteSpec, tag: &TagPath) -> Option<TagPath> {
+    let verify = site.tag(tag)?.1.verify.as_ref()?;
+    TagPath::parse(&format!("{}/{}/{}", tag.segment(), tag.device(), verify.readback)).ok()
 }
 
 /// Removes the digits that only the conversion of a reading to 64 bits has added, so that 12.3 is not saved as 12.300000190734863.
