@@ -141,15 +141,17 @@ def test_lost_server_is_bad_and_recovers_unaided(peer, tmp_path, fault):
 
 
 def test_write_without_a_response_is_verified_by_reading_and_an_action_is_unknown(peer, tmp_path):
+    # A SECoP node has 10 s for its reply.
+    silence = 12 if peer.driver == "secop" else 1.5
     with running_site(tmp_path, peer.site_toml('poll = "1h"'), secrets=peer.secrets) as site:
         reading(site.lab, tag("level"))
         peer.freeze()
-        threading.Timer(1.5, peer.thaw).start()
-        assert site.lab.set(tag("level"), 3, wait="verified").state == "verified"
+        threading.Timer(silence, peer.thaw).start()
+        assert site.lab.set(tag("level"), 3, wait="verified", expires="1m").state == "verified"
         # The OPC UA driver reads the method's arguments before its first call, and a failure of that read would send nothing.
         site.lab.run(tag("pulse"))
         peer.freeze()
-        threading.Timer(1.5, peer.thaw).start()
+        threading.Timer(silence, peer.thaw).start()
         with pytest.raises(labkeeper.OutcomeUnknown):
             site.lab.run(tag("pulse"))
         assert until(lambda: (pulses := site.lab.measure(tag("pulses"))).is_good and [pulses.value], "the server is back") in ([1], [2])
