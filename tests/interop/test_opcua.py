@@ -141,8 +141,10 @@ def test_long_method_takes_a_state_and_returns_its_result_while_polls_continue(t
         with pytest.raises(labkeeper.DeviceFailed, match="defines no state 7"):
             site.lab.set(speed, 7, wait="verified")
         with ThreadPoolExecutor() as pool:
-            call = pool.submit(site.lab.run, weigh, "fast")
+            call = pool.submit(site.lab.run, weigh, "fast", key="once")
             reading(site.lab, speed, value=2)
+            with pytest.raises(labkeeper.Rejected, match="is dispatched"):
+                site.lab.run(weigh, "fast", key="once", wait="committed").cancel()
             with Client(f"opc.tcp://{peer.endpoint}/plc") as other:
                 other.get_node(f"ns={other.get_namespace_index('urn:plc')};s=is_stable").write_attribute(
                     ua.AttributeIds.Value, ua.DataValue(ua.Variant(True))

@@ -159,7 +159,10 @@ pub(crate) async fn send(
         if command.state() == v1::CommandState::Dispatched && command.action_timeout_ms > 0 && level != WaitLevel::Committed {
             if !std::mem::replace(&mut is_long_action_running, true) {
                 deadline += Duration::from_millis(command.action_timeout_ms);
-                note(format!("{} is running; stop it with `labkeeper cancel {}`", command.tag, command.id));
+                note(format!(
+                    "{} is running; unless it is an OPC UA method, you can stop it with `labkeeper cancel {}`",
+                    command.tag, command.id
+                ));
             }
             if command.progress != progress {
                 progress.clone_from(&command.progress);

@@ -50,8 +50,13 @@ impl Machine {
     }
 
     /// Returns whether a command is a running action with its own timeout. Such actions exist only from feature level 3 on.
+    /// A server's method cannot be stopped. It has a timeout only from level 4 on.
     fn is_stoppable(&self, record: &TagCommand) -> bool {
-        let timeout = self.site.tag(&record.tag).and_then(|(_, spec)| spec.action.as_ref()?.timeout);
+        let timeout = self
+            .site
+            .tag(&record.tag)
+            .filter(|(_, spec)| spec.source.variable().is_none())
+            .and_then(|(_, spec)| spec.action.as_ref()?.timeout);
         record.kind == CommandKind::Action && record.state() == CommandState::Dispatched && timeout.is_some()
     }
 }
