@@ -48,7 +48,8 @@ impl Column {
     pub fn cell_at(&self, time_ms: i64) -> Option<&Cell> {
         let (sample_ms, cell) = self.samples[..self.samples.partition_point(|(sample_ms, _)| *sample_ms <= time_ms)].last()?;
         let latest_gap = self.gaps[..self.gaps.partition_point(|gap| gap.start <= time_ms)].last();
-        let is_interrupted = latest_gap.is_some_and(|gap| gap.end > time_ms || gap.start >= *sample_ms);
+        // The gap after an import starts at its last sample.
+        let is_interrupted = *sample_ms < time_ms && latest_gap.is_some_and(|gap| gap.end > time_ms || gap.start >= *sample_ms);
         let is_nan = matches!(cell, Cell::Number(number) if number.is_nan());
         (!is_interrupted && !is_nan).then_some(cell)
     }
@@ -264,6 +265,13 @@ mod tests {
         let mut tag = message("c/a/t", "", &[(0, 1.0, GOOD), (900, 1.0, TIMEOUT), (1_500, 2.0, GOOD), (4_500, 3.0, GOOD)]);
         tag.gaps = vec![v1::HistoryGap { from_unix_ms: 2_500, to_unix_ms: 3_500, ..Default::default() }];
         assert_eq!(cells(&csv(0..6_000, &[tag]).expect("a table")), ["c/a/t", "1", "", "2", "", "", "3"]);
+    }
+
+    #[test]
+    fn sample_at_the_start_of_a_gap_fills_only_its_own_row() {
+        let mut tag = message("c/a/t", "", &[(0, 1.0, GOOD)]);
+        tag.gaps = vec![v1::HistoryGap { from_unix_ms: 0, to_unix_ms: 500, ..Default::default() }];
+        assert_eq!(cells(&csv(0..2_000, &[tag]).expect("a table")), ["c/a/t", "1", ""]);
     }
 
     #[test]
