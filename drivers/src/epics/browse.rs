@@ -126,7 +126,7 @@ fn common_prefix(names: &[&str]) -> usize {
 fn tag(channel: &Channel, Connected { native, count, .. }: Connected, meta: Meta, is_text: bool) -> Result<TagSpec, String> {
     let source = VariableSource { pv: Some(channel.name.clone()), ..VariableSource::default() };
     let access = if channel.is_writable() { Access::ReadWrite } else { Access::Read };
-    let mut tag = TagSpec { source: source.into(), access, unit: meta.unit.trim().to_owned(), ..TagSpec::default() };
+    let mut tag = TagSpec { source: source.into(), access, unit: site_unit(&meta.unit).to_owned(), ..TagSpec::default() };
     let (value_type, element) = match native {
         Native::Char if is_text => {
             return Ok(TagSpec { value_type: ValueType::Text((count - 1).min(ValueType::TEXT_LEN_MAX.into()) as u16), ..tag });
@@ -152,4 +152,21 @@ fn tag(channel: &Channel, Connected { native, count, .. }: Connected, meta: Meta
     // PREC is 0 unless a database sets it, and would then hide every fraction.
     tag.display.decimals = Some(meta.precision).filter(|decimals| (1..=TagDisplay::DIGITS_MAX).contains(decimals));
     Ok(tag)
+}
+
+/// Returns an IOC's unit as formulas need it. `C` and `F` stay, because they may be coulombs and farads.
+fn site_unit(unit: &str) -> &str {
+    match unit.to_ascii_lowercase().replace([' ', '.', '_'], "").as_str() {
+        "degc" | "degreesc" | "celsius" => "degC",
+        "degf" | "degreesf" | "fahrenheit" => "degF",
+        _ => unit.trim(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn spellings_of_degrees_become_temperature_units() {
+        assert_eq!(["deg C", "DegF", "C", " mV "].map(super::site_unit), ["degC", "degF", "C", "mV"]);
+    }
 }
