@@ -182,7 +182,7 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
         document["omitted"] = omitted.iter().map(|tag| json!({ "tag": tag.tag, "reason": tag.reason })).collect();
         return output.json(&document, JsonLayout::Document);
     }
-    print_rows(output, &preset)?;
+    print_rows(&client, output, &args.name, &preset).await?;
     let replaced = if previous > 0 && previous != revision { format!(", which replaces revision {previous}") } else { String::new() };
     output.line(format!("saved preset {} with {} as revision {revision}{replaced}", args.name, value::count(preset.rows.len(), "row")))
 }
@@ -229,7 +229,7 @@ async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
     if !preset.description.is_empty() {
         output.line(preset.description.replace(char::is_control, " "))?;
     }
-    print_rows(output, &preset)
+    print_rows(&client, output, &request.name, &preset).await
 }
 
 async fn diff(args: DiffArgs) -> Result<(), CliError> {
@@ -265,11 +265,17 @@ fn preset_json(name: &str, revision: u64, preset: &v1::Preset) -> serde_json::Va
     json!({ "name": name, "revision": revision, "description": preset.description, "rows": rows })
 }
 
-fn print_rows(output: Output, preset: &v1::Preset) -> Result<(), CliError> {
+/// Prints the rows of a stored preset. Its comparison with itself supplies the labels, and without that the codes are shown.
+async fn print_rows(client: &Client, output: Output, name: &str, preset: &v1::Preset) -> Result<(), CliError> {
+    let query = v1::ComparePresetRequest { name: name.to_owned(), other: name.to_owned(), ..Default::default() };
+    let compared = compare(client, &query).await.unwrap_or_default().rows;
+    let code = |saved: &v1::PresetRow| review::quantity(saved.value.as_ref(), "", "");
     let cells = |saved: &v1::PresetRow| {
+        let is_same = |other: &v1::PresetRow| other.tag == saved.tag && code(other) == code(saved);
+        let label = compared.iter().find(|found| found.saved.as_ref().is_some_and(is_same)).map_or("", |found| found.saved_label.as_str());
         row([
             saved.tag.as_str(),
-            review::quantity(saved.value.as_ref(), "", &saved.unit).as_str(),
+            review::quantity(saved.value.as_ref(), label, &saved.unit).as_str(),
             if saved.no_wait { "no" } else { "yes" },
         ])
     };
