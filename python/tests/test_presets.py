@@ -203,7 +203,7 @@ address = "127.0.0.1:1"
 simulate = "bank"
 poll = "10min"
 tags.voltage = { register = "holding:0", type = "u16", access = "rw" }
-tags.current = { register = "holding:1", type = "u16", access = "rw", verify = { readback = "actual" } }
+tags.current = { register = "holding:1", type = "u16", access = "rw", verify = { readback = "actual", tolerance = 0 } }
 tags.actual = { register = "holding:2", type = "u16" }
 """
 
