@@ -93,7 +93,8 @@ def test_wide_holds_values_but_not_across_gaps_or_bad_samples():
         assert list(frame.index.astype("int64")) == list(range(every, 60, every)), seed
         for row, cell in zip(frame.index.astype("int64"), frame[TAG], strict=True):
             last = max((time for time in times if time <= row), default=None)
-            is_held = last is not None and qualities[times.index(last)] == GOOD and not any(a <= row and last < b for a, b in gaps)
+            is_good = last is not None and qualities[times.index(last)] == GOOD
+            is_held = is_good and not any(a <= row and last < b and not a == last == row for a, b in gaps)
             # The node reports no samples inside a gap, so the time after such a sample is not specified.
             if not any(last is not None and a < last < b <= row for a, b in gaps):
                 assert cell == last if is_held else np.isnan(cell), (seed, row)

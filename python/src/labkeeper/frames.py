@@ -102,7 +102,7 @@ def _held_values(tag_histories: list[Message], grid: Array) -> Array:
     if not any(tag_history.interval_ms for tag_history in tag_histories):
         # The gap after an import starts at its last sample, which still fills its own row.
         first = np.searchsorted(time, grid).clip(max=len(time) - 1)
-        is_exact = (time[first] == grid) & (held != held)
+        is_exact = (time[first] == grid) & np.isin(grid, [gap.from_unix_ms for tag_history in tag_histories for gap in tag_history.gaps])
         held[is_exact] = value[first[is_exact]]
     return held
 

@@ -49,7 +49,8 @@ impl Column {
         let (sample_ms, cell) = self.samples[..self.samples.partition_point(|(sample_ms, _)| *sample_ms <= time_ms)].last()?;
         let latest_gap = self.gaps[..self.gaps.partition_point(|gap| gap.start <= time_ms)].last();
         // The gap after an import starts at its last sample.
-        let is_interrupted = *sample_ms < time_ms && latest_gap.is_some_and(|gap| gap.end > time_ms || gap.start >= *sample_ms);
+        let starts_gap = *sample_ms == time_ms && latest_gap.is_some_and(|gap| gap.start == time_ms);
+        let is_interrupted = !starts_gap && latest_gap.is_some_and(|gap| gap.end > time_ms || gap.start >= *sample_ms);
         let is_nan = matches!(cell, Cell::Number(number) if number.is_nan());
         (!is_interrupted && !is_nan).then_some(cell)
     }
