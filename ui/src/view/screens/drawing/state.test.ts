@@ -21,7 +21,7 @@ test('a closed valve is not drawn open', () => {
   expect(drawn({}, bool('auf', 'zu'))).toBe('unknown unknown');
   for (const contact of [{ type: 'bool' }, { type: 'u16' }, bool('Off', 'On')])
     expect(drawn({ tag: 'a/b/gate_closed' }, contact)).toBe('on off');
-  expect(drawn({ tag: 'a/b/normally_closed' }, { type: 'bool' })).toBe('off on');
+  for (const tag of ['a/b/normally_closed', 'a/b/shut']) expect(drawn({ tag }, { type: 'bool' })).toBe('off on');
   expect(drawn({}, { labels: { 0: 'moving', 1: 'closed', 2: 'open', 3: 'fault' } }, [0, 1, 2, 3, 4])).toBe('moving off on fault unknown');
   expect(drawn({}, {}, ['CLOSED ', 'OPEN', 'not open', -0.1, NaN])).toBe('off on unknown off unknown');
 });

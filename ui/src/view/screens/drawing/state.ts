@@ -36,8 +36,8 @@ const WORDS = new Map<string, Words>([
   ['lamp', SWITCH_WORDS],
   ['pipe', [...VALVE_WORDS, ...MACHINE_WORDS]],
 ]);
-/** The name of a contact that is true while its valve is closed. */
-const CLOSED_CONTACT = /(?<!normally|not)[/_-](closed|shut)$/;
+/** The name of a contact that is true while its valve is closed. "shut" is too ambiguous: it also abbreviates a shutter. */
+const CLOSED_CONTACT = /(?<!normally|not)[/_-]closed$/;
 
 const normalized = (text: string) => text.trim().toLowerCase();
 const meaningOf = (text: string | undefined, words: Words) => words.find(([, pattern]) => pattern.test(normalized(text ?? '')))?.[0];
