@@ -52,6 +52,8 @@ pub(super) const QUARANTINED: &str = "quarantined";
 const OUTCOME_UNKNOWN: &str = "outcome-unknown";
 /// The restore of a preset has failed. From feature level 3 on.
 pub(crate) const RESTORE_FAILED: &str = "restore-failed";
+/// A ramp has failed after its start. From feature level 4 on.
+pub(crate) const RAMP_FAILED: &str = "ramp-failed";
 pub(super) const NO_QUORUM: &str = "no-quorum";
 /// Most clocks disagree with the site time.
 const CLOCK_JUMP: &str = "clock-jump";
@@ -91,7 +93,11 @@ pub(super) fn priority(id: &AlarmId) -> Priority {
 
 pub(super) fn rules(id: &AlarmId, priority: Priority) -> Rules {
     let on_delay = if matches!(kind(id), NO_OWNER | NO_FAILOVER) { NO_OWNER_DELAY } else { Duration::ZERO };
-    Rules { on_delay, clears_on_ack: matches!(kind(id), OUTCOME_UNKNOWN | RESTORE_FAILED | LEASE_LOSS), ..Rules::plain(priority) }
+    Rules {
+        on_delay,
+        clears_on_ack: matches!(kind(id), OUTCOME_UNKNOWN | RESTORE_FAILED | RAMP_FAILED | LEASE_LOSS),
+        ..Rules::plain(priority)
+    }
 }
 
 pub(super) fn id(kind: &str, subject: &str) -> Option<AlarmId> {

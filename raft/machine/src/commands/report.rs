@@ -66,6 +66,9 @@ impl Machine {
         let stop_code = (report.state == CommandState::Cancelled).then_some(ErrorCode::Cancelled);
         let error =
             default_code(report.state).or(stop_code).map(|code| report.error.clone().unwrap_or_else(|| (code, code.summary().to_owned())));
+        if let (CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired, Some((_, cause))) = (report.state, &error) {
+            self.raise_ramp_failed(&report.id, cause, effects);
+        }
         let probe_before = report.probe_before.clone().filter(is_storable);
         let intent = (report.state == CommandState::Dispatched).then_some(DispatchIntent { epoch: report.epoch, probe_before });
         self.advance_command(&report.id, CommandStep { state: report.state, time, error, owner: Some(node), intent }, effects);

@@ -62,6 +62,12 @@ impl Machine {
         programs.chain(restores).chain(ramps).filter(|work| self.identify_work(work).is_some()).collect()
     }
 
+    /// Returns whether a command belongs to a restore or a run that is in progress.
+    pub(crate) fn has_sender(&self, record: &TagCommand) -> bool {
+        let is_sender = |work: &Work| !matches!(work, Work::Ramp(_)) && self.commands_of(work).get(&record.tag) == Some(&record.id);
+        self.work_in_progress().iter().any(is_sender)
+    }
+
     /// Returns the id and the start of work; `None` if it is not in progress.
     pub(super) fn identify_work(&self, work: &Work) -> Option<(String, Timestamp)> {
         match work {

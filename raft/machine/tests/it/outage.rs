@@ -515,3 +515,15 @@ fn dispatched_action_delays_a_correction_and_its_retry_waits_for_the_check() {
     lab.report_checks(lab.checks(""));
     assert!(!is_waiting(&lab));
 }
+
+#[test]
+fn failure_of_a_resumed_ramp_has_an_alarm() {
+    let mut lab = Lab::new();
+    let alarm = AlarmId::parse("system/ramp-failed/psu").expect("an id");
+    lab.report("heater", CommandState::Failed);
+    assert!(lab.machine.alarm(&alarm).is_none(), "a restore has its own alarm");
+    lab.restart_after(DAYS_S);
+    lab.resolve(Work::Ramp(path("field")), true).expect("resumed");
+    lab.report("field", CommandState::Failed);
+    assert!(lab.machine.alarm(&alarm).is_some_and(|alarm| alarm.condition.is_active() && alarm.text.contains("hall/psu/field")));
+}

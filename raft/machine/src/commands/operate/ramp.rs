@@ -19,6 +19,7 @@
 //! The owner computes the size and the timing of the steps.
 
 use crate::Machine;
+use crate::alarms::RAMP_FAILED;
 use crate::audit::AuditEvent;
 use crate::cluster::feature_level::FeatureLevel;
 use crate::ownership::reconcile::is_storable;
@@ -183,6 +184,28 @@ impl Machine {
             let text = format!("The ramp of {} is held after a takeover. Check the device, then continue or stay.", ramps.join(" and "));
             self.set_internal_alarm(&alarm, true, Priority::High, &text, effects);
         }
+    }
+
+    /// Raises `system/ramp-failed/DEVICE` if a command that is about to fail is a ramp that has started. Its user may have left long ago.
+    /// Restores, programs and interlocks have their own alarms.
+    pub(crate) fn raise_ramp_failed(&mut self, id: &CommandId, cause: &str, effects: &mut Vec<Effect>) {
+        let Some(record) = self.commands.get(id).filter(|record| record.kind == CommandKind::Setpoint) else { return };
+        let Some(((_, spec), target)) = self.site.tag(&record.tag).zip(record.accepted.as_ref()) else { return };
+        let has_started =
+            self.ramp_of(record).is_some() || (record.state() == CommandState::Dispatched && self.active_ramp(&record.tag).is_some());
+        if self.feature_level() < FeatureLevel::Four
+            || !has_started
+            || self.has_sender(record)
+            || self.check_interlocks(&record.tag, target).is_err()
+        {
+            return;
+        }
+        let text =
+            format!("The ramp of {} to {} has failed: {cause}", record.tag, text::with_unit(&text::value(target), spec.unit.as_str()));
+        let Some(alarm) = AlarmId::parse(&format!("system/{RAMP_FAILED}/{}", record.tag.device())) else { return };
+        // Each failure is a new occurrence with its own text.
+        self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
+        self.set_internal_alarm(&alarm, true, Priority::Medium, &text, effects);
     }
 
     /// Returns the ramp of a command.
