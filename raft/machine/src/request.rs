@@ -243,7 +243,7 @@ impl Machine {
             Operation::CancelRestore { id } => self.cancel_restore(&id, &origin, effects),
             Operation::ResolveOutage { work, resume } => self.resolve_outage(&work, resume, &origin, effects),
             Operation::TestRoute { route } => self.test_route(&route, actor, reason),
-            Operation::AppendRun(append) => self.append_run(append, actor),
+            Operation::AppendRun(append) => self.append_run(append, actor, effects),
             Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, actor, reason, effects),
             Operation::SetDraining { node, draining } => self.set_draining(node, draining, actor, reason, effects),
             Operation::RemoveNode { id } => self.remove_node(id, actor, effects),

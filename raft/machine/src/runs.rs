@@ -4,7 +4,7 @@
 //! request of an earlier process is therefore rejected. A step only moves forward, so a repeated or delayed append changes nothing.
 
 use crate::cluster::time_correction::TimeStep;
-use crate::reply::{Rejection, Reply};
+use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{PythonLink, SiteSpec};
@@ -181,7 +181,7 @@ impl Machine {
         self.runs.get(device)
     }
 
-    pub(crate) fn append_run(&mut self, append: RunAppend, actor: &str) -> Result<Reply, Rejection> {
+    pub(crate) fn append_run(&mut self, append: RunAppend, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         append.check()?;
         if self.feature_level < FeatureLevel::Three {
@@ -204,6 +204,7 @@ impl Machine {
         let RunAppend { device, run: id, attempt, writer, code, step, end } = append;
         let now = self.time;
         let stored = self.runs.remove(&device).filter(|run| run.id == id);
+        let is_new = stored.is_none();
         let mut run = Run { attempt, writer, ..stored.unwrap_or_else(|| Run { id, code, started: now, ..Run::default() }) };
         if run.end.is_none() {
             if let Some(step) = &step
@@ -219,7 +220,10 @@ impl Machine {
             }
             run.end = end.map(|end| RunEnd { time: now, ..end });
         }
-        self.runs.insert(device, run);
+        self.runs.insert(device.clone(), run);
+        if is_new {
+            self.suspend_late_start(&device, effects);
+        }
         Ok(Reply::Done)
     }
 

@@ -132,6 +132,21 @@ impl Machine {
         }
     }
 
+    /// Suspends a new run if its start was accepted before the latest takeover. The run then counts from that request.
+    pub(crate) fn suspend_late_start(&mut self, device: &Name, effects: &mut Vec<Effect>) {
+        let Some(tag) = self.running_tag(device) else { return };
+        let Some(requested) = self.setpoints.get(&tag).and_then(|setpoint| setpoint.time) else { return };
+        let Some(takeover) = self.takeovers_of(tag.segment()).next().filter(|takeover| takeover.assigned >= requested) else { return };
+        let follows_restart = self.sessions.get(&takeover.to).is_some_and(|session| session.opened >= requested);
+        let work = Work::Program(device.clone());
+        if self.work_using(|used| *used == tag).contains(&work)
+            && let Some(run) = self.runs.get_mut(device)
+        {
+            run.started = requested;
+            self.suspend(work, requested, follows_restart, effects);
+        }
+    }
+
     /// Handles the start or the end of a device's communication fault. Ramps and restores are suspended at both. A program is suspended
     /// only at the end, so that it can still clean up. Until then, `fault` decides which of its commands wait.
     pub(crate) fn suspend_for_fault(&mut self, alarm: &AlarmId, is_active: bool, since: Timestamp, effects: &mut Vec<Effect>) {

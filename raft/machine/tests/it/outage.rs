@@ -3,7 +3,7 @@
 use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::outage::{OutageCheck, Work};
 use labkeeper_machine::restores::{RestoreRequest, RestoreRow, RestoreState};
-use labkeeper_machine::runs::{RunAppend, RunStep};
+use labkeeper_machine::runs::{RunAppend, RunEnd, RunStep};
 use labkeeper_machine::{
     ActionRequest, AlarmCommand, CommandReport, ConditionReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation,
     RampOp, RampState, ReconcileOutcome, RequestOrigin, SetpointRequest,
@@ -526,4 +526,31 @@ fn failure_of_a_resumed_ramp_has_an_alarm() {
     lab.resolve(Work::Ramp(path("field")), true).expect("resumed");
     lab.report("field", CommandState::Failed);
     assert!(lab.machine.alarm(&alarm).is_some_and(|alarm| alarm.condition.is_active() && alarm.text.contains("hall/psu/field")));
+}
+
+#[test]
+fn start_that_was_accepted_before_a_long_outage_is_paused() {
+    for outage_s in [2, DAYS_S] {
+        let mut lab = Lab::new();
+        let append = |run: &str, attempt, end| {
+            Operation::AppendRun(RunAppend {
+                device: name("anneal"),
+                run: run.into(),
+                attempt,
+                writer: "a".into(),
+                code: "v1".into(),
+                step: None,
+                end,
+            })
+        };
+        lab.request(append("1", 1, Some(RunEnd::default()))).expect("ended");
+        let (id, deadline) = (CommandId([7; 16]), lab.after(10));
+        let start =
+            SetpointRequest { id, tag: path("running"), value: Value::Bool(true), expected_revision: None, deadline, ramp_per_s: None };
+        lab.request(Operation::Setpoint(start)).expect("a start");
+        lab.restart_after(outage_s);
+        lab.request(append("2", 2, None)).expect("a run");
+        lab.report_checks(lab.checks(""));
+        assert_eq!(lab.machine.is_paused_by_outage(&program()), outage_s == DAYS_S);
+    }
 }
