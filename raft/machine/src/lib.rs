@@ -202,9 +202,16 @@ impl Machine {
         match command {
             LogCommand::Request(request) => {
                 let sender = self.sending_program(&request);
+                // A program also relies on a preset whose rows are all equal. There is nothing to write, so no restore is stored.
+                if let (Some((program, id)), Operation::StartRestore(restore)) = (&sender, &request.operation)
+                    && restore.rows.is_empty()
+                {
+                    self.record_program_command(program.clone(), *id, &restore.equal_rows);
+                    return Ok(Reply::Done);
+                }
                 let reply = self.handle_request(*request, effects)?;
                 if let Some((program, command)) = sender {
-                    self.record_program_command(program, command);
+                    self.record_program_command(program, command, &[]);
                 }
                 Ok(reply)
             }

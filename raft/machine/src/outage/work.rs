@@ -186,9 +186,10 @@ impl Machine {
     }
 
     /// Records an accepted command or restore as part of a program's run.
-    pub(crate) fn record_program_command(&mut self, device: Name, id: CommandId) {
+    pub(crate) fn record_program_command(&mut self, device: Name, id: CommandId, equal_rows: &[RestoreRow]) {
         let record = self.commands.get(&id).filter(|record| record.accepted.is_some() && record.tag.device() != device.as_str());
-        let restored = self.tags_used_by(&Work::Restore(id));
+        let mut restored = self.tags_used_by(&Work::Restore(id));
+        restored.extend(equal_rows.iter().map(|row| row.tag.clone()));
         if record.is_none() && restored.is_empty() {
             return;
         }

@@ -554,3 +554,16 @@ fn start_that_was_accepted_before_a_long_outage_is_paused() {
         assert_eq!(lab.machine.is_paused_by_outage(&program()), outage_s == DAYS_S);
     }
 }
+
+#[test]
+fn program_relies_on_a_preset_whose_rows_are_all_equal() {
+    let mut lab = Lab::new();
+    let mut restore = RestoreRequest::clone(&lab.machine.restores()[0].request);
+    restore.id = CommandId([0xfe; 16]);
+    restore.rows.truncate(1);
+    restore.equal_rows = std::mem::take(&mut restore.rows);
+    assert_eq!(lab.request(Operation::StartRestore(restore.clone())), Err(ErrorCode::BadRequest));
+    lab.apply(Operation::StartRestore(restore).into_command(RequestOrigin::new("program hall/anneal", ""))).expect("recorded");
+    assert_eq!(lab.machine.tags_to_check(&program()), [path("cooling"), path("pump")]);
+    assert_eq!(lab.machine.restores().len(), 1);
+}
