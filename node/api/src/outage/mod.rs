@@ -13,6 +13,7 @@ use crate::tags::Tags;
 use crate::wire;
 use compare::{Difference, Samples, differences, tags_to_read};
 use labkeeper_machine::outage::{Outage, OutageState, Work};
+use labkeeper_machine::restores::{Restore, RestoreState};
 use labkeeper_machine::{Machine, Operation, RequestOrigin};
 use labkeeper_model::{ErrorCode, Sample, TagPath};
 use labkeeper_proto::v1;
@@ -92,18 +93,25 @@ fn describe(machine: &Machine, work: &Work) -> Option<String> {
             Some(step) => format!("Program {device}, at {} \"{}\"", step.kind, step.name),
             None => format!("Program {device}, before its first step"),
         },
-        Work::Restore(id) => {
-            let restore = machine.find_restore(id)?;
-            let (request, started) = (&restore.request, restore.results.len());
-            let row = request.rows.get(started.saturating_sub(1))?;
-            let progress = format!("row {started} of {} ({} to {})", request.rows.len(), row.tag, row.value);
-            format!("Restore of {} by {}, at {progress}", request.preset, restore.actor)
-        }
+        Work::Restore(id) => describe_restore(machine.find_restore(id)?)?,
         Work::Ramp(tag) => {
             let setpoint = machine.setpoint(tag)?;
             format!("Ramp of {tag} to {} by {}", setpoint.value, setpoint.actor)
         }
     })
+}
+
+/// A restore that has ended starts no further row. Only the writes that it has left in progress wait.
+fn describe_restore(restore: &Restore) -> Option<String> {
+    let (request, started) = (&restore.request, restore.results.len());
+    if restore.state != RestoreState::Running {
+        let open = request.rows.iter().zip(&restore.results).filter(|(_, result)| !result.is_ended);
+        let writes: Vec<String> = open.map(|(row, _)| format!("{} to {}", row.tag, row.value)).collect();
+        return Some(format!("Unfinished writes of the {} restore of {}: {}", restore.state.as_str(), request.preset, writes.join(", ")));
+    }
+    let row = request.rows.get(started.saturating_sub(1))?;
+    let progress = format!("row {started} of {} ({} to {})", request.rows.len(), row.tag, row.value);
+    Some(format!("Restore of {} by {}, at {progress}", request.preset, restore.actor))
 }
 
 /// Returns this node's latest readings of those tags that exist, sorted by name.
@@ -118,4 +126,32 @@ fn readings(tags: &Tags, paths: BTreeSet<TagPath>) -> Vec<v1::TagReading> {
 
 fn samples(readings: Vec<v1::TagReading>) -> Samples {
     readings.into_iter().filter_map(|reading| Some((TagPath::parse(&reading.tag).ok()?, Sample::try_from(reading.sample?).ok()?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_machine::restores::{RestoreRequest, RestoreRow, RowResult};
+    use labkeeper_model::{CommandId, CommandState, Name, Revision, Timestamp, Value};
+
+    #[test]
+    fn failed_restore_lists_only_its_unfinished_writes() {
+        let tags = ["a/d/fan", "a/d/heater", "a/d/gas"].map(|tag| TagPath::parse(tag).expect("a path"));
+        let row = |tag| RestoreRow { tag, value: Value::F64(1.5), unit: String::new(), wait: true, before: None, revision: Revision(0) };
+        let (id, preset) = (CommandId([1; 16]), Name::new("heat").expect("a name"));
+        let request = RestoreRequest { id, preset, undoes: None, deadline: Timestamp(0), rows: tags.map(row).into(), equal_rows: vec![] };
+        let results = [true, false].map(|is_ended| RowResult { state: CommandState::Written, is_ended, error: None }).to_vec();
+        let restore = Restore {
+            request: request.into(),
+            actor: String::new(),
+            reason: String::new(),
+            caller: None,
+            started: Timestamp(0),
+            ended: None,
+            state: RestoreState::Failed,
+            error: None,
+            results,
+        };
+        assert_eq!(describe_restore(&restore).as_deref(), Some("Unfinished writes of the failed restore of heat: a/d/heater to 1.5"));
+    }
 }
