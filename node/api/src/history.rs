@@ -19,6 +19,7 @@ use crate::history::series_filter::SeriesFilter;
 use crate::tags::Tags;
 use futures::{StreamExt as _, stream};
 use labkeeper_field::telemetry::history_sync::positions_from_wire;
+use labkeeper_history::gap::{Gap, GapReason};
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::{Series, has_setpoint};
 use labkeeper_history::trend::{self, HOUR_MS};
@@ -259,7 +260,11 @@ impl History {
         let result = spawn_blocking(move || {
             let _thread = thread_permit;
             let mut rows = 0;
-            let messages = recorder.query_with_former_names(&batch, (from_ms, to_ms), &segment_state, options, |queried, result| {
+            let is_readable = recorder.is_readable();
+            let messages = recorder.query_with_former_names(&batch, (from_ms, to_ms), &segment_state, options, |queried, mut result| {
+                if !is_readable {
+                    result.gaps.iter_mut().for_each(mark_as_unread);
+                }
                 rows += result.runs.iter().map(|run| run.rows.len()).sum::<usize>();
                 to_messages(queried, &result)
             })?;
@@ -325,6 +330,13 @@ impl History {
     }
 }
 
+/// Corrects a gap that was found before the history was opened. The disk may have data for that period.
+fn mark_as_unread(gap: &mut Gap) {
+    if gap.reason == GapReason::Expired {
+        (gap.reason, gap.detail) = (GapReason::Disk, "this node has not been able to read its history yet".to_owned());
+    }
+}
+
 fn too_many_samples() -> ApiError {
     let message =
         format!("the result has more than {ROWS_MAX} samples; request a shorter period or fewer tags, or set points to aggregate them");
@@ -333,4 +345,16 @@ fn too_many_samples() -> ApiError {
 
 pub(crate) fn internal_error(error: impl Display) -> ApiError {
     ApiError::new(ErrorCode::Internal, format!("the history request failed: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unread_history_is_not_reported_as_expired() {
+        let mut gap = Gap { from_ms: 0, to_ms: 1, reason: GapReason::Expired, detail: String::new() };
+        mark_as_unread(&mut gap);
+        assert_eq!(gap.reason, GapReason::Disk);
+    }
 }
