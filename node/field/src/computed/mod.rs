@@ -26,9 +26,10 @@ use labkeeper_expression::{Evaluation, Formula, Input};
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::series::Series;
 use labkeeper_host::clock;
+use labkeeper_machine::TakeoverCause;
 use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{Epoch, Name, Quality, TagPath, Timestamp};
+use labkeeper_model::{Name, Quality, TagPath, Timestamp};
 use labkeeper_raft::Cluster;
 use labkeeper_recorder::{QueryOptions, Recorder};
 use parking_lot::{Mutex, MutexGuard};
@@ -113,7 +114,11 @@ impl SegmentCalculator {
             (state.evaluator.windows, state.evaluator.totals) = LATEST_WINDOWS.lock().remove(segment).unwrap_or_default();
             state.evaluator.compile(site);
         }
-        let had_owner = context.cluster.read(|machine| machine.ownership(segment).epoch > Epoch(1));
+        let had_owner = context.cluster.read(|machine| {
+            let grant = machine.takeovers().rfind(|takeover| takeover.segment == segment);
+            let is_restored = machine.first_site_id() != machine.site_id();
+            is_restored || grant.is_some_and(|grant| grant.cause != TakeoverCause::FirstOwner)
+        });
         state.evaluator.totals.values().for_each(|total| total.lock().expects_previous = had_owner);
         state.index_tags(raw_readings);
         let inputs =
