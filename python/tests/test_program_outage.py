@@ -1,8 +1,11 @@
 """A program waits while the site suspends its run after an outage. These tests use the bench's simulated site and clock."""
 
+from unittest.mock import Mock
+
 import pytest
 from test_programs import TARGET, TEMPERATURE, program, timeline, trial
 
+from labkeeper import Rejected, _presets
 from labkeeper.program import Program
 
 
@@ -98,3 +101,16 @@ def test_failure_is_not_lost_when_the_site_drops_its_command(method, is_down):
     execute, run.site._execute = run.site._execute, commit
     report = run.run()
     assert (report.state, timeline(report), TARGET in report.message) == ("failed", [(0, 1)], True)
+
+
+@pytest.mark.parametrize("error", [None, Rejected("a restore has 1 to 500 rows", "LAB5001")])
+@pytest.mark.parametrize(("actor", "requests"), [("program hall/anneal", 1), ("ann", 0)])
+def test_program_reports_a_preset_whose_rows_are_all_equal(actor, requests, error):
+    def compare(*_, **__):
+        yield from ()
+        return Mock(rows=[Mock(equal=True, warnings=[])])
+
+    session = Mock(actor=actor, read_local=compare, mutate=Mock(return_value=(), side_effect=error))
+    with pytest.raises(StopIteration) as end:
+        next(_presets.restore_preset(session, "cold"))
+    assert (end.value.value.state, session.mutate.call_count) == ("done", requests)

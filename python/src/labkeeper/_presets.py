@@ -15,6 +15,7 @@ from .types import Value
 
 # How often a running restore is queried. A row without a ramp takes about this long.
 _POLL_S = 0.1
+_BAD_REQUEST, _LEVEL_NEEDED = "LAB5001", "LAB4015"
 
 
 @dataclass(frozen=True)
@@ -259,6 +260,13 @@ def _start(
             raise Rejected("; ".join(refusal.message for refusal in refusals), refusals[0].code, "Remove the cause, or use `skip`.")
         warn_of_preset(warning for row in review.rows if row.saved.tag not in skipped for warning in row.warnings)
         if not rows:
+            if session.actor.startswith("program "):
+                # The site checks the equal rows after an outage. Below feature level 4, it rejects a request without rows.
+                try:
+                    yield from session.mutate("PresetService/StartRestore", id=id, name=review.name, undo=query.get("undo", ""))
+                except Rejected as error:
+                    if error.code not in (_BAD_REQUEST, _LEVEL_NEEDED):
+                        raise
             return Restore("", review.name, "done")
         request = {**query, "name": review.name, "rows": [row.saved for row in rows], "reason": reason}
         response = yield from session.mutate("PresetService/StartRestore", id=id, **request)

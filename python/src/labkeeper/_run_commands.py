@@ -107,7 +107,7 @@ class RunCommands(JournaledRun):
             self._commands.expect_cancellation(id=request.id)
             return
         tag = getattr(request, "tag", "")
-        if method == "SetSetpoint" and tag.startswith(self._program._tag_path("")):
+        if (method == "SetSetpoint" and tag.startswith(self._program._tag_path(""))) or (method == "StartRestore" and not request.rows):
             return  # This command changes no device.
         if not task.is_sending and request.id != task.command and self._tasks.is_started_by_run(task):
             self._before_direct_write(task, method, request)
