@@ -107,6 +107,8 @@
     padding: 10px 14px;
   }
   .steady {
+    /* A scrolled page must not follow the text, which moves inside the banner. */
+    overflow-anchor: none;
     height: 92px;
     grid-template-rows: minmax(0, auto) max-content;
   }
