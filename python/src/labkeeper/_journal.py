@@ -55,6 +55,10 @@ class ProgramLab(Lab):
     def _hold_timer(self, lasting_s: float) -> HoldTimer:
         return HoldTimer(lasting_s)
 
+    def _read_grants(self) -> list[Message]:
+        """Returns the site's latest grants of segments, newest first."""
+        return list(retry(lambda: self._execute(self._session.call("ClusterService/GetClusterStatus"))).takeovers)
+
     def _execute(self, plan: Plan[T]) -> T:
         outcome: object = None
         try:
@@ -142,6 +146,10 @@ class Journal:
         """The code with which the run started."""
         self.ending: tuple[str, str] | None = None
         """The final state and message, if an earlier process has ended the run."""
+        self.holds = Step("hold", "progress of lasting", "done")
+        """The one step that stores the progress of all holds, by the numbers of their waits."""
+        self.clock_offset = 0.0
+        """The monotonic time minus the site time, at the last write."""
         self.is_stored = self.is_full = self.is_suspended = False
         self.written_at = lab._monotonic()
         try:
@@ -162,6 +170,7 @@ class Journal:
             if abs(offset - before) < _TIME_STEP_MIN_S:
                 break
         self._count = len(self.steps)
+        self.holds = next((step for step in self.steps if step.kind == "hold"), self.holds)
 
     @property
     def is_complete(self) -> bool:
@@ -178,6 +187,12 @@ class Journal:
             self._deferred[step.number] = step
             if not defer:
                 self._flush()
+
+    def write_hold(self, key: str, progress: object) -> None:
+        with self._lock:
+            self.holds.replay[key] = progress
+            self.holds.repeats += 1
+            self.write(self.holds)
 
     def wait_while_suspended(self, on_poll: Callable[[], object]) -> bool:
         """Waits while the site suspends the run after an outage. Returns whether the last write had found it suspended."""
@@ -230,7 +245,7 @@ class Journal:
         fields |= self._identity | {"actor": session.actor}
         response = retry(lambda: self._lab._execute(session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)))
         self.is_full, self.written_at = response.full, self._lab._monotonic()
-        self.is_suspended = response.suspended
+        self.is_suspended, self.clock_offset = response.suspended, self._clock_offset(response)
         return response
 
     def _read(self, **fields: Any) -> Message:

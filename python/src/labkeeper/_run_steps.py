@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import threading
@@ -9,6 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from ._hold import JournaledHold
 from ._journal import Step, retry
 from ._results import encode_result
 from ._run_journaling import _FIRST_READING_S, JournaledRun, _label
@@ -44,12 +46,14 @@ class RunSteps(JournaledRun):
             self._raise_if_failed(step)
             return json.loads(step.result)
         first_reading_deadline = self._lab._monotonic() + _FIRST_READING_S if step.number >= 0 else -math.inf
-        with self._executing(step):
-            # The hold is not journaled. It starts again in a new process, which has missed readings.
-            hold = self._lab._hold_timer(lasting_s)
+        segment, is_same_code = self._program._hello.device.partition("/")[0], self.journal.code == self._code
+        with (
+            self._executing(step),
+            contextlib.closing(JournaledHold(self._lab, self.journal, step, lasting_s, segment, is_same_code=is_same_code)) as hold,
+        ):
             while True:
                 reading = retry(partial(self._lab.read, tag), self._pause)
-                if hold.update(is_met := condition.is_met_by(reading), self._lab._monotonic()):
+                if hold.update(reading, is_met := condition.is_met_by(reading)):
                     break
                 left = max(self._time_left(step), 0 if reading.is_good else first_reading_deadline - self._lab._monotonic())
                 if left <= 0:

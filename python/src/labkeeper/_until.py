@@ -144,6 +144,13 @@ class HoldTimer:
     def restart(self) -> None:
         self._since = None
 
+    def resume(self, held_s: float, now: float) -> None:
+        self._since, self._last_update = now - held_s, now
+
+    @property
+    def held_s(self) -> float:
+        return 0 if self._since is None else self._last_update - self._since
+
     def update(self, is_met: bool, now: float) -> bool:
         """Records an update from the node, and returns whether the condition has lasted long enough."""
         # After a longer pause, the client itself was stalled. The watch then delivers only the newest value, which can hide an excursion.

@@ -177,6 +177,7 @@ class Program(Computed):
         """Waits for a good reading that meets the conditions, as in `Lab.until`, and returns its value.
 
         A replay keeps that value, and the first deadline. If the wait has not finished, a restart or takeover starts `lasting` again.
+        If the site time is set back, `lasting` keeps the time that was observed.
         """
         return self._current_run().until(tag, Condition(holds, near, within, above, below), lasting, timeout)
 

@@ -15,7 +15,7 @@ from .._journal import ProgramLab
 from .._run_journaling import DIVERGED
 from .._time import Duration, seconds
 from .._until import HoldTimer
-from .._wire import _types, from_value, pb
+from .._wire import Message, _types, from_value, pb
 from ._class import Kept, Tag, Value, members
 from ._port import ConfigError
 from ._simulation import DEVICE, START_UNIX_S, SimulatedSite, Simulation, Write
@@ -190,6 +190,9 @@ class _SimulatedLab(ProgramLab):
         holds[write] = max(lasting_s, holds.get(write, 0))
         # The simulated polls are far apart, which must not count as a stalled process.
         return HoldTimer(lasting_s, gap_max_s=math.inf)
+
+    def _read_grants(self) -> list[Message]:
+        return []
 
     def _drive(self, plan: Plan[T]) -> T:
         result: Any = None
