@@ -210,7 +210,7 @@ impl NodeContext {
 
     pub(crate) async fn http(self, ctx: Context) -> Result<(), ChildError> {
         let services = self.services(ctx.token());
-        let state = HttpState { metrics: Arc::new(Metrics::new(&services)), services };
+        let state = HttpState { metrics: Arc::new(Metrics::new(&services)), services, find_ui_file };
         let mut serving = vec![];
         for (port_kind, listener) in &self.listeners.http {
             let runtime =
@@ -455,4 +455,12 @@ impl NodeContext {
             stop: stop.clone(),
         }
     }
+}
+
+fn find_ui_file(path: &str) -> Option<http::UiFile> {
+    labkeeper_ui::asset(path).map(|asset| http::UiFile {
+        bytes: asset.bytes,
+        content_type: asset.content_type,
+        is_immutable: asset.immutable,
+    })
 }

@@ -133,7 +133,6 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "labkeeper-raft",
             "labkeeper-recorder",
             "labkeeper-supervision",
-            "labkeeper-ui",
         ],
         "one crate defines the client API, on top of all crates that provide its data",
     ),

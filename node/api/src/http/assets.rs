@@ -1,5 +1,6 @@
 //! Serves the web UI's files, which are embedded in the binary.
 
+use axum::Extension;
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, Response, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Redirect};
@@ -7,6 +8,20 @@ use axum::response::{IntoResponse, Redirect};
 /// The `connect-src` of a site without authentication. The web UI may connect to any node, including one that joins while it is open. Each
 /// node checks the origin itself.
 const ANY_NODE: &str = " http: https: ws: wss:";
+
+/// A file of the web UI.
+#[derive(Clone, Copy, Debug)]
+pub struct UiFile {
+    /// The content.
+    pub bytes: &'static [u8],
+    /// The value of the `Content-Type` header.
+    pub content_type: &'static str,
+    /// Whether a browser may cache the file forever.
+    pub is_immutable: bool,
+}
+
+/// Finds a file by its path. The node passes this in, so that a change to the web UI does not recompile this crate.
+pub type FindUiFile = fn(&str) -> Option<UiFile>;
 
 /// Builds the Content-Security-Policy. It allows only our own code and data, connections to the page's origin and to `sources`, and no
 /// framing.
@@ -19,15 +34,15 @@ pub(super) fn content_security_policy(sources: &str) -> HeaderValue {
 }
 
 /// Like [`serve`], for the read-only port. Returns 404 instead of the web UI for the API routes that this port lacks.
-pub(super) async fn serve_read_only(method: Method, uri: Uri) -> Response<Body> {
+pub(super) async fn serve_read_only(find: Extension<FindUiFile>, method: Method, uri: Uri) -> Response<Body> {
     if ["/api/", "/metrics", "/readyz"].iter().any(|route| uri.path().starts_with(route)) {
         return text_response(StatusCode::NOT_FOUND, "the read-only view has no such route\n");
     }
-    serve(method, uri).await
+    serve(find, method, uri).await
 }
 
 /// Serves a file. For any other path without a dot, serves the index page, so that the web UI's own URLs can be opened directly.
-pub(super) async fn serve(method: Method, uri: Uri) -> Response<Body> {
+pub(super) async fn serve(Extension(find): Extension<FindUiFile>, method: Method, uri: Uri) -> Response<Body> {
     if method != Method::GET && method != Method::HEAD {
         return text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed here; the API is under /api/v1\n");
     }
@@ -35,12 +50,10 @@ pub(super) async fn serve(method: Method, uri: Uri) -> Response<Body> {
         return Redirect::temporary(&location).into_response();
     }
     let path = uri.path().trim_start_matches('/');
-    let asset = match labkeeper_ui::asset(path) {
-        Some(asset) => asset,
-        None if path.contains('.') => return text_response(StatusCode::NOT_FOUND, "no such file\n"),
-        None => labkeeper_ui::index(),
+    let Some(asset) = find(path).or_else(|| find("index.html").filter(|_| !path.contains('.'))) else {
+        return text_response(StatusCode::NOT_FOUND, "no such file\n");
     };
-    let caching = if asset.immutable { "public, max-age=31536000, immutable" } else { "no-cache" };
+    let caching = if asset.is_immutable { "public, max-age=31536000, immutable" } else { "no-cache" };
     browser_response(Body::from(asset.bytes), asset.content_type, caching)
 }
 

@@ -60,12 +60,14 @@ mod site;
 mod tag_metrics;
 mod view;
 
+pub use assets::{FindUiFile, UiFile};
+
 use crate::auth::ConnectionState;
 use crate::metrics::Metrics;
 use crate::services::Services;
-use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::get;
+use axum::{Extension, Router};
 use futures::future::BoxFuture;
 use labkeeper_keys::Port;
 use labkeeper_proto::Call;
@@ -87,6 +89,8 @@ pub struct HttpState {
     pub services: Services,
     /// The source of `/metrics`.
     pub metrics: Arc<Metrics>,
+    /// The source of the web UI.
+    pub find_ui_file: FindUiFile,
 }
 
 /// The role of one of a node's HTTP ports.
@@ -116,6 +120,7 @@ pub fn serve(state: HttpState, kind: HttpPortKind, port: Port, stop: Cancellatio
 fn router(state: HttpState, kind: HttpPortKind) -> Router {
     let auth = state.services.cluster.auth().clone();
     let origin_check = from_fn_with_state(auth.clone(), cors::check_cors);
+    let ui_files = Extension(state.find_ui_file);
     let router = match kind {
         HttpPortKind::Full => top_level_routes()
             .router
@@ -133,7 +138,7 @@ fn router(state: HttpState, kind: HttpPortKind) -> Router {
     // Compression shrinks the web UI to a third, and the metadata of 10,000 tags to a tenth. That saves seconds on a slow link.
     // The fonts are already compressed.
     let compression = CompressionLayer::new().compress_when(DefaultPredicate::new().and(NotForContentType::const_new("font/")));
-    router.layer(compression).layer(from_fn_with_state((auth, kind), middleware::check_request))
+    router.layer(ui_files).layer(compression).layer(from_fn_with_state((auth, kind), middleware::check_request))
 }
 
 fn api_routes() -> Routes<HttpState> {
