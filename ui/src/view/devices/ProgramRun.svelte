@@ -32,7 +32,7 @@
   const toMs = (ns: bigint) => Number(ns / 1_000_000n);
 
   function timing({ startedUnixNs, endedUnixNs, deadlineUnixNs, kind }: RunStep): string {
-    if (['resume', 'keep', 'parameter', 'failure'].includes(kind)) return '';
+    if (['resume', 'keep', 'parameter', 'failure', 'hold'].includes(kind)) return '';
     if (endedUnixNs !== undefined) return formatSpan(toMs(endedUnixNs - startedUnixNs));
     return deadlineUnixNs === undefined ? '' : `${kind === 'sleep' ? 'until' : 'times out'} ${formatDate(toMs(deadlineUnixNs))}`;
   }
