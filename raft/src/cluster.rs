@@ -116,7 +116,7 @@ impl Shared {
     /// status would stay until the next election or membership change.
     pub(crate) fn publish_status(&self) {
         if let Some(member) = self.member.get() {
-            self.status.send_modify(|status| *status = self.status_of(&member.raft));
+            self.status.send_if_modified(|status| status.update(self.status_of(&member.raft)));
         }
     }
 

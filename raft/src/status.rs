@@ -63,6 +63,14 @@ pub struct RaftStatus {
 }
 
 impl RaftStatus {
+    /// Replaces this status, and returns whether more than the progress of the log has changed. On a follower, openraft signals every
+    /// message from the leader as a change.
+    pub(crate) fn update(&mut self, next: Self) -> bool {
+        let Self { last_log, applied, snapshot, quorum_acked_ago, .. } = next;
+        let previous = Self { last_log, applied, snapshot, quorum_acked_ago, ..std::mem::replace(self, next) };
+        previous != *self
+    }
+
     /// Builds the status from openraft's metrics, which it publishes in two consecutive messages. Role, leader and membership are taken
     /// from `server`, because only that message signals when they change.
     pub(crate) fn from_metrics<Rt: AsyncRuntime>(server: &ServerMetrics<Rt>, metrics: &Metrics<Rt>) -> Self {
@@ -91,5 +99,18 @@ const fn role(state: ServerState) -> Role {
         ServerState::Learner => Role::Learner,
         ServerState::Candidate => Role::Candidate,
         ServerState::Shutdown => Role::None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_of_the_log_is_not_a_status_change() {
+        let mut status = RaftStatus::default();
+        assert!(!status.update(RaftStatus { last_log: 8, applied: 7, ..RaftStatus::default() }));
+        assert_eq!(status.applied, 7);
+        assert!(status.update(RaftStatus { leader: Some(NodeId(1)), ..RaftStatus::default() }));
     }
 }
