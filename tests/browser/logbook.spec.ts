@@ -146,3 +146,9 @@ test.describe('with failures', () => {
     await expect(button(lab, 'Add note')).toBeVisible();
   });
 });
+
+test('the logbook warns of a gap in the audit archive', async ({ lab }) => {
+  await lab.page.route('**/api/v1/logbook?*', (route) => route.fulfill({ json: { hasAuditGap: true } }));
+  await lab.open(nodeUrls()[0]!, 'logbook');
+  await expect(lab.page.getByRole('main')).toContainText('audit archive has a gap');
+});

@@ -33,6 +33,8 @@ export interface LogbookList {
   /** Newest first. */
   entries: readonly LogbookEntry[];
   hasMore: boolean;
+  /** Whether the node's audit archive has a gap, so that reasons and comments may be missing. */
+  hasAuditGap: boolean;
   /** The site time up to which the list is complete (UTC, ms). */
   timeMs: number;
 }
@@ -45,7 +47,7 @@ export class LogbookApi {
     const params = new URLSearchParams(
       Object.entries(filter).flatMap(([name, value]) => (value === undefined ? [] : [[name, `${value}`]])),
     );
-    const list = { entries: [] as LogbookEntry[], hasMore: true, timeMs: 0 };
+    const list = { entries: [] as LogbookEntry[], hasMore: true, hasAuditGap: false, timeMs: 0 };
     // A node ends a page early after a long search of the audit archive.
     const isSearching = () => Boolean(params.get('search')) && list.entries.length === 0;
     for (let fetched = 0; list.hasMore && (fetched < pages || isSearching()); fetched++) {
@@ -56,6 +58,7 @@ export class LogbookApi {
       });
       list.entries.push(...(page?.entries ?? []));
       list.hasMore = Boolean(page?.nextPageToken);
+      list.hasAuditGap ||= Boolean(page?.hasAuditGap);
       list.timeMs ||= Number(page?.timeUnixMs ?? 0);
       params.set('page_token', page?.nextPageToken ?? '');
     }

@@ -125,7 +125,12 @@
   </div>
   {#if exportError}<p class="error-text" role="alert">The export failed: {exportError}</p>{/if}
   <QueryResult {query} subject="The logbook">
-    {#snippet children({ entries, hasMore })}
+    {#snippet children({ entries, hasMore, hasAuditGap })}
+      {#if hasAuditGap}
+        <p class="error-text" role="status">
+          This node’s audit archive has a gap, so reasons and comments may be missing. To find it, run <code>labkeeper audit verify</code>.
+        </p>
+      {/if}
       {#each byDay(entries) as [day, ofDay] (day)}
         <h2 class="caption">{day === formatLocalInput(page.site.ms).slice(0, 10) ? `Today, ${day}` : day}</h2>
         <ul class="card">
