@@ -2,7 +2,7 @@
 
 import type { Locator } from '@playwright/test';
 import { expect, type LabPage, test } from './lab-page';
-import { cluster, isMock, nodeUrls, restore, inject } from './nodes';
+import { clearAlarms, cluster, isMock, nodeUrls, restore, inject, setpointAt, withSite, WRITABLE_TAG } from './nodes';
 
 const [NODE = ''] = nodeUrls();
 const WORST = 'cryo/cryostat-1/cold_head/too_warm';
@@ -40,6 +40,37 @@ const fetchWorstAlarm = async () => {
 
 // The mock starts with this alarm, and other tests rely on it.
 test.afterAll(() => (isMock ? undefined : inject('clear', WORST)));
+
+test('Confirm keeps its place when an alarm is raised on a narrow screen', async ({ lab }) => {
+  test.skip(isMock, 'it changes the site configuration');
+  test.slow();
+  const confirm = lab.panel.getByRole('button', { name: /^Confirm/ });
+  const places = () => Promise.all([confirm.boundingBox(), lab.page.getByRole('main').boundingBox()]);
+  await withSite(
+    (site) => (site.phoneWrites = true),
+    async () => {
+      for (const [at, width, alarm] of [
+        ['tags', 390, 'magnet/magnet-1/helium_level/low'],
+        ['tags', 600, 'cryo/cryostat-1/shield/range'],
+        ['overview', 600, 'gas/gas-1/oxygen/range'],
+        ['overview', 1000, 'cryo/cryostat-1/cold_head/too_cold'],
+      ] as const) {
+        await clearAlarms();
+        await lab.page.setViewportSize({ width, height: 720 });
+        await lab.open(NODE, `${at}?of=${WRITABLE_TAG}`);
+        await lab.panel.getByRole('button', { name: /^Set/ }).click();
+        await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.6)));
+        await lab.panel.getByRole('button', { name: 'Review' }).click();
+        const before = await places();
+        await inject('raise', alarm);
+        await expect(lab.page.getByRole('button', { name: 'Acknowledge' }).first()).toBeVisible();
+        expect(await places(), `${at} at ${width}`).toEqual(before);
+        await inject('clear', alarm);
+      }
+    },
+  );
+  await clearAlarms();
+});
 
 test('a first-time user finds the worst alarm and acknowledges it with a comment', async ({ lab }) => {
   // Raise it again, because an earlier run has acknowledged it.

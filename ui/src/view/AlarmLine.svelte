@@ -49,24 +49,24 @@
     display: flex;
     align-items: center;
     gap: 10px;
-    min-height: 36px;
-    padding: 4px 12px;
+    padding: 0 12px;
   }
+  /* The line must fit in the space that the status bar reserves. */
   .description {
     flex: 1;
-    min-width: 0;
+    overflow: hidden;
+    max-height: 36px;
+    line-height: 18px;
   }
-  /* It shares the status bar with the notices, and must not make it higher. */
   @media (min-width: 700px) {
     footer {
       flex: 1 0 480px;
-      padding-block: 0;
       min-width: 0;
     }
-    .description {
-      overflow: hidden;
-      max-height: 36px;
-      line-height: 18px;
+  }
+  @media (max-width: 699px) {
+    footer {
+      min-height: 44px;
     }
   }
   /* The buttons get a line of their own. */
@@ -74,7 +74,8 @@
     footer {
       flex-wrap: wrap;
       justify-content: flex-end;
-      row-gap: 4px;
+      row-gap: 0;
+      min-height: 80px;
     }
     .description {
       flex-basis: 80%;

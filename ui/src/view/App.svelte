@@ -14,6 +14,7 @@
   import { pageNamed, pagesFor } from './pages';
   import QueryResult from './parts/QueryResult.svelte';
   import Link from './parts/Link.svelte';
+  import { canOperate } from './parts/phone';
   import Navigation from './Navigation.svelte';
   import Replay from './Replay.svelte';
   import TopBar from './TopBar.svelte';
@@ -32,6 +33,7 @@
   const current = $derived(pageNamed(pages, page.address.route.page || (page.screens.start ? 'screens' : '')));
   /** The replay time. A time in the future shows live data. */
   const replayMs = $derived(!isRemote && (page.address.replayMs ?? Infinity) < page.site.ms ? page.address.replayMs : undefined);
+  const hasAlarmLine = $derived((page.operator.hasAlarmLine && !current.listsAlarms) || replayMs !== undefined);
 
   function onKey(event: KeyboardEvent) {
     const action = isTyping(event) || !page.operator.hasKeys ? undefined : actionOf(event, EVERYWHERE);
@@ -97,12 +99,9 @@
           {/key}
         {/if}
       </main>
-      <div class="status-bar">
+      <div class="status-bar" class:reserved={hasAlarmLine && canOperate(page)}>
         <div class="notices"><NoticeStrip {page} {replayMs} place="bar" onlogin={() => (isLoginOpen = true)} /></div>
-        {#if (page.operator.hasAlarmLine && !current.listsAlarms) || replayMs !== undefined}<AlarmLine
-            {page}
-            isReplay={replayMs !== undefined}
-          />{/if}
+        {#if hasAlarmLine}<AlarmLine {page} isReplay={replayMs !== undefined} />{/if}
       </div>
       <div class="sr-only" role="status" aria-live="polite">{page.commands.announced}</div>
       <CriticalAlert {page} />
@@ -183,8 +182,20 @@
     .status-bar {
       flex-direction: column-reverse;
     }
+    .notices {
+      min-height: 44px;
+    }
+    /* The alarm line has its own row, which is reserved where devices can be operated. */
+    .reserved:not(:has(:global(footer))) {
+      padding-top: 44px;
+    }
     main {
       padding: 8px;
+    }
+  }
+  @media (max-width: 499px) {
+    .reserved:not(:has(:global(footer))) {
+      padding-top: 80px;
     }
   }
 </style>

@@ -84,7 +84,7 @@
   <EmptyState {page} />
 {:else}
   <StatusBanner {page} />
-  <div class="above" {@attach isReviewing && steadyHeight}>
+  <div class="above" class:phone={phone.current} {@attach isReviewing && steadyHeight}>
     {#if alarms.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote}<PausedWork {page} />{/if}
     <Missed {page} />
     <!-- svelte-ignore a11y_no_static_element_interactions (keys bubble here from the links within) -->
@@ -102,7 +102,7 @@
     </div>
   </div>
   <div class="below">
-    <ActiveAlarms {page} {alarms} limit={ALARMS_MAX} />
+    <div class="alarms" {@attach isReviewing && steadyHeight}><ActiveAlarms {page} {alarms} limit={ALARMS_MAX} /></div>
     {#if !phone.current}
       <aside aria-label={shown ? 'Selected tag' : 'Recent activity'}>
         {#if shown}
@@ -134,8 +134,12 @@
     gap: 10px;
     min-height: 240px;
   }
-  .below > :global(section) {
-    flex: 2;
+  /* The basis is the padding and border of the card. */
+  .alarms {
+    flex: 2 26px;
+    display: grid;
+    grid-template: minmax(max-content, 1fr) / minmax(0, 1fr);
+    min-width: 0;
   }
   aside {
     flex: 1;
@@ -155,7 +159,7 @@
       flex-direction: column;
       min-height: 0;
     }
-    .below > :global(section),
+    .alarms,
     aside {
       flex: none;
     }
@@ -165,7 +169,7 @@
   }
   /* On a phone alarms come first. */
   @media (max-width: 699px) {
-    .above {
+    .above.phone {
       display: contents;
     }
     .cards {
