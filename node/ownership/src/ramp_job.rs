@@ -124,9 +124,10 @@ impl RampJob {
         })
     }
 
-    /// Returns the first step.
+    /// Returns the first step, also after a suspension. The device may have returned since an earlier read failed.
     #[must_use]
     pub fn start(&mut self, control: RampControl, now: Timestamp) -> Next {
+        self.last_read_failed = false;
         self.read(control, Duration::ZERO, now)
     }
 

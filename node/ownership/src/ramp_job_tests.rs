@@ -157,6 +157,13 @@ fn stop_does_not_wait_for_an_unresponsive_device() {
     assert_eq!(silent.take_reports(), [RampReport::Stopped(None)]);
 }
 
+#[test]
+fn stop_after_a_suspension_reads_the_device_again() {
+    let mut job = ramp_job(CommandState::Dispatched, true);
+    let _ = job.handle(Event::Read(Err("connection refused".into())), RampControl::Run, wall(1), ms(1));
+    assert_eq!(job.start(RampControl::Stop, wall(60_000)), Next::Read(Duration::ZERO));
+}
+
 /// A ramp is stopped while a step is in flight. A step that was not sent does not count. If the step may have arrived, the device is read.
 #[test]
 fn stop_during_a_step_reports_the_devices_actual_value() {
