@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 
 /// How often a search checks whether the history has arrived. A new owner's first poll waits for four such intervals.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// A relayed value of at most this age is the previous owner's last one, because a takeover takes no longer (A21).
+/// A relayed value of at most this age is the previous owner's last one, because a takeover ends within it (A21).
 const RELAYED_AGE_MAX: Duration = Duration::from_secs(10);
 /// The first query spans two default recording intervals, which is enough after a takeover.
 const FIRST_SPAN_MS: i64 = 120_000;
