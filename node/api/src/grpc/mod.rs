@@ -177,7 +177,9 @@ async fn report_health(mut health: HealthReporter, status: Arc<StatusSource>, st
         // Also poll, because the Raft status does not change when the log replay ends or another node stops responding.
         let _ = stop.run_until_cancelled(timeout(HEALTH_POLL_INTERVAL, changes.changed())).await;
     }
-    set_health(&health, ServingStatus::NotServing).await;
+    if reported != Some(false) {
+        set_health(&health, ServingStatus::NotServing).await;
+    }
     // End the health watches. The server stops only after its last stream, and a client could keep a watch open indefinitely.
     for service in HEALTH_SERVICES {
         health.clear_service_status(service).await;
