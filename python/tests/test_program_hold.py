@@ -3,9 +3,15 @@
 import pytest
 from test_programs import HOUR, TARGET, TEMPERATURE, program, trial
 
+from labkeeper._journal import ProgramLab
 from labkeeper._wire import pb
 from labkeeper.driver._program_bench import _SimulatedLab
 from labkeeper.driver._simulation import DEVICE
+
+PROGRAM_SEGMENT, TAG_SEGMENT = DEVICE.partition("/")[0], TEMPERATURE.partition("/")[0]
+# The start of 2021, as a time and as the lowest epoch of a grant.
+NOW_MS, MIN_EPOCH = 1_609_459_200_000, 366 * 24 * 60
+RECOVERY_OFFSET = 5_259_600
 
 
 def settle(self, lab):
@@ -14,21 +20,26 @@ def settle(self, lab):
     self.until(TEMPERATURE, above=1, lasting=60)
 
 
-def grant(index, cause):
-    fields = {"from": "n1", "to": "n1", "ended_ms": 0, "cause": f"GRANT_CAUSE_{cause}"}
-    return pb.TakeoverStatus(segment=DEVICE.partition("/")[0], log_index=index, **fields)
+def cluster_status(causes, segments=2, epoch=MIN_EPOCH + 60, min_epoch=MIN_EPOCH, moved=None):
+    """Returns the status after one grant of every segment for each cause. The segment `moved` has also left its owner and returned."""
+    status = pb.GetClusterStatusResponse(initialised=True, nodes=[{"name": "n1", "session": {"id": 1 + causes.count("RESTARTED")}}])
+    for _ in causes:
+        epoch = max(epoch + 1, min_epoch)
+    for name in [*(f"a{number}" for number in range(segments - 2)), TAG_SEGMENT, PROGRAM_SEGMENT]:
+        status.segments.add(name=name, owner="n1", epoch=epoch + (2 if causes and name == moved else 0), since_unix_ms=NOW_MS)
+    return status
 
 
-def interrupt(monkeypatch, causes=("RELEASED",), back=HOUR, downtime=10, false=(), bad=(), quality="NOT_YET_READ", is_full=False):
-    """Grants the segment again after 40 s, and kills the process 2 s later. `false` and `bad` are the seconds with such readings."""
+def interrupt(monkeypatch, causes=("RELEASED",), back=HOUR, downtime=10, false=(), bad=(), quality="NOT_YET_READ", is_full=False, **status):
+    """Grants the segments again after 40 s, and kills the process 2 s later. `false` and `bad` are the seconds with such readings."""
     run = trial(program(settle), tags={TEMPERATURE: lambda simulation: 2 * (int(simulation.time) not in false)}, downtime=downtime)
-    site, simulation, grants = run.site, run.site.simulation, [grant(1, "RESTARTED")]
+    site, simulation, grants = run.site, run.site.simulation, []
     now_ns, read = site.now_ns, site._reading
 
     def pause(lab, _):
         run.advance(1)
         if int(simulation.time) == 40:
-            grants[:] = [*(grant(2, cause) for cause in causes), *grants][:20]
+            grants[:] = causes
             site.now_ns = lambda: now_ns() - back * 10**9
         if int(simulation.time) == 42:
             lab._is_dead, site.run.full = True, is_full
@@ -42,14 +53,19 @@ def interrupt(monkeypatch, causes=("RELEASED",), back=HOUR, downtime=10, false=(
     append = site.AppendRun
     site.AppendRun = lambda request: pb.AppendRunResponse(time_unix_ns=append(request).time_unix_ns, full=site.run.full)
     site._reading = reading
+    site.GetClusterStatus = lambda _: cluster_status(grants, **status)
     monkeypatch.setattr(_SimulatedLab, "_pause_between_polls", pause)
-    monkeypatch.setattr(_SimulatedLab, "_read_grants", lambda _: grants, raising=False)
+    monkeypatch.setattr(_SimulatedLab, "_read_grants", ProgramLab._read_grants)
     monkeypatch.setattr("labkeeper._run.Run._are_commands_retained", lambda _: True)
     return run
 
 
 CASES = {
     "correction": ({}, 52 + 21),
+    "30 segments": ({"segments": 30}, 52 + 21),
+    "old epoch": ({"epoch": 7}, 52 + 21),
+    "old epoch of a recovered site": ({"epoch": RECOVERY_OFFSET + 7, "min_epoch": RECOVERY_OFFSET + MIN_EPOCH}, 52 + 21),
+    "unrelated segment moves": ({"segments": 30, "moved": "a0"}, 52 + 21),
     "device reconnects": ({"bad": range(40, 55)}, 55 + 21),
     "earlier excursion": ({"false": [19]}, 52 + 41),
     "false at the last reading": ({"false": [41]}, 52 + 60),
@@ -61,7 +77,10 @@ CASES = {
     "crash": ({"causes": [], "back": 0}, 52 + 60),
     "release": ({"back": 0}, 52 + 60),
     "takeover and correction": ({"causes": ["RELEASED", "RESTARTED"]}, 52 + 60),
-    "takeover beyond the list": ({"causes": ["RELEASED"] * 20 + ["RESTARTED"]}, 52 + 60),
+    "takeover among many grants": ({"causes": ["RELEASED"] * 20 + ["RESTARTED"]}, 52 + 60),
+    "node restarts": ({"causes": ["RESTARTED"]}, 52 + 60),
+    "program's segment moves": ({"segments": 30, "moved": PROGRAM_SEGMENT}, 52 + 60),
+    "tag's segment moves": ({"epoch": 7, "moved": TAG_SEGMENT}, 52 + 60),
     "full journal": ({"is_full": True}, 52 + 60),
 }
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from ._journal import _TIME_STEP_MIN_S, Journal, ProgramLab, Step
-from ._wire import Message, pb
+from ._journal import _TIME_STEP_MIN_S, Grant, Journal, ProgramLab, Step
 from .types import Reading
 
 # The process is killed without notice, so it stores its progress this often. A polling loop writes to the log at the same rate.
@@ -14,7 +13,8 @@ _STORE_EVERY_S = 1.0
 _GAP_MAX_S = 30.0
 # The qualities of a working device's tags while its segment gets a new epoch.
 _RECONNECTING = ("bad:not_yet_read", "bad:not_owned", "bad:owner_unreachable")
-_RELEASED = pb.TakeoverStatus(cause="GRANT_CAUSE_RELEASED").cause
+# As in `Machine::min_epoch`: the start of 2020 in minutes since 1970, and what each recovery of the site adds to its epochs.
+_YEAR_2020_MINUTES, _EPOCH_OFFSET = 26_297_280, 5_259_600
 
 
 class _Progress(NamedTuple):
@@ -22,25 +22,26 @@ class _Progress(NamedTuple):
     time: float
     """The monotonic time, which all processes of one computer share."""
     clock_offset: float
-    grant_index: int
-    """The log index of the site's latest grant of a segment."""
+    grants: list[Any]
+    """The `Grant` of the program's segment, and that of the tag's."""
 
 
-def _has_kept_owner(grant: Message) -> bool:
-    """Follows `Machine::has_kept_owner`."""
-    is_immediate = grant.HasField("ended_ms") and grant.ended_ms == grant.assigned_ms
-    return bool(is_immediate and grant.cause == _RELEASED and getattr(grant, "from") == grant.to)
+def _is_next_grant_to_owner(before: Grant, after: Grant) -> bool:
+    """Follows `Machine::next_epoch`: a grant adds 1 to the epoch, or raises it to the minutes since 2020. A second grant exceeds both."""
+    minutes = after.since_unix_ms // 60_000 - _YEAR_2020_MINUTES
+    is_raised = after.epoch > before.epoch and (after.epoch - minutes) % _EPOCH_OFFSET == 0
+    return (after.owner, after.session) == (before.owner, before.session) and (after.epoch == before.epoch + 1 or is_raised)
 
 
 class JournaledHold:
-    def __init__(self, lab: ProgramLab, journal: Journal, step: Step, lasting_s: float, segment: str, *, is_same_code: bool) -> None:
-        self._lab, self._journal, self._key, self._segment = lab, journal, str(step.number), segment
+    def __init__(self, lab: ProgramLab, journal: Journal, step: Step, lasting_s: float, segments: list[str], *, is_same_code: bool) -> None:
+        self._lab, self._journal, self._key, self._segments = lab, journal, str(step.number), segments
         self._timer = lab._hold_timer(lasting_s)
         self._is_journaled = step.number >= 0
         stored = journal.holds.replay.get(self._key)
         self._inherited = _Progress(*stored) if stored and is_same_code else None
         self._stored_s: float = _Progress(*stored).held_s if stored else 0
-        self._grant_index: int | None = None
+        self._epoch: int | None = None
 
     def update(self, reading: Reading, is_met: bool) -> bool:
         """Records a reading, and returns whether the condition has lasted long enough."""
@@ -65,19 +66,17 @@ class JournaledHold:
         # A full journal may have ignored the end of the hold.
         if not (is_set_back and self._journal.is_complete and 0 <= now - since.time <= _GAP_MAX_S):
             return False
-        grants = self._lab._read_grants()
-        later = [grant for grant in grants if grant.log_index > since.grant_index]
-        # Without an earlier grant, the list may be too short to show a takeover.
-        return 0 < len(later) < len(grants) and all(map(_has_kept_owner, later))
+        before, after = [Grant(*grant) for grant in since.grants], self._lab._read_grants(self._segments)
+        return len(before) == len(after) and all(map(_is_next_grant_to_owner, before, after))
 
     def _store(self, now: float, *, is_broken: bool) -> None:
-        offset, known = self._journal.clock_offset, self._grant_index
-        grants = [] if is_broken else self._lab._read_grants()
-        if known is not None and any(grant.segment == self._segment and grant.log_index > known for grant in grants):
+        offset = self._journal.clock_offset
+        grants = [] if is_broken else self._lab._read_grants(self._segments)
+        if grants and self._epoch not in (None, grants[0].epoch):
             return  # This process is about to be killed. The next one decides whether the hold continues.
         if grants:
-            self._grant_index, self._stored_s = grants[0].log_index, self._timer.held_s
-            self._journal.write_hold(self._key, _Progress(self._stored_s, now, offset, grants[0].log_index))
+            self._epoch, self._stored_s = grants[0].epoch, self._timer.held_s
+            self._journal.write_hold(self._key, _Progress(self._stored_s, now, offset, grants))
         elif self._stored_s:
             self._stored_s = 0
             self._journal.write_hold(self._key, None)

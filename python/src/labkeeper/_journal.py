@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NamedTuple, NoReturn, TypeVar
 
 from ._core import Call, Plan
 from ._sync import Lab
@@ -34,6 +34,13 @@ _WAIT_MS_MAX = 100 * 365 * 86_400_000
 _TIME_STEP_MIN_S = 2.0
 
 
+class Grant(NamedTuple):
+    owner: str
+    session: int
+    epoch: int
+    since_unix_ms: int
+
+
 class ProgramLab(Lab):
     """A program's client. It also provides the program's clock, so that the bench can replace both."""
 
@@ -55,9 +62,12 @@ class ProgramLab(Lab):
     def _hold_timer(self, lasting_s: float) -> HoldTimer:
         return HoldTimer(lasting_s)
 
-    def _read_grants(self) -> list[Message]:
-        """Returns the site's latest grants of segments, newest first."""
-        return list(retry(lambda: self._execute(self._session.call("ClusterService/GetClusterStatus"))).takeovers)
+    def _read_grants(self, segments: list[str]) -> list[Grant]:
+        """Returns the current grants of these segments, in the same order. Skips a name that is not a segment of the site."""
+        status = retry(lambda: self._execute(self._session.call("ClusterService/GetClusterStatus")))
+        sessions = {node.name: node.session.id for node in status.nodes}
+        found = [segment for name in segments for segment in status.segments if segment.name == name]
+        return [Grant(segment.owner, sessions.get(segment.owner, 0), segment.epoch, segment.since_unix_ms) for segment in found]
 
     def _execute(self, plan: Plan[T]) -> T:
         outcome: object = None

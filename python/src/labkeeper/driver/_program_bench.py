@@ -11,11 +11,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from .._core import Call, OpenStream, Plan, ReadStream, Sleep
-from .._journal import ProgramLab
+from .._journal import Grant, ProgramLab
 from .._run_journaling import DIVERGED
 from .._time import Duration, seconds
 from .._until import HoldTimer
-from .._wire import Message, _types, from_value, pb
+from .._wire import _types, from_value, pb
 from ._class import Kept, Tag, Value, members
 from ._port import ConfigError
 from ._simulation import DEVICE, START_UNIX_S, SimulatedSite, Simulation, Write
@@ -191,7 +191,7 @@ class _SimulatedLab(ProgramLab):
         # The simulated polls are far apart, which must not count as a stalled process.
         return HoldTimer(lasting_s, gap_max_s=math.inf)
 
-    def _read_grants(self) -> list[Message]:
+    def _read_grants(self, segments: list[str]) -> list[Grant]:
         return []
 
     def _drive(self, plan: Plan[T]) -> T:
