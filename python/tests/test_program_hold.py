@@ -1,4 +1,4 @@
-"""The hold of `until` keeps its observed time when the site time is set back, and after no other restart. Needs no node."""
+"""The hold of `until` keeps its observed time when the site time is corrected, and after no other gap. Needs no node."""
 
 import pytest
 from test_programs import HOUR, TARGET, TEMPERATURE, program, trial
@@ -30,8 +30,10 @@ def cluster_status(causes, segments=2, epoch=MIN_EPOCH + 60, min_epoch=MIN_EPOCH
     return status
 
 
-def interrupt(monkeypatch, causes=("RELEASED",), back=HOUR, downtime=10, false=(), bad=(), quality="NOT_YET_READ", is_full=False, **status):
-    """Grants the segments again after 40 s, and kills the process 2 s later. `false` and `bad` are the seconds with such readings."""
+def interrupt(
+    monkeypatch, causes=("RELEASED",), back=HOUR, downtime=10, false=(), bad=(), quality="BAD_NOT_YET_READ", is_full=False, **status
+):
+    """Grants the segments again after 40 s, and with a downtime kills the process 2 s later. `false` and `bad` are such seconds."""
     run = trial(program(settle), tags={TEMPERATURE: lambda simulation: 2 * (int(simulation.time) not in false)}, downtime=downtime)
     site, simulation, grants = run.site, run.site.simulation, []
     now_ns, read = site.now_ns, site._reading
@@ -41,13 +43,13 @@ def interrupt(monkeypatch, causes=("RELEASED",), back=HOUR, downtime=10, false=(
         if int(simulation.time) == 40:
             grants[:] = causes
             site.now_ns = lambda: now_ns() - back * 10**9
-        if int(simulation.time) == 42:
+        if int(simulation.time) == 42 and downtime:
             lab._is_dead, site.run.full = True, is_full
 
     def reading(tag):
         result = read(tag)
         if tag == TEMPERATURE and int(simulation.time) in bad:
-            result["sample"]["quality"] = f"QUALITY_BAD_{quality}"
+            result["sample"]["quality"] = f"QUALITY_{quality}"
         return result
 
     append = site.AppendRun
@@ -60,7 +62,13 @@ def interrupt(monkeypatch, causes=("RELEASED",), back=HOUR, downtime=10, false=(
     return run
 
 
+FORWARD = {"causes": [], "back": -HOUR, "downtime": 0, "quality": "UNCERTAIN_STALE", "bad": range(40, 43)}
 CASES = {
+    "forward": (FORWARD, 43 + 21),
+    "forward, then false": (FORWARD | {"false": [43]}, 44 + 60),
+    "forward, and stale for long": (FORWARD | {"bad": range(40, 100)}, 100 + 60),
+    "stale long after forward": (FORWARD | {"bad": [50]}, 51 + 60),
+    "stale without a correction": (FORWARD | {"back": 0}, 43 + 60),
     "correction": ({}, 52 + 21),
     "30 segments": ({"segments": 30}, 52 + 21),
     "old epoch": ({"epoch": 7}, 52 + 21),
@@ -70,7 +78,7 @@ CASES = {
     "earlier excursion": ({"false": [19]}, 52 + 41),
     "false at the last reading": ({"false": [41]}, 52 + 60),
     "false at the first reading": ({"false": [52]}, 53 + 60),
-    "sensor fails": ({"bad": [52], "quality": "NO_VALUE"}, 53 + 60),
+    "sensor fails": ({"bad": [52], "quality": "BAD_NO_VALUE"}, 53 + 60),
     "no reading before the correction": ({"bad": [39]}, 52 + 60),
     "device stays away": ({"bad": range(40, 100)}, 100 + 60),
     "long gap": ({"downtime": 58}, 100 + 60),

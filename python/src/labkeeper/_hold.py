@@ -1,4 +1,7 @@
-"""Keeps the observed time of an `until` with `lasting` when the site time is set back, which restarts a program's process."""
+"""Keeps the observed time of an `until` with `lasting` when the site time is corrected.
+
+Setting the time back restarts a program's process. Setting it forward makes readings stale until the next poll.
+"""
 
 from __future__ import annotations
 
@@ -42,12 +45,18 @@ class JournaledHold:
         self._inherited = _Progress(*stored) if stored and is_same_code else None
         self._stored_s: float = _Progress(*stored).held_s if stored else 0
         self._epoch: int | None = None
+        self._offset = journal.clock_offset
+        self._before_forward_step: _Progress | None = None
 
     def update(self, reading: Reading, is_met: bool) -> bool:
         """Records a reading, and returns whether the condition has lasted long enough."""
         now, is_reconnecting = self._lab._monotonic(), reading.quality in _RECONNECTING
-        if self._inherited and is_reconnecting:
+        is_stale = reading.quality == "uncertain:stale"
+        if (self._inherited and is_reconnecting) or (self._before_forward_step and is_stale):
             return False
+        if self._before_forward_step and now - self._before_forward_step.time <= _GAP_MAX_S:
+            self._timer.resume(self._before_forward_step.held_s, now)
+        previous, self._offset = _Progress(self._timer.held_s, now, self._offset, []), self._journal.clock_offset
         inherited, self._inherited = self._inherited, None
         if inherited and self._is_only_time_corrected(inherited, now):
             self._timer.resume(inherited.held_s, now)
@@ -55,6 +64,9 @@ class JournaledHold:
             return True
         if self._is_journaled and (inherited or not 0 <= self._timer.held_s - self._stored_s < _STORE_EVERY_S):
             self._store(now, is_broken=not is_met and not is_reconnecting)
+        # Storing the end of the hold has also read the site time.
+        is_set_forward = previous.clock_offset - self._journal.clock_offset >= _TIME_STEP_MIN_S
+        self._before_forward_step = previous if is_stale and is_set_forward else None
         return False
 
     def close(self) -> None:
