@@ -116,12 +116,12 @@ fn assert_detected(from: u64, planted: PlantedBugs, symptoms: &[&str]) {
 
 #[test]
 fn oracle_detects_acknowledgement_before_sync() {
-    assert_detected(21, PlantedBugs { acknowledge_before_sync: true, ..PlantedBugs::default() }, &["lost"]);
+    assert_detected(33, PlantedBugs { acknowledge_before_sync: true, ..PlantedBugs::default() }, &["lost"]);
 }
 
 #[test]
 fn oracle_detects_data_loss_without_the_rollback_check() {
-    assert_detected(9, PlantedBugs { trust_disks: true, ..PlantedBugs::default() }, &["lost", "was acknowledged"]);
+    assert_detected(10, PlantedBugs { trust_disks: true, ..PlantedBugs::default() }, &["lost", "was acknowledged"]);
 }
 
 #[test]
