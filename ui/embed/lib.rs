@@ -26,7 +26,7 @@ pub struct Asset {
 
 include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
-/// Returns the file at a path, which may have a leading slash. Use [`index`] for `/` itself.
+/// Returns the file at a path, which may have a leading slash. `index.html` always exists.
 #[must_use]
 pub fn asset(path: &str) -> Option<&'static Asset> {
     let path = path.strip_prefix('/').unwrap_or(path);
@@ -34,16 +34,14 @@ pub fn asset(path: &str) -> Option<&'static Asset> {
     ASSETS.get(position)
 }
 
-/// Returns the web UI's main page, or the placeholder that explains how to build it (see [`UI_PRESENT`]).
-#[must_use]
-pub fn index() -> &'static Asset {
-    asset("index.html").expect("the build script embeds a folder only if it has an index.html")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::fs;
+
+    fn index() -> &'static Asset {
+        asset("index.html").expect("the build script embeds a folder only if it has an index.html")
+    }
 
     #[test]
     fn index_is_html_and_not_cached_forever() {
