@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -39,30 +40,46 @@ const PIECE_BYTES_MAX: u32 = 1024 * 1024;
 /// every 60 ms, and 200 ms without one triggers an election.
 const PIECE_TIME_MAX: Duration = Duration::from_millis(60);
 
-/// Fetches records from all other nodes, forever.
+/// The streams to fetch from one node.
+type Streams = BTreeSet<StreamId>;
+
+/// Fetches records from all other nodes, forever. The sources are chosen once per round, for all nodes together.
 pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>, peers: Arc<Peers>) {
-    let mut followed: BTreeMap<NodeId, AbortOnDropHandle<()>> = BTreeMap::new();
+    let mut followed: BTreeMap<NodeId, (watch::Sender<Streams>, AbortOnDropHandle<()>)> = BTreeMap::new();
     loop {
         let nodes: BTreeSet<NodeId> = cluster.read(|machine| machine.nodes().keys().copied().filter(|id| *id != me).collect());
+        let recording: BTreeMap<String, (Epoch, NodeId)> = cluster.read(|machine| {
+            machine.ownerships().filter_map(|(segment, owned)| Some((segment.to_owned(), (owned.epoch, owned.owner?)))).collect()
+        });
+        let others: BTreeMap<NodeId, Positions> =
+            nodes.iter().filter_map(|id| Some((*id, positions_from_wire(&peers.state(*id)?.history)))).collect();
+        let mut sources = choose_sources(&recorder.positions(), me, &others, &recording);
         followed.retain(|id, _| nodes.contains(id));
         for id in nodes {
-            let follow = || AbortOnDropHandle::new(tokio::spawn(follow(id, me, cluster.clone(), recorder.clone(), peers.clone())));
-            followed.entry(id).or_insert_with(follow);
+            let (wanted, _) = followed.entry(id).or_insert_with(|| {
+                let (wanted, receiver) = watch::channel(Streams::new());
+                (wanted, AbortOnDropHandle::new(tokio::spawn(follow(id, cluster.clone(), recorder.clone(), receiver))))
+            });
+            let streams = sources.remove(&id).unwrap_or_default();
+            wanted.send_replace(streams);
         }
         sleep(CHECK_INTERVAL).await;
     }
 }
 
-async fn follow(id: NodeId, me: NodeId, cluster: Cluster, recorder: Arc<Recorder>, peers: Arc<Peers>) {
+async fn follow(id: NodeId, cluster: Cluster, recorder: Arc<Recorder>, mut wanted: watch::Receiver<Streams>) {
     let mut piece_bytes = PIECE_BYTES_MIN;
     let mut part: Option<PartialRecord> = None;
     let mut rotation = PullOrder::default();
     loop {
-        let next_positions = || positions_to_wire(rotation.order(positions_to_fetch(id, me, &cluster, &recorder, &peers)));
+        let streams = wanted.borrow_and_update().clone();
+        let next_positions = || positions_to_wire(rotation.order(recorder.positions_in(streams)));
         let from = part.as_ref().map_or_else(next_positions, |part| vec![part.position.clone()]);
         let grpc = cluster.read(|machine| machine.nodes().get(&id).map(|node| node.grpc.clone()));
         let Some(mut client) = grpc.filter(|_| !from.is_empty()).and_then(|grpc| cluster.peer(&grpc).ok()) else {
-            sleep(CHECK_INTERVAL).await;
+            if wanted.changed().await.is_err() {
+                return;
+            }
             continue;
         };
         let sent_at = Instant::now();
@@ -111,23 +128,6 @@ pub(super) fn next_piece_size(requested_bytes: u32, received_bytes: usize, took:
         took if was_full && took < PIECE_TIME_MAX / 4 => (requested_bytes * 2).min(PIECE_BYTES_MAX),
         _ => requested_bytes,
     }
-}
-
-/// Returns the streams to fetch from node `id`, with this node's position in each.
-fn positions_to_fetch(id: NodeId, me: NodeId, cluster: &Cluster, recorder: &Recorder, peers: &Peers) -> Positions {
-    let recording: BTreeMap<String, (Epoch, NodeId)> = cluster.read(|machine| {
-        let owned = machine.ownerships().filter_map(|(segment, owned)| Some((segment.to_owned(), (owned.epoch, owned.owner?))));
-        owned.collect()
-    });
-    let others: Vec<NodeId> = cluster.read(|machine| machine.nodes().keys().copied().filter(|other| *other != me).collect());
-    let others = others.into_iter().filter_map(|other| Some((other, positions_from_wire(&peers.state(other)?.history)))).collect();
-    let own_positions = recorder.positions();
-    let streams = choose_sources(&own_positions, me, &others, &recording).remove(&id).unwrap_or_default();
-    let with_own_position = |stream: StreamId| {
-        let next = own_positions.get(&stream).copied().unwrap_or(0);
-        (stream, next)
-    };
-    streams.into_iter().map(with_own_position).collect()
 }
 
 /// Converts stream positions to their wire format.

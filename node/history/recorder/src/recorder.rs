@@ -89,6 +89,17 @@ impl Recorder {
         self.open_head().map(|head| head.expected().clone()).unwrap_or_default()
     }
 
+    /// Returns this node's position in each of these streams. It is 0 in an unknown stream.
+    #[must_use]
+    pub fn positions_in(&self, streams: impl IntoIterator<Item = StreamId>) -> Positions {
+        let head = self.open_head();
+        let with_position = |stream: StreamId| {
+            let next = head.as_ref().and_then(|head| head.expected().get(&stream).copied());
+            (stream, next.unwrap_or(0))
+        };
+        streams.into_iter().map(with_position).collect()
+    }
+
     /// Returns the head once the journal is replayed. The replay holds the lock while it reads a disk that may hang.
     fn open_head(&self) -> Option<RwLockReadGuard<'_, Head>> {
         self.is_open.load(Ordering::Relaxed).then(|| self.head.read())
