@@ -9,7 +9,7 @@
 //! ```
 
 use super::history_sync::PEER_READS;
-use super::history_sync::{PIECE_BYTES_MIN, next_piece_size};
+use super::piece_size::PieceSize;
 use labkeeper_history::exchange::{DayDigest, StoredFile, day_digests, differing_files};
 use labkeeper_history::files::{FileName, Tier, day_of};
 use labkeeper_host::clock;
@@ -103,17 +103,18 @@ async fn fetch(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, file: v1
     let day = file.day;
     let size = usize::try_from(file.bytes).unwrap_or(usize::MAX);
     let mut bytes = Vec::new();
-    let mut piece_bytes = PIECE_BYTES_MIN;
+    let mut piece_size = PieceSize::default();
     let name = v1::HistoryFile { epochs: vec![], firsts: vec![], nexts: vec![], ..file };
     while bytes.len() < size {
-        let request = v1::PullHistoryFileRequest { file: Some(name.clone()), at: bytes.len() as u64, bytes_max: piece_bytes };
+        let request = v1::PullHistoryFileRequest { file: Some(name.clone()), at: bytes.len() as u64, bytes_max: piece_size.bytes };
+        piece_size.measure_if_due(&mut client).await;
         let sent_at = Instant::now();
         let piece = timeout(REQUEST_TIMEOUT, client.pull_history_file(request)).await.map_err(error_message)?.map_err(error_message)?;
         // The file has been merged into another one, which the next comparison will list.
         let Some(piece) = piece.into_inner().data.filter(|piece| !piece.is_empty()) else {
             return Ok(Err("the file does not exist on that node any more".to_owned()));
         };
-        piece_bytes = next_piece_size(piece_bytes, piece.len(), sent_at.elapsed());
+        piece_size.adapt(piece.len(), sent_at.elapsed());
         bytes.extend_from_slice(&piece);
         sleep(PIECE_PAUSE).await;
     }

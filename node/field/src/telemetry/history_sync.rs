@@ -7,6 +7,7 @@
 //! Only one piece per node is in flight, and its size adapts to the speed of the link. A node that catches up on days of history therefore
 //! does not delay Raft heartbeats.
 
+use super::piece_size::PieceSize;
 use crate::peers::Peers;
 use labkeeper_history::StreamId;
 use labkeeper_history::sources::{Positions, PullOrder, choose_sources};
@@ -32,13 +33,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of one request. It covers the long poll, plus four times the transfer time of a piece over the slowest link.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
-/// The initial and minimum piece size. It takes 65 ms at 1 Mbit/s.
-pub(super) const PIECE_BYTES_MIN: u32 = 8 * 1024;
-/// The maximum piece size. With the pause of 50 ms between the pieces of a file, that is 20 MB/s.
-const PIECE_BYTES_MAX: u32 = 1024 * 1024;
-/// If a piece takes longer than this, the size is halved. If it takes less than a quarter of this, the size may double. Heartbeats are sent
-/// every 60 ms, and 200 ms without one triggers an election.
-const PIECE_TIME_MAX: Duration = Duration::from_millis(60);
 
 /// The streams to fetch from one node.
 type Streams = BTreeSet<StreamId>;
@@ -68,7 +62,7 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>, peers: A
 }
 
 async fn follow(id: NodeId, cluster: Cluster, recorder: Arc<Recorder>, mut wanted: watch::Receiver<Streams>) {
-    let mut piece_bytes = PIECE_BYTES_MIN;
+    let mut size = PieceSize::default();
     let mut part: Option<PartialRecord> = None;
     let mut rotation = PullOrder::default();
     loop {
@@ -82,17 +76,17 @@ async fn follow(id: NodeId, cluster: Cluster, recorder: Arc<Recorder>, mut wante
             }
             continue;
         };
+        size.measure_if_due(&mut client).await;
         let sent_at = Instant::now();
         let skip_bytes = part.as_ref().map_or(0, |part| u32::try_from(part.bytes.len()).unwrap_or(u32::MAX));
-        let request = v1::PullHistoryRequest { from, bytes_max: piece_bytes, skip_bytes };
+        let request = v1::PullHistoryRequest { from, bytes_max: size.bytes, skip_bytes };
         let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, client.pull_history(request)).await else {
-            (piece_bytes, part) = (PIECE_BYTES_MIN, None);
+            (size, part) = (PieceSize::default(), None);
             sleep(CHECK_INTERVAL).await;
             continue;
         };
         let v1::PullHistoryResponse { records, waited_ms, part_of, left_bytes } = response.into_inner();
-        piece_bytes =
-            next_piece_size(piece_bytes, records.len(), sent_at.elapsed().saturating_sub(Duration::from_millis(waited_ms.into())));
+        size.adapt(records.len(), sent_at.elapsed().saturating_sub(Duration::from_millis(waited_ms.into())));
         let records = match part_of {
             None => {
                 part = None;
@@ -118,16 +112,6 @@ async fn follow(id: NodeId, cluster: Cluster, recorder: Arc<Recorder>, mut wante
 struct PartialRecord {
     position: v1::HistoryPosition,
     bytes: Vec<u8>,
-}
-
-/// Returns the size of the next piece, based on the size and transfer time of the last one.
-pub(super) fn next_piece_size(requested_bytes: u32, received_bytes: usize, took: Duration) -> u32 {
-    let was_full = received_bytes >= requested_bytes as usize / 2;
-    match took {
-        took if took > PIECE_TIME_MAX => (requested_bytes / 2).max(PIECE_BYTES_MIN),
-        took if was_full && took < PIECE_TIME_MAX / 4 => (requested_bytes * 2).min(PIECE_BYTES_MAX),
-        _ => requested_bytes,
-    }
 }
 
 /// Converts stream positions to their wire format.
@@ -179,26 +163,4 @@ fn read_piece(recorder: &Recorder, request: &v1::PullHistoryRequest) -> io::Resu
         }
     }
     Ok(v1::PullHistoryResponse { records: piece.into(), ..Default::default() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn piece_size_adapts_to_the_link_speed() {
-        let mut bytes = PIECE_BYTES_MIN;
-        // 1 Gbit/s, then 10 Mbit/s.
-        for (bytes_per_ms, expected) in [(125_000, PIECE_BYTES_MAX), (1_250, 65_536)] {
-            for _ in 0..20 {
-                bytes = next_piece_size(bytes, bytes as usize, Duration::from_millis(u64::from(bytes) / bytes_per_ms));
-            }
-            assert!(bytes <= expected && bytes >= expected / 2, "{bytes} at {bytes_per_ms} bytes/ms");
-        }
-        assert_eq!(
-            next_piece_size(PIECE_BYTES_MIN, 100, Duration::ZERO),
-            PIECE_BYTES_MIN,
-            "a piece that was not full does not increase the size"
-        );
-    }
 }

@@ -25,6 +25,7 @@ pub mod history_sync;
 pub mod inputs;
 pub mod latest;
 pub mod monitor;
+mod piece_size;
 pub mod raw_readings;
 pub(crate) mod readers;
 pub mod readings;
