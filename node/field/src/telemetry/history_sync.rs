@@ -1,7 +1,7 @@
 //! Replicates the other nodes' recorded history, so that every node has all of it and the loss of a node loses no data.
 //!
 //! ```text
-//!   find the nodes with missing records ─► request a piece ─► store it ─► request again from the new position
+//!   find the nodes with missing records ─► request a piece ─► queue it ─► request again from the new position
 //! ```
 //!
 //! Only one piece per node is in flight, and its size adapts to the speed of the link. A node that catches up on days of history therefore
@@ -15,7 +15,7 @@ use labkeeper_host::ThreadLimit;
 use labkeeper_model::{Epoch, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
-use labkeeper_recorder::Recorder;
+use labkeeper_recorder::{PullWindow, Recorder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -64,10 +64,11 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>, peers: A
 async fn follow(id: NodeId, cluster: Cluster, recorder: Arc<Recorder>, mut wanted: watch::Receiver<Streams>) {
     let mut size = PieceSize::default();
     let mut part: Option<PartialRecord> = None;
+    let mut window = PullWindow::default();
     let mut rotation = PullOrder::default();
     loop {
         let streams = wanted.borrow_and_update().clone();
-        let next_positions = || positions_to_wire(rotation.order(recorder.positions_in(streams)));
+        let next_positions = || positions_to_wire(rotation.order(window.advance(recorder.positions_in(streams))));
         let from = part.as_ref().map_or_else(next_positions, |part| vec![part.position.clone()]);
         let grpc = cluster.read(|machine| machine.nodes().get(&id).map(|node| node.grpc.clone()));
         let Some(mut client) = grpc.filter(|_| !from.is_empty()).and_then(|grpc| cluster.peer(&grpc).ok()) else {
@@ -102,7 +103,7 @@ async fn follow(id: NodeId, cluster: Cluster, recorder: Arc<Recorder>, mut wante
                 bytes
             }
         };
-        if !records.is_empty() && !recorder.store_records(records.into()).await {
+        if !window.push(&recorder, records.into()).await {
             sleep(CHECK_INTERVAL).await;
         }
     }

@@ -131,6 +131,15 @@ impl Record {
         to[start + 4..start + HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     }
 
+    /// Returns the stream and the number of the record at the start of `bytes`, and the bytes after it. Does not check the record's body.
+    #[must_use]
+    pub fn peek(bytes: &[u8]) -> Option<(StreamId, u64, &[u8])> {
+        let (&[l0, l1, l2, l3, ..], rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
+        let (message, rest) = rest.split_at_checked(usize::try_from(u32::from_le_bytes([l0, l1, l2, l3])).ok()?)?;
+        let record = v1::HistoryRecord::decode(message).ok()?;
+        Some((StreamId { segment: record.segment, epoch: Epoch(record.epoch) }, record.number, rest))
+    }
+
     /// Decodes the record at the start of `bytes`. Returns it with its encoded length.
     ///
     /// # Errors

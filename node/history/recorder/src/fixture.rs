@@ -69,11 +69,7 @@ impl TestNode {
 
     /// Passes another node's records to the recorder and writes them.
     pub(crate) async fn replicate(&mut self, records: Bytes) -> bool {
-        let recorder = self.recorder.clone();
-        let stored = tokio::spawn(async move { recorder.store_records(records).await });
-        while self.recorder.arrivals.lock().is_empty() {
-            tokio::task::yield_now().await;
-        }
+        let stored = self.recorder.queue_records(records);
         self.round(10);
         stored.await.expect("a reply")
     }

@@ -124,16 +124,16 @@ impl Recorder {
         head.available_positions().map(|(stream, next)| (stream.clone(), next)).collect()
     }
 
-    /// Stores encoded records from another node. Returns once they are on disk. Returns `false` if earlier records are missing or the write
-    /// fails. The caller must then pull again from this node's positions.
-    pub async fn store_records(&self, records: Bytes) -> bool {
+    /// Queues encoded records from another node. The receiver gets `true` once they are on disk, and `false` if earlier records are missing
+    /// or the write fails.
+    pub(crate) fn queue_records(&self, records: Bytes) -> oneshot::Receiver<bool> {
         let is_urgent = records.len() >= URGENT_BYTES;
         let (reply, receiver) = oneshot::channel();
         self.arrivals.lock().push(ReplicatedRecords { records, reply });
         if is_urgent {
             self.urgent.notify_one();
         }
-        receiver.await.unwrap_or(false)
+        receiver
     }
 
     /// Returns the encoded records of a stream from number `from` on, as many as fit into `bytes_max`.
