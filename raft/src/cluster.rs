@@ -26,7 +26,7 @@ use crate::store::snapshots::Snapshots;
 use crate::types::Raft;
 use labkeeper_keys::{Keyring, Route};
 use labkeeper_machine::{Effect, Machine};
-use labkeeper_model::{ErrorCode, LogIndex, NodeId};
+use labkeeper_model::{CommandId, ErrorCode, LogIndex, NodeId};
 use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
 use labkeeper_proto::v1::raft_service_server::RaftServiceServer;
 use openraft_rt::WatchReceiver as _;
@@ -226,6 +226,11 @@ impl Cluster {
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<LogIndex> {
         self.shared.replica.applied()
+    }
+
+    /// Checks the state at once and after each change of a tag command, until `is_done` returns true or `until` has passed.
+    pub async fn wait_for_command(&self, id: CommandId, until: tokio::time::Instant, mut is_done: impl FnMut(&Machine) -> bool) {
+        self.shared.replica.command_signals.wait(id, until, || self.read(&mut is_done)).await;
     }
 
     /// Returns a rate-limited change signal, for loops that read the whole state.

@@ -28,6 +28,7 @@ mod audit_transfer;
 pub mod backup;
 mod cluster;
 pub mod codec;
+mod command_signals;
 mod compare;
 pub mod error;
 mod fault;

@@ -7,6 +7,7 @@
 //! The state is held in memory only. At startup it is loaded from the snapshot, and openraft replays the log from there.
 
 use crate::codec::{CodecError, command, snapshot, uploads};
+use crate::command_signals::CommandSignals;
 use crate::fault::Faults;
 use crate::rollback_check::DurableIndexes;
 use crate::run_blocking::{LARGE_COMMAND_BYTES, run_blocking, run_low_priority};
@@ -54,6 +55,7 @@ pub struct Replica {
     nodes: Arc<RwLock<BTreeMap<NodeId, String>>>,
     applied: Arc<watch::Sender<LogIndex>>,
     effects: broadcast::Sender<(LogIndex, Effect)>,
+    pub(crate) command_signals: Arc<CommandSignals>,
     faults: Faults,
     hash_history: Arc<Mutex<HashHistory>>,
     hourly_hash: Arc<HourlyStateHash>,
@@ -96,6 +98,7 @@ impl Default for Replica {
             nodes: Arc::default(),
             applied: Arc::new(watch::channel(0).0),
             effects: broadcast::channel(EFFECT_QUEUE_MAX).0,
+            command_signals: Arc::default(),
             faults: Faults::default(),
             hash_history: Arc::default(),
             hourly_hash: Arc::default(),
@@ -211,6 +214,7 @@ impl Replica {
         self.cache_node_addresses(&machine);
         self.machine.change(|current| *current = machine);
         self.applied.send_replace(index);
+        self.command_signals.notify_all();
         // Any part of the state may have changed. These effects make listeners read all of it again.
         let _ = self.effects.send((index, Effect::SiteChanged));
         let _ = self.effects.send((index, Effect::NodesChanged));
@@ -297,6 +301,9 @@ impl Replica {
                     && let Some(session) = machine.session(node).filter(|session| session.alive)
                 {
                     self.durable_indexes.lock().record_renewal(node, session, index);
+                }
+                if let Effect::CommandChanged { id } = effect {
+                    self.command_signals.notify(id);
                 }
                 // Sending fails only if there are no listeners, which is not an error.
                 let _ = self.effects.send((index, effect));

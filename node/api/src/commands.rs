@@ -9,11 +9,11 @@ use labkeeper_host::clock;
 use labkeeper_machine::log_command::LogCommand;
 use labkeeper_machine::reply::Reply;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_machine::{Operation, RequestOrigin};
+use labkeeper_machine::{Machine, Operation, RequestOrigin};
 use labkeeper_model::{ErrorCode, WaitLevel};
 use labkeeper_proto::v1;
 use std::sync::Arc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 /// Maximum commands per list.
 const LIST_MAX: usize = 1_000;
@@ -141,17 +141,21 @@ impl Commands {
 
     /// Waits until the command reaches the wait level or `until` passes. Returns the command's latest state.
     async fn wait_for(&self, record: Arc<TagCommand>, wait: WaitLevel, until: Instant) -> Arc<TagCommand> {
+        if wait.is_reached_by(record.state()) {
+            return record;
+        }
         let id = record.id;
         let mut latest = record;
-        let mut applied = self.cluster.applied();
-        while !wait.is_reached_by(latest.state()) {
-            if !matches!(timeout_at(until, applied.changed()).await, Ok(Ok(()))) {
-                break;
+        let is_done = |machine: &Machine| {
+            // This node's replica may be behind the leader's reply, or ahead of it.
+            if let Some(stored) = machine.command(&id).cloned()
+                && (stored.log_index, stored.steps.len()) >= (latest.log_index, latest.steps.len())
+            {
+                latest = stored;
             }
-            if let Some(record) = self.cluster.read(|machine| machine.command(&id).cloned()) {
-                latest = record;
-            }
-        }
+            wait.is_reached_by(latest.state())
+        };
+        self.cluster.wait_for_command(id, until, is_done).await;
         latest
     }
 
