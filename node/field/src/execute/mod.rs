@@ -3,6 +3,7 @@
 
 mod action_call;
 pub mod action_runner;
+mod pending_reports;
 pub mod policy_ramp;
 pub mod ramp_runner;
 pub mod reporter;

@@ -10,18 +10,18 @@ use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
 use tokio::sync::{Mutex, mpsc};
 
-/// The capacity of the queue. It holds four reports for each of 1,000 commands in flight. A full queue blocks only the jobs.
+/// The capacity of the queue. It holds four groups for each of 1,000 commands in flight. A full queue blocks only the jobs.
 const QUEUE_MAX: usize = 4_000;
-/// The maximum number of reports in one entry. At 100 bytes each that is about 25 kB, well below the size limit of an entry.
-const BATCH_MAX: usize = 256;
+/// The maximum number of groups in one proposal. A verified setpoint's group takes about 110 bytes, so they fit into an entry of 16 KiB.
+const BATCH_MAX: usize = 128;
 
 /// The queue of command reports. It survives a restart of the reporter. Reports that the reporter had already dequeued are sent again by
 /// later jobs.
 #[derive(Clone)]
 pub struct CommandReportQueue {
-    /// The sending end, used by the jobs.
-    pub sender: mpsc::Sender<CommandReport>,
-    queue: Arc<Mutex<mpsc::Receiver<CommandReport>>>,
+    /// The sending end, used by the jobs. The reports of one group are committed together.
+    pub sender: mpsc::Sender<Vec<CommandReport>>,
+    queue: Arc<Mutex<mpsc::Receiver<Vec<CommandReport>>>>,
 }
 
 impl Default for CommandReportQueue {
@@ -41,7 +41,7 @@ pub async fn run(cluster: Cluster, me: NodeId, reports: CommandReportQueue, ctx:
     let deliver_all = async {
         let mut batch = Vec::new();
         while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
-            let reports = std::mem::take(&mut batch);
+            let reports = batch.drain(..).flatten().collect();
             deliver(&cluster, LogCommand::ReportCommands { node: me, reports }).await;
         }
     };

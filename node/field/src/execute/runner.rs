@@ -7,6 +7,7 @@
 //!
 //! The bus applies the write guard. A command adds its deadline and [`Runner::write_condition`].
 
+use super::pending_reports::{PendingReports, may_delay};
 use crate::segment::Segment;
 use labkeeper_drivers::bus::BusHandle;
 use labkeeper_drivers::capabilities;
@@ -19,6 +20,7 @@ use labkeeper_model::site::OnLeaseLoss;
 use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
 use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job::{Event, Next, SetpointJob, Timed, current_value};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -63,18 +65,22 @@ impl Runner {
         }
         let now = self.now_for(&mut job);
         let mut next = job.start(now);
+        let mut pending = PendingReports::new(&self.segment.context.reports);
+        let mut delays_reports = false;
         loop {
             for report in job.take_reports() {
-                if !self.report(report).await {
-                    return;
-                }
+                self.log_report(&report);
+                pending.push(report);
+            }
+            if !delays_reports && !pending.flush().await {
+                return;
             }
             let event = match next {
-                Next::End => return,
-                _ if !self.should_continue() => return,
+                Next::End => break,
+                _ if !self.should_continue() => break,
                 Next::Read(pause) => {
                     sleep_unless_zero(pause).await;
-                    let (motion, reading) = self.read_evidence(readback.as_ref()).await;
+                    let (motion, reading) = pending.delay_during(pin!(self.read_evidence(readback.as_ref()))).await;
                     let now = self.now_for(&mut job);
                     job.handle_motion(self.interruption(job.wanted(), &motion).unwrap_or(motion), now);
                     Event::Read(reading)
@@ -84,9 +90,13 @@ impl Runner {
                     self.send(job.wanted().clone(), Some(self.current_record().deadline), |_, _| true).await.unwrap_or_else(unconfirmed)
                 }
             };
+            // A confirmed write is followed at once by its first readback, or by the end of the job.
+            delays_reports = matches!(event, Event::Written(_))
+                && self.segment.context.cluster.read(|machine| may_delay(machine.site(), &self.record.tag));
             let now = self.now_for(&mut job);
             next = job.handle(event, now);
         }
+        pending.flush().await;
     }
 
     /// Returns the site time, and moves the job's timers if that time has been corrected. One read of the state covers both, because a
@@ -107,8 +117,12 @@ impl Runner {
 
     /// Queues a report. Returns `false` if the queue is closed because the node is stopping.
     pub(crate) async fn report(&self, report: CommandReport) -> bool {
+        self.log_report(&report);
+        self.segment.context.reports.send(vec![report]).await.is_ok()
+    }
+
+    fn log_report(&self, report: &CommandReport) {
         tracing::debug!(command = %report.id, tag = %self.record.tag, state = %report.state, "command");
-        self.segment.context.reports.send(report).await.is_ok()
     }
 
     /// Reads a tag of the command's device.

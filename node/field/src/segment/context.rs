@@ -51,7 +51,7 @@ pub struct OwnerContext {
     /// The number of readings since the node started.
     pub readings_taken: Arc<AtomicU64>,
     /// The queue for command reports.
-    pub reports: mpsc::Sender<CommandReport>,
+    pub reports: mpsc::Sender<Vec<CommandReport>>,
     /// The running buses.
     pub bus_registry: Arc<BusRegistry>,
 }
