@@ -65,11 +65,13 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         release_due_at: BTreeMap::new(),
         confirmation_started_at: None,
         retries: quarantine::Retries::default(),
+        must_check_buses: true,
     };
     manager.stop_orphaned_segments().await?;
     let mut state_watch = manager.context.cluster.state_watch();
     let mut session = manager.context.lease_handle.session();
     let mut tree = ctx.system().changes();
+    let mut next_bus_check = Instant::now();
     ctx.ready();
     loop {
         ctx.progress();
@@ -80,18 +82,22 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         manager.stop_read_only(&wanted).await?;
         manager.reconcile(held).await?;
         manager.start_read_only(wanted).await;
-        manager.retry_quarantined().await;
-        manager.report_quarantines();
-        let next_check = manager.release_due_at.values().copied().fold(Instant::now() + CHECK_INTERVAL, Instant::min);
+        if std::mem::take(&mut manager.must_check_buses) {
+            manager.retry_quarantined().await;
+            manager.report_quarantines();
+            next_bus_check = Instant::now() + CHECK_INTERVAL;
+        }
+        let next_check = manager.release_due_at.values().copied().fold(next_bus_check, Instant::min);
         tokio::select! {
             biased;
             () = ctx.cancelled() => break,
             changed = session.changed() => if changed.is_err() { break },
             ended = manager.progress() => ended?,
-            changed = state_watch.changed() => if changed.is_err() { break },
             changed = tree.changed() => if changed.is_err() { break },
             () = sleep_until(next_check) => {}
+            changed = state_watch.changed() => if changed.is_err() { break } else { continue },
         }
+        manager.must_check_buses = true;
     }
     manager.stop_read_only(&BTreeMap::new()).await?;
     manager.stop_in_order().await?;
@@ -113,6 +119,8 @@ struct SegmentManager {
     confirmation_started_at: Option<Instant>,
     /// The quarantined buses that are being retried.
     retries: quarantine::Retries,
+    /// Whether the buses must be compared with the supervision tree. That copies the tree, so an ordinary log entry does not cause it.
+    must_check_buses: bool,
 }
 
 impl SegmentManager {
@@ -148,6 +156,7 @@ impl SegmentManager {
             .collect();
         let was_released = |segment: &str, epoch: Epoch| self.release_due_at.contains_key(&(segment.to_owned(), epoch));
         let steps = assignment::steps(&assignments, &epochs, was_released);
+        self.must_check_buses |= !steps.is_empty();
         for step in steps {
             match step {
                 Step::Disconnect { segment, .. } => {
@@ -177,13 +186,16 @@ impl SegmentManager {
         for (name, running) in &mut self.controlled {
             if running.apply_config(site) {
                 register_buses(&self.context, name, running.segment.factories());
+                self.must_check_buses = true;
             }
             setpoint_history::record(&running.segment);
         }
         let closing: Vec<_> = self.controlled.values().flat_map(RunningSegment::closing_buses).cloned().collect();
-        let tree = self.system.tree().into_iter().map(|child| child.path).collect();
-        for running in self.controlled.values_mut() {
-            running.start_buses(&tree, &closing).await;
+        if self.must_check_buses {
+            let tree = self.system.tree().into_iter().map(|child| child.path).collect();
+            for running in self.controlled.values_mut() {
+                running.start_buses(&tree, &closing).await;
+            }
         }
         closing.is_empty()
     }
