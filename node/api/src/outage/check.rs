@@ -26,7 +26,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// Checks suspended work whenever this node is the leader. Returns when the log is closed.
 pub async fn check_forever(tags: &Tags) {
-    let mut applied = tags.cluster.applied();
+    let mut state_watch = tags.cluster.state_watch();
     let mut running = BTreeSet::new();
     let mut checks = FuturesUnordered::new();
     loop {
@@ -43,7 +43,7 @@ pub async fn check_forever(tags: &Tags) {
         }
         tokio::select! {
             Some(finished) = checks.next() => { running.remove(&finished); }
-            changed = applied.changed() => if changed.is_err() { return },
+            changed = state_watch.changed() => if changed.is_err() { return },
         }
     }
 }
