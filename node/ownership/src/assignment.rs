@@ -18,7 +18,7 @@
 use crate::takeover::Takeover;
 use labkeeper_machine::{CommandKind, Machine, TagCommand};
 use labkeeper_model::site::Verify;
-use labkeeper_model::{CommandState, Epoch, LogIndex, NodeId, SessionId};
+use labkeeper_model::{CommandId, CommandState, Epoch, LogIndex, NodeId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -103,17 +103,18 @@ pub fn steps(
 /// different tags do not wait for each other, and nothing waits for a ramp that has started. A stop waits for nothing.
 #[must_use]
 pub fn commands(machine: &Machine, segment: &str, takeover: &Takeover) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
-    commands_from(machine, segment, takeover, &mut 0)
+    commands_from(machine, segment, takeover, &mut 0, |_| false)
 }
 
 /// Like [`commands`], but may skip the commands that earlier calls with this `cursor` have returned. A new setpoint then costs the same
-/// however many others are open. A cursor of 0 skips nothing.
+/// however many others are open. A cursor of 0 skips nothing. A command that `has_job` is left out, but others still wait for it.
 #[must_use]
 pub fn commands_from(
     machine: &Machine,
     segment: &str,
     takeover: &Takeover,
     cursor: &mut LogIndex,
+    has_job: impl Fn(&CommandId) -> bool,
 ) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
     // An action depends on all earlier commands.
     let has_action = machine.outstanding_from(segment, *cursor).any(|record| record.kind == CommandKind::Action);
@@ -127,7 +128,7 @@ pub fn commands_from(
             continue;
         }
         let blocked = if is_action { &with_command } else { &with_action };
-        if is_stop || !blocked.contains(device) {
+        if (is_stop || !blocked.contains(device)) && !has_job(&record.id) {
             ready.extend(with_verification(machine, record));
         }
         if has_action && is_in_progress(machine, record) {

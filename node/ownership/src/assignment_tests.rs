@@ -183,10 +183,15 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
     };
     assert_eq!(executable(&machine, &takeover), [0; 0], "the chiller was not read");
     let mut cursor = 0;
-    assert!(commands_from(&machine, "cryo", &takeover, &mut cursor).is_empty());
+    assert!(commands_from(&machine, "cryo", &takeover, &mut cursor, |_| false).is_empty());
     takeover.handle_read(&name("chiller"), vec![], Timestamp::default());
     assert_eq!(executable(&machine, &takeover), [1, 3]);
-    assert_eq!([(); 2].map(|()| commands_from(&machine, "cryo", &takeover, &mut cursor).len()), [2, 0], "a cursor returns each once");
+    assert_eq!(
+        [(); 2].map(|()| commands_from(&machine, "cryo", &takeover, &mut cursor, |_| false).len()),
+        [2, 0],
+        "a cursor returns each once"
+    );
+    assert_eq!(commands_from(&machine, "cryo", &takeover, &mut 0, |id| id.0[0] == 1).len(), 1, "a command with a job is left out");
 
     let owner = machine.ownership("cryo").owner.expect("an owner");
     open_session(&mut machine, owner);

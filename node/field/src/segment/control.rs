@@ -321,12 +321,10 @@ impl Control {
             if !Arc::ptr_eq(machine.site(), &segment.site) {
                 return vec![];
             }
-            assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor)
+            let has_job = |id: &CommandId| self.started.get(id).is_some_and(|running| running.is_some() || !self.interrupted.contains(id));
+            assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor, has_job)
         });
         for (record, verification) in executable {
-            if self.started.get(&record.id).is_some_and(|running| running.is_some() || !self.interrupted.contains(&record.id)) {
-                continue;
-            }
             let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record)) else { continue };
             let is_inherited = self.interrupted.remove(&record.id) || record.log_index <= self.inherited_until;
             let Some(execution) = Execution::for_command(&segment, &record, verification, is_inherited) else {
