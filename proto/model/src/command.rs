@@ -18,19 +18,15 @@ impl CommandId {
     /// Parses the usual form `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx` (hyphens optional, any case).
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let digits: Vec<u8> = text.bytes().filter(|b| *b != b'-').collect();
-        if digits.len() != 32 || text.len() > 36 {
+        if text.len() > 36 {
             return None;
         }
-        let mut bytes = [0u8; 16];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
-            let pair = std::str::from_utf8(pair).ok()?;
-            if pair.starts_with('+') {
-                return None;
-            }
-            *byte = u8::from_str_radix(pair, 16).ok()?;
+        let mut digits = text.chars().filter(|character| *character != '-');
+        let mut number = 0_u128;
+        for _ in 0..32 {
+            number = (number << 4) | u128::from(digits.next()?.to_digit(16)?);
         }
-        Some(Self(bytes))
+        digits.next().is_none().then_some(Self(number.to_be_bytes()))
     }
 }
 

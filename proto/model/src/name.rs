@@ -56,6 +56,10 @@ impl Name {
     /// # Errors
     /// Returns [`NameError`] if the text is empty, is too long or contains an invalid character.
     pub fn new(text: &str) -> Result<Self, NameError> {
+        Self::validate(text).map(|()| Self(text.into()))
+    }
+
+    fn validate(text: &str) -> Result<(), NameError> {
         if text.is_empty() {
             return Err(NameError::Empty);
         }
@@ -65,7 +69,7 @@ impl Name {
         let allowed = |at: usize, c: char| c.is_ascii_alphanumeric() || (at > 0 && matches!(c, '_' | '-' | '.'));
         match text.char_indices().find(|(at, c)| !allowed(*at, *c)) {
             Some((at, character)) => Err(NameError::BadCharacter { character, at }),
-            None => Ok(Self(text.into())),
+            None => Ok(()),
         }
     }
 
@@ -116,13 +120,10 @@ impl TagPath {
     /// # Errors
     /// Returns [`NameError`] unless the text is three valid names separated by slashes.
     pub fn parse(text: &str) -> Result<Self, NameError> {
-        let parts: Vec<&str> = text.split('/').collect();
-        if parts.len() != 3 {
+        if text.split('/').count() != 3 {
             return Err(NameError::NotAPath);
         }
-        for part in parts {
-            Name::new(part)?;
-        }
+        text.split('/').try_for_each(Name::validate)?;
         Ok(Self(text.into()))
     }
 
