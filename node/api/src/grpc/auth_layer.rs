@@ -11,6 +11,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use labkeeper_keys::{ActiveRequest, Transport};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::Call;
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::runtime::Handle;
@@ -107,10 +108,19 @@ where
     }
 }
 
-/// Returns the site's time as an HTTP date.
+/// Returns the site's time as an HTTP date. Each thread formats it once a second.
 fn site_date() -> Option<HeaderValue> {
-    let now = jiff::Timestamp::from_millisecond(labkeeper_host::clock::now().as_millis()).ok()?;
-    now.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string().parse().ok()
+    thread_local! {
+        static LATEST: RefCell<Option<(i64, HeaderValue)>> = const { RefCell::new(None) };
+    }
+    let second = labkeeper_host::clock::now().as_millis().div_euclid(1_000);
+    LATEST.with_borrow_mut(|latest| {
+        if latest.as_ref().is_none_or(|(formatted, _)| *formatted != second) {
+            let now = jiff::Timestamp::from_second(second).ok()?;
+            *latest = Some((second, now.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string().parse().ok()?));
+        }
+        latest.as_ref().map(|(_, date)| date.clone())
+    })
 }
 
 fn limit_body(body: Body, bytes_max: usize) -> Body {
