@@ -58,8 +58,13 @@ impl Cluster {
     /// # Errors
     /// Returns [`ProposeError`]. A command that may have been proposed is never retried.
     pub async fn propose(&self, command: LogCommand, deadline: Instant) -> Result<ProposalOutcome, ProposeError> {
+        self.propose_borrowed(&command, deadline).await
+    }
+
+    /// Like [`Cluster::propose`], for a caller that keeps the command for a retry.
+    pub(crate) async fn propose_borrowed(&self, command: &LogCommand, deadline: Instant) -> Result<ProposalOutcome, ProposeError> {
         let is_from_client = matches!(command, LogCommand::Request(_));
-        let command = command::encode(&command);
+        let command = command::encode(command);
         if command.len() > COMMAND_BYTES_MAX {
             return Err(ProposeError::TooLarge { bytes: command.len(), bytes_max: COMMAND_BYTES_MAX });
         }

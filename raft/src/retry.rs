@@ -30,7 +30,7 @@ impl Cluster {
         loop {
             let mut changes = self.status_changes();
             let attempt_deadline = deadline.unwrap_or_else(|| Instant::now() + ATTEMPT_TIMEOUT);
-            match self.propose(command.clone(), attempt_deadline).await {
+            match self.propose_borrowed(&command, attempt_deadline).await {
                 Err(error) if deadline.is_none_or(|deadline| Instant::now() + RETRY_DELAY < deadline) && should_retry(&error) => {
                     let _ = timeout(RETRY_DELAY, changes.changed()).await;
                 }
