@@ -82,6 +82,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // prost does not derive these traits for a message with a list of messages, but the released types implement them.
         .message_attribute(".labkeeper.v1.ProposeRequest", "#[derive(Eq, Hash)]")
         .message_attribute(".labkeeper.v1.ProposeResponse", "#[derive(Eq, Hash)]")
+        .codec_path("crate::codec::SmallBufferCodec")
         .btree_map(".")
         .compile_fds(descriptors)?;
     pbjson_build::Builder::new().register_descriptors(&encoded)?.btree_map(["."]).exclude(binary).build(&[".labkeeper.v1"])?;

@@ -6,6 +6,7 @@
 #![warn(missing_docs)]
 
 mod call;
+mod codec;
 pub mod convert;
 
 pub use call::Call;
