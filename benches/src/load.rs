@@ -1,7 +1,7 @@
 //! A closed-loop load generator. For a fixed time, each client sends its next request as soon as the previous one has a response.
 
 use crate::etcd::{KvClient, PutRequest, RangeRequest};
-use crate::labkeeper::COMMITTED_ONLY;
+use crate::labkeeper::{COMMITTED_ONLY, CONTROLLED};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
@@ -22,6 +22,8 @@ pub(crate) const TAGS: u64 = 1_000;
 pub(crate) enum Client {
     /// Sends setpoints to the named device.
     Labkeeper(CommandServiceClient<labkeeper_tests::harness::client::Channel>, &'static str),
+    /// Sends setpoints to [`CONTROLLED`], and waits until each is verified.
+    LabkeeperVerified(CommandServiceClient<labkeeper_tests::harness::client::Channel>),
     /// Puts the same bytes, with the tag names as keys.
     Etcd(KvClient<Channel>),
     /// Makes linearizable reads of the tags of [`COMMITTED_ONLY`].
@@ -37,6 +39,11 @@ impl Client {
             Self::Labkeeper(client, device) => {
                 let command = client.set_setpoint(request(device, n)).await?.into_inner().command.unwrap_or_default();
                 anyhow::ensure!(command.revision > 0, "rejected: {command:?}");
+            }
+            Self::LabkeeperVerified(client) => {
+                let request = v1::SetSetpointRequest { wait: v1::WaitLevel::Verified.into(), ..request(CONTROLLED, n) };
+                let command = client.set_setpoint(request).await?.into_inner().command.unwrap_or_default();
+                anyhow::ensure!(command.state() == v1::CommandState::Verified, "not verified: {command:?}");
             }
             Self::Etcd(client) => {
                 let request = request(COMMITTED_ONLY, n);
@@ -94,12 +101,14 @@ pub(crate) fn connections(clients: usize) -> usize {
 /// Runs `clients` clients for `duration`, assigned round-robin to the given connections.
 ///
 /// # Errors
-/// Fails if a client's task panics.
+/// Fails if there are more clients than tags, or if a client's task panics.
 pub(crate) async fn run(connections: &[Client], clients: usize, duration: Duration) -> anyhow::Result<LoadResult> {
+    anyhow::ensure!(clients as u64 <= TAGS, "each client needs its own tag: use at most {TAGS} clients");
     let from = Instant::now() + WARM_UP;
     let until = from + duration;
-    let tasks: Vec<_> =
-        (0..clients).map(|n| tokio::spawn(run_client(connections[n % connections.len()].clone(), n as u64, from, until))).collect();
+    let tasks: Vec<_> = (0..clients)
+        .map(|n| tokio::spawn(run_client(connections[n % connections.len()].clone(), request_numbers(n, clients), from, until)))
+        .collect();
     let mut times = Vec::new();
     let mut failed = 0;
     for task in tasks {
@@ -112,15 +121,21 @@ pub(crate) async fn run(connections: &[Client], clients: usize, duration: Durati
     Ok(LoadResult { per_s: times.len() as f64 / duration.as_secs_f64(), p50: quantile(500), p99: quantile(990), failed })
 }
 
-async fn run_client(mut client: Client, n: u64, from: Instant, until: Instant) -> (Vec<Duration>, usize) {
+/// Returns the endless request numbers of one client. A number is the value, and also selects the tag. No two clients share a tag, so no
+/// client supersedes the setpoint of another.
+fn request_numbers(client: usize, clients: usize) -> impl Iterator<Item = u64> {
+    (1_u64..).flat_map(move |pass| (client as u64..TAGS).step_by(clients).map(move |tag| pass * TAGS + tag))
+}
+
+async fn run_client(mut client: Client, numbers: impl Iterator<Item = u64>, from: Instant, until: Instant) -> (Vec<Duration>, usize) {
     let mut times = Vec::new();
     let mut failed = 0;
-    // Start the clients far apart, so that they rarely write to the same tag.
-    let mut next = n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    while Instant::now() < until {
-        next = next.wrapping_add(1);
+    for n in numbers {
         let sent = Instant::now();
-        let result = client.send(next >> 8).await;
+        if sent >= until {
+            break;
+        }
+        let result = client.send(n).await;
         let finished = Instant::now();
         if result.is_err() {
             failed += 1;
@@ -129,4 +144,25 @@ async fn run_client(mut client: Client, n: u64, from: Instant, until: Instant) -
         }
     }
     (times, failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::{BTreeMap, BTreeSet};
+
+    #[test]
+    fn clients_share_no_tag_and_repeat_no_value() {
+        for clients in [1, 16, 64, 256] {
+            let mut values = BTreeSet::new();
+            let mut writers = BTreeMap::new();
+            for client in 0..clients {
+                for n in request_numbers(client, clients).take(3_000 / clients) {
+                    assert!(values.insert(n), "{n} is repeated");
+                    assert_eq!(*writers.entry(tag(CONTROLLED, n)).or_insert(client), client);
+                }
+            }
+            assert_eq!(writers.len() as u64, TAGS);
+        }
+    }
 }

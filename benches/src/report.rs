@@ -53,7 +53,8 @@ pub(crate) fn section(arguments: &SetpointsArgs, results: &Results, environment:
     text.push_str(CONTROLLED_INTRO);
     for clients in &arguments.clients {
         if let Some(controlled) = results.get(&(*clients, Contestant::LabkeeperControlled)) {
-            let _ = writeln!(text, "| {clients} | {} |", median_cells(controlled));
+            let failed: usize = controlled.iter().map(|round| round.failed).sum();
+            let _ = writeln!(text, "| {clients} | {} | {failed} |", median_cells(controlled));
         }
     }
     text.push_str(READS_INTRO);
@@ -71,7 +72,7 @@ A setpoint is sent through `CommandService.SetSetpoint` and acknowledged when it
 (`fdatasync` before the response) and applied. etcd receives the same bytes through `KV.Put`, with the tag's name as the key, and with its default of
 an `fdatasync` before each response. Both spread the writes over 1,000 names. No node can reach the setpoints' segment, so it has no
 owner and nothing is written to a device. This measures only the commit, which corresponds to a put. Labkeeper does more work per write: it parses the
-request, checks limits, stores the request id for deduplication, and adds an audit entry.
+request, checks limits, stores the request id for deduplication, supersedes the tag's previous setpoint, and adds an audit entry.
 ";
 
 const COMPARISON: &str = "\
@@ -82,12 +83,11 @@ const COMPARISON: &str = "\
 const CONTROLLED_INTRO: &str = "
 ### With a controlled device
 
-The same setpoints are sent to a segment that has an owner. While further setpoints are committed, the owner writes to a simulated Modbus device, reads
-the value back, and reports each step through Raft. A setpoint that a newer one supersedes is not written. etcd has no
-equivalent.
+The same setpoints are sent to a segment that has an owner, which writes each one to a simulated Modbus device and reads it back. Each client
+has its own tags, and waits until its setpoint is verified. Only verified setpoints count towards the rate. etcd has no equivalent.
 
-| clients | Labkeeper/s | p50 / p99 ms |
-|--:|--:|--:|
+| clients | verified/s | p50 / p99 ms | not verified |
+|--:|--:|--:|--:|
 ";
 
 const READS_INTRO: &str = "

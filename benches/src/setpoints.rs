@@ -27,7 +27,7 @@ pub(crate) enum Contestant {
     LabkeeperFollowerReads,
     /// Linearizable reads go to etcd's followers.
     EtcdFollowerReads,
-    /// Requests go to Labkeeper's leader, and setpoints are written to a device.
+    /// Requests go to Labkeeper's leader, and setpoints are written to a device and verified.
     LabkeeperControlled,
 }
 
@@ -111,7 +111,9 @@ async fn connections(contestant: Contestant, cluster: &Cluster, etcd: &Etcd, cou
     Ok(match contestant {
         Contestant::LabkeeperLeader => labkeeper(labkeeper::connect_to_leader(cluster, count).await?, labkeeper::COMMITTED_ONLY),
         Contestant::LabkeeperFollowers => labkeeper(labkeeper::connect_to_followers(cluster, count).await?, labkeeper::COMMITTED_ONLY),
-        Contestant::LabkeeperControlled => labkeeper(labkeeper::connect_to_leader(cluster, count).await?, labkeeper::CONTROLLED),
+        Contestant::LabkeeperControlled => {
+            labkeeper::connect_to_leader(cluster, count).await?.iter().map(|client| Client::LabkeeperVerified(client.commands())).collect()
+        }
         Contestant::EtcdLeader => etcd_clients(etcd.connect_to_leader(count).await?),
         Contestant::EtcdFollowers => etcd_clients(etcd.connect_to_followers(count).await?),
         Contestant::LabkeeperLeaderReads => readers(labkeeper::connect_to_leader(cluster, count).await?),
