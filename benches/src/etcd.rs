@@ -19,6 +19,13 @@ use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 use tonic::transport::{Channel, Endpoint};
 
+/// Returns the version of the installed etcd.
+pub(crate) fn version() -> anyhow::Result<String> {
+    let output = std::process::Command::new("etcd").arg("--version").output().context("starting etcd (package etcd-server)")?;
+    // The first line is "etcd Version: 3.4.23".
+    Ok(String::from_utf8(output.stdout)?.split_whitespace().nth(2).context("etcd printed no version")?.to_owned())
+}
+
 /// Returns the sentences that tell a reader which etcd was measured.
 pub(crate) fn version_note(version: &str) -> String {
     if version.starts_with("3.4.") {

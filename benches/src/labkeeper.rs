@@ -5,8 +5,9 @@
 //! setpoints arrive, which exercises the whole product.
 
 use crate::load::TAGS;
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use labkeeper_tests::harness::ports::Port;
+use labkeeper_tests::harness::process::program;
 use labkeeper_tests::harness::wait;
 use labkeeper_tests::{Client, Cluster, Lab, Setup};
 use std::fmt::Write as _;
@@ -16,6 +17,12 @@ use std::path::Path;
 pub(crate) const COMMITTED_ONLY: &str = "bench/bank";
 /// The device whose setpoints are also written and read back.
 pub(crate) const CONTROLLED: &str = "driven/bank-driven";
+
+/// Returns the version of the measured program. `LABKEEPER_BIN` can name an older one.
+pub(crate) fn version() -> anyhow::Result<String> {
+    let output = std::process::Command::new(program()?).arg("--version").output().context("starting labkeeper: check LABKEEPER_BIN")?;
+    Ok(String::from_utf8(output.stdout)?.split_whitespace().nth(1).context("labkeeper printed no version")?.to_owned())
+}
 
 /// Starts three nodes without authentication, with their data below `dir`.
 ///

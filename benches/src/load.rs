@@ -2,6 +2,7 @@
 
 use crate::etcd::{KvClient, PutRequest, RangeRequest};
 use crate::labkeeper::{COMMITTED_ONLY, CONTROLLED};
+use futures::{StreamExt as _, TryStreamExt as _};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
@@ -14,6 +15,8 @@ const WARM_UP: Duration = Duration::from_millis(500);
 /// Clients share connections, as they do in a client library. There are at most eight connections.
 const CLIENTS_PER_CONNECTION: usize = 16;
 const CONNECTIONS_MAX: usize = 8;
+/// The concurrency with which a benchmark prepares a state. More requests hardly raise the commit rate.
+pub(crate) const IN_FLIGHT: usize = 64;
 /// The number of tags (and etcd keys) that the requests are spread over.
 pub(crate) const TAGS: u64 = 1_000;
 
@@ -119,6 +122,15 @@ pub(crate) async fn run(connections: &[Client], clients: usize, duration: Durati
     times.sort_unstable();
     let quantile = |per_mille: usize| times.get(times.len().saturating_sub(1) * per_mille / 1_000).copied().unwrap_or_default();
     Ok(LoadResult { per_s: times.len() as f64 / duration.as_secs_f64(), p50: quantile(500), p99: quantile(990), failed })
+}
+
+/// Sends `count` requests as fast as possible, to each tag in turn.
+///
+/// # Errors
+/// Fails if a request fails.
+pub(crate) async fn send_many(client: &Client, count: u64) -> anyhow::Result<()> {
+    let requests = futures::stream::iter(0..count).map(|n| async move { client.clone().send(n).await });
+    requests.buffer_unordered(IN_FLIGHT).try_collect().await
 }
 
 /// Returns the endless request numbers of one client. A number is the value, and also selects the tag. No two clients share a tag, so no

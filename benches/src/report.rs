@@ -30,7 +30,7 @@ pub(crate) fn section(arguments: &SetpointsArgs, results: &Results, environment:
         "\n- Machine: {}; data on {}, where one flush of 4 KiB takes {} us (median of 500).\n\
          - Labkeeper {} and etcd, both with default settings; three nodes each, on this machine and one disk.\n\
          - {}\n\
-         - {} rounds of {} s, after half a second of warm-up; every system runs once per round.\n",
+         - {} rounds of {} s, after half a second of warm-up; every system runs once per round. Each row has new clusters.\n",
         environment.machine,
         environment.file_system,
         environment.flush.as_micros(),
@@ -93,7 +93,7 @@ has its own tags, and waits until its setpoint is verified. Only verified setpoi
 const READS_INTRO: &str = "
 ## Linearizable reads per second, compared with etcd
 
-The same clusters are measured in the same rounds. Each request reads one of the 1,000 names, all of which have been written. Labkeeper
+Both tables use the same clusters for a number of clients. Each request reads one of the 1,000 names, all of which have been written. Labkeeper
 receives `TagService.GetTags` with `linearizable` set, and returns the tag's setpoint and configuration. The segment has no owner, so no
 device is read. etcd receives `KV.Range`, which is linearizable by default. No client writes during the reads.
 ";

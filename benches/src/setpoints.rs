@@ -1,5 +1,5 @@
-//! Compares committed setpoints and linearizable reads per second with etcd's. For each number of clients, every system runs once per
-//! round.
+//! Compares committed setpoints and linearizable reads per second with etcd's. Each row of a table has new clusters, because a
+//! commit costs more as the command table fills.
 
 use crate::etcd::Etcd;
 use crate::load::{self, Client, LoadResult};
@@ -31,20 +31,15 @@ pub(crate) enum Contestant {
     LabkeeperControlled,
 }
 
-impl Contestant {
-    /// The order within a round. Each etcd run directly follows the Labkeeper run that it is compared with.
-    pub(crate) const ALL: [Self; 9] = [
-        Self::LabkeeperLeader,
-        Self::EtcdLeader,
-        Self::LabkeeperFollowers,
-        Self::EtcdFollowers,
-        Self::LabkeeperLeaderReads,
-        Self::EtcdLeaderReads,
-        Self::LabkeeperFollowerReads,
-        Self::EtcdFollowerReads,
-        Self::LabkeeperControlled,
-    ];
-}
+/// The contestants of each table of writes. They take turns in every round.
+const WRITE_TABLES: [&[Contestant]; 3] = [
+    &[Contestant::LabkeeperLeader, Contestant::EtcdLeader],
+    &[Contestant::LabkeeperFollowers, Contestant::EtcdFollowers],
+    &[Contestant::LabkeeperControlled],
+];
+/// The contestants of both tables of reads. They share their clusters, which reads do not change.
+const READ_TABLES: &[Contestant] =
+    &[Contestant::LabkeeperLeaderReads, Contestant::EtcdLeaderReads, Contestant::LabkeeperFollowerReads, Contestant::EtcdFollowerReads];
 
 /// All results, by number of clients and contestant, in the order of the rounds.
 pub(crate) type Results = BTreeMap<(usize, Contestant), Vec<LoadResult>>;
@@ -53,51 +48,56 @@ pub(crate) type Results = BTreeMap<(usize, Contestant), Vec<LoadResult>>;
 ///
 /// # Errors
 /// Fails if a system does not start.
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints a report, and its progress")]
+#[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) async fn run(arguments: &SetpointsArgs) -> anyhow::Result<()> {
+    let environment = environment(&arguments.disk)?;
+    let mut results = Results::new();
+    for clients in &arguments.clients {
+        for contestants in WRITE_TABLES.into_iter().chain([READ_TABLES]) {
+            results.extend(measure_row(arguments, *clients, contestants).await?);
+        }
+    }
+    let section = report::section(arguments, &results, &environment);
+    println!("{section}");
+    arguments.write.as_ref().map_or(Ok(()), |path| labkeeper_tests::doc_section::write_section(path, "setpoints", &section))
+}
+
+#[expect(clippy::print_stderr, reason = "progress")]
+async fn measure_row(arguments: &SetpointsArgs, clients: usize, contestants: &[Contestant]) -> anyhow::Result<Results> {
     let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
-    let flush = host_info::flush_time(dir.path())?;
     let etcd = Etcd::start(dir.path(), &[]).await?;
     let cluster = labkeeper::start_in(dir.path()).await?;
     write_every_name(&cluster, &etcd).await?;
     let mut results = Results::new();
-    for clients in &arguments.clients {
-        for round in 0..arguments.rounds {
-            for contestant in Contestant::ALL {
-                let connections = connections(contestant, &cluster, &etcd, load::connections(*clients)).await?;
-                let result = load::run(&connections, *clients, arguments.duration()).await?;
-                eprintln!("{clients} clients, round {}: {contestant:?} {:.0}/s, {} failed", round + 1, result.per_s, result.failed);
-                results.entry((*clients, contestant)).or_default().push(result);
-            }
+    for round in 1..=arguments.rounds {
+        for &contestant in contestants {
+            let connections = connections(contestant, &cluster, &etcd, load::connections(clients)).await?;
+            let result = load::run(&connections, clients, arguments.duration()).await?;
+            eprintln!("{clients} clients, round {round}: {contestant:?} {:.0}/s, {} failed", result.per_s, result.failed);
+            results.entry((clients, contestant)).or_default().push(result);
         }
     }
-    let section = report::section(arguments, &results, &environment(dir.path(), &etcd, flush));
-    println!("{section}");
-    if let Some(path) = &arguments.write {
-        labkeeper_tests::doc_section::write_section(path, "setpoints", &section)?;
-    }
-    cluster.finish()
+    cluster.finish()?;
+    Ok(results)
 }
 
 /// Writes each tag and each key once, so that every read finds a value.
 async fn write_every_name(cluster: &Cluster, etcd: &Etcd) -> anyhow::Result<()> {
     for contestant in [Contestant::LabkeeperLeader, Contestant::EtcdLeader] {
-        let mut clients = connections(contestant, cluster, etcd, 1).await?;
-        for n in 0..load::TAGS {
-            clients[0].send(n).await?;
-        }
+        load::send_many(&connections(contestant, cluster, etcd, 1).await?[0], load::TAGS).await?;
     }
     Ok(())
 }
 
-fn environment(dir: &Path, etcd: &Etcd, flush: std::time::Duration) -> report::Environment {
-    report::Environment {
+fn environment(disk: &Path) -> anyhow::Result<report::Environment> {
+    let dir = tempfile::tempdir_in(disk)?;
+    Ok(report::Environment {
         machine: host_info::describe(),
-        file_system: host_info::file_system(dir),
-        flush,
-        labkeeper: env!("CARGO_PKG_VERSION").to_owned(),
-        etcd: etcd.version.clone(),
-    }
+        file_system: host_info::file_system(disk),
+        flush: host_info::flush_time(dir.path())?,
+        labkeeper: labkeeper::version()?,
+        etcd: crate::etcd::version()?,
+    })
 }
 
 async fn connections(contestant: Contestant, cluster: &Cluster, etcd: &Etcd, count: usize) -> anyhow::Result<Vec<Client>> {

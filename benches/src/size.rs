@@ -30,14 +30,12 @@ pub(crate) fn run(arguments: &SizeArgs) -> anyhow::Result<()> {
     let search_path = std::env::var_os("PATH").unwrap_or_default();
     let etcd =
         std::env::split_paths(&search_path).map(|dir| dir.join("etcd")).find(|file| file.is_file()).context("etcd is not installed")?;
-    // The first line is "etcd Version: 3.4.23".
-    let output = String::from_utf8(Command::new(&etcd).arg("--version").output()?.stdout)?;
-    let etcd_version = output.split_whitespace().nth(2).context("etcd printed no version")?;
+    let etcd_version = crate::etcd::version()?;
     let report = format!(
         "{INTRO}\n- Architecture: {}.\n- {}\n\n| program | MB |\n|---|--:|\n| Labkeeper {} | {:.1} |\n| etcd {etcd_version} | {:.1} |\n",
         std::env::consts::ARCH,
-        crate::etcd::version_note(etcd_version),
-        env!("CARGO_PKG_VERSION"),
+        crate::etcd::version_note(&etcd_version),
+        crate::labkeeper::version()?,
         stripped_mb(&program()?)?,
         stripped_mb(&etcd)?,
     );
