@@ -8,7 +8,7 @@ use crate::load::TAGS;
 use anyhow::{Context as _, ensure};
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::process::program;
-use labkeeper_tests::harness::wait;
+use labkeeper_tests::harness::{cli, wait};
 use labkeeper_tests::{Client, Cluster, Lab, Setup};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -57,6 +57,21 @@ pub(crate) async fn start(dir: &Path, nodes: usize, auth: bool) -> anyhow::Resul
     })
     .await?;
     Ok(cluster)
+}
+
+/// Starts a cluster with any lab, which may be as large as a site can be. It does not wait for the segments to have owners.
+pub(crate) async fn start_site(setup: Setup) -> anyhow::Result<Cluster> {
+    let mut cluster = setup.uninitialised().await?;
+    cluster.initialize().await?;
+    // The harness ends a command after 20 s.
+    let apply = ["site", "apply", &cluster.site_file().display().to_string(), "--yes", "--timeout", "18s"];
+    cli::run(&cluster.endpoints(), &apply).await?.with_code(0)?;
+    Ok(cluster)
+}
+
+/// Returns the process id of each node.
+pub(crate) fn process_ids(cluster: &mut Cluster) -> anyhow::Result<Vec<u32>> {
+    cluster.nodes.iter_mut().map(|node| Ok(node.process()?.id())).collect()
 }
 
 fn bank(segment: &str, device: &str, port: &Port) -> String {

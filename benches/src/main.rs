@@ -11,6 +11,7 @@
 //! - `history`: a query over one week, compared with DuckDB.
 //! - `recording`: control with and without history recording.
 //! - `polling`: the cost of a poll, compared with libmodbus and pymodbus.
+//! - `growth` and `sizing`: the resources of a node as devices and nodes are added.
 //! - `size`: the size of the stripped program, compared with etcd.
 //! - `closed`: a site with authentication, compared with one without.
 //! - `supervision`: a supervised child, compared with Erlang/OTP.
@@ -20,6 +21,7 @@
 mod alarms;
 mod auth;
 mod backup;
+mod counters;
 mod day;
 mod epics;
 mod etcd;
@@ -34,8 +36,10 @@ mod load;
 mod polling;
 mod recording;
 mod report;
+mod sensors;
 mod setpoints;
 mod size;
+mod sizing;
 mod supervision;
 mod writes;
 
@@ -68,8 +72,10 @@ enum Arguments {
     History(HistoryArgs),
     /// Measure the effect of history recording on commits, leases and takeovers
     Recording(RecordingArgs),
-    /// Measure how CPU time, memory, disk writes and takeover time scale with devices and nodes
+    /// Measure how CPU time, memory, disk writes and takeover time scale with devices
     Growth(growth::GrowthArgs),
+    /// Measure 3, 5 and 9 nodes that each bring their own tags, for the sizing table
+    Sizing(sizing::SizingArgs),
     /// Measure the size of the stripped program, compared with etcd
     Size(size::SizeArgs),
     /// Measure the cost of TLS, authentication and authorization
@@ -230,6 +236,7 @@ async fn main() -> anyhow::Result<()> {
         Arguments::History(arguments) => history::run(&arguments).await,
         Arguments::Recording(arguments) => recording::run(&arguments).await,
         Arguments::Growth(arguments) => growth::run(&arguments).await,
+        Arguments::Sizing(arguments) => sizing::run(&arguments).await,
         Arguments::Size(arguments) => size::run(&arguments),
         Arguments::Closed(arguments) => auth::run(&arguments).await,
         Arguments::Polling(arguments) => polling::run(&arguments).await,

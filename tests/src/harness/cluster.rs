@@ -85,9 +85,9 @@ impl Cluster {
         let to = first.peers.to_string();
         for (earlier_nodes, node) in self.nodes.iter().enumerate().skip(1) {
             let stage = join(&node.client, &to).await.with_context(|| format!("joining {}", node.name))?;
-            // The number of voters is kept odd. Version 0.1 made every node a voter.
+            // The number of voters is kept odd, and is at most seven. Version 0.1 made every node a voter.
             let is_0_1 = node.runs_other_program() && first.client.status().await?.newest_level == 0;
-            let expected = if earlier_nodes % 2 == 0 || is_0_1 { "voter" } else { "learner" };
+            let expected = if (earlier_nodes % 2 == 0 && earlier_nodes < 7) || is_0_1 { "voter" } else { "learner" };
             ensure!(stage == expected, "{} joined as {stage:?}", node.name);
         }
         self.wait_for_sessions().await
