@@ -315,7 +315,7 @@ endurance: setup build ## run every driver, client and fault, on three nodes and
 	@$(STEP) "endurance, $(MINUTES) minutes" env $(NEW_SEED) LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_RATE=$(RATE) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- --ignored endurance:: --nocapture
 
 BENCH = env LABKEEPER_BIN=$(OPTIMISED) $(OPTIMISED)-bench
-.PHONY: bench-build false-takeovers
+.PHONY: bench-build cost-bench false-takeovers
 # These are two builds, because a single one would add the features of the benchmarks' dependencies to the node.
 bench-build: ui
 	@$(STEP) "release build" $(RELEASE)
@@ -324,6 +324,17 @@ bench-build: ui
 false-takeovers: MINUTES = 60
 false-takeovers: bench-build ## count false takeovers and elections with the fast timing preset: make false-takeovers MINUTES=60 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "false takeovers, $(MINUTES) minutes" $(BENCH) false-takeovers --minutes $(MINUTES) $(if $(WRITE),--write $(WRITE))
+
+# The arguments of each part of cost-bench. The sizing table has its own page.
+COST_costs = $(if $(WRITE),--write $(WRITE))
+COST_setpoints = --rounds 3 --seconds 1.5 $(COST_costs)
+COST_growth = $(COST_costs)
+COST_sizing = $(if $(WRITE),--write docs/guides/sizing.md)
+cost-bench: ui ## measure commits, memory and scaling in a short run: make cost-bench [ONLY='costs setpoints growth sizing'] [LABKEEPER_BIN=PATH] [WRITE=docs/reference/benchmarks.md]
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
+	@$(STEP) "build the benchmarks" cargo build --profile $(PROFILE) -p labkeeper-benches
+	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server ss iproute2
+	@set -e; $(foreach part,$(or $(ONLY),costs setpoints growth sizing),$(STEP) "$(part)" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(OPTIMISED)-bench $(part) $(COST_$(part));)
 
 # Compares commits, reads, failover and size with etcd, writes with EPICS, fan-out with NATS, polling with libmodbus and pymodbus, and
 # supervision with Erlang. Compares a day of history with VictoriaMetrics, InfluxDB and DuckDB, and a week with DuckDB. Also measures an
@@ -348,7 +359,7 @@ bench: bench-build ## run all benchmarks and rewrite the results in docs/referen
 	@$(STEP) "history" $(OPTIMISED)-bench history --write docs/reference/benchmarks.md
 	@$(STEP) "recording" $(BENCH) recording --write docs/reference/benchmarks.md
 	@$(STEP) "polling" $(BENCH) polling --write docs/reference/benchmarks.md
-	@$(STEP) "growth" $(BENCH) growth --write docs/reference/benchmarks.md
+	@$(MAKE) cost-bench ONLY='costs growth sizing' WRITE=docs/reference/benchmarks.md LABKEEPER_BIN=$(OPTIMISED)
 	@$(STEP) "supervision" $(OPTIMISED)-bench supervision --write docs/reference/benchmarks.md
 	@$(STEP) "one day of history" $(BENCH) day --write docs/reference/benchmarks.md
 	@$(MAKE) python-bench WRITE=docs/reference/benchmarks.md

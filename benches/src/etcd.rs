@@ -152,6 +152,20 @@ impl Etcd {
         self.connect(&followers, count).await
     }
 
+    /// Returns the sum of a metric over the members.
+    ///
+    /// # Errors
+    /// Fails if a member does not respond, or lacks the metric.
+    pub(crate) async fn metric_sum(&self, name: &str) -> anyhow::Result<f64> {
+        let http = reqwest::Client::builder().no_proxy().timeout(wait::SOON).build()?;
+        let mut sum = 0.0;
+        for member in &self.members {
+            let metrics = http.get(format!("http://{}/metrics", member.client.address())).send().await?.text().await?;
+            sum += crate::counters::find(&metrics, name)?;
+        }
+        Ok(sum)
+    }
+
     async fn connect(&self, members: &[usize], count: usize) -> anyhow::Result<Vec<KvClient<Channel>>> {
         let mut clients = Vec::new();
         for n in members.iter().cycle().take(count.max(members.len())) {

@@ -37,16 +37,8 @@ pub(crate) async fn start_in(dir: &Path) -> anyhow::Result<Cluster> {
 /// # Errors
 /// Fails if a node does not start.
 pub(crate) async fn start(dir: &Path, nodes: usize, auth: bool) -> anyhow::Result<Cluster> {
-    let ports = [Port::reserve()?, Port::reserve()?];
-    let lab = Lab::empty().segment("bench", "lab-a").segment("driven", "lab-a");
-    let lab = lab.text(&bank("bench", "bank", &ports[0])).text(&bank("driven", "bank-driven", &ports[1]));
-    let [a, b] = ports;
-    let mut cluster = Setup::new(nodes, lab.port(a).port(b))
-        .reaching_only("driven")
-        .with_default_lease()
-        .in_dir(dir.to_path_buf())
-        .uninitialised()
-        .await?;
+    let mut cluster =
+        Setup::new(nodes, lab()?).reaching_only("driven").with_default_lease().in_dir(dir.to_path_buf()).uninitialised().await?;
     if auth { cluster.initialize_with_auth().await } else { cluster.initialize().await }?;
     cluster.apply().await?;
     let client = cluster.nodes[cluster.leader().await?].client.clone();
@@ -72,6 +64,15 @@ pub(crate) async fn start_site(setup: Setup) -> anyhow::Result<Cluster> {
 /// Returns the process id of each node.
 pub(crate) fn process_ids(cluster: &mut Cluster) -> anyhow::Result<Vec<u32>> {
     cluster.nodes.iter_mut().map(|node| Ok(node.process()?.id())).collect()
+}
+
+/// Returns the lab with both devices. Its nodes must reach only the segment `driven`.
+pub(crate) fn lab() -> anyhow::Result<Lab> {
+    let ports = [Port::reserve()?, Port::reserve()?];
+    let lab = Lab::empty().segment("bench", "lab-a").segment("driven", "lab-a");
+    let lab = lab.text(&bank("bench", "bank", &ports[0])).text(&bank("driven", "bank-driven", &ports[1]));
+    let [a, b] = ports;
+    Ok(lab.port(a).port(b))
 }
 
 fn bank(segment: &str, device: &str, port: &Port) -> String {

@@ -66,7 +66,8 @@ impl Client {
     }
 }
 
-fn tag(device: &str, n: u64) -> String {
+/// Returns the tag that request number `n` uses.
+pub(crate) fn tag(device: &str, n: u64) -> String {
     format!("{device}/s{:03}", n % TAGS)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The subcommands of `labkeeper-bench` include:
 //! - `setpoints`: committed setpoints and linearizable reads per second, compared with etcd.
+//! - `costs`: log entries, stalls, CPU time, allocations and memory, beside their targets.
 //! - `failover`: the outage after the leader or an owner is killed or frozen.
 //! - `false-takeovers`: takeovers and elections without a fault, with the fast timing preset.
 //! - `writes`: the latency of one write, compared with EPICS.
@@ -21,6 +22,7 @@
 mod alarms;
 mod auth;
 mod backup;
+mod costs;
 mod counters;
 mod day;
 mod epics;
@@ -54,6 +56,8 @@ use std::time::Duration;
 enum Arguments {
     /// Measure committed setpoints and linearizable reads per second, compared with etcd
     Setpoints(SetpointsArgs),
+    /// Measure the log entries, stalls, CPU time and allocations of requests, and the memory of tags, commands and snapshots
+    Costs(costs::CostsArgs),
     /// Measure the outage after the leader or an owner is killed or frozen, compared with etcd
     Failover(FailoverArgs),
     /// Count the takeovers and elections of a site without faults, with the fast timing preset and the demo's load
@@ -226,6 +230,7 @@ impl SetpointsArgs {
 async fn main() -> anyhow::Result<()> {
     match Arguments::parse() {
         Arguments::Setpoints(arguments) => setpoints::run(&arguments).await,
+        Arguments::Costs(arguments) => costs::run(&arguments).await,
         Arguments::Failover(arguments) => failover::run(&arguments).await,
         Arguments::FalseTakeovers(arguments) => false_takeovers::run(&arguments).await,
         Arguments::Writes(arguments) => writes::run(&arguments).await,

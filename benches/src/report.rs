@@ -73,6 +73,7 @@ A setpoint is sent through `CommandService.SetSetpoint` and acknowledged when it
 an `fdatasync` before each response. Both spread the writes over 1,000 names. No node can reach the setpoints' segment, so it has no
 owner and nothing is written to a device. This measures only the commit, which corresponds to a put. Labkeeper does more work per write: it parses the
 request, checks limits, stores the request id for deduplication, supersedes the tag's previous setpoint, and adds an audit entry.
+The target is a ratio of at least 1.0 in each row, and 1.3 with 64 clients.
 ";
 
 const COMPARISON: &str = "\
