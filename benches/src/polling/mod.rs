@@ -148,7 +148,7 @@ and decodes into a table. *Buses* are Labkeeper's drivers with their scheduling 
 a table. A *full node* adds Raft, leases, deadbands and the live values for clients. It records no history here.
 
 CPU time is the user and system time of the polling process. Lateness is measured with kernel timestamps at the devices, relative to the ideal schedule through
-each device's most punctual request, so it excludes any constant delay. The targets are the CPU time of libmodbus, and a lateness of 1.2 ms.
+each device's most punctual request, so it excludes any constant delay. The target is a lateness of 1.2 ms.
 ";
 
 const COLUMNS: &str = "\
