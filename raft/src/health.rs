@@ -36,7 +36,7 @@ impl Cluster {
     #[must_use]
     pub fn transfer_candidates(&self) -> Vec<NodeId> {
         let Some(member) = self.shared.member.get().filter(|_| self.is_leader()) else { return vec![] };
-        let ready = crate::membership::reconciler::ready_nodes(&member.raft.metrics().borrow_watched());
+        let ready = crate::membership::readiness::ready_nodes(&member.raft.metrics().borrow_watched());
         self.status().voters.into_iter().filter(|id| *id != member.identity.node_id && ready.contains(id)).collect()
     }
 

@@ -64,7 +64,7 @@ pub use compare::StateAgreement;
 pub use error::{ClusterError, OpenError, ProposeError};
 pub use fault::Fault;
 pub use health::HealthFindings;
-pub use membership::JoinStage;
+pub use membership::{JoinStage, readiness, voters};
 pub use metrics::ConsensusMetrics;
 pub use options::{Options, Timing};
 pub use propose::COMMAND_BYTES_MAX;

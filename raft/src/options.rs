@@ -26,6 +26,9 @@ pub struct Options {
     /// The addresses and host names that clients use for this node. They go into its certificate.
     pub names: Vec<String>,
     pub timing: Timing,
+    /// How long a voter may be unresponsive or behind before another node gets its vote. The default of five minutes outlasts a reboot.
+    /// Further voters rarely fail within that time, unless they fail together.
+    pub voter_timeout: Duration,
     /// Number of applied entries between snapshots. With 64 commands of 200 bytes per entry, 20,000 entries are at most 256 MB of log,
     /// which a restart replays within seconds.
     pub snapshot_every: u64,
@@ -49,6 +52,7 @@ impl Options {
             backup_dir: None,
             names: vec![],
             timing: Timing::default(),
+            voter_timeout: Duration::from_secs(300),
             snapshot_every: 20_000,
             snapshot_keep: 5_000,
             level: FeatureLevel::NEWEST,

@@ -66,7 +66,7 @@ impl Membership {
                 JoinStage::Admitted { node_id } => (node_id, format!("admitted as node {node_id}")),
                 JoinStage::Learner => (NodeId(0), "joined as a learner; catching up".to_owned()),
                 JoinStage::Standby => {
-                    (NodeId(0), "caught up and can own segments; becomes a voter once another node has joined".to_owned())
+                    (NodeId(0), "caught up and can own segments; has no vote at present (see `labkeeper cluster voters`)".to_owned())
                 }
                 JoinStage::Voter => (NodeId(0), "joined as a voter".to_owned()),
             };

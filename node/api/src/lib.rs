@@ -56,5 +56,6 @@ pub mod tags;
 mod timeouts;
 pub mod tree;
 mod trip_warnings;
+mod voters;
 pub mod watch;
 pub mod wire;

@@ -12,6 +12,7 @@ use crate::error::ApiError;
 use crate::wire::cluster_error;
 use labkeeper_keys::JoinCode;
 use labkeeper_machine::NodeInfo;
+use labkeeper_machine::cluster::allowed_voters::temporary_name;
 use labkeeper_model::{ErrorCode, Name, NodeId};
 use labkeeper_proto::v1;
 use std::time::Duration;
@@ -22,8 +23,6 @@ use tokio_stream::wrappers::ReceiverStream;
 /// How long to wait for the new node's lease session, which it needs to take over the old node's segments. The new node first probes dead
 /// members for a second, and then commits the session.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many characters of the name go into the temporary name, which must also be a valid name.
-const NAME_PREFIX_LEN: usize = 32;
 /// The capacity of the progress channel. It holds the three stages of a join, plus the final result.
 const STAGE_QUEUE_LEN: usize = 4;
 
@@ -81,8 +80,7 @@ impl Membership {
                 format!("this is the site's current {name}; --endpoint must name the new machine"),
             ));
         }
-        let name =
-            Name::new(&format!("{name:.NAME_PREFIX_LEN$}-new")).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        let name = Name::new(&temporary_name(name)).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
         Ok(Self { me: NodeInfo { name, ..self.me.clone() }, ..self.clone() })
     }
 

@@ -128,6 +128,7 @@ impl StatusSource {
             let responding = raft.voters.iter().filter(|id| states.get(id).is_some_and(follows_log)).count();
             v1::GetClusterStatusResponse {
                 voters: nodes::names(machine, &raft.voters),
+                allowed_voters: machine.allowed_voters().iter().map(ToString::to_string).collect(),
                 may_lose: u32::try_from(responding.saturating_sub(raft.voters.len() / 2 + 1)).unwrap_or(u32::MAX),
                 removed,
                 leader: raft.leader.map(|id| machine.node_name(id)).unwrap_or_default(),

@@ -128,6 +128,7 @@ fn accepts_request_id(operation: &Operation) -> bool {
         | Operation::Logbook(_)
         | Operation::Ramp { .. }
         | Operation::ResolveOutage { .. }
+        | Operation::SetAllowedVoters { .. }
         | Operation::SetDraining { .. }
         | Operation::ReleaseHold { .. } => true,
         Operation::Access(_) | Operation::Permit { .. } => true,

@@ -36,6 +36,8 @@ pub struct Dump {
     pub last_session: SessionId,
     /// The nodes that are being drained.
     pub draining: BTreeSet<NodeId>,
+    /// The names of the nodes that may vote; empty if all may.
+    pub allowed_voters: BTreeSet<Name>,
     /// The latest reports of how many devices a node can reach, by segment and node.
     pub reach_reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
     /// The segments that moved because their owner could not reach the devices.

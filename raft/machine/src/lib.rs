@@ -121,6 +121,7 @@ pub struct Machine {
     /// Id of the newest session in the site; 0 before the first.
     last_session: SessionId,
     draining: BTreeSet<NodeId>,
+    allowed_voters: BTreeSet<Name>,
     /// The latest reports of how many devices a node can reach, by segment and node.
     reach_reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
     /// Segments that moved because their owner could not reach the devices.

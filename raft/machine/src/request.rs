@@ -105,6 +105,8 @@ pub enum Operation {
     },
     /// Starts or ends the drain of a node.
     SetDraining { node: NodeId, draining: bool },
+    /// Chooses the nodes that may vote. An empty set allows all nodes.
+    SetAllowedVoters { nodes: BTreeSet<Name> },
     /// Removes a node permanently.
     RemoveNode { id: NodeId },
     /// Raises the site's feature level.
@@ -246,6 +248,7 @@ impl Machine {
             Operation::AppendRun(append) => self.append_run(append, actor, effects),
             Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, actor, reason, effects),
             Operation::SetDraining { node, draining } => self.set_draining(node, draining, actor, reason, effects),
+            Operation::SetAllowedVoters { nodes } => self.set_allowed_voters(nodes, actor, reason),
             Operation::RemoveNode { id } => self.remove_node(id, actor, effects),
             Operation::RaiseFeatureLevel { level, members } => self.raise_feature_level(level, &members, actor, effects),
             Operation::CorrectTime { to, corrections } => self.correct_time(to, corrections, &origin, effects),

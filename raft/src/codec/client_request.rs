@@ -116,6 +116,9 @@ fn op_to_wire(ClientRequest { origin, operation: op, .. }: &ClientRequest) -> Ki
         Operation::ResolveOutage { work, resume } => {
             Kind::ResolveOutage(v1::ResolveOutageRecord { work: work.to_string(), resume: *resume, actor, reason })
         }
+        Operation::SetAllowedVoters { nodes } => {
+            Kind::SetAllowedVoters(v1::AllowedVotersRecord { nodes: nodes.iter().map(ToString::to_string).collect(), actor, reason })
+        }
         Operation::RemoveNode { id } => Kind::RemoveNode(v1::RemoveNode { node_id: id.0, actor }),
         Operation::RaiseFeatureLevel { level, members } => {
             Kind::RaiseLevel(v1::RaiseLevel { level: level_to_wire(*level), member_ids: members.iter().map(|id| id.0).collect(), actor })

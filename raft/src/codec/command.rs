@@ -9,11 +9,12 @@ use bytes::Bytes;
 use labkeeper_machine::{
     ClientRequest, CommandReport, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest, TakeoverReport,
 };
-use labkeeper_model::{Epoch, ErrorCode, NodeId, Revision, SessionId, Timestamp, Value};
+use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, Revision, SessionId, Timestamp, Value};
 use labkeeper_proto::convert::{ConvertError, command_id, command_state, name, required, tag_path, uuid, value_opt};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_record::Kind;
 use prost::Message as _;
+use std::collections::BTreeSet;
 
 /// Encodes a command as a `v1::CommandRecord`.
 #[must_use]
@@ -181,6 +182,9 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::UpdateNode(update) => {
             LogCommand::UpdateNode { id: NodeId(update.node_id), node: node_from_wire(required("node", update.node)?)? }
         }
+        Kind::SetAllowedVoters(v1::AllowedVotersRecord { nodes, actor, reason }) => {
+            Operation::SetAllowedVoters { nodes: voters_from_wire(&nodes)? }.into_command(RequestOrigin::new(actor, reason))
+        }
         Kind::RemoveNode(remove) => Operation::RemoveNode { id: NodeId(remove.node_id) }.into_command(RequestOrigin::new(remove.actor, "")),
         Kind::ApplySite(apply) => {
             Operation::ApplySite { site: required("site", apply.site)?.try_into()?, expected_version: apply.expected_version }
@@ -336,6 +340,10 @@ fn report_from_wire(report: v1::CommandReport) -> Result<CommandReport, ConvertE
 /// Decodes a value field, and fails if it is missing.
 pub(super) fn value_required(field: &str, value: Option<v1::Value>) -> Result<Value, ConvertError> {
     required(field, value_opt(value)?)
+}
+
+pub(super) fn voters_from_wire(names: &[String]) -> Result<BTreeSet<Name>, ConvertError> {
+    names.iter().map(|text| name("allowed_voters", text)).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use super::CodecError;
 use super::client_request::{idempotent_from_wire, idempotent_to_wire};
-use super::command::{node_from_wire, node_to_wire, value_required};
+use super::command::{node_from_wire, node_to_wire, value_required, voters_from_wire};
 use super::field::{drift_from_wire, drift_to_wire, hold_from_wire, hold_to_wire, quarantine_from_wire, quarantine_to_wire};
 use super::ownership::{
     cooldown_from_wire, cooldown_to_wire, ownership_from_wire, ownership_to_wire, reach_reports_from_wire, reach_reports_to_wire,
@@ -74,6 +74,7 @@ pub fn encode(dump: &Dump) -> Bytes {
         sessions: sessions_to_wire(&dump.sessions),
         predecessors: dump.previous_clusters.iter().map(previous_cluster_to_wire).collect(),
         last_session_id: dump.last_session.0,
+        allowed_voters: dump.allowed_voters.iter().map(ToString::to_string).collect(),
         draining_ids: dump.draining.iter().map(|id| id.0).collect(),
         reach: reach_reports_to_wire(&dump.reach_reports),
         cooldowns: dump.cooldowns.iter().map(|(segment, cooldown)| cooldown_to_wire(segment, cooldown)).collect(),
@@ -149,6 +150,7 @@ fn decode_whole(bytes: &[u8]) -> Result<Dump, CodecError> {
         sessions: convert_all(snapshot.sessions, session_from_wire)?,
         previous_clusters: convert_all(snapshot.predecessors, previous_cluster_from_wire)?,
         last_session: SessionId(snapshot.last_session_id),
+        allowed_voters: voters_from_wire(&snapshot.allowed_voters)?,
         draining: snapshot.draining_ids.into_iter().map(NodeId).collect(),
         reach_reports: reach_reports_from_wire(snapshot.reach),
         cooldowns: snapshot.cooldowns.into_iter().map(cooldown_from_wire).collect(),

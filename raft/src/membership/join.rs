@@ -36,7 +36,7 @@ pub enum JoinStage {
     Admitted { node_id: NodeId },
     /// The node receives the log, but does not vote.
     Learner,
-    /// The node has caught up and may own segments. It becomes a voter when another node joins, because the number of voters is kept odd.
+    /// The node has caught up and may own segments. It has no vote, because it may not vote or the site needs no further voter.
     Standby,
     /// The node is a voter.
     Voter,

@@ -1,5 +1,6 @@
 //! Removes nodes from the cluster, and transfers leadership.
 
+use super::voters::NodeSet;
 use super::{STEP_TIMEOUT, call_with_timeout};
 use crate::cluster::Cluster;
 use crate::error::{ClusterError, ProposeError};
@@ -30,7 +31,11 @@ impl Cluster {
         let member = self.require_leader()?;
         let view = self.membership_view(member).ok_or(ClusterError::NotLeader { leader: None })?;
         if view.site.contains(&id) {
-            let others = view.site.iter().copied().filter(|other| *other != id).collect();
+            let others: NodeSet = view.site.iter().copied().filter(|other| *other != id).collect();
+            if !view.excluded.is_empty() && view.excluded == others {
+                let message = "no other node may vote; allow others with `labkeeper cluster voters set` first".to_owned();
+                return Err(ClusterError::Remote { code: ErrorCode::LastVoter, message });
+            }
             if view.voters_of(&others).is_empty() {
                 return Err(ClusterError::LastVoter);
             }
@@ -107,7 +112,7 @@ impl Cluster {
         let member = self.require_leader().ok().filter(|_| self.fault().is_none())?;
         let view = self.membership_view(member)?;
         self.read(|machine| {
-            view.learners.intersection(&view.ready).find_map(|id| {
+            view.learners.intersection(&view.ready).filter(|id| !view.excluded.contains(id)).find_map(|id| {
                 let node = machine.nodes().get(id)?;
                 let is_running = machine.session(*id).is_some_and(|session| session.alive) && machine.stall_cause(*id).is_none();
                 (is_running && !node.reach.is_empty()).then(|| (*id, node.clone()))

@@ -12,10 +12,11 @@ mod discovery;
 mod join;
 mod leave;
 mod precedence;
+pub mod readiness;
 pub(crate) mod reconciler;
 mod service_record;
 pub(crate) mod site_conflict;
-mod voters;
+pub mod voters;
 
 pub use join::JoinStage;
 

@@ -4,7 +4,8 @@
 //! The task runs on every node, but acts only on the leader. If a leader dies during a change, the next leader therefore finishes it. A
 //! request to add or remove a node commits an admission or a removal to the state machine, and then waits for this task.
 
-use super::voters::{LAG_MAX, MembershipChange, MembershipView, ReadyChecks};
+use super::readiness::{CHECK_INTERVAL, ReadyChecks, SILENCE_MAX, STEADY_CHECKS, observe};
+use super::voters::MembershipView;
 use super::{STEP_TIMEOUT, membership_error};
 use crate::cluster::{Cluster, RunningMember, Shared};
 use crate::error::ClusterError;
@@ -12,7 +13,7 @@ use crate::status::Role;
 use crate::types::{self, ReadKind};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use labkeeper_model::NodeId;
+use labkeeper_model::{ErrorCode, NodeId};
 use openraft::ChangeMembers;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft_rt::{Instant as _, WatchReceiver as _};
@@ -25,13 +26,6 @@ use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-/// Interval between checks, which take microseconds each. A joining node waits up to this long for its promotion.
-const RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
-/// A node counts as responsive if its last message arrived within this time, which is ten heartbeats of 100 ms.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// For how many checks a node must have been ready before it replaces a leader that has a slow disk. These ten seconds are longer than a
-/// flapping link stays up. A leader that disappears interrupts every lease, which is worse than a slow disk.
-const STEADY_CHECKS: u32 = 100;
 /// Retry delay while the leader cannot change the membership yet. Committing a new leader's first entry takes a few times this long.
 const CHANGE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -40,7 +34,7 @@ type RaftWriteError = RaftError<types::TypeConfig, ClientWriteError<types::TypeC
 
 /// Reconciles the membership for as long as the node runs.
 pub(crate) async fn run(shared: Weak<Shared>) {
-    let mut ticks = interval(RECONCILE_INTERVAL);
+    let mut ticks = interval(CHECK_INTERVAL);
     // Checks that were missed during a transfer must not count towards `STEADY_CHECKS`.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut ready_checks = ReadyChecks::default();
@@ -54,18 +48,6 @@ pub(crate) async fn run(shared: Weak<Shared>) {
         }
         cluster.yield_then_drop().await;
     }
-}
-
-/// Returns the leader and the nodes that respond to it and have caught up with its log.
-pub(crate) fn ready_nodes(metrics: &types::Metrics<TokioRuntime>) -> BTreeSet<NodeId> {
-    let last = metrics.last_log_index.unwrap_or(0);
-    let is_ready = |id: &NodeId| {
-        let matched = metrics.replication.as_ref().and_then(|per_node| per_node.get(id).copied().flatten());
-        let last_ack = metrics.heartbeat.as_ref().and_then(|per_node| per_node.get(id).copied().flatten());
-        let is_responsive = last_ack.is_some_and(|at| TokioInstant::now().saturating_duration_since(at.into_inner()) < SILENCE_MAX);
-        *id == metrics.id || is_responsive && matched.is_some_and(|matched| matched.index + LAG_MAX >= last)
-    };
-    metrics.membership_config.membership().nodes().map(|(id, _)| *id).filter(is_ready).collect()
 }
 
 impl Cluster {
@@ -87,7 +69,9 @@ impl Cluster {
         };
         self.record_acknowledged_indexes(member);
         let Some(view) = self.membership_view(member) else { return Ok(()) };
-        ready_checks.record(&view.ready);
+        ready_checks.record(&view);
+        let voter_timeout = self.shared.options.voter_timeout;
+        let view = ready_checks.classify(view, voter_timeout);
         if view.next_change().is_none() {
             return self.transfer_to_better_leader(&view, ready_checks).await;
         }
@@ -96,14 +80,11 @@ impl Cluster {
             return Ok(());
         }
         let _guard = self.shared.membership_lock.lock().await;
-        let Some(change) = self.membership_view(member).and_then(|view| view.next_change()) else { return Ok(()) };
-        tracing::info!(?change, "changing the Raft membership");
-        let change = match change {
-            MembershipChange::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
-            MembershipChange::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters),
-            MembershipChange::RemoveLearners(nodes) => ChangeMembers::RemoveNodes(nodes),
-        };
-        self.change_members(member, change).await
+        let Some(view) = self.membership_view(member).map(|view| ready_checks.classify(view, voter_timeout)) else { return Ok(()) };
+        let Some(change) = view.next_change() else { return Ok(()) };
+        let dead_voters: Vec<String> = self.read(|machine| view.dead.iter().map(|id| machine.node_name(*id)).collect());
+        tracing::info!(?change, ?dead_voters, "changing the Raft membership");
+        self.change_members(member, change.into_request()).await
     }
 
     /// Transfers leadership to a more suitable voter, because every command passes through the leader. A node with a slow disk is the least
@@ -115,12 +96,12 @@ impl Cluster {
             let is_slow = |id: NodeId| machine.nodes().get(&id).is_none_or(|node| machine.has_slow_disk(&node.name));
             let is_unproven = |id: NodeId| is_slow(view.leader) && ready_checks.count(id) < STEADY_CHECKS;
             let is_witness = |id: NodeId| machine.nodes().get(&id).is_none_or(|node| node.reach.is_empty());
-            let is_stalled = |id: NodeId| id != view.leader && machine.stall_cause(id).is_some();
+            let is_stalled = |id: NodeId| id != view.leader && view.stalled.contains(&id);
             view.better_leader(|id| (less_healthy.contains(&id) || is_stalled(id), is_slow(id) || is_unproven(id), is_witness(id)))
         });
         let Some(to) = preferred else { return Ok(()) };
         // A leader accepts no command during a transfer, so a transfer that fails must not be repeated at once.
-        *ready_checks = ReadyChecks::default();
+        ready_checks.restart_ready_counts();
         tracing::info!(to = to.0, "handing leadership to a more suitable node");
         self.transfer(to).await.map(drop)
     }
@@ -139,15 +120,13 @@ impl Cluster {
     /// Returns the current membership view, if this node is the leader.
     pub(super) fn membership_view(&self, member: &RunningMember) -> Option<MembershipView> {
         let metrics = member.raft.metrics().borrow_watched().clone();
-        metrics.replication.as_ref().and(metrics.heartbeat.as_ref())?;
-        let membership = metrics.membership_config.membership();
-        Some(MembershipView {
-            leader: metrics.id,
-            voter_sets: membership.get_joint_config().clone(),
-            learners: membership.non_write_voter_ids().collect(),
-            site: self.read(|machine| machine.nodes().keys().copied().collect()),
-            ready: ready_nodes(&metrics),
-        })
+        let view = observe::<TokioRuntime>(&metrics)?;
+        Some(self.read(|machine| MembershipView {
+            site: machine.nodes().keys().copied().collect(),
+            excluded: machine.excluded_from_voting(),
+            stalled: machine.nodes().keys().copied().filter(|id| machine.stall_cause(*id).is_some()).collect(),
+            ..view
+        }))
     }
 
     /// Adds a node to the Raft membership as a learner.
@@ -165,6 +144,11 @@ impl Cluster {
         let view = self.membership_view(member).ok_or(ClusterError::NotLeader { leader: None })?;
         if !view.learners.contains(&id) {
             return Err(ClusterError::UnknownNode(id));
+        }
+        if view.excluded.contains(&id) {
+            let name = self.read(|machine| machine.node_name(id));
+            let message = format!("{name} may not vote, so it cannot lead; allow it with `labkeeper cluster voters set`");
+            return Err(ClusterError::Remote { code: ErrorCode::BadRequest, message });
         }
         if !view.ready.contains(&id) {
             return Err(ClusterError::TimedOut("catching up"));

@@ -4,54 +4,48 @@
 //! ```text
 //!   admitted to the site --added--> learner --responds, caught up--> ready --the voter count would be odd--> voter
 //!   removed from the site --> demoted to learner --> dropped
+//!   voter --stays dead, or may not vote--> learner, in exchange for a healthy learner that may vote
 //! ```
 //!
 //! The decision depends only on the current view. A new leader therefore continues any change that another leader started: a joint
 //! configuration, a removal, or a learner that was added but never promoted.
 
-use labkeeper_model::{LogIndex, NodeId};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::types::Member;
+use labkeeper_model::NodeId;
+use openraft::ChangeMembers;
+use std::collections::BTreeSet;
 
 /// Maximum number of voters. With seven, each entry waits for the fourth fastest disk. More voters would only tolerate failures that no lab
 /// has seen.
 const VOTERS_MAX: usize = 7;
-/// How many entries a node may lag and still count as caught up. This is about 16 requests of 64 entries. That many are in flight to a node
-/// that keeps up with a loaded leader.
-pub(super) const LAG_MAX: LogIndex = 1_000;
 
-type NodeSet = BTreeSet<NodeId>;
-
-/// Counts for how many consecutive checks each node has been ready.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ReadyChecks(BTreeMap<NodeId, u32>);
-
-impl ReadyChecks {
-    /// Records the nodes that are ready at one check.
-    pub(super) fn record(&mut self, ready: &NodeSet) {
-        self.0 = ready.iter().map(|id| (*id, self.count(*id).saturating_add(1))).collect();
-    }
-
-    pub(super) fn count(&self, id: NodeId) -> u32 {
-        self.0.get(&id).copied().unwrap_or(0)
-    }
-}
+/// A set of nodes.
+pub type NodeSet = BTreeSet<NodeId>;
 
 /// The leader's view of the cluster's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct MembershipView {
-    pub(super) leader: NodeId,
+pub struct MembershipView {
+    pub leader: NodeId,
     /// The voters. In a joint configuration there are two sets, the old one first.
-    pub(super) voter_sets: Vec<NodeSet>,
-    pub(super) learners: NodeSet,
+    pub voter_sets: Vec<NodeSet>,
+    pub learners: NodeSet,
     /// The nodes that are registered in the state machine.
-    pub(super) site: NodeSet,
+    pub site: NodeSet,
     /// The nodes that currently respond and have caught up.
-    pub(super) ready: NodeSet,
+    pub ready: NodeSet,
+    /// The nodes that the administrator does not allow to vote.
+    pub excluded: NodeSet,
+    /// The nodes with an active `node-stalled` alarm.
+    pub stalled: NodeSet,
+    /// The voters that have not been ready for a long time.
+    pub dead: NodeSet,
+    /// The nodes that have been ready for long enough to take over a vote.
+    pub steady: NodeSet,
 }
 
 /// One change of the Raft membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum MembershipChange {
+pub enum MembershipChange {
     /// Leaves a joint configuration, and keeps the newer set of voters.
     Finish,
     /// Makes exactly these nodes the voters.
@@ -60,9 +54,22 @@ pub(super) enum MembershipChange {
     RemoveLearners(NodeSet),
 }
 
+impl MembershipChange {
+    /// Returns the request to the Raft core, which changes the voters through a joint configuration.
+    #[must_use]
+    pub fn into_request(self) -> ChangeMembers<NodeId, Member> {
+        match self {
+            Self::Finish => ChangeMembers::AddVoterIds(NodeSet::new()),
+            Self::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters),
+            Self::RemoveLearners(nodes) => ChangeMembers::RemoveNodes(nodes),
+        }
+    }
+}
+
 impl MembershipView {
     /// Returns the next change to make. Returns `None` if the membership is already correct, or if no change is possible at the moment.
-    pub(super) fn next_change(&self) -> Option<MembershipChange> {
+    #[must_use]
+    pub fn next_change(&self) -> Option<MembershipChange> {
         let [voters] = &self.voter_sets[..] else { return (self.voter_sets.len() > 1).then_some(MembershipChange::Finish) };
         let removed_learners: NodeSet = self.learners.difference(&self.site).copied().collect();
         if !voters.is_subset(&self.site) {
@@ -73,14 +80,54 @@ impl MembershipView {
             return Some(MembershipChange::RemoveLearners(removed_learners));
         }
         let candidates = self.voters_of(&self.site);
-        (candidates.len() > voters.len()).then_some(MembershipChange::SetVoters(candidates))
+        if candidates.len() > voters.len() && voters.is_disjoint(&self.excluded) {
+            return Some(MembershipChange::SetVoters(candidates));
+        }
+        if !self.has_quorum() {
+            return None;
+        }
+        self.without_excluded(voters).or_else(|| self.with_one_replaced(voters)).map(MembershipChange::SetVoters)
+    }
+
+    /// Returns whether a majority of each voter set is ready.
+    pub(super) fn has_quorum(&self) -> bool {
+        self.voter_sets.iter().all(|voters| voters.intersection(&self.ready).count() * 2 > voters.len())
+    }
+
+    fn can_take_vote(&self, id: NodeId) -> bool {
+        self.steady.contains(&id) && !self.stalled.contains(&id) && !self.excluded.contains(&id)
+    }
+
+    /// Returns the smaller set of voters that the administrator's choice asks for, once all of its nodes vote and are healthy.
+    fn without_excluded(&self, voters: &NodeSet) -> Option<NodeSet> {
+        let count = voter_count(self.site.difference(&self.excluded).count());
+        if count == 0 || voters.is_disjoint(&self.excluded) {
+            return None;
+        }
+        let mut remaining: Vec<NodeId> = voters.iter().copied().filter(|id| self.can_take_vote(*id)).collect();
+        remaining.sort_by_key(|id| *id != self.leader);
+        Some(remaining.get(..count)?.iter().copied().collect())
+    }
+
+    /// Returns the voters with one dead or excluded voter replaced. The leader is replaced last.
+    fn with_one_replaced(&self, voters: &NodeSet) -> Option<NodeSet> {
+        let unwanted = voters.iter().copied().filter(|id| self.dead.contains(id) || self.excluded.contains(id));
+        let outgoing = unwanted.min_by_key(|id| (self.ready.contains(id), *id == self.leader))?;
+        let incoming = self.learners.iter().copied().find(|id| self.can_take_vote(*id))?;
+        Some(voters.iter().copied().filter(|id| *id != outgoing).chain([incoming]).collect())
     }
 
     /// Returns a ready voter with a lower penalty than the leader's, if there is one. Equal penalties never cause a transfer, so leadership
-    /// settles.
-    pub(super) fn better_leader<R: Ord>(&self, penalty: impl Fn(NodeId) -> R) -> Option<NodeId> {
+    /// settles. A leader that has lost its vote by the administrator's choice hands over whatever the penalties are.
+    #[must_use]
+    pub fn better_leader<R: Ord>(&self, penalty: impl Fn(NodeId) -> R) -> Option<NodeId> {
         let [voters] = &self.voter_sets[..] else { return None };
-        voters.intersection(&self.ready).copied().min_by_key(|id| penalty(*id)).filter(|id| penalty(*id) < penalty(self.leader))
+        let must_hand_over = self.excluded.contains(&self.leader) && !voters.contains(&self.leader);
+        voters
+            .intersection(&self.ready)
+            .copied()
+            .min_by_key(|id| penalty(*id))
+            .filter(|id| must_hand_over || penalty(*id) < penalty(self.leader))
     }
 
     /// Returns this view as it would be if every member were responsive and caught up.
@@ -92,7 +139,7 @@ impl MembershipView {
     /// preferring the leader and then the current voters.
     pub(super) fn voters_of(&self, site: &NodeSet) -> NodeSet {
         let voters = self.voter_sets.last().into_iter().flatten().filter(|id| site.contains(id));
-        let learners = self.learners.iter().filter(|id| site.contains(id) && self.ready.contains(id));
+        let learners = self.learners.iter().filter(|id| site.contains(id) && self.ready.contains(id) && !self.excluded.contains(id));
         let rank = |id: &NodeId| (*id != self.leader, self.learners.contains(id), !self.ready.contains(id), *id);
         let mut eligible: Vec<NodeId> = voters.chain(learners).copied().collect();
         eligible.sort_by_key(rank);

@@ -1,4 +1,6 @@
 use super::*;
+use crate::readiness::ReadyChecks;
+use std::time::Duration;
 
 fn nodes(ids: &[NodeId]) -> NodeSet {
     ids.iter().copied().collect()
@@ -7,7 +9,14 @@ fn nodes(ids: &[NodeId]) -> NodeSet {
 /// Returns a view in which node 1 is the leader and all members are ready.
 fn view(voters: &[NodeId], learners: &[NodeId], site: &[NodeId]) -> MembershipView {
     let ready = voters.iter().chain(learners).copied().collect();
-    MembershipView { leader: NodeId(1), voter_sets: vec![nodes(voters)], learners: nodes(learners), site: nodes(site), ready }
+    MembershipView {
+        leader: NodeId(1),
+        voter_sets: vec![nodes(voters)],
+        learners: nodes(learners),
+        site: nodes(site),
+        ready,
+        ..MembershipView::default()
+    }
 }
 
 /// Applies a change to the view, as the Raft core would.
@@ -102,6 +111,7 @@ fn every_state_converges_to_valid_voters() {
                 learners: subset(learners),
                 site: subset(site),
                 ready: subset(ready),
+                ..MembershipView::default()
             };
             let mut current = initial.clone();
             for step in 0.. {
@@ -140,7 +150,79 @@ fn leadership_moves_only_to_a_ready_voter_with_a_lower_penalty() {
 fn one_missed_check_restarts_a_nodes_count_of_ready_checks() {
     let mut checks = ReadyChecks::default();
     for ready in [&[1, 2][..], &[1, 2], &[1], &[1, 2]] {
-        checks.record(&ready.iter().copied().map(NodeId).collect());
+        checks.record(&MembershipView { ready: ids(ready), ..MembershipView::default() });
     }
     assert_eq!([1, 2, 3].map(|id| checks.count(NodeId(id))), [4, 1, 0]);
+}
+
+fn ids(numbers: &[u64]) -> NodeSet {
+    numbers.iter().copied().map(NodeId).collect()
+}
+
+/// Returns a site whose first nodes vote. The nodes in `down` are dead, and the others are steady.
+fn site_of(size: u64, down: &[u64]) -> MembershipView {
+    let all: Vec<NodeId> = (1..=size).map(NodeId).collect();
+    let (voters, learners) = all.split_at(voter_count(all.len()));
+    let ready = &nodes(&all) - &ids(down);
+    MembershipView { dead: ids(down), steady: ready.clone(), ready, ..view(voters, learners, &all) }
+}
+
+/// Applies all changes, and returns the voters after each.
+fn settle(view: &mut MembershipView) -> Vec<NodeSet> {
+    let mut steps = vec![];
+    while let Some(change) = view.next_change() {
+        apply_change(view, change);
+        assert!(steps.len() < 10 && view.has_quorum(), "{steps:?} -> {view:?}");
+        steps.push(view.voter_sets[0].clone());
+    }
+    steps
+}
+
+#[test]
+fn dead_voters_are_replaced_one_at_a_time_and_only_with_a_quorum() {
+    assert_eq!(settle(&mut site_of(30, &[2, 3, 8])), [ids(&[1, 3, 4, 5, 6, 7, 9]), ids(&[1, 4, 5, 6, 7, 9, 10])]);
+    assert_eq!(site_of(30, &[2, 3, 4, 5]).next_change(), None);
+}
+
+#[test]
+fn dead_voter_keeps_its_vote_without_a_healthy_learner_that_may_vote() {
+    assert_eq!(site_of(3, &[3]).next_change(), None);
+    assert_eq!(MembershipView { excluded: ids(&[4]), ..site_of(4, &[3]) }.next_change(), None);
+    assert_eq!(MembershipView { stalled: ids(&[4]), ..site_of(4, &[3]) }.next_change(), None);
+    assert_eq!(MembershipView { steady: ids(&[1, 2]), ..site_of(4, &[3]) }.next_change(), None);
+}
+
+#[test]
+fn voter_is_dead_only_after_an_unbroken_absence_during_which_the_site_had_a_quorum() {
+    let mut checks = ReadyChecks::default();
+    let mut is_replaced_after = |count: u32, down: &[u64]| {
+        let view = site_of(4, down);
+        (0..count).for_each(|_| checks.record(&view));
+        checks.classify(view, Duration::from_secs(30)).next_change().is_some()
+    };
+    for interruption in [&[][..], &[2, 3]] {
+        assert!(!is_replaced_after(299, &[3]));
+        assert!(!is_replaced_after(1, interruption));
+    }
+    assert!(!is_replaced_after(300, &[3, 4]));
+    assert!(!is_replaced_after(99, &[3]), "the learner has only just returned");
+    assert!(is_replaced_after(1, &[3]));
+}
+
+/// Tries every choice among nine nodes, with each node but the leader dead in turn.
+#[test]
+fn every_choice_is_reached_if_enough_of_its_nodes_are_healthy() {
+    for (bits, down) in (1..512_u32).flat_map(|bits| (2..=10).map(move |down| (bits, down))) {
+        let allowed: NodeSet = (1..=9_u64).filter(|id| bits >> (id - 1) & 1 == 1).map(NodeId).collect();
+        let mut site = site_of(9, &[down]);
+        site.excluded = &site.site - &allowed;
+        settle(&mut site);
+        let (voters, healthy) = (&site.voter_sets[0], &allowed & &site.ready);
+        if healthy.len() >= voter_count(allowed.len()) {
+            assert!(voters.len() == voter_count(allowed.len()) && voters.is_subset(&healthy), "{site:?}");
+            assert_eq!(site.better_leader(|_| 0).is_some(), !allowed.contains(&site.leader), "{site:?}");
+        } else {
+            assert_eq!(voters.len(), VOTERS_MAX, "{site:?}");
+        }
+    }
 }

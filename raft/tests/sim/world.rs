@@ -209,7 +209,7 @@ impl World {
         !self.is_finished.load(Ordering::Relaxed)
     }
 
-    async fn write(self, client: u64) {
+    pub(crate) async fn write(self, client: u64) {
         let mut number = 0;
         while self.is_running() {
             number += 1;
@@ -225,7 +225,7 @@ impl World {
     }
 
     /// Keeps making linearizable reads at random nodes, and checks those that succeed.
-    async fn read(self) {
+    pub(crate) async fn read(self) {
         while self.is_running() {
             SimRuntime::sleep(Duration::from_millis(5 + random(30))).await;
             let Some(raft) = self.random_node() else { continue };
@@ -243,7 +243,7 @@ impl World {
     }
 
     /// Compares the states of all replicas periodically.
-    async fn check_replicas_periodically(self) {
+    pub(crate) async fn check_replicas_periodically(self) {
         while self.is_running() {
             SimRuntime::sleep(Duration::from_millis(150)).await;
             self.check_replicas();
@@ -257,7 +257,7 @@ impl World {
         }
     }
 
-    async fn recover_and_check(&self) {
+    pub(crate) async fn recover_and_check(&self) {
         self.trace("all faults end");
         {
             let mut state = self.network.lock();

@@ -113,7 +113,7 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         ApplySite | ControlChild | DrainNode | UndrainNode | TestNoticeRoute => (AccessRequirement::Permission(Permission::Configure, Site), IfAuthOn),
         ListSecrets | SetSecret | RemoveSecret => (AccessRequirement::Permission(Permission::Configure, Site), Always),
 
-        InitCluster | JoinCluster | LeaveCluster | TransferLeader | RaiseLevel | CorrectSiteTime
+        InitCluster | JoinCluster | LeaveCluster | TransferLeader | RaiseLevel | CorrectSiteTime | SetAllowedVoters
         | GetBackup | GetAccessStatus => (AccessRequirement::Permission(Permission::Admin, Site), IfAuthOn),
         ListPeople | AddPerson | ChangePerson | RemovePerson | SetAccess
         | Invite | Secure | Rekey => (AccessRequirement::Permission(Permission::Admin, Site), Always),

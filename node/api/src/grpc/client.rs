@@ -127,6 +127,14 @@ impl ClusterService for Services {
         Ok(Response::new(self.membership.transfer(&request.get_ref().node).await?))
     }
 
+    async fn set_allowed_voters(
+        &self,
+        request: Request<v1::SetAllowedVotersRequest>,
+    ) -> Result<Response<v1::SetAllowedVotersResponse>, Status> {
+        crate::voters::set_allowed(&self.cluster, request.into_inner()).await?;
+        Ok(Response::new(v1::SetAllowedVotersResponse {}))
+    }
+
     async fn raise_level(&self, request: Request<v1::RaiseLevelRequest>) -> Result<Response<v1::RaiseLevelResponse>, Status> {
         authorize_via_log(&self.cluster, Permission::Admin, "RaiseLevel", "site", "").await?;
         let level = self.membership.raise_level(&caller().name(&request.get_ref().actor)).await?;

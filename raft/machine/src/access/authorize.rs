@@ -102,9 +102,10 @@ impl Machine {
             Operation::TestRoute { .. } | Operation::ApplySite { .. } | Operation::SetDraining { .. } => {
                 caller.require(Permission::Configure, &AccessTarget::Site)
             }
-            Operation::RemoveNode { .. } | Operation::RaiseFeatureLevel { .. } | Operation::CorrectTime { .. } => {
-                caller.require(Permission::Admin, &AccessTarget::Site)
-            }
+            Operation::RemoveNode { .. }
+            | Operation::RaiseFeatureLevel { .. }
+            | Operation::CorrectTime { .. }
+            | Operation::SetAllowedVoters { .. } => caller.require(Permission::Admin, &AccessTarget::Site),
             Operation::Permit { permission, place, .. } => caller.require(*permission, place),
         }
     }

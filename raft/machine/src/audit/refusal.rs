@@ -65,6 +65,7 @@ fn audit_fields(operation: &Operation) -> Option<(&'static str, String, &'static
         Operation::AppendRun(append) => ("program", format!("device/{}", append.device), "append to the run journal"),
         Operation::ApplySite { .. } => ("site", "site".to_owned(), "apply"),
         Operation::SetDraining { node, draining } => ("drain", format!("node {node}"), if *draining { "drain" } else { "undrain" }),
+        Operation::SetAllowedVoters { .. } => ("node", "site".to_owned(), "choose the voters"),
         Operation::RemoveNode { id } => ("node", format!("node {id}"), "remove"),
         Operation::RaiseFeatureLevel { .. } => ("level", "site".to_owned(), "raise"),
         Operation::CorrectTime { .. } => ("time", "site".to_owned(), "correct"),

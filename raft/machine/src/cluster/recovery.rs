@@ -119,6 +119,7 @@ impl Machine {
     fn remove_all_nodes(&mut self, effects: &mut Vec<Effect>) {
         self.nodes.clear();
         self.draining.clear();
+        self.allowed_voters.clear();
         self.reach_reports.clear();
         self.cooldowns.clear();
         for node in self.sessions.keys().copied().collect::<Vec<NodeId>>() {

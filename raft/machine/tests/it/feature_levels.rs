@@ -233,3 +233,21 @@ fn lost_quorum_is_shown_after_a_planned_stop_unless_all_nodes_have_stopped() {
         assert_eq!(lab.0.no_quorum_since(later), since, "after node {node} has stopped");
     }
 }
+
+#[test]
+fn choice_of_voters_needs_level_4_and_follows_a_replaced_node() {
+    let choose = |text| Operation::SetAllowedVoters { nodes: [name(text)].into() }.into_command(RequestOrigin::new("ann", ""));
+    assert_eq!(Lab::at_level(FeatureLevel::Three).apply(choose("a")).map_err(|rejection| rejection.code), Err(ErrorCode::LevelNeeded));
+    let mut lab = Lab::at_level(FeatureLevel::Four);
+    assert_eq!(lab.apply(choose("b")).map_err(|rejection| rejection.code), Err(ErrorCode::UnknownNode));
+    lab.apply(choose("a")).expect("a choice");
+    let [other, successor] = [node("b"), NodeInfo { name: name("a-new"), ..node("c") }].map(|node| {
+        lab.apply(LogCommand::AdmitNode { node, level: FeatureLevel::Four }).expect("an admission");
+        NodeId(lab.0.applied())
+    });
+    for id in [NodeId(1), successor] {
+        assert_eq!(Vec::from_iter(Machine::restore(lab.0.dump()).excluded_from_voting()), [other]);
+        lab.apply(Operation::RemoveNode { id }.into_command(RequestOrigin::new("ann", ""))).expect("a removal");
+    }
+    assert!(lab.0.excluded_from_voting().is_empty(), "some node must be able to vote");
+}

@@ -199,6 +199,7 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         LeaveCluster => request!(LeaveClusterRequest { node: long_text() }),
         TransferLeader => request!(TransferLeaderRequest { node: long_text() }),
         RaiseLevel => request!(RaiseLevelRequest { actor: long_text() }),
+        SetAllowedVoters => request!(SetAllowedVotersRequest { nodes: vec![long_text()] }),
         CorrectSiteTime => request!(CorrectSiteTimeRequest { reason: long_text() }),
         DrainNode => request!(DrainNodeRequest { node: long_text() }),
         UndrainNode => request!(UndrainNodeRequest { node: "lab-a".into(), reason: long_text() }),

@@ -12,6 +12,7 @@ pub(crate) mod recovery;
 pub(crate) mod site_time;
 pub(crate) mod status;
 pub(crate) mod tree;
+pub(crate) mod voters;
 
 use crate::client::failure::Failure;
 use crate::client::{Client, ClientArgs, Retry, connect};
@@ -41,6 +42,8 @@ pub(crate) enum ClusterCommand {
     Status(status::StatusArgs),
     /// Transfer leadership to a node
     Transfer(NodeArgs),
+    /// Show which nodes vote, or choose the nodes that may
+    Voters(voters::VotersArgs),
     /// Move a node's segments to other nodes and assign it no new ones
     Drain(drain::DrainArgs),
     /// Let a drained node own segments again
@@ -138,6 +141,7 @@ pub(crate) async fn run(command: ClusterCommand, program: crate::NodeProgram) ->
         ClusterCommand::Leave(args) => leave(&args).await,
         ClusterCommand::Status(args) => status::run(&args).await,
         ClusterCommand::Transfer(args) => transfer(&args).await,
+        ClusterCommand::Voters(args) => voters::run(&args).await,
         ClusterCommand::Drain(args) => drain::drain(&args).await,
         ClusterCommand::Undrain(args) => drain::undrain(&args).await,
         ClusterCommand::Time(args) => site_time::run(&args).await,

@@ -12,6 +12,7 @@ use super::node::LocalNodeArgs;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry, is_ready};
 use crate::commands::cluster::status;
+use crate::commands::cluster::voters::may_vote;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
 use labkeeper_model::ErrorCode;
@@ -126,7 +127,10 @@ impl Restart<'_> {
             note(format!("warning: no other node can own {}, so it is not controlled during the restart", segment.name));
         }
         // A two-node site has only one voter. If that is this node, transfer the vote to the other node for the restart.
-        let temporary_voter = drained.nodes.iter().find(|node| drained.voters == [name] && node.name != name && is_caught_up(node));
+        let temporary_voter = drained
+            .nodes
+            .iter()
+            .find(|node| drained.voters == [name] && node.name != name && is_caught_up(node) && may_vote(&drained, &node.name));
         if let Some(temporary_voter) = temporary_voter {
             self.transfer(&temporary_voter.name).await?;
         }

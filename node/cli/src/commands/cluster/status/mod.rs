@@ -170,6 +170,7 @@ pub(crate) mod sample {
         v1::GetClusterStatusResponse {
             leader: "lab-a".into(),
             voters: vec!["lab-a".into()],
+            allowed_voters: vec![],
             may_lose: 0,
             removed: false,
             demonstration: String::new(),

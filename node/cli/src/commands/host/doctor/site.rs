@@ -124,7 +124,9 @@ fn quorum(status: &Status) -> Option<Finding> {
         let text = format!("no quorum among {voters} is reachable from this node, so it controls no device");
         return Some(Finding::fault("votes", ErrorCode::NoLeader, text, remedy));
     }
-    let remedy = if status.voters.len() < 3 {
+    let remedy = if status.voters.len() < 3 && !status.allowed_voters.is_empty() {
+        "allow at least three running nodes to vote with `labkeeper cluster voters set`"
+    } else if status.voters.len() < 3 {
         "use three nodes to tolerate the loss of any one"
     } else {
         "restart or replace the unreachable nodes"
