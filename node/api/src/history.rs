@@ -178,11 +178,12 @@ impl History {
     async fn matching_series(&self, texts: &[String]) -> Result<Vec<Series>, ApiError> {
         let filter = SeriesFilter::parse(texts)?;
         let site = self.tags.cluster.read(|machine| machine.site().clone());
-        let series_of = |(path, _, tag): (TagPath, &DeviceSpec, &TagSpec)| {
+        let series_of = |(path, (_, tag)): (TagPath, (&DeviceSpec, &TagSpec))| {
             let read = tag.access.is_readable().then(|| Series::readings(path.clone()));
             read.into_iter().chain(has_setpoint(tag).then(|| Series::setpoints(path)))
         };
-        let mut matching: Vec<Series> = site.tags().flat_map(series_of).filter(|series| filter.matches(series)).collect();
+        let mut matching: Vec<Series> =
+            site.select(&filter.globs()).into_iter().flat_map(series_of).filter(|series| filter.matches(series)).collect();
         // A tag that was removed from the site may still have history.
         let is_unconfigured = |series: &Series| site.tag(&series.tag).is_none_or(|(_, tag)| series.is_setpoint && !has_setpoint(tag));
         for literal in texts.iter().filter_map(|text| Series::parse(text).ok()).filter(is_unconfigured) {

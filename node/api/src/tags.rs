@@ -104,17 +104,7 @@ impl Tags {
     #[must_use]
     pub fn readings(&self, globs: &[Selector]) -> Vec<v1::TagReading> {
         self.with_readings(|machine, readings| {
-            // Fast path: a script that polls one tag in a loop costs the same however many tags the site has.
-            if let [only] = globs
-                && let Some(path) = only.literal()
-            {
-                return machine.site().tag(&path).map(|(device, tag)| wire::reading(readings, &path, device, tag)).into_iter().collect();
-            }
-            let wanted = |path: &TagPath| globs.is_empty() || globs.iter().any(|glob| glob.matches(path));
-            let tags = machine.site().tags().filter(|(path, ..)| wanted(path));
-            let mut selected: Vec<v1::TagReading> = tags.map(|(path, device, tag)| wire::reading(readings, &path, device, tag)).collect();
-            selected.sort_by(|a, b| a.tag.cmp(&b.tag));
-            selected
+            machine.site().select(globs).into_iter().map(|(path, (device, tag))| wire::reading(readings, &path, device, tag)).collect()
         })
     }
 

@@ -100,7 +100,25 @@ impl Selector {
     pub fn matches(&self, path: &TagPath) -> bool {
         // Hot path: for each open web UI, the site's tags are compared with about forty tag names once per second.
         let mut parts = path.as_str().splitn(3, '/');
-        parts_match(&self.parts, &[(); 3].map(|()| parts.next().unwrap_or_default()))
+        self.matches_names([(); 3].map(|()| parts.next().unwrap_or_default()))
+    }
+
+    /// Returns whether the selector matches the names of a segment, a device and a tag.
+    pub(crate) fn matches_names(&self, names: [&str; 3]) -> bool {
+        parts_match(&self.parts, &names)
+    }
+
+    /// Returns the segment, the device and the tag name of every match, where the selector gives them literally and before any `**`.
+    pub(crate) fn literal_names(&self) -> [Option<&str>; 3] {
+        let mut names = [None; 3];
+        for (name, part) in names.iter_mut().zip(&self.parts) {
+            match part {
+                Part::AnyNames => break,
+                Part::Literal(literal) => *name = Some(literal.as_str()),
+                Part::Glob(_) => {}
+            }
+        }
+        names
     }
 
     /// Returns the only tag that the selector can match, or `None` if it has wildcards.

@@ -17,6 +17,10 @@ impl SeriesFilter {
         Ok(Self(selectors(&globs)?.into_iter().zip(setpoint_flags).collect()))
     }
 
+    pub(crate) fn globs(&self) -> Vec<Selector> {
+        self.0.iter().map(|(glob, _)| glob.clone()).collect()
+    }
+
     pub(crate) fn matches(&self, series: &Series) -> bool {
         let is_match = |(glob, is_setpoint): &(Selector, bool)| *is_setpoint == series.is_setpoint && glob.matches(&series.tag);
         (self.0.is_empty() && !series.is_setpoint) || self.0.iter().any(is_match)

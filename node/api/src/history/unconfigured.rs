@@ -18,7 +18,7 @@ impl History {
         let is_unmatched = |text: &&String| {
             let glob = Selector::parse(split_setpoint_suffix(text).0);
             let is_match = |tag: &TagPath| glob.as_ref().is_ok_and(|glob| glob.matches(tag));
-            !site.tags().any(|(path, ..)| is_match(&path)) && !found.iter().any(|series| is_match(&series.tag))
+            !found.iter().any(|series| is_match(&series.tag)) && !site.tags().any(|(path, ..)| is_match(&path))
         };
         texts.iter().find(is_unmatched).map(String::as_str)
     }

@@ -207,7 +207,7 @@ impl WatchGroup {
                 ChangedTags::All => {
                     state.last_resync = Some(now);
                     let describe = |path: &TagPath, (device, tag)| tag_metadata(machine, path, device, tag);
-                    state.watch_state.set_tags(selected_tags(machine, &self.globs), describe, |tag| self.tags.latest.get(tag));
+                    state.watch_state.set_tags(machine.site().select(&self.globs), describe, |tag| self.tags.latest.get(tag));
                 }
                 ChangedTags::Tags(tags) => {
                     for (tag, (device, spec)) in tags.iter().filter_map(|tag| Some((tag, machine.site().tag(tag)?))) {
@@ -252,20 +252,6 @@ fn tag_metadata(machine: &Machine, path: &TagPath, device: &DeviceSpec, tag: &Ta
         poll: device.poll_interval(tag),
         is_readable: tag.access.is_readable(),
     }
-}
-
-/// Returns the selected tags, sorted by name.
-fn selected_tags<'m>(machine: &'m Machine, globs: &[Selector]) -> Vec<(TagPath, (&'m DeviceSpec, &'m TagSpec))> {
-    let site = machine.site();
-    let named: Option<BTreeSet<TagPath>> = globs.iter().map(Selector::literal).collect();
-    if let Some(named) = named.filter(|named| !named.is_empty()) {
-        // Fast path for literal paths, such as the rows on a screen: look them up instead of scanning all tags.
-        return named.into_iter().filter_map(|path| site.tag(&path).map(|tag| (path.clone(), tag))).collect();
-    }
-    let wanted = |path: &TagPath| globs.is_empty() || globs.iter().any(|glob| glob.matches(path));
-    let mut selected: Vec<_> = site.tags().filter(|(path, ..)| wanted(path)).map(|(path, device, tag)| (path, (device, tag))).collect();
-    selected.sort_by(|a, b| a.0.cmp(&b.0));
-    selected
 }
 
 /// Returns the tags that the next `count` effects may have changed.

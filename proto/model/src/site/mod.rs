@@ -22,6 +22,7 @@ mod python;
 mod register;
 mod renames;
 mod secret;
+mod select;
 mod sink;
 mod source;
 mod tag;
