@@ -2,7 +2,7 @@
 
 use crate::cluster::feature_level::FeatureLevel;
 use crate::log_command::NodeInfo;
-use crate::state::{AuditEntry, Cooldown, Drift, Hold, Ownership, Quarantine, ReachReport, Session, Setpoint, TagCommand, TakeoverRecord};
+use crate::state::{AuditEntry, Cooldown, Drift, Hold, Ownership, Quarantine, ReachReport, Session, Setpoint, TakeoverRecord};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{LogIndex, Name, NodeId, SessionId, TagPath, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +54,7 @@ pub struct Dump {
     pub device_moves: crate::ownership::device_moves::DeviceMoves,
     pub setpoints: BTreeMap<TagPath, Arc<Setpoint>>,
     /// The stored tag commands, in no particular order.
-    pub commands: Vec<Arc<TagCommand>>,
+    pub commands: Vec<crate::StoredCommand>,
     /// The audit log, oldest first.
     pub audit: Vec<Arc<AuditEntry>>,
     /// Number of the next audit entry.

@@ -72,7 +72,7 @@ pub use commands::control_lock::ControlOp;
 pub use commands::operate::{
     ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest, OperateCommand, Ramp, RampOp, RampProgress, RampState, Selection, SelectionRequest,
 };
-pub use commands::{COMMANDS_MAX, DEADLINE_AHEAD_MAX, RETENTION};
+pub use commands::{COMMANDS_MAX, DEADLINE_AHEAD_MAX, RETENTION, StoredCommand};
 pub use dump::Dump;
 pub use interlocks::{InterlockCommand, InterlockOp};
 pub use invariant::{Invariant, InvariantViolation, ViolationLog};
@@ -182,6 +182,7 @@ impl Machine {
         self.update_system_alarms(&mut effects);
         self.update_route_alarms(&mut effects);
         self.commands.evict(self.time);
+        self.commands.pack_some();
         self.evict_uploads();
         let is_forward = position == (self.applied, self.time) || corrections < self.time_corrections;
         self.violation_log.check(is_forward, Invariant::TimeForward, self.applied, || format!("{position:?}"));

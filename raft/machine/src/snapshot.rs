@@ -39,7 +39,7 @@ impl Machine {
             quarantined: self.quarantined.clone(),
             device_moves: self.device_moves.clone(),
             setpoints: self.setpoints.clone(),
-            commands: self.commands.iter().map(Arc::clone).collect(),
+            commands: self.commands.stored().cloned().collect(),
             audit: self.audit.entries().map(Arc::clone).collect(),
             audit_next: self.audit.next_number(),
             audit_anchor: self.audit.anchor(),

@@ -201,9 +201,14 @@ impl Machine {
     }
 
     /// Returns every stored tag command, newest first by log index. The commands of one entry are ordered by descending id, which for
-    /// version 7 UUIDs is also newest first.
+    /// version 7 UUIDs is also newest first. It unpacks each command that it returns, so stop early.
     pub fn recent_commands(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
         self.commands.newest_first()
+    }
+
+    /// Returns the actions among [`Self::recent_commands`], without unpacking any command.
+    pub fn recent_actions(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
+        self.commands.newest_actions_first()
     }
 
     /// Returns the commands for which a segment's owner has work left, in log order (within one entry, by id). These are in `committed`, in

@@ -170,8 +170,8 @@ impl StateChecker<'_> {
         let commands = &self.machine.commands;
         let mut outstanding = 0;
         for record in commands.iter() {
-            self.check(has_valid_steps(record), Invariant::LifecycleForward, || format!("{record:?}"));
-            let phase = self.machine.command_phase(record);
+            self.check(has_valid_steps(&record), Invariant::LifecycleForward, || format!("{record:?}"));
+            let phase = self.machine.command_phase(&record);
             let unfinished = matches!(record.state(), CommandState::Committed | CommandState::Dispatched);
             self.check(!unfinished || phase == CommandPhase::Outstanding, Invariant::OneOutstanding, || format!("{record:?}"));
             outstanding += usize::from(phase == CommandPhase::Outstanding);

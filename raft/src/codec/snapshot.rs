@@ -15,7 +15,7 @@ use bytes::Bytes;
 pub(super) use labkeeper_audit::record::hash;
 use labkeeper_audit::record::{from_wire as audit_from_wire, to_wire as audit_to_wire};
 use labkeeper_machine::chain::GENESIS;
-use labkeeper_machine::{DeviceMoves, Dump, FeatureLevel, PreviousCluster, Setpoint};
+use labkeeper_machine::{DeviceMoves, Dump, FeatureLevel, PreviousCluster, Setpoint, StoredCommand};
 use labkeeper_model::{NodeId, Revision, SessionId, TagPath, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id, command_state, required, tag_path, uuid};
 use labkeeper_proto::v1;
@@ -104,12 +104,12 @@ pub fn encode(dump: &Dump) -> Bytes {
         ..Default::default()
     };
     let mut commands: Vec<_> = dump.commands.iter().collect();
-    commands.sort_unstable_by_key(|command| command.id);
+    commands.sort_unstable_by_key(|command| command.id());
     let mut bytes = site::encode(&dump.site, site::IN_SNAPSHOT, |site| {
         v1::Snapshot { site: Some(v1::Site::from(&site)), ..head.clone() }.encode_to_vec()
     });
-    for command in commands {
-        prost::encoding::message::encode(COMMANDS_FIELD, &command_to_wire(command), &mut bytes);
+    for command in commands.into_iter().filter_map(StoredCommand::load) {
+        prost::encoding::message::encode(COMMANDS_FIELD, &command_to_wire(&command), &mut bytes);
     }
     bytes.extend(tail.encode_to_vec());
     bytes.into()
@@ -159,7 +159,7 @@ fn decode_whole(bytes: &[u8]) -> Result<Dump, CodecError> {
         drifts: convert_all(snapshot.drifts, drift_from_wire)?,
         quarantined: convert_all(snapshot.quarantines, quarantine_from_wire)?,
         setpoints: convert_all(snapshot.setpoints, setpoint_from_wire)?,
-        commands: convert_all(snapshot.commands, |command| command_from_wire(command).map(Arc::new))?,
+        commands: convert_all(snapshot.commands, |command| command_from_wire(command).map(Arc::new).map(StoredCommand::packed))?,
         audit: convert_all(snapshot.audit, |entry| audit_from_wire(entry).map(Arc::new))?,
         audit_next: snapshot.audit_next,
         audit_anchor: hash("audit_anchor", &snapshot.audit_anchor)?.unwrap_or(GENESIS),

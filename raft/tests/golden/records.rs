@@ -292,7 +292,7 @@ fn version_0_1_state() -> Dump {
         nodes: BTreeMap::from([(NodeId(1), node())]),
         ownerships: BTreeMap::from([("cryo".into(), Ownership { owner: Some(NodeId(1)), epoch: Epoch(5), ..Ownership::default() })]),
         setpoints: BTreeMap::from([(path(), Arc::new(setpoint))]),
-        commands: vec![Arc::new(record())],
+        commands: vec![Arc::new(record()).into()],
         audit: vec![Arc::new(audit)],
         audit_next: 2,
         ..Dump::default()

@@ -88,7 +88,7 @@ impl Runner {
             .max()
             .unwrap_or_default();
         self.segment.context.cluster.read(|machine| {
-            let mut records = machine.recent_commands().map(|record| &**record).skip_while(|record| record.id != self.record.id);
+            let mut records = machine.recent_actions().map(|record| &**record).skip_while(|record| record.id != self.record.id);
             let Some(action) = records.next() else { return 0.0 };
             let earlier =
                 records.filter(|record| record.tag.device() == action.tag.device() && action_with_probe(record.tag.tag()).is_some());

@@ -146,7 +146,7 @@ impl Machine {
     }
 
     fn end_outstanding_commands(&mut self, effects: &mut Vec<Effect>) {
-        let outstanding: Vec<_> = self.commands.iter().filter(|record| self.commands.is_outstanding(record)).cloned().collect();
+        let outstanding: Vec<_> = self.commands.iter().filter(|record| self.commands.is_outstanding(record)).collect();
         for record in outstanding {
             let (state, code) = match record.kind {
                 // This includes an action that had not been started: the lost cluster may have executed it since.

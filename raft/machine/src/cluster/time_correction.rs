@@ -218,17 +218,22 @@ impl Machine {
     /// before the running nodes started keeps its dates.
     fn adjust_commands(&mut self, step: TimeStep) {
         let started = self.sessions.values().filter(|session| session.alive).map(|session| session.opened).min().unwrap_or(step.from);
-        let mut records: Vec<_> = self.commands.iter().cloned().collect();
-        for record in &mut records {
-            let is_current = self.command_phase(record) != CommandPhase::Ended || record.steps.iter().any(|(_, time)| *time >= started);
+        let mut records: Vec<_> = self.commands.stored().cloned().collect();
+        for stored in &mut records {
+            let Some(mut record) = stored.load() else { continue };
+            let is_current = self.command_phase(&record) != CommandPhase::Ended || record.steps.iter().any(|(_, time)| *time >= started);
             if is_current && step.level >= FeatureLevel::Four {
-                let record = Arc::make_mut(record);
+                let record = Arc::make_mut(&mut record);
                 step.adjust_timers(record.steps.iter_mut().map(|(_, time)| time).chain([&mut record.deadline]));
             } else if record.deadline > step.to || record.steps.iter().any(|(_, time)| *time > step.to) {
-                let record = Arc::make_mut(record);
+                let record = Arc::make_mut(&mut record);
                 step.adjust_date(&mut record.deadline);
                 record.steps.iter_mut().for_each(|(_, time)| *time = step.to.min(*time));
+            } else {
+                continue;
             }
+            // Later entries pack it again. Doing that here would delay lease renewals.
+            *stored = record.into();
         }
         self.commands = CommandTable::from_records(records, |record| self.command_phase(record));
     }

@@ -1,5 +1,5 @@
 use super::*;
-use labkeeper_model::{Revision, TagPath, Value};
+use labkeeper_model::{Epoch, ErrorCode, NodeId, Revision, TagPath, Value};
 
 const HOUR: i64 = 3600;
 
@@ -145,4 +145,52 @@ fn extreme_timestamps_do_not_break_eviction() {
     commands.insert(Arc::new(without_steps), CommandPhase::Ended);
     commands.evict(Timestamp(i64::MAX));
     assert_eq!(commands.len(), 0);
+}
+
+#[test]
+fn packing_keeps_every_field_of_a_setpoint() {
+    for value in [Value::Bool(true), Value::I64(i64::MIN), Value::U64(u64::MAX), Value::F64(-0.0), Value::Text("5 µA".into())] {
+        let command = Arc::new(TagCommand {
+            requested: value,
+            expected_revision: Some(Revision(0)),
+            actor: "ann".into(),
+            reason: "cooldown".repeat(50),
+            steps: CommandState::ALL.into_iter().zip([i64::MAX, i64::MIN, 0].map(Timestamp).into_iter().cycle()).collect(),
+            error: Some((ErrorCode::Superseded, "replaced".into())),
+            owner: Some(NodeId(128)),
+            ramp_per_s: Some(0.1),
+            probe_before: Some(Value::I64(-1)),
+            dispatched_epoch: Some(Epoch(3)),
+            ..TagCommand::clone(&record(7, CommandState::Verified, 5))
+        });
+        let mut stored = StoredCommand::from(Arc::clone(&command));
+        assert!(stored.pack());
+        assert_eq!((stored.id(), format!("{stored:?}")), (id(7), format!("{command:?}")));
+    }
+    assert!(packing::pack(&record(7, CommandState::Verified, 1_800_000_000)).len() <= 80);
+}
+
+#[test]
+fn packing_skips_actions_and_records_that_it_would_change() {
+    let mut command = TagCommand::clone(&record(1, CommandState::Verified, 0));
+    let action = TagCommand { kind: crate::state::CommandKind::Action, ..command.clone() };
+    assert!(StoredCommand::packed(Arc::new(action)).action().is_some());
+    command.call.stop_requested_by = Some("ann".into());
+    assert!(!StoredCommand::from(Arc::new(command)).pack());
+}
+
+#[test]
+fn packing_keeps_up_with_new_commands_and_lookups() {
+    let mut commands = CommandTable::default();
+    for number in 0..20_000 {
+        commands.insert(record(number, CommandState::Verified, 0), CommandPhase::Ended);
+        assert_eq!(commands.get(&id(number / 2)), Some(&record(number / 2, CommandState::Verified, 0)));
+        commands.pack_some();
+    }
+    assert!(commands.indexes_agree(|_| CommandPhase::Ended));
+    let unpacked: usize = commands.records.values_mut().map(|stored| usize::from(stored.pack())).sum();
+    assert!(unpacked < 2_000, "{unpacked} records were not packed");
+    commands.evict(at(48 * HOUR));
+    assert_eq!((commands.len(), commands.get(&id(0))), (19_998, None));
+    assert!(commands.indexes_agree(|_| CommandPhase::Ended));
 }

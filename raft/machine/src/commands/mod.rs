@@ -19,8 +19,12 @@ pub mod control_lock;
 pub mod explain;
 pub(crate) mod lifecycle;
 pub mod operate;
+mod packing;
 pub(crate) mod report;
 pub(crate) mod setpoint;
+mod stored;
+
+pub use stored::StoredCommand;
 
 use crate::state::{ActionCall, TagCommand};
 use labkeeper_model::{CommandId, CommandState, LogIndex, Timestamp};
@@ -29,8 +33,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum number of stored commands. It is exceeded only if more commands than that are outstanding (there is at most one outstanding
-/// setpoint command per tag, and a site has at most 100,000 tags). A record takes about 700 bytes with its indexes, so a full table takes
-/// 70 MB. If every text has its maximum length, a record takes 3 KB and a full table takes 300 MB.
+/// setpoint command per tag, and a site has at most 100,000 tags). A packed setpoint takes about 300 bytes with its indexes, and an action
+/// about 800. If every text has its maximum length, a record takes 3 KB and a full table takes 300 MB.
 pub const COMMANDS_MAX: usize = 100_000;
 
 /// Maximum total size of the stored arguments, results and progress reports. Beyond it, the table counts as full. It holds 11,000 commands
@@ -48,6 +52,14 @@ pub const DEADLINE_AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 /// evicting two shrinks the table whenever it holds old commands. The limit keeps one entry from doing all the work after a jump in time.
 const EVICT_PER_ENTRY_MAX: usize = 2;
 
+/// A table with fewer commands is not packed. It takes less than 1 MB.
+const PACKED_TABLE_MIN: usize = 1_000;
+/// How many records one log command examines for packing. One pass over a full table then takes about 2,000 log commands, so about 2 % of
+/// the records are not packed.
+const PACK_VISITS_MAX: usize = 64;
+/// How many records one log command packs. A setpoint adds one record and may unpack one, so twice that number catches up.
+const PACKS_MAX: usize = 4;
+
 /// Whether the owner still has work to do for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandPhase {
@@ -57,7 +69,9 @@ pub(crate) enum CommandPhase {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CommandTable {
-    records: BTreeMap<CommandId, Arc<TagCommand>>,
+    records: BTreeMap<CommandId, StoredCommand>,
+    /// The id at which packing continues. It is not replicated state.
+    next_to_pack: Option<CommandId>,
     by_log: BTreeSet<(LogIndex, CommandId)>,
     /// Outstanding commands by segment. A segment without any has no set.
     outstanding: BTreeMap<String, BTreeSet<(LogIndex, CommandId)>>,
@@ -72,33 +86,49 @@ pub(crate) struct CommandTable {
 impl CommandTable {
     /// Builds a table from records. If two have the same id, the later one wins. Each index is sorted once, which is much faster than
     /// inserting the records one by one.
-    pub(crate) fn from_records(records: impl IntoIterator<Item = Arc<TagCommand>>, phase_of: impl Fn(&TagCommand) -> CommandPhase) -> Self {
-        let records: BTreeMap<_, _> = records.into_iter().map(|record| (record.id, record)).collect();
-        let (ended, outstanding): (Vec<_>, Vec<_>) = records.values().partition(|record| phase_of(record) == CommandPhase::Ended);
-        let mut commands = Self {
-            by_log: records.values().map(|record| (record.log_index, record.id)).collect(),
-            ended: ended.iter().map(|record| (retry_safe_from(record), record.id)).collect(),
-            call_bytes: records.values().map(|record| record.call.bytes()).sum(),
-            ..Self::default()
-        };
-        outstanding.into_iter().for_each(|record| commands.index_outstanding(record));
-        Self { records, ..commands }
+    pub(crate) fn from_records(records: impl IntoIterator<Item = StoredCommand>, phase_of: impl Fn(&TagCommand) -> CommandPhase) -> Self {
+        let records: BTreeMap<_, _> = records.into_iter().map(|stored| (stored.id(), stored)).collect();
+        let mut commands = Self::default();
+        let (mut by_log, mut ended) = (Vec::new(), Vec::new());
+        for record in records.values().filter_map(StoredCommand::load) {
+            by_log.push((record.log_index, record.id));
+            commands.call_bytes += record.call.bytes();
+            match phase_of(&record) {
+                CommandPhase::Ended => ended.push((retry_safe_from(&record), record.id)),
+                CommandPhase::Outstanding => commands.index_outstanding(&record),
+            }
+        }
+        Self { records, by_log: by_log.into_iter().collect(), ended: ended.into_iter().collect(), ..commands }
     }
 
     pub(crate) fn get(&self, id: &CommandId) -> Option<&Arc<TagCommand>> {
-        self.records.get(id)
+        self.records.get(id)?.get()
     }
 
     pub(crate) fn len(&self) -> usize {
         self.records.len()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
+    pub(crate) fn stored(&self) -> impl Iterator<Item = &StoredCommand> {
         self.records.values()
     }
 
+    /// Returns all commands by id. They stay packed in the table.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Arc<TagCommand>> {
+        self.stored().filter_map(StoredCommand::load)
+    }
+
+    /// Returns the actions by id.
+    pub(crate) fn actions(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
+        self.stored().filter_map(StoredCommand::action)
+    }
+
+    pub(crate) fn newest_actions_first(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
+        self.by_log.iter().rev().filter_map(|(_, id)| self.records.get(id)?.action())
+    }
+
     pub(crate) fn newest_first(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
-        self.by_log.iter().rev().filter_map(|(_, id)| self.records.get(id))
+        self.by_log.iter().rev().filter_map(|(_, id)| self.get(id))
     }
 
     pub(crate) fn outstanding<'a>(&'a self, segment: &str) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
@@ -107,7 +137,7 @@ impl CommandTable {
 
     pub(crate) fn outstanding_from<'a>(&'a self, segment: &str, from: LogIndex) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
         let keys = self.outstanding.get(segment).map(|set| set.range((from, CommandId([0; 16]))..));
-        keys.into_iter().flatten().filter_map(|(_, id)| self.records.get(id))
+        keys.into_iter().flatten().filter_map(|(_, id)| self.get(id))
     }
 
     pub(crate) fn all_outstanding(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
@@ -140,7 +170,7 @@ impl CommandTable {
             }
             CommandPhase::Outstanding => self.index_outstanding(&record),
         }
-        self.records.insert(id, record);
+        self.records.insert(id, record.into());
     }
 
     fn index_outstanding(&mut self, record: &TagCommand) {
@@ -152,15 +182,16 @@ impl CommandTable {
 
     /// Changes the arguments, progress or result of a command.
     pub(crate) fn update_call(&mut self, id: &CommandId, update: impl FnOnce(&mut ActionCall)) {
-        let Some(record) = self.records.get_mut(id) else { return };
+        let Some(mut record) = self.records.remove(id).and_then(|stored| stored.load()) else { return };
         let before = record.call.bytes();
-        update(&mut Arc::make_mut(record).call);
+        update(&mut Arc::make_mut(&mut record).call);
         self.call_bytes = self.call_bytes.saturating_sub(before) + record.call.bytes();
+        self.records.insert(*id, record.into());
     }
 
     /// Removes a command from the table and from all indexes.
     pub(crate) fn remove(&mut self, id: &CommandId) -> Option<Arc<TagCommand>> {
-        let record = self.records.remove(id)?;
+        let record = self.records.remove(id)?.load()?;
         self.by_log.remove(&(record.log_index, *id));
         self.call_bytes = self.call_bytes.saturating_sub(record.call.bytes());
         self.ended.remove(&(retry_safe_from(&record), *id));
@@ -189,9 +220,25 @@ impl CommandTable {
         self.remove(&id).is_some()
     }
 
+    /// Packs the next few records. Repeated calls pass over the whole table, and then start again.
+    pub(crate) fn pack_some(&mut self) {
+        if self.records.len() < PACKED_TABLE_MIN {
+            return;
+        }
+        let from = self.next_to_pack.take().unwrap_or(CommandId([0; 16]));
+        let mut packed = 0;
+        for (visited, (id, stored)) in self.records.range_mut(from..).enumerate() {
+            if visited == PACK_VISITS_MAX || packed == PACKS_MAX {
+                self.next_to_pack = Some(*id);
+                break;
+            }
+            packed += usize::from(stored.pack());
+        }
+    }
+
     /// Checks that the indexes match the records exactly, given the phase of each command.
     pub(crate) fn indexes_agree(&self, phase_of: impl Fn(&TagCommand) -> CommandPhase) -> bool {
-        let rebuilt = Self::from_records(self.iter().cloned(), phase_of);
+        let rebuilt = Self::from_records(self.stored().cloned(), phase_of);
         (&rebuilt.by_log, &rebuilt.outstanding, &rebuilt.waiting, &rebuilt.ended, rebuilt.call_bytes)
             == (&self.by_log, &self.outstanding, &self.waiting, &self.ended, self.call_bytes)
     }

@@ -195,7 +195,7 @@ impl Machine {
         if changed.is_empty() {
             return Vec::new();
         }
-        let is_written = |record: &&Arc<TagCommand>| record.kind == CommandKind::Action && record.state() == CommandState::Written;
-        self.commands.iter().filter(is_written).filter(|record| changed.contains(&record.tag)).map(|record| record.id).collect()
+        let is_written = |record: &&Arc<TagCommand>| record.state() == CommandState::Written;
+        self.commands.actions().filter(is_written).filter(|record| changed.contains(&record.tag)).map(|record| record.id).collect()
     }
 }

@@ -3,7 +3,7 @@
 use labkeeper_machine::commands::control_lock::{ControlLock, HandoverRequest};
 use labkeeper_machine::interlocks::InterlockState;
 use labkeeper_machine::notifications::{Outbox, PendingNotification};
-use labkeeper_machine::{Cooldown, Dump, Ownership, ReachReport};
+use labkeeper_machine::{Cooldown, Dump, Ownership, ReachReport, StoredCommand, TagCommand};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, CommandState, Epoch, Name, NodeId, Revision, Scope, SessionId, Timestamp};
 use proptest::prelude::*;
@@ -12,6 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 type Corruption = fn(&mut Dump);
+
+fn change_commands(dump: &mut Dump, change: fn(&mut TagCommand)) {
+    for stored in &mut dump.commands {
+        let mut record = stored.load().expect("a command");
+        change(Arc::make_mut(&mut record));
+        *stored = StoredCommand::packed(record);
+    }
+}
 
 fn extreme_reach_report() -> ReachReport {
     ReachReport { reached: u32::MAX, total: u32::MAX, at: Timestamp(i64::MAX), since: Timestamp(i64::MIN) }
@@ -87,11 +95,11 @@ pub(crate) fn corruptions() -> BoxedStrategy<Vec<Corruption>> {
         |dump| dump.setpoints.values_mut().for_each(|setpoint| Arc::make_mut(setpoint).state = CommandState::Written),
         |dump| dump.commands.clear(),
         |dump| dump.commands.extend(dump.commands.clone()),
-        |dump| dump.commands.iter_mut().for_each(|record| Arc::make_mut(record).steps.clear()),
-        |dump| dump.commands.iter_mut().for_each(|record| Arc::make_mut(record).steps.push((CommandState::Committed, Timestamp(i64::MIN)))),
-        |dump| dump.commands.iter_mut().for_each(|record| Arc::make_mut(record).accepted = None),
-        |dump| dump.commands.iter_mut().for_each(|record| Arc::make_mut(record).log_index = u64::MAX),
-        |dump| dump.commands.iter_mut().for_each(|record| Arc::make_mut(record).deadline = Timestamp(i64::MAX)),
+        |dump| change_commands(dump, |record| record.steps.clear()),
+        |dump| change_commands(dump, |record| record.steps.push((CommandState::Committed, Timestamp(i64::MIN)))),
+        |dump| change_commands(dump, |record| record.accepted = None),
+        |dump| change_commands(dump, |record| record.log_index = u64::MAX),
+        |dump| change_commands(dump, |record| record.deadline = Timestamp(i64::MAX)),
         |dump| {
             dump.control_locks
                 .held

@@ -26,7 +26,7 @@ pub(crate) fn check_control(before: &Dump, command: &LogCommand, reply: Option<&
         prop_assert!(is_taken || earlier, "{scope}: {lock:?} by {command:?}");
     }
     if let (Some((origin, Operation::Setpoint(request))), Some(Reply::Command(record))) = (as_request(command), reply) {
-        let is_new = before.commands.iter().all(|earlier| earlier.id != record.id);
+        let is_new = before.commands.iter().all(|earlier| earlier.id() != record.id);
         let tag = before.site.tag(&request.tag).filter(|_| is_new && record.state() == CommandState::Committed);
         if let (Some((device, tag)), Some(accepted)) = (tag, &record.accepted)
             && !tag.is_safe(accepted)

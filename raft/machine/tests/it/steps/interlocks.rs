@@ -23,7 +23,7 @@ pub(crate) fn check_interlocks(before: &Dump, command: &LogCommand, reply: Optio
         check_trip(name, new, machine)?;
     }
     if let (Some(Operation::Setpoint(request)), Some(Reply::Command(record))) = (command.operation(), reply) {
-        let is_new = before.commands.iter().all(|earlier| earlier.id != record.id);
+        let is_new = before.commands.iter().all(|earlier| earlier.id() != record.id);
         let tag = machine.site().tag(&request.tag).filter(|_| is_new && record.state() == CommandState::Committed);
         let is_non_safe_write = tag.zip(record.accepted.as_ref()).is_some_and(|((_, spec), accepted)| !spec.is_safe(accepted));
         let blocking = machine.interlocks_of(&request.tag).find(|(_, view)| view.blocks());

@@ -8,7 +8,9 @@ mod restores;
 
 use control::check_control;
 use interlocks::check_interlocks;
-use labkeeper_machine::{ApplyResult, ControlOp, Dump, Effect, LogCommand, Machine, Operation, Ownership, RequestOrigin, TagCommand};
+use labkeeper_machine::{
+    ApplyResult, ControlOp, Dump, Effect, LogCommand, Machine, Operation, Ownership, RequestOrigin, StoredCommand, TagCommand,
+};
 use labkeeper_model::NodeId;
 use operate::check_operate;
 use ownership::check_ownership;
@@ -97,8 +99,13 @@ fn check_transition(before: &Dump, command: &LogCommand, applied: &ApplyResult, 
             ..before.clone()
         };
         prop_assert_eq!(debug_text(&expected), debug_text(&after), "refused: {:?}", applied.reply);
-        let is_unchanged = |record: &Arc<TagCommand>| before.commands.iter().any(|earlier| Arc::ptr_eq(earlier, record));
-        prop_assert!(after.commands.iter().all(is_unchanged), "refused: {:?}", applied.reply);
+        let is_unchanged =
+            |record: Arc<TagCommand>| {
+                before.commands.iter().filter_map(StoredCommand::load).any(|earlier| {
+                    Arc::ptr_eq(&earlier, &record) || (earlier.id == record.id && debug_text(&earlier) == debug_text(&record))
+                })
+            };
+        prop_assert!(after.commands.iter().filter_map(StoredCommand::load).all(is_unchanged), "refused: {:?}", applied.reply);
     }
     if let LogCommand::ReportCommands { node, reports } = command {
         for effect in &applied.effects {

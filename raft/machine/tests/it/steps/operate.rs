@@ -48,7 +48,7 @@ fn check_selection_required(before: &Dump, command: &LogCommand, applied: &Apply
         _ => None,
     };
     let (Some((id, actor)), Ok(Reply::Command(record))) = (requested, &applied.reply) else { return Ok(()) };
-    let is_new = before.commands.iter().all(|earlier| earlier.id != id) && record.state() == CommandState::Committed;
+    let is_new = before.commands.iter().all(|earlier| earlier.id() != id) && record.state() == CommandState::Committed;
     let Some((_, spec)) = before.site.tag(&record.tag).filter(|(_, spec)| is_new && spec.select.is_some()) else { return Ok(()) };
     let Some(accepted) = record.accepted.as_ref().filter(|accepted| !spec.is_safe(accepted)) else { return Ok(()) };
     let used = before.operate.selections.get(&record.tag).filter(|selection| selection.id == id);

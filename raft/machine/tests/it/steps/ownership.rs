@@ -16,7 +16,7 @@ pub(crate) fn check_ownership(before: &Dump, command: &LogCommand, applied: &App
     }
     check_sessions(before, command, applied, after)?;
     if let (Some(Operation::Setpoint(request)), Ok(Reply::Command(record))) = (command.operation(), &applied.reply) {
-        let is_new = before.commands.iter().all(|earlier| earlier.id != record.id);
+        let is_new = before.commands.iter().all(|earlier| earlier.id() != record.id);
         let committed = is_new && record.state() == CommandState::Committed;
         prop_assert!(!committed || !before.holds.contains_key(&request.tag), "{} is held", request.tag);
     }
