@@ -46,7 +46,12 @@ impl HourlyStateHash {
     /// Hashes the captured state, if there is one. This takes a fraction of a second for 100,000 commands.
     pub(crate) fn hash_pending(&self) {
         let Some((index, dump)) = self.pending.lock().take() else { return };
-        let hash = truncate_hash(&run_blocking(|| run_low_priority(move || Sha256::digest(snapshot::encode(&dump)))).into());
+        let digest = move || {
+            let mut hasher = Sha256::new();
+            snapshot::write(&dump, &mut |piece: &[u8]| hasher.update(piece));
+            hasher.finalize()
+        };
+        let hash = truncate_hash(&run_blocking(|| run_low_priority(digest)).into());
         *self.latest.lock() = Some(v1::WholeState { index, hash, version: env!("CARGO_PKG_VERSION").into() });
     }
 

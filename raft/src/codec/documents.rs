@@ -1,10 +1,12 @@
 //! Encodes and decodes screens, presets and their images, for the log and for snapshots.
 
+use super::pieces::Sink;
 use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, DocumentRevision, Documents, Images};
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
 use labkeeper_model::Timestamp;
 use labkeeper_proto::convert::ConvertError;
 use labkeeper_proto::v1;
+use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -27,15 +29,17 @@ pub(super) fn change_from_wire(record: v1::DocumentChangeRecord) -> Result<LogCo
     Ok(Operation::ChangeDocument(change).into_command(RequestOrigin::new(actor, reason)))
 }
 
-/// Encodes the store. Returns `None` if it has never changed, so that snapshots below feature level 3 lack the field.
-pub(super) fn state_to_wire(store: &Documents) -> Option<v1::DocumentStoreRecord> {
-    let documents = store.revisions.iter().map(|((kind, name), revisions)| v1::DocumentRecord {
-        kind: kind.as_str().to_owned(),
-        name: name.clone(),
-        revisions: revisions.iter().map(|revision| revision_to_wire(revision)).collect(),
-    });
-    let record = v1::DocumentStoreRecord { version: store.version, documents: documents.collect(), images: images_to_wire(&store.images) };
-    (store.version > 0).then_some(record)
+/// Writes a `v1::DocumentStoreRecord`, one document or image at a time.
+pub(super) fn write_state(store: &Documents, sink: &mut Sink<'_>) {
+    sink(&v1::DocumentStoreRecord { version: store.version, ..Default::default() }.encode_to_vec());
+    for ((kind, name), revisions) in &store.revisions {
+        let revisions = revisions.iter().map(|revision| revision_to_wire(revision)).collect();
+        let document = v1::DocumentRecord { kind: kind.as_str().to_owned(), name: name.clone(), revisions };
+        sink(&v1::DocumentStoreRecord { documents: vec![document], ..Default::default() }.encode_to_vec());
+    }
+    for (hash, image) in &store.images {
+        sink(&v1::DocumentStoreRecord { images: [(hash.clone(), image.to_vec())].into(), ..Default::default() }.encode_to_vec());
+    }
 }
 
 pub(super) fn state_from_wire(record: Option<v1::DocumentStoreRecord>) -> Result<Arc<Documents>, ConvertError> {

@@ -1,5 +1,6 @@
 //! Encodes and decodes the logbook. The API and the log use the same request messages.
 
+use super::pieces::Sink;
 use super::snapshot::convert_all;
 use labkeeper_machine::logbook::{Logbook, LogbookOp, Note, NoteContent, NoteVersion};
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
@@ -7,6 +8,7 @@ use labkeeper_model::CommandId;
 use labkeeper_proto::convert::{ConvertError, command_id, required, uuid_parse};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_record::Kind;
+use prost::Message as _;
 
 /// Encodes an operation. Only a new note repeats its request id, because the note stores it.
 pub(super) fn op_to_wire(op: &LogbookOp, actor: String, reason: String) -> Kind {
@@ -91,8 +93,8 @@ fn version_from_wire(version: v1::NoteVersion) -> NoteVersion {
     }
 }
 
-/// Encodes the logbook. Returns `None` if it never had a note, so that the snapshots of lower feature levels do not contain the field.
-pub(super) fn state_to_wire(logbook: &Logbook) -> Option<v1::LogbookRecord> {
+/// Writes a `v1::LogbookRecord`, one note at a time.
+pub(super) fn write_state(logbook: &Logbook, sink: &mut Sink<'_>) {
     let note_to_wire = |note: &Note| v1::NoteRecord {
         number: note.number,
         request_id: note.request_id.0.to_vec(),
@@ -101,8 +103,10 @@ pub(super) fn state_to_wire(logbook: &Logbook) -> Option<v1::LogbookRecord> {
         pinned: note.pinned,
         log_index: note.log_index,
     };
-    (logbook.last_number() > 0)
-        .then(|| v1::LogbookRecord { notes: logbook.notes().map(note_to_wire).collect(), last_number: logbook.last_number() })
+    for note in logbook.notes() {
+        sink(&v1::LogbookRecord { notes: vec![note_to_wire(note)], last_number: 0 }.encode_to_vec());
+    }
+    sink(&v1::LogbookRecord { notes: vec![], last_number: logbook.last_number() }.encode_to_vec());
 }
 
 pub(super) fn state_from_wire(record: Option<v1::LogbookRecord>) -> Result<Logbook, ConvertError> {

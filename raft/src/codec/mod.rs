@@ -25,6 +25,7 @@ mod notifications;
 mod operate;
 mod outage;
 mod ownership;
+pub(crate) mod pieces;
 pub mod reply;
 mod restores;
 pub mod rpc;

@@ -1,9 +1,11 @@
 //! Encodes and decodes the run journals of programs. The API, the log and snapshots use the same messages.
 
+use super::pieces::{Sink, take_fields_below, write_repeated};
 use labkeeper_machine::runs::{Run, RunAppend, RunEnd, RunStep};
 use labkeeper_model::{Name, Timestamp};
 use labkeeper_proto::convert::{ConvertError, name};
 use labkeeper_proto::v1;
+use prost::Message as _;
 use std::sync::Arc;
 
 pub(super) fn append_to_wire(append: &RunAppend, actor: String) -> v1::AppendRunRequest {
@@ -51,6 +53,16 @@ pub fn run_to_wire(device: &Name, run: &Run) -> v1::ProgramRun {
         end: run.end.as_ref().map(end_to_wire),
         full: run.is_full,
     }
+}
+
+/// Writes a `v1::ProgramRun`, one step at a time.
+pub(super) fn write_run(device: &Name, run: &Run, sink: &mut Sink<'_>) {
+    const STEPS_FIELD: u32 = 7;
+    let without_steps = run_to_wire(device, &Run { steps: vec![], ..run.clone() }).encode_to_vec();
+    let mut rest = without_steps.as_slice();
+    sink(take_fields_below(&mut rest, STEPS_FIELD));
+    write_repeated(sink, STEPS_FIELD, run.steps.iter().map(|step| step_to_wire(step)));
+    sink(rest);
 }
 
 pub(super) fn run_from_wire(record: v1::ProgramRun) -> Result<(Name, Run), ConvertError> {

@@ -7,11 +7,11 @@
 //!
 //! A *path* is a list of field numbers that leads from a message to a repeated field of a nested message.
 
+use super::pieces::{field_header, split_first_field};
 use labkeeper_model::Name;
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagMap};
 use labkeeper_proto::v1;
 use prost::Message as _;
-use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use std::collections::BTreeMap;
 
 /// The paths to `Site.devices` from a `CommandRecord`: through `apply_site.site`, and through `by.deed.apply_site.site`.
@@ -82,9 +82,7 @@ fn replace_field<'m>(message: &'m [u8], path: &[u32], new: &[u8]) -> Option<(Vec
     }
     let (_, Some(inner), []) = split_first_field(old)? else { return None };
     let (inner, replaced) = replace_field(inner, inner_path, new)?;
-    let mut header: Vec<u8> = vec![];
-    encode_key(number, WireType::LengthDelimited, &mut header);
-    encode_varint(inner.len() as u64, &mut header);
+    let header = field_header(number, inner.len());
     Some(([before, header.as_slice(), inner.as_slice(), after].concat(), replaced))
 }
 
@@ -107,22 +105,6 @@ fn split_around_field(message: &[u8], number: u32) -> Option<[&[u8]; 3]> {
     }
     let (start, end) = found?;
     Some([message.get(..start)?, message.get(start..end)?, message.get(end..)?])
-}
-
-/// The number of a field, its payload if it is length-delimited, and the bytes after it.
-type SplitField<'m> = (u32, Option<&'m [u8]>, &'m [u8]);
-
-fn split_first_field(mut bytes: &[u8]) -> Option<SplitField<'_>> {
-    let (number, wire_type) = decode_key(&mut bytes).ok()?;
-    let length = match wire_type {
-        WireType::Varint => decode_varint(&mut bytes).ok().map(|_| 0)?,
-        WireType::LengthDelimited => usize::try_from(decode_varint(&mut bytes).ok()?).ok()?,
-        WireType::SixtyFourBit => 8,
-        WireType::ThirtyTwoBit => 4,
-        WireType::StartGroup | WireType::EndGroup => return None,
-    };
-    let (payload, after) = bytes.split_at_checked(length)?;
-    Some((number, matches!(wire_type, WireType::LengthDelimited).then_some(payload), after))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use super::ownership::{
     cooldown_from_wire, cooldown_to_wire, ownership_from_wire, ownership_to_wire, reach_reports_from_wire, reach_reports_to_wire,
     session_from_wire, sessions_to_wire, takeover_from_wire, takeover_to_wire,
 };
+use super::pieces::{Sink, take_fields_below, write_nested, write_repeated};
 use super::reply::{command_from_wire, command_to_wire};
 use super::{access, alarms, control_lock, interlocks, keys, notifications, operate, site};
 use bytes::Bytes;
@@ -37,8 +38,14 @@ use std::sync::Arc;
 pub const FORMAT: u32 = format_of(FeatureLevel::NEWEST);
 /// The oldest format that this version reads. Missing parts decode as empty, as if no session had been opened and no alarm raised.
 const FORMAT_MIN: u32 = 1;
-/// The field number of `Snapshot.commands`.
+
+// The numbers of the large fields of `Snapshot`.
+const SETPOINTS_FIELD: u32 = 9;
 const COMMANDS_FIELD: u32 = 10;
+const AUDIT_FIELD: u32 = 11;
+const RUNS_FIELD: u32 = 70;
+const DOCUMENTS_FIELD: u32 = 74;
+const LOGBOOK_FIELD: u32 = 130;
 
 /// Returns the snapshot format of a feature level. Each level has its own format, so that every version with that level reads the snapshot,
 /// and every older version rejects it.
@@ -54,8 +61,39 @@ fn level_of(format: u32) -> FeatureLevel {
 /// Encodes a state as a snapshot.
 #[must_use]
 pub fn encode(dump: &Dump) -> Bytes {
-    // Concatenated protobuf messages decode as one message. The commands, which are nearly all of the state, can therefore be encoded one
-    // by one without a second copy in memory.
+    let mut bytes: Vec<u8> = Vec::new();
+    write(dump, &mut |piece: &[u8]| bytes.extend_from_slice(piece));
+    bytes.into()
+}
+
+/// Passes the bytes of a snapshot to `sink`. The large parts of the state are converted one record at a time.
+pub(crate) fn write(dump: &Dump, sink: &mut Sink<'_>) {
+    sink(&encode_head(dump));
+    write_repeated(sink, SETPOINTS_FIELD, dump.setpoints.iter().map(|(tag, setpoint)| setpoint_to_wire(tag, setpoint)));
+    let mut commands: Vec<_> = dump.commands.iter().collect();
+    commands.sort_unstable_by_key(|command| command.id());
+    write_repeated(sink, COMMANDS_FIELD, commands.into_iter().filter_map(StoredCommand::load).map(|command| command_to_wire(&command)));
+    write_repeated(sink, AUDIT_FIELD, dump.audit.iter().map(|entry| audit_to_wire(entry)));
+    let tail = encode_tail(dump);
+    let mut tail = tail.as_slice();
+    sink(take_fields_below(&mut tail, RUNS_FIELD));
+    for (device, run) in &dump.runs {
+        write_nested(sink, RUNS_FIELD, |sink| super::runs::write_run(device, run, sink));
+    }
+    // Documents and the logbook are omitted until they are used, because lower feature levels do not have these fields.
+    sink(take_fields_below(&mut tail, DOCUMENTS_FIELD));
+    if dump.documents.version > 0 {
+        write_nested(sink, DOCUMENTS_FIELD, |sink| super::documents::write_state(&dump.documents, sink));
+    }
+    sink(take_fields_below(&mut tail, LOGBOOK_FIELD));
+    if dump.logbook.last_number() > 0 {
+        write_nested(sink, LOGBOOK_FIELD, |sink| super::logbook::write_state(&dump.logbook, sink));
+    }
+    sink(tail);
+}
+
+/// Encodes the fields before the setpoints.
+fn encode_head(dump: &Dump) -> Vec<u8> {
     let head = v1::Snapshot {
         format: format_of(dump.feature_level),
         applied_index: dump.applied,
@@ -64,11 +102,14 @@ pub fn encode(dump: &Dump) -> Bytes {
         site_version: dump.site_version,
         nodes: dump.nodes.iter().map(|(id, node)| v1::NodeState { id: id.0, node: Some(node_to_wire(node)) }).collect(),
         ownerships: dump.ownerships.iter().map(|(segment, o)| ownership_to_wire(segment, *o)).collect(),
-        setpoints: dump.setpoints.iter().map(|(tag, setpoint)| setpoint_to_wire(tag, setpoint)).collect(),
         ..Default::default()
     };
+    site::encode(&dump.site, site::IN_SNAPSHOT, |site| v1::Snapshot { site: Some(v1::Site::from(&site)), ..head.clone() }.encode_to_vec())
+}
+
+/// Encodes the small fields after the audit entries.
+fn encode_tail(dump: &Dump) -> Vec<u8> {
     let tail = v1::Snapshot {
-        audit: dump.audit.iter().map(|entry| audit_to_wire(entry)).collect(),
         audit_next: dump.audit_next,
         audit_anchor: dump.audit_anchor.to_vec(),
         sessions: sessions_to_wire(&dump.sessions),
@@ -88,31 +129,19 @@ pub fn encode(dump: &Dump) -> Bytes {
         operate: Some(operate::state_to_wire(&dump.operate)),
         notices: Some(notifications::state_to_wire(&dump.notifications)),
         keys: keys::state_to_wire(&dump.keys),
-        logbook: super::logbook::state_to_wire(&dump.logbook),
         access: access::state_to_wire(&dump.access),
         restores: dump.restores.iter().map(|restore| super::restores::restore_to_wire(restore)).collect(),
         outages: super::outage::outages_to_wire(&dump.outages),
         program_commands: super::outage::program_commands_to_wire(&dump.outages),
         term: dump.term,
-        documents: super::documents::state_to_wire(&dump.documents),
         time_corrections: dump.time_corrections,
         uploads: super::uploads::state_to_wire(&dump.uploads),
-        runs: dump.runs.iter().map(|(device, run)| super::runs::run_to_wire(device, run)).collect(),
         running_hash: if dump.running_hash == GENESIS { vec![] } else { dump.running_hash.to_vec() },
         departures: device_moves_to_wire(&dump.device_moves),
         deeds: dump.dedup_table.iter().map(|(id, request)| idempotent_to_wire(id, request)).collect(),
         ..Default::default()
     };
-    let mut commands: Vec<_> = dump.commands.iter().collect();
-    commands.sort_unstable_by_key(|command| command.id());
-    let mut bytes = site::encode(&dump.site, site::IN_SNAPSHOT, |site| {
-        v1::Snapshot { site: Some(v1::Site::from(&site)), ..head.clone() }.encode_to_vec()
-    });
-    for command in commands.into_iter().filter_map(StoredCommand::load) {
-        prost::encoding::message::encode(COMMANDS_FIELD, &command_to_wire(&command), &mut bytes);
-    }
-    bytes.extend(tail.encode_to_vec());
-    bytes.into()
+    tail.encode_to_vec()
 }
 
 /// Decodes a snapshot.

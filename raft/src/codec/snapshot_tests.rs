@@ -102,3 +102,23 @@ fn newer_format_and_invalid_bytes_are_rejected() {
         drop(decode(&bytes[..len]).map(Machine::restore));
     }
 }
+
+#[test]
+fn large_state_is_written_in_small_pieces_with_the_generated_encoding() {
+    let text = || "x".repeat(1_000);
+    let version = || v1::NoteVersion { content: Some(v1::NoteContent { text: text(), ..Default::default() }), ..Default::default() };
+    let note = |n: u8| v1::NoteRecord { number: n.into(), request_id: vec![n; 16], current: Some(version()), ..Default::default() };
+    let steps = (0..100).map(|number| v1::RunStep { number, result: text(), ..Default::default() }).collect();
+    let images = (0..100).map(|n: u8| (n.to_string(), vec![n; 1_000])).collect();
+    let generated = v1::Snapshot {
+        runs: vec![v1::ProgramRun { device: "anneal".into(), steps, full: true, ..Default::default() }],
+        documents: Some(v1::DocumentStoreRecord { version: 1, documents: vec![], images }),
+        logbook: Some(v1::LogbookRecord { notes: (1..=100).map(note).collect(), last_number: 100 }),
+        predecessors: vec![v1::PredecessorRecord { site_id: vec![1; 16], addresses: vec![] }],
+        ..v1::Snapshot::decode(encode(&populated_machine().dump())).expect("a snapshot")
+    };
+    let bytes = generated.encode_to_vec();
+    let dump = decode(&bytes).expect("a snapshot");
+    assert!(encode(&dump) == bytes, "the bytes differ from those of the generated code");
+    write(&dump, &mut |piece: &[u8]| assert!(piece.len() < 100_000, "a piece has {} bytes", piece.len()));
+}
