@@ -416,9 +416,10 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> Result<(), io::Error> {
         self.replica.applying_large.store(true, Ordering::Relaxed);
         // Decode before saving: an unusable snapshot must not replace a usable one.
-        let dump = snapshot::decode(&data).map_err(|error| self.replica.report_newer_version("the leader's snapshot", &error))?;
+        let dump =
+            run_blocking(|| snapshot::decode(&data)).map_err(|error| self.replica.report_newer_version("the leader's snapshot", &error))?;
         self.snapshots.save(meta.clone(), move || data).await?;
-        self.replica.replace(Machine::restore(dump));
+        self.replica.replace(run_blocking(|| Machine::restore(dump)));
         self.replica.applying_large.store(false, Ordering::Relaxed);
         *self.position.lock() = AppliedPosition { applied: meta.last_log_id, membership: meta.last_membership.clone() };
         Ok(())

@@ -30,7 +30,7 @@ pub mod reply;
 mod restores;
 pub mod rpc;
 pub mod runs;
-mod site;
+pub mod site;
 pub mod snapshot;
 pub(crate) mod uploads;
 

@@ -2,6 +2,8 @@
 //!
 //! Concatenated messages decode as one message. Pieces in the order of their field numbers give the bytes of the generated code.
 
+use super::CodecError;
+use labkeeper_proto::convert::ConvertError;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
@@ -44,6 +46,28 @@ pub(crate) fn take_fields_below<'m>(message: &mut &'m [u8], number: u32) -> &'m 
     *message = rest;
     &whole[..whole.len() - rest.len()]
 }
+
+/// Decodes a message without the length-delimited fields that have these numbers. Returns their payloads beside it, still encoded.
+pub(crate) fn decode_except<M: Message + Default, const N: usize>(
+    mut bytes: &[u8],
+    numbers: [u32; N],
+) -> Result<(M, [Payloads<'_>; N]), CodecError> {
+    let mut message = M::default();
+    let mut payloads = numbers.map(|_| Payloads::new());
+    while !bytes.is_empty() {
+        let (number, payload, after) =
+            split_first_field(bytes).ok_or_else(|| ConvertError::new("message", "a field is truncated or malformed"))?;
+        match numbers.iter().position(|excepted| *excepted == number).zip(payload) {
+            Some((position, payload)) => payloads[position].push(payload),
+            None => message.merge(&bytes[..bytes.len() - after.len()])?,
+        }
+        bytes = after;
+    }
+    Ok((message, payloads))
+}
+
+/// The payload of each occurrence of a field.
+type Payloads<'m> = Vec<&'m [u8]>;
 
 /// The number of a field, its payload if it is length-delimited, and the bytes after it.
 type SplitField<'m> = (u32, Option<&'m [u8]>, &'m [u8]);

@@ -7,6 +7,7 @@
 //!
 //! A *path* is a list of field numbers that leads from a message to a repeated field of a nested message.
 
+use super::CodecError;
 use super::pieces::{field_header, split_first_field};
 use labkeeper_model::Name;
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagMap};
@@ -18,6 +19,8 @@ use std::collections::BTreeMap;
 pub(super) const IN_COMMAND: &[&[u32]] = &[&[5, 1, 3], &[30, 2, 5, 1, 3]];
 /// The path to `Site.devices` from a `Snapshot`, through `site`.
 pub(super) const IN_SNAPSHOT: &[&[u32]] = &[&[5, 3]];
+/// The path to `Site.devices` from a `Site`.
+const IN_SITE: &[&[u32]] = &[&[3]];
 /// The path to `Device.tags` from a `Site` with one device, through the value of the map entry.
 const TAGS_IN_SITE: &[u32] = &[3, 2, 9];
 
@@ -36,6 +39,15 @@ fn encode_by_device(site: &SiteSpec, paths: &[&[u32]], encode_message: impl Fn(S
         devices.extend(v1::Site { devices: [(name.to_string(), v1::Device::from(device))].into(), ..Default::default() }.encode_to_vec());
     }
     paths.iter().find_map(|path| replace_field(&message, path, &devices)).map(|(encoded, _)| encoded)
+}
+
+/// Decodes a `v1::Site`.
+///
+/// # Errors
+/// Returns [`CodecError`] if the bytes are malformed, or if a field has an invalid value.
+pub fn decode(bytes: &[u8]) -> Result<SiteSpec, CodecError> {
+    let Some((devices, rest)) = take_devices(bytes, IN_SITE) else { return Ok(SiteSpec::try_from(v1::Site::decode(bytes)?)?) };
+    Ok(SiteSpec { devices, ..SiteSpec::try_from(v1::Site::decode(rest.as_slice())?)? })
 }
 
 /// Decodes the devices at one of `paths`. Returns them with the rest of the message, which is still encoded.

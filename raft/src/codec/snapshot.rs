@@ -9,7 +9,7 @@ use super::ownership::{
     cooldown_from_wire, cooldown_to_wire, ownership_from_wire, ownership_to_wire, reach_reports_from_wire, reach_reports_to_wire,
     session_from_wire, sessions_to_wire, takeover_from_wire, takeover_to_wire,
 };
-use super::pieces::{Sink, take_fields_below, write_nested, write_repeated};
+use super::pieces::{Sink, decode_except, take_fields_below, write_nested, write_repeated};
 use super::reply::{command_from_wire, command_to_wire};
 use super::{access, alarms, control_lock, interlocks, keys, notifications, operate, site};
 use bytes::Bytes;
@@ -40,6 +40,7 @@ pub const FORMAT: u32 = format_of(FeatureLevel::NEWEST);
 const FORMAT_MIN: u32 = 1;
 
 // The numbers of the large fields of `Snapshot`.
+const SITE_FIELD: u32 = 5;
 const SETPOINTS_FIELD: u32 = 9;
 const COMMANDS_FIELD: u32 = 10;
 const AUDIT_FIELD: u32 = 11;
@@ -149,17 +150,7 @@ fn encode_tail(dump: &Dump) -> Vec<u8> {
 /// # Errors
 /// Returns [`CodecError`] if the bytes are not a snapshot that this version can read.
 pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
-    if let Some((devices, rest)) = site::take_devices(bytes, site::IN_SNAPSHOT)
-        && let Ok(mut dump) = decode_whole(&rest)
-    {
-        Arc::make_mut(&mut dump.site).devices = devices;
-        return Ok(dump);
-    }
-    decode_whole(bytes)
-}
-
-fn decode_whole(bytes: &[u8]) -> Result<Dump, CodecError> {
-    let snapshot = v1::Snapshot::decode(bytes)?;
+    let (snapshot, [sites, commands]) = decode_except::<v1::Snapshot, 2>(bytes, [SITE_FIELD, COMMANDS_FIELD])?;
     if snapshot.format > FORMAT {
         return Err(CodecError::Newer(format!("it has format {}, and this version reads up to {FORMAT}", snapshot.format)));
     }
@@ -172,7 +163,7 @@ fn decode_whole(bytes: &[u8]) -> Result<Dump, CodecError> {
         time: Timestamp(snapshot.time_unix_ns),
         feature_level: level_of(snapshot.format),
         site_id,
-        site: Arc::new(required("site", snapshot.site)?.try_into()?),
+        site: Arc::new(site::decode(&required("site", (!sites.is_empty()).then(|| sites.concat()))?)?),
         site_version: snapshot.site_version,
         nodes: convert_all(snapshot.nodes, |state| Ok((NodeId(state.id), node_from_wire(required("nodes.node", state.node)?)?)))?,
         ownerships: convert_all(snapshot.ownerships, ownership_from_wire)?,
@@ -188,7 +179,7 @@ fn decode_whole(bytes: &[u8]) -> Result<Dump, CodecError> {
         drifts: convert_all(snapshot.drifts, drift_from_wire)?,
         quarantined: convert_all(snapshot.quarantines, quarantine_from_wire)?,
         setpoints: convert_all(snapshot.setpoints, setpoint_from_wire)?,
-        commands: convert_all(snapshot.commands, |command| command_from_wire(command).map(Arc::new).map(StoredCommand::packed))?,
+        commands: commands.into_iter().map(decode_command).collect::<Result<_, _>>()?,
         audit: convert_all(snapshot.audit, |entry| audit_from_wire(entry).map(Arc::new))?,
         audit_next: snapshot.audit_next,
         audit_anchor: hash("audit_anchor", &snapshot.audit_anchor)?.unwrap_or(GENESIS),
@@ -211,6 +202,10 @@ fn decode_whole(bytes: &[u8]) -> Result<Dump, CodecError> {
         running_hash: hash("running_hash", &snapshot.running_hash)?.unwrap_or(GENESIS),
         device_moves: device_moves_from_wire(snapshot.departures),
     })
+}
+
+fn decode_command(bytes: &[u8]) -> Result<StoredCommand, CodecError> {
+    Ok(StoredCommand::packed(Arc::new(command_from_wire(v1::CommandStateRecord::decode(bytes)?)?)))
 }
 
 fn previous_cluster_to_wire(site: &PreviousCluster) -> v1::PredecessorRecord {
