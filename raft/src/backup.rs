@@ -5,6 +5,7 @@
 //! ```
 
 use crate::cluster::Cluster;
+use crate::codec::pieces::{decode_except, field_header, take_fields_below};
 use crate::codec::snapshot;
 use crate::run_blocking::run_low_priority;
 use crate::types::ReadKind;
@@ -20,6 +21,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 const MAGIC: &[u8; 8] = b"labback1";
+/// The field number of `BackupRecord.state`.
+const STATE_FIELD: u32 = 5;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// How long a backup waits for a quorum. As for a command, this is long enough for several leader elections.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,11 +44,16 @@ pub enum BackupError {
     InvalidState(String),
 }
 
-/// Encodes a backup as the contents of a file.
+/// Encodes a backup as the contents of a file, in the buffer of its state.
 #[must_use]
-pub fn encode(record: &v1::BackupRecord) -> Vec<u8> {
+pub fn encode(mut record: v1::BackupRecord) -> Vec<u8> {
     run_low_priority(|| {
-        let mut file = record.encode_to_vec();
+        let mut file = std::mem::take(&mut record.state);
+        let others = record.encode_to_vec();
+        let mut after = others.as_slice();
+        let before = [take_fields_below(&mut after, STATE_FIELD), field_header(STATE_FIELD, file.len()).as_slice()].concat();
+        file.splice(..0, before);
+        file.extend_from_slice(after);
         let checksum = Sha256::digest(&file);
         file.splice(..0, MAGIC.iter().copied().chain(checksum));
         file
@@ -58,17 +66,21 @@ pub fn encode(record: &v1::BackupRecord) -> Vec<u8> {
 /// # Errors
 /// Returns the first [`BackupError`] found.
 pub fn verify(file: &[u8]) -> Result<(v1::BackupRecord, Machine), BackupError> {
-    run_low_priority(|| restore_and_check(file))
+    let (record, state, machine) = run_low_priority(|| restore_and_check(file))?;
+    Ok((v1::BackupRecord { state: state.to_vec(), ..record }, machine))
 }
 
-fn restore_and_check(file: &[u8]) -> Result<(v1::BackupRecord, Machine), BackupError> {
+/// Returns the record without its state, the encoded state, and the restored state.
+fn restore_and_check(file: &[u8]) -> Result<(v1::BackupRecord, &[u8], Machine), BackupError> {
     let (checksum, body) =
         file.strip_prefix(MAGIC).ok_or(BackupError::NotABackup)?.split_first_chunk::<32>().ok_or(BackupError::Checksum)?;
     if Sha256::digest(body)[..] != checksum[..] {
         return Err(BackupError::Checksum);
     }
-    let record = v1::BackupRecord::decode(body).map_err(|error| BackupError::Unreadable(error.to_string()))?;
-    let dump = snapshot::decode(&record.state)
+    let (record, [states]) =
+        decode_except::<v1::BackupRecord, 1>(body, [STATE_FIELD]).map_err(|error| BackupError::Unreadable(error.to_string()))?;
+    let state = states.last().copied().unwrap_or_default();
+    let dump = snapshot::decode(state)
         .map_err(|error| BackupError::Unreadable(format!("it was created by version {}; {error}", record.version)))?;
     let machine = Machine::restore(dump);
     if let Some(violation) = &machine.violation_log().first {
@@ -77,21 +89,27 @@ fn restore_and_check(file: &[u8]) -> Result<(v1::BackupRecord, Machine), BackupE
     if machine.site_id().is_none() {
         return Err(BackupError::InvalidState("it contains no initialized site".to_owned()));
     }
-    if record.version == VERSION && snapshot::encode(&machine.dump()) != record.state {
+    if record.version == VERSION && !has_encoding(&machine, state) {
         return Err(BackupError::InvalidState("decoding and re-encoding it produces different bytes".to_owned()));
     }
-    Ok((record, machine))
+    Ok((record, state, machine))
+}
+
+fn has_encoding(machine: &Machine, bytes: &[u8]) -> bool {
+    let mut rest = Some(bytes);
+    snapshot::write(&machine.dump(), &mut |piece: &[u8]| rest = rest.and_then(|rest| rest.strip_prefix(piece)));
+    rest.is_some_and(<[u8]>::is_empty)
 }
 
 /// Writes a backup that only the file's owner can read. The file gets its final name after it has been read back and verified.
 ///
 /// # Errors
 /// Returns I/O errors, or `InvalidData` with a [`BackupError`]. An existing file at `path` is left unchanged.
-pub fn save(path: &Path, record: &v1::BackupRecord) -> io::Result<()> {
+pub fn save(path: &Path, record: v1::BackupRecord) -> io::Result<()> {
     let check = |written: &[u8]| {
         run_low_priority(|| restore_and_check(written).map(drop)).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     };
-    files::write_checked(path, &encode(record), check)
+    files::write_checked(path, encode(record), check)
 }
 
 /// Like [`save`], for a record that [`verify`] returned. Checks only that the bytes read back equal the bytes written.
@@ -99,7 +117,7 @@ pub fn save(path: &Path, record: &v1::BackupRecord) -> io::Result<()> {
 /// # Errors
 /// Same as [`save`].
 pub fn save_verified(path: &Path, record: &v1::BackupRecord) -> io::Result<()> {
-    let file = encode(record);
+    let file = encode(record.clone());
     let check =
         |written: &[u8]| if written == file { Ok(()) } else { Err(io::Error::new(io::ErrorKind::InvalidData, BackupError::Checksum)) };
     run_low_priority(|| files::write_checked(path, &file, check))
@@ -130,7 +148,7 @@ impl Cluster {
         if !record.confirmed {
             return Err(io::Error::other("a quorum has not confirmed this node's state"));
         }
-        spawn_blocking(move || path.parent().map_or(Ok(()), files::create_dir).and_then(|()| save(&path, &record))).await?
+        spawn_blocking(move || path.parent().map_or(Ok(()), files::create_dir).and_then(|()| save(&path, record))).await?
     }
 }
 
@@ -155,7 +173,7 @@ mod tests {
         let (record, machine) = verify(GOLDEN).expect("a backup");
         let held = machine.held_tags().filter(|(tag, _)| machine.has_restore_hold(tag)).count();
         assert_eq!((record.node.as_str(), machine.previous_clusters().len(), held), ("lab-a", 1, 1));
-        assert_eq!(encode(&record), GOLDEN);
+        assert_eq!(encode(record), GOLDEN);
     }
 
     #[test]
@@ -177,7 +195,7 @@ mod tests {
         let path = dir.path().join("site.lkb");
         std::fs::write(&path, GOLDEN).expect("the write succeeds");
         for record in [forged, with_unknown_field, modified_backup(|dump| dump.site = Arc::default())] {
-            assert!(save(&path, &record).expect_err("an error").to_string().starts_with("its state is invalid"));
+            assert!(save(&path, record).expect_err("an error").to_string().starts_with("its state is invalid"));
             assert_eq!(std::fs::read(&path).expect("a file"), GOLDEN);
             assert_eq!(std::fs::read_dir(dir.path()).expect("a directory").count(), 1);
         }

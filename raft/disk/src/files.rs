@@ -73,7 +73,7 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Returns any I/O error, or the error from `check`.
-pub fn write_checked(path: &Path, bytes: &[u8], check: impl FnOnce(&[u8]) -> io::Result<()>) -> io::Result<()> {
+pub fn write_checked(path: &Path, bytes: impl AsRef<[u8]>, check: impl FnOnce(&[u8]) -> io::Result<()>) -> io::Result<()> {
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file"));
     }
@@ -81,7 +81,9 @@ pub fn write_checked(path: &Path, bytes: &[u8], check: impl FnOnce(&[u8]) -> io:
     temporary.push(".part");
     // A crash may have left this file behind.
     let _ = std::fs::remove_file(&temporary);
-    let written = write_and_sync(OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?, &[bytes]);
+    let written = write_and_sync(OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?, &[bytes.as_ref()]);
+    // A large buffer is freed before the file is read back.
+    drop(bytes);
     let renamed = written.and_then(|()| check(&std::fs::read(&temporary)?)).and_then(|()| std::fs::rename(&temporary, path));
     renamed.inspect_err(|_| drop(std::fs::remove_file(&temporary)))?;
     sync_dir(parent_dir(path))

@@ -30,7 +30,7 @@ impl RecoveryService for Services {
             BACKUP_SLOTS.try_acquire().map_err(|_| ApiError::new(ErrorCode::Overloaded, "too many concurrent backups at this node"))?;
         let encode = async {
             let record = self.cluster.backup().await?;
-            std::io::Result::Ok(tokio::task::spawn_blocking(move || backup::encode(&record)).await?)
+            std::io::Result::Ok(tokio::task::spawn_blocking(move || backup::encode(record)).await?)
         };
         let file = encode.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
         let chunks = (0..file.len()).step_by(CHUNK_BYTES).map(move |from| {
