@@ -8,10 +8,10 @@ use crate::types::Entry;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
-/// Maximum size of the cached durable entries. It covers a second or two at the highest write rate (20,000 setpoints of 200 bytes a second
+/// Maximum size of the cached durable entries. It covers a second at the highest write rate (20,000 setpoints of 200 bytes a second
 /// are 4 MB/s), so a briefly delayed follower is served from memory. Entries that are not durable yet do not count towards this limit. They
 /// are limited to `writer::QUEUE_LEN_MAX` appends.
-pub(super) const CACHE_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub(super) const CACHE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory that an entry uses in addition to its commands.
 const ENTRY_OVERHEAD: usize = 128;
 
