@@ -18,7 +18,7 @@ use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use labkeeper_model::time::max_transfer_time;
 use labkeeper_model::{ErrorCode, LeaseTerms, TagPath};
 use labkeeper_proto::v1;
-use labkeeper_raft::{Cluster, run_blocking};
+use labkeeper_raft::{Cluster, codec, run_blocking};
 use prost::Message as _;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
@@ -40,6 +40,20 @@ const FIRST_SESSION_WAIT: Duration = Duration::from_secs(1);
 static PLAN_LOCK: Mutex<()> = Mutex::const_new(());
 /// Configurations are applied one at a time, so that renewals are committed between them.
 static APPLY_LOCK: Mutex<()> = Mutex::const_new(());
+
+/// A request whose configuration may still be encoded. A whole `v1::Site` takes far more memory than its encoding (ADR 0073).
+#[derive(Debug, Default)]
+pub struct SiteRequest<R> {
+    pub(crate) request: R,
+    /// An encoded `v1::Site`, which takes the place of the request's own.
+    pub(crate) encoded_site: Option<Vec<u8>>,
+}
+
+impl<R> SiteRequest<R> {
+    pub(crate) const fn decoded(request: R) -> Self {
+        Self { request, encoded_site: None }
+    }
+}
 
 /// Returns the current site configuration, or a page of it. Notification secrets are redacted unless the caller has the configure
 /// permission.
@@ -73,7 +87,8 @@ pub(crate) fn capabilities(site: &SiteSpec) -> impl Iterator<Item = (String, v1:
 ///
 /// # Errors
 /// Fails if the message is malformed, or if other plans take too long.
-pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) -> Result<v1::PlanSiteResponse, ApiError> {
+pub async fn plan(cluster: &Cluster, tags: &Tags, request: SiteRequest<v1::PlanSiteRequest>) -> Result<v1::PlanSiteResponse, ApiError> {
+    let SiteRequest { request, encoded_site } = request;
     wait_for_lease_terms(cluster).await;
     if cluster.read(Machine::feature_level) < FeatureLevel::NEWEST {
         // The level may just have been raised. Without a leader, the plan uses this node's state.
@@ -82,7 +97,7 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
     let _guard = lock_with_timeout(&PLAN_LOCK).await?;
     let may_see_secrets = caller().has_permission(Permission::Configure);
     run_blocking(|| {
-        let site = parse(request.site)?;
+        let site = parse(request.site, encoded_site)?;
         let sample = |path: &TagPath| {
             tags.with_readings(|machine, readings| {
                 let sample = readings.sample(path, machine.site().tag(path)?.0);
@@ -127,17 +142,18 @@ pub async fn plan(cluster: &Cluster, tags: &Tags, request: v1::PlanSiteRequest) 
 /// # Errors
 /// Fails if the message is malformed, the configuration is too slow to apply, too many requests are pending, or no quorum commits it in
 /// time.
-pub async fn apply(cluster: &Proposals, request: v1::ApplySiteRequest) -> Result<v1::ApplySiteResponse, ApiError> {
+pub async fn apply(cluster: &Proposals, request: SiteRequest<v1::ApplySiteRequest>) -> Result<v1::ApplySiteResponse, ApiError> {
     let _slot = cluster.admit()?;
     wait_for_lease_terms(cluster).await;
     let _guard = lock_with_timeout(&APPLY_LOCK).await?;
     let bytes = request.encoded_len();
+    let SiteRequest { request, encoded_site } = request;
     let replication = REPLICATION_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
     // The entry is transferred twice: to the leader, and from there to the followers.
     let commit_timeout = APPLY_TIMEOUT + max_transfer_time(bytes) * 2;
     let (site, warnings) = run_blocking(|| {
         let started = thread_cpu_time();
-        let site = parse(request.site)?;
+        let site = parse(request.site, encoded_site)?;
         cluster.read(|machine| {
             std::hint::black_box(machine.plan_site(&site));
             check_cost(owner_lease_terms(machine), replication + thread_cpu_time().saturating_sub(started))
@@ -207,7 +223,10 @@ fn redaction_warning() -> Problem {
     Problem { severity: Severity::Warning, path: vec!["notify".into()], message: message.into(), remedy: remedy.into() }
 }
 
-fn parse(site: Option<v1::Site>) -> Result<SiteSpec, ApiError> {
+fn parse(site: Option<v1::Site>, encoded: Option<Vec<u8>>) -> Result<SiteSpec, ApiError> {
+    if let Some(bytes) = encoded {
+        return codec::site::decode(&bytes).map_err(|error| ApiError::new(ErrorCode::SiteInvalid, error.to_string()));
+    }
     let site = site.ok_or_else(|| ApiError::new(ErrorCode::BadRequest, "site: missing"))?;
     site.try_into().map_err(|error: labkeeper_proto::convert::ConvertError| ApiError::new(ErrorCode::SiteInvalid, error.to_string()))
 }

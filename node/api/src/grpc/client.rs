@@ -96,11 +96,11 @@ impl SiteService for Services {
     }
 
     async fn plan_site(&self, request: Request<v1::PlanSiteRequest>) -> Result<Response<v1::PlanSiteResponse>, Status> {
-        Ok(Response::new(site::plan(&self.cluster, &self.tags, request.into_inner()).await?))
+        Ok(Response::new(site::plan(&self.cluster, &self.tags, site::SiteRequest::decoded(request.into_inner())).await?))
     }
 
     async fn apply_site(&self, request: Request<v1::ApplySiteRequest>) -> Result<Response<v1::ApplySiteResponse>, Status> {
-        Ok(Response::new(site::apply(&self.cluster, request.into_inner()).await?))
+        Ok(Response::new(site::apply(&self.cluster, site::SiteRequest::decoded(request.into_inner())).await?))
     }
 }
 

@@ -20,6 +20,7 @@ mod pre_encoded;
 mod presets;
 mod recovery;
 mod runs;
+mod site_server;
 mod tree;
 mod web;
 
@@ -51,7 +52,6 @@ use labkeeper_proto::v1::preset_service_server::PresetServiceServer;
 use labkeeper_proto::v1::recovery_service_server::RecoveryServiceServer;
 use labkeeper_proto::v1::run_service_server::RunServiceServer;
 use labkeeper_proto::v1::screen_service_server::ScreenServiceServer;
-use labkeeper_proto::v1::site_service_server::SiteServiceServer;
 use labkeeper_proto::v1::tag_service_server::TagServiceServer;
 use labkeeper_proto::v1::tree_service_server::TreeServiceServer;
 use labkeeper_raft::network::MESSAGE_BYTES_MAX;
@@ -107,7 +107,7 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
     });
     // Every service for clients accepts gzip, because a client may enable it for its whole channel. It shrinks a site configuration to a
     // tenth. A service's size limit also applies to the decompressed message.
-    let site = SiteServiceServer::new(services.clone()).max_decoding_message_size(REQUEST_BYTES_MAX).accept_compressed(Gzip);
+    let site = site_server::SiteServer(Arc::new(services.clone()));
     let peer = PeerServiceServer::new(services.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX).accept_compressed(Gzip);
     let served = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))

@@ -165,11 +165,11 @@ pub(super) async fn cluster(State(state): State<HttpState>, query: Parameters<Wh
 }
 
 pub(super) async fn plan(State(state): State<HttpState>, body: Body) -> JsonResult<v1::PlanSiteResponse> {
-    Ok(Json(site::plan(&state.services.cluster, &state.services.tags, parse(body)?).await?))
+    Ok(Json(site::plan(&state.services.cluster, &state.services.tags, site::SiteRequest::decoded(parse(body)?)).await?))
 }
 
 pub(super) async fn apply(State(state): State<HttpState>, body: Body) -> JsonResult<v1::ApplySiteResponse> {
-    Ok(Json(site::apply(&state.services.cluster, parse(body)?).await?))
+    Ok(Json(site::apply(&state.services.cluster, site::SiteRequest::decoded(parse(body)?)).await?))
 }
 
 pub(super) async fn unknown() -> Response {
