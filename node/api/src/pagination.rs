@@ -46,13 +46,19 @@ pub(super) fn paginate<T: Message>(mut items: Vec<T>, name: impl Fn(&T) -> &str,
 }
 
 /// Returns one page of a site configuration. The first page has everything except the devices. Each page has the next tags, with their
-/// devices.
+/// devices. The devices are given apart from `site`, so that only those of one page are in memory.
 ///
 /// # Errors
 /// Fails if the site configuration has changed since the previous page.
-pub(super) fn paginate_site(mut site: v1::Site, version: u64, size: u32, token: &str) -> Result<(v1::Site, String), ApiError> {
+pub(super) fn paginate_site(
+    site: v1::Site,
+    devices: impl Iterator<Item = (String, v1::Device)>,
+    version: u64,
+    size: u32,
+    token: &str,
+) -> Result<(v1::Site, String), ApiError> {
     if size == 0 {
-        return Ok((site, String::new()));
+        return Ok((v1::Site { devices: devices.collect(), ..site }, String::new()));
     }
     let after = match token.split_once(' ') {
         None => None,
@@ -62,7 +68,6 @@ pub(super) fn paginate_site(mut site: v1::Site, version: u64, size: u32, token: 
         }
         Some((_, path)) => path.split_once('/'),
     };
-    let devices = std::mem::take(&mut site.devices);
     let mut page = if token.is_empty() { site } else { v1::Site::default() };
     let mut budget = PageBudget::new(size);
     let mut last = String::new();
@@ -128,12 +133,14 @@ mod tests {
         let devices = [("a", device(&["p", "q", "r"])), ("b", device(&[])), ("c", device(&["s"]))];
         let site =
             v1::Site { name: "lab".into(), devices: devices.map(|(name, device)| (name.to_owned(), device)).into(), ..Default::default() };
+        let without_devices = v1::Site { devices: [].into(), ..site.clone() };
         for size in 1..9 {
             let mut joined = v1::Site::default();
             let mut token = String::new();
             let mut pages = 0;
             loop {
-                let (page, next) = paginate_site(site.clone(), 7, size, &token).expect("the same version");
+                let (page, next) =
+                    paginate_site(without_devices.clone(), site.devices.clone().into_iter(), 7, size, &token).expect("the same version");
                 assert!(page.devices.values().map(|device| device.tags.len()).sum::<usize>() <= size as usize);
                 labkeeper_proto::convert::add_site_page(&mut joined, page);
                 pages += 1;
@@ -144,7 +151,10 @@ mod tests {
             }
             assert_eq!(joined, site, "in pages of {size}");
             assert_eq!(pages, 7usize.div_ceil(size as usize).max(1));
-            assert!(size > 6 || paginate_site(site.clone(), 8, size, &token).is_err(), "the site version has changed");
+            assert!(
+                size > 6 || paginate_site(without_devices.clone(), site.devices.clone().into_iter(), 8, size, &token).is_err(),
+                "the site version has changed"
+            );
         }
     }
 }

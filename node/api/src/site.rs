@@ -66,8 +66,11 @@ pub fn get(cluster: &Cluster, request: &v1::GetSiteRequest) -> Result<v1::GetSit
         return Ok(v1::GetSiteResponse::default());
     }
     let may_see_secrets = caller().has_permission(Permission::Configure);
-    let shown = || if may_see_secrets { site.as_ref().into() } else { (&SiteSpec::clone(&site).redacted()).into() };
-    let page = || pagination::paginate_site(shown(), version, request.page_size, &request.page_token);
+    let page = || {
+        let mut shown = if may_see_secrets { SiteSpec::clone(&site) } else { SiteSpec::clone(&site).redacted() };
+        let devices = std::mem::take(&mut shown.devices).into_iter().map(|(name, device)| (name.to_string(), v1::Device::from(&device)));
+        pagination::paginate_site(v1::Site::from(&shown), devices, version, request.page_size, &request.page_token)
+    };
     let capabilities = capabilities(&site).filter(|_| request.page_token.is_empty()).collect();
     let (site, next_page_token) = run_blocking(page)?;
     Ok(v1::GetSiteResponse { site: Some(site), version, next_page_token, capabilities })
