@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from harness import Site, free_port, until
+from harness import PROGRAM, Site, free_port, until
 
 import labkeeper
 
@@ -44,12 +44,19 @@ BASELINE = "p4p and softIOC: put, put to read again, get"
 Sweep = Callable[[], tuple[float, int]]
 
 
+def program_version() -> str:
+    return str(json.loads(subprocess.check_output([PROGRAM, "--version", "--json"]))["version"])
+
+
 def labkeeper_sweep(endpoint: str, points: int, read: str) -> tuple[float, int]:
     with labkeeper.connect(endpoint, timeout=60) as lab:
 
         def is_stale(value: int) -> bool:
-            lab.set(SETPOINT, value, wait="verified")
-            reading = getattr(lab, read)(READBACK)
+            if read == "set_and_measure":
+                reading = lab.set_and_measure({SETPOINT: value}, READBACK)
+            else:
+                lab.set(SETPOINT, value, wait="verified")
+                reading = getattr(lab, read)(READBACK)
             return not reading.is_good or reading.value != value
 
         is_stale(0)
@@ -100,11 +107,20 @@ def run_rounds(directory: Path, python: Path, points: int, rounds: int) -> dict[
         sweeps: dict[str, Sweep] = {
             BASELINE: partial(p4p_sweep, python, env, points, "measure"),
             "Labkeeper, one node: `set`, `measure`": partial(labkeeper_sweep, one.endpoints, points, "measure"),
-            "Labkeeper, three nodes, at the owner": partial(labkeeper_sweep, owner.endpoint, points, "measure"),
-            "Labkeeper, three nodes, at another node": partial(labkeeper_sweep, other.endpoint, points, "measure"),
+            "Labkeeper, three nodes, at the owner: `set`, `measure`": partial(labkeeper_sweep, owner.endpoint, points, "measure"),
+            "Labkeeper, three nodes, at another node: `set`, `measure`": partial(labkeeper_sweep, other.endpoint, points, "measure"),
             "p4p and softIOC without the second read: put, get": partial(p4p_sweep, python, env, points, "get"),
             "Labkeeper, one node, without the second read: `set`, `get`": partial(labkeeper_sweep, one.endpoints, points, "get"),
         }
+        # Version 0.3 does not have the single call.
+        if not program_version().startswith("0.3."):
+            places = {
+                "one node": one.endpoints,
+                "three nodes, at the owner": owner.endpoint,
+                "three nodes, at another node": other.endpoint,
+            }
+            for place, endpoint in places.items():
+                sweeps[f"Labkeeper, {place}: `set_and_measure`"] = partial(labkeeper_sweep, endpoint, points, "set_and_measure")
         results: dict[str, list[tuple[float, int]]] = {name: [] for name in sweeps}
         for number in range(1, rounds + 1):
             print(f"round {number} of {rounds}", flush=True)
@@ -121,7 +137,8 @@ def report(results: dict[str, list[tuple[float, int]]], points: int, rounds: int
     processor = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     machine = f"{processor[1] if processor else platform.machine()}, {len(os.sched_getaffinity(0))} cores, load {os.getloadavg()[0]:.1f}"
     peers = ", ".join((HERE.parent / "python/requirements.txt").read_text().split()).replace("==", " ")
-    return "\n".join([*lines, "", f"{rounds} rounds of {points} points. {machine}; Python {platform.python_version()}, {peers}."])
+    versions = f"Labkeeper {program_version()}, Python {platform.python_version()}, {peers}"
+    return "\n".join([*lines, "", f"{rounds} rounds of {points} points. {machine}; {versions}."])
 
 
 def main() -> None:
