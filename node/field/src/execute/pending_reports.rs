@@ -66,7 +66,8 @@ impl Drop for PendingReports<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::{CommandId, CommandState, Epoch, Timestamp};
+    use labkeeper_model::site::{DeviceSpec, InterlockSpec, TagSpec};
+    use labkeeper_model::{CommandId, CommandState, Epoch, Name, Timestamp};
     use std::pin::pin;
     use tokio::time::sleep;
 
@@ -87,6 +88,20 @@ mod tests {
             let sizes: Vec<usize> = std::iter::from_fn(|| queue.try_recv().ok()).map(|group| group.len()).collect();
             assert_eq!(sizes, group_sizes);
         }
+    }
+
+    #[test]
+    fn write_that_may_be_overridden_is_reported_at_once() {
+        let name = |text: &str| Name::new(text).expect("a name");
+        let path = |tag: &str| TagPath::new(&name("hall"), &name("plc"), &name(tag));
+        let axis = TagSpec { stop: Some(name("halt")), ..TagSpec::default() };
+        let tags = [(name("plain"), TagSpec::default()), (name("valve"), TagSpec::default()), (name("axis"), axis)].into();
+        let device = DeviceSpec { segment: name("hall"), tags, ..DeviceSpec::default() };
+        let interlocks = [(name("door"), InterlockSpec { tags: vec![path("valve")], ..InterlockSpec::default() })].into();
+        let mut site = SiteSpec { devices: [(name("plc"), device.clone())].into(), interlocks, ..SiteSpec::default() };
+        assert_eq!(["plain", "valve", "axis"].map(|tag| may_delay(&site, &path(tag))), [true, false, false]);
+        site.devices.insert(name("plc"), DeviceSpec { on_lease_loss: OnLeaseLoss::Safe, ..device });
+        assert!(!may_delay(&site, &path("plain")));
     }
 
     #[test]
