@@ -54,7 +54,7 @@ impl Commands {
 
     /// Rejects a value whose unit differs from its tag's unit. A retried command keeps its original outcome, even if the unit has changed
     /// since.
-    async fn check_unit(&self, request: &v1::SetSetpointRequest) -> Result<(), ApiError> {
+    pub(crate) async fn check_unit(&self, request: &v1::SetSetpointRequest) -> Result<(), ApiError> {
         if request.unit.is_empty() {
             return Ok(());
         }
@@ -140,7 +140,7 @@ impl Commands {
     }
 
     /// Waits until the command reaches the wait level or `until` passes. Returns the command's latest state.
-    async fn wait_for(&self, record: Arc<TagCommand>, wait: WaitLevel, until: Instant) -> Arc<TagCommand> {
+    pub(crate) async fn wait_for(&self, record: Arc<TagCommand>, wait: WaitLevel, until: Instant) -> Arc<TagCommand> {
         if wait.is_reached_by(record.state()) {
             return record;
         }
@@ -159,7 +159,7 @@ impl Commands {
         latest
     }
 
-    fn to_wire(&self, record: &TagCommand) -> v1::Command {
+    pub(crate) fn to_wire(&self, record: &TagCommand) -> v1::Command {
         self.cluster.read(|machine| wire::command(machine, record))
     }
 }

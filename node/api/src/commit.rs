@@ -11,7 +11,7 @@ use labkeeper_machine::reply::Reply;
 use labkeeper_machine::{FeatureLevel, LogCommand, Machine, Operation, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::{CommandId, ErrorCode, LogIndex};
-use labkeeper_raft::{Cluster, ProposeError};
+use labkeeper_raft::{Cluster, ProposalOutcome, ProposeError};
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -75,6 +75,9 @@ pub(super) fn refuse_if_blocked(cluster: &Cluster) -> Result<(), ApiError> {
     cluster.blocked().map_or(Ok(()), |reason| Err(ApiError::new(ErrorCode::NoLeader, format!("this node {reason}; use another node"))))
 }
 
+/// A command that this node has authorized, with the caller's identity.
+pub(super) struct AuthorizedCommand(LogCommand);
+
 /// A reserved slot for one pending proposal.
 pub(super) struct ProposalSlot<'a> {
     auth: &'a Authenticator,
@@ -89,11 +92,20 @@ impl ProposalSlot<'_> {
     /// # Errors
     /// Fails if the caller is not authorized, the state machine rejects the command, or no quorum commits it in time.
     pub(super) async fn commit(&self, command: LogCommand) -> Result<(Reply, LogIndex), ApiError> {
-        let command = self.auth.authorize_command(command).await?;
-        let until = Instant::now() + COMMIT_TIMEOUT;
-        let proposed =
-            self.auth.cluster().propose_with_retry(command, Some(until), ProposeError::in_doubt).await.map_err(wire::propose_error)?;
+        let command = self.authorize(command).await?;
+        let proposed = self.propose(command).await?;
         Ok((proposed.reply?, proposed.log_index))
+    }
+
+    /// The first step of [`Self::commit`]. It lets a request authorize all of its commands before it proposes one.
+    pub(super) async fn authorize(&self, command: LogCommand) -> Result<AuthorizedCommand, ApiError> {
+        self.auth.authorize_command(command).await.map(AuthorizedCommand)
+    }
+
+    /// The second step of [`Self::commit`]. A rejection by the state machine is part of the outcome.
+    pub(super) async fn propose(&self, command: AuthorizedCommand) -> Result<ProposalOutcome, ApiError> {
+        let until = Instant::now() + COMMIT_TIMEOUT;
+        self.auth.cluster().propose_with_retry(command.0, Some(until), ProposeError::in_doubt).await.map_err(wire::propose_error)
     }
 }
 

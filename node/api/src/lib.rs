@@ -46,6 +46,7 @@ mod replace;
 pub mod request;
 mod runs;
 pub mod services;
+mod set_and_measure;
 mod setpoint_origin;
 pub mod site;
 mod site_time;

@@ -62,7 +62,7 @@ impl Tags {
         self.measure_selected(tags, until).await
     }
 
-    fn select_for_measurement(&self, request: &v1::MeasureTagsRequest) -> Result<Vec<v1::TagReading>, ApiError> {
+    pub(crate) fn select_for_measurement(&self, request: &v1::MeasureTagsRequest) -> Result<Vec<v1::TagReading>, ApiError> {
         if request.selectors.is_empty() {
             return Err(ApiError::new(ErrorCode::BadSelector, "selectors: name at least one tag or glob to measure"));
         }

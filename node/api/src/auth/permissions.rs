@@ -103,7 +103,7 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         AddNote | EditNote
         | AcknowledgeAlarm | CommentAlarm | ShelveAlarm | UnshelveAlarm => (AccessRequirement::Permission(Permission::Acknowledge, Anywhere), IfAuthOn),
 
-        SetSetpoint | RunAction | CancelCommand | SteerRamp | SelectTag | DeselectTag | CountersignSelection
+        SetSetpoint | SetAndMeasure | RunAction | CancelCommand | SteerRamp | SelectTag | DeselectTag | CountersignSelection
         | SavePreset | StartRestore | CancelRestore | ResumeWork | EndWork
         | TakeControl | RenewControl | GiveControl | AskForControl | AppendRun
         | ResetAlarm | ResetInterlock | ConfirmHold | IngestHistory => (AccessRequirement::Permission(Permission::Operate, Anywhere), IfAuthOn),

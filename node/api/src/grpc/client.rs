@@ -6,7 +6,7 @@ use crate::auth::caller;
 use crate::commands::list_limit;
 use crate::commit::authorize_via_log;
 use crate::drain::{self, Drain};
-use crate::{operate, site};
+use crate::{operate, set_and_measure, site};
 use futures::stream::Empty;
 use labkeeper_model::access::Permission;
 use labkeeper_proto::v1;
@@ -32,6 +32,10 @@ impl TagService for Services {
 
     async fn measure_tags(&self, request: Request<v1::MeasureTagsRequest>) -> Result<Response<v1::MeasureTagsResponse>, Status> {
         Ok(Response::new(self.tags.measure_for_caller(&self.cluster, request.get_ref()).await?))
+    }
+
+    async fn set_and_measure(&self, request: Request<v1::SetAndMeasureRequest>) -> Result<Response<v1::SetAndMeasureResponse>, Status> {
+        Ok(Response::new(set_and_measure::serve(self, request.into_inner()).await?))
     }
 
     async fn watch_tags(&self, request: Request<v1::WatchTagsRequest>) -> Result<Response<Self::WatchTagsStream>, Status> {

@@ -145,6 +145,7 @@ fn api_routes() -> Routes<HttpState> {
     Routes::new()
         .get("/tags", Call::GetTags, routes::tags)
         .post("/tags/measure", Call::MeasureTags, routes::measure)
+        .post("/tags/set-and-measure", Call::SetAndMeasure, routes::set_and_measure)
         .post("/commands", Call::SetSetpoint, routes::set)
         .get("/commands", Call::ListCommands, routes::commands)
         .get("/commands/{id}", Call::GetCommand, routes::command)

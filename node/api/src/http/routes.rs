@@ -87,6 +87,10 @@ pub(super) async fn measure(State(state): State<HttpState>, body: Body) -> JsonR
     Ok(Json(state.services.tags.measure_for_caller(&state.services.cluster, &request).await?))
 }
 
+pub(super) async fn set_and_measure(State(state): State<HttpState>, body: Body) -> JsonResult<v1::SetAndMeasureResponse> {
+    Ok(Json(crate::set_and_measure::serve(&state.services, parse(body)?).await?))
+}
+
 pub(super) async fn set(State(state): State<HttpState>, body: Body) -> JsonResult<v1::SetSetpointResponse> {
     let command = state.services.commands.set(parse(body)?).await?;
     Ok(Json(v1::SetSetpointResponse { command: Some(command) }))

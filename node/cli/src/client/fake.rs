@@ -124,6 +124,10 @@ impl TagService for FakeNode {
         Err(Status::unimplemented("not scripted"))
     }
 
+    async fn set_and_measure(&self, _: Request<v1::SetAndMeasureRequest>) -> Result<Response<v1::SetAndMeasureResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
+    }
+
     type WatchTagsStream = Pin<Box<dyn Stream<Item = Result<v1::WatchTagsResponse, Status>> + Send>>;
 
     async fn watch_tags(&self, _: Request<v1::WatchTagsRequest>) -> Result<Response<Self::WatchTagsStream>, Status> {

@@ -84,6 +84,7 @@ fn targeted_request(call: &str, command: &Value) -> anyhow::Result<String> {
     let request = match call {
         "IngestHistory" => return Ok(format!("time,{TAG}\n{},8\n", now - 60_000)),
         "SetSetpoint" | "RunAction" | "SelectTag" | "CountersignSelection" => json!({ "id": id, "tag": TAG, "value": { "unsigned": 7 } }),
+        "SetAndMeasure" => json!({ "setpoints": [{ "id": id, "tag": TAG, "value": { "unsigned": 7 } }], "waitMsMax": 1 }),
         "DeselectTag" | "ConfirmHold" => json!({ "id": id, "tag": TAG }),
         "AppendRun" => json!({ "device": "pump" }),
         "ResumeWork" | "EndWork" => json!({ "name": "program/pump" }),

@@ -115,6 +115,11 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
     Some(match call {
         GetTags => request!(GetTagsRequest { selectors: selectors() }).query(selected()).succeeds(),
         MeasureTags => request!(MeasureTagsRequest { selectors: selectors() }),
+        SetAndMeasure => {
+            let setpoints = (0..100).map(|n| v1::SetSetpointRequest { id: id(), tag: tag(n), value: value(), ..Default::default() });
+            let measure = v1::MeasureTagsRequest { selectors: selectors(), wait_ms_max: 0 };
+            request!(SetAndMeasureRequest { setpoints: setpoints.collect(), measure: Some(measure) })
+        }
         WatchTags => request!(WatchTagsRequest { selectors: selectors(), rate_hz_max: 50 }).succeeds(),
         QueryHistory => {
             request!(QueryHistoryRequest { selectors: selectors(), from_unix_ms: now - 7_200_000 }).query(selected()).succeeds()
