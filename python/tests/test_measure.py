@@ -3,17 +3,20 @@
 import asyncio
 import json
 import subprocess
+import uuid
 from datetime import UTC, datetime
 
 import pytest
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, http, on_free_ports, until
-from test_core import FROZEN, TAG, FakeSite
+from test_core import FROZEN, TAG, FakeSite, command_status
 
 import labkeeper
 import labkeeper.aio
 from labkeeper import _measure
 from labkeeper._core import OpenStream
+from labkeeper._journal import ProgramLab
+from labkeeper._set_and_measure import set_and_measure
 from labkeeper._web import Refusal
 from labkeeper._wire import pb
 
@@ -111,6 +114,59 @@ def test_bad_measure_requests_are_refused(site, lab):
         assert (response.status, message in body.decode()) == (400, True), body
     result = subprocess.run([PROGRAM, "get", "--fresh", "hall/none/*"], env=site.env, capture_output=True, text=True)
     assert (result.returncode, "no tag matches" in result.stderr) == (1, True), result.stderr
+
+
+def test_set_and_measure_reads_the_device_after_all_setpoints(site, lab):
+    assert good_value(lab.set_and_measure({LEVEL: 41, "hall/psu/blind": 1}, MONITOR)) == 41
+    setpoints = [{"id": str(uuid.uuid4()), "tag": tag, "value": {"unsigned": 42}} for tag in (LEVEL, "hall/psu/blind")]
+    request = json.dumps({"setpoints": setpoints, "waitMsMax": 60_000, "measure": {"selectors": [MONITOR]}})
+    first, retry = (json.loads(http(site.nodes["lab-a"].http_port, "POST", "/api/v1/tags/set-and-measure", request)[1]) for _ in range(2))
+    assert first["measured"]["tags"][0]["sample"]["value"] == {"unsigned": "42"}
+    assert first["commands"] == retry["commands"]
+
+
+def test_set_and_measure_says_what_a_failed_call_has_written(lab):
+    with pytest.raises(labkeeper.Rejected, match=f"{LEVEL} was (committed|written|verified)") as refused:
+        lab.set_and_measure({LEVEL: 43, "hall/psu/blind": -1}, MONITOR)
+    assert refused.value.command.tag == "hall/psu/blind"
+    with pytest.raises(labkeeper.Rejected, match="hall/psu/nothing is not a tag"):
+        lab.set_and_measure({LEVEL: 44}, "hall/psu/nothing")
+    assert lab.read(LEVEL).setpoint.value == 43
+    with pytest.raises(labkeeper.Rejected, match="expected 1 to 100"):
+        lab.set_and_measure({}, MONITOR)
+
+
+def test_set_and_measure_shows_each_write_to_a_programs_run(site, lab):
+    calls = []
+    with ProgramLab(site.endpoints, timeout=60) as program_lab:
+        program_lab.on_request = calls.append
+        assert good_value(program_lab.set_and_measure({LEVEL: 45}, MONITOR)) == 45
+    assert "CommandService/SetSetpoint" in [call.method for call in calls]
+
+
+def point_response(state, **fields):
+    return [pb.SetAndMeasureResponse(commands=[command_status(state).command], **fields)]
+
+
+def test_set_and_measure_sends_identical_bytes_past_old_and_failing_nodes():
+    fake = FakeSite(Refusal(12, "gRPC status 12"), Refusal(14, "no leader"), point_response("VERIFIED", measured=RESPONSE[0]), [])
+    assert fake.run(set_and_measure(fake.session, {TAG: 20}, TAG)).value == 7
+    requests = [step.request for step in fake.sent if isinstance(step, OpenStream)]
+    assert requests == [requests[0]] * 3
+
+
+def test_set_and_measure_follows_a_slow_setpoint_before_it_measures():
+    fake = FakeSite(point_response("DISPATCHED"), [], command_status("VERIFIED"), RESPONSE, [])
+    assert fake.run(set_and_measure(fake.session, {TAG: 20}, TAG)).value == 7
+
+
+def test_set_and_measure_does_not_hide_its_writes_behind_a_failure():
+    fake = FakeSite(point_response("VERIFIED", measure_error={"code": "LAB4009", "message": "no owner"}), [])
+    with pytest.raises(labkeeper.Unreachable, match="no owner; all setpoints have taken effect"):
+        fake.run(set_and_measure(fake.session, {TAG: 20}, TAG))
+    fake = FakeSite(FROZEN)
+    with pytest.raises(labkeeper.InDoubt):
+        fake.run(set_and_measure(fake.session, {TAG: 20}, TAG))
 
 
 def test_long_read_is_requested_once():

@@ -7,17 +7,21 @@ import json
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, NamedTuple, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, TypeVar, cast
 
 from ._core import Call, Plan
 from ._sync import Lab
+from ._time import Duration
 from ._until import HoldTimer
 from ._wire import Message
 from .errors import InDoubt, LabError, Rejected, StillGoing, Unreachable
 from .types import Outcome
+
+if TYPE_CHECKING:
+    from ._typing import SetAndMeasure
 
 T = TypeVar("T")
 
@@ -48,6 +52,16 @@ class ProgramLab(Lab):
     """Called before each request."""
     on_outcome: Callable[[Outcome], None] | None = None
     """Called with each outcome that a method returns or raises."""
+
+    def _set_each_and_measure(
+        self, setpoints: Mapping[Any, Any], tags: Iterable[str], *, reason: str = "", timeout: Duration | None = None
+    ) -> Any:
+        """Sets one tag after another, and measures. A run must check each write against its journal, and follow its outcome."""
+        for tag, value in setpoints.items():
+            self.set(str(tag), value, wait="verified", reason=reason, timeout=timeout)
+        return self.measure(tags, timeout=timeout)
+
+    set_and_measure = cast("SetAndMeasure", _set_each_and_measure)
 
     def _monotonic(self) -> float:
         return self._session.nodes.clock.monotonic()

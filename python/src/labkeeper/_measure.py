@@ -26,16 +26,22 @@ def measure(session: Session, tags: _tags.Tags, *, timeout: Duration | None = No
     fails, its readings have a bad quality and no value. The call waits through a takeover for at most `timeout` (default: the lab's
     timeout), and then raises `Unreachable`. The value of an array tag is a NumPy array.
     """
-    globs, until = _tags.selectors(tags), session.until(timeout)
+    return (yield from complete(session, tags, session.until(timeout), []))
+
+
+def complete(session: Session, tags: _tags.Tags, until: float, responses: list[Message]) -> Plan[Any]:
+    """Returns the result of `measure`. It measures only if the caller has no `responses`, or a takeover has lost one of their arrays."""
+    globs = _tags.selectors(tags)
     while True:
-        found: dict[str, Message] = {}
-        for first in range(0, len(globs), _tags.SELECTORS_MAX):
-            response = yield from _request(session, globs[first : first + _tags.SELECTORS_MAX], until)
-            found.update((reading.tag, reading) for reading in response.tags)
+        if not responses:
+            for first in range(0, len(globs), _tags.SELECTORS_MAX):
+                responses.append((yield from _request(session, globs[first : first + _tags.SELECTORS_MAX], until)))
+        found = {reading.tag: reading for response in responses for reading in response.tags}
         if (arrays := (yield from _arrays.fetch_measured(session, found, until))) is not None:
             break
         if session.nodes.clock.monotonic() > until:
             raise Unreachable("a measured array was lost in a takeover", _OWNER_UNREACHABLE, "Run `labkeeper cluster status --why`.")
+        responses = []
         yield Sleep(BACKOFF_S)
     readings = _tags.to_readings(globs, found)
     readings._arrays = arrays
@@ -52,7 +58,7 @@ def _request(session: Session, globs: list[str], until: float) -> Plan[Message]:
         request = _wire.encode(_MEASURE, {"selectors": globs, "wait_ms_max": round(wait_s * 1e3)})
         yield OpenStream(endpoint, _MEASURE, request, attempt_timeout)
         try:
-            return (yield from _await_response(session, endpoint, attempt_timeout, session.until(wait_s)))
+            return (yield from await_response(session, _MEASURE, endpoint, attempt_timeout, session.until(wait_s)))
         except Refusal as refusal:
             if refusal.status == _UNIMPLEMENTED:
                 raise Rejected(f"the node at {endpoint} is too old to measure", "LAB4016", "Install 0.3 or later on every node.") from None
@@ -63,12 +69,12 @@ def _request(session: Session, globs: list[str], until: float) -> Plan[Message]:
     return nodes.with_failover(attempt, until)
 
 
-def _await_response(session: Session, endpoint: str, attempt_timeout: float, until: float) -> Plan[Message]:
+def await_response(session: Session, method: str, endpoint: str, attempt_timeout: float, until: float) -> Plan[Message]:
     """Waits for the response, and meanwhile checks that the node is neither frozen nor partitioned."""
     messages: list[Message] = []
     while True:
         try:
-            received = yield from read_stream(_MEASURE, attempt_timeout)
+            received = yield from read_stream(method, attempt_timeout)
         except TransportError as error:
             if not error.timed_out or session.nodes.clock.monotonic() > until + attempt_timeout / 2:
                 raise

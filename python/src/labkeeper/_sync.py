@@ -23,6 +23,7 @@ from . import (
     _presets,
     _program_runs,
     _screens,
+    _set_and_measure,
     _tags,
     _until,
 )
@@ -134,6 +135,7 @@ class Lab(Shell[_Connection]):
     watch = _loop(_tags.watch)
     until = _call(_until.until)
     set = _call(_commands.set)
+    set_and_measure = cast("_typing.SetAndMeasure", _call(_set_and_measure.set_and_measure))
     run = _call(_commands.run)
     select = _call(_commands.select)
     command = _call(_commands.command)

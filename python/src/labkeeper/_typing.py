@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Iterable
+from collections.abc import Coroutine, Iterable, Mapping
 from typing import Any, Protocol, overload
 
 from ._time import Duration
@@ -44,3 +44,25 @@ class AsyncMeasure(Protocol):
     def __call__(self, tags: str, *, timeout: Duration | None = None) -> Coroutine[Any, Any, ReadingOrReadings]: ...
     @overload
     def __call__(self, tags: Iterable[str], *, timeout: Duration | None = None) -> Coroutine[Any, Any, Readings]: ...
+
+
+class SetAndMeasure(Protocol):
+    @overload
+    def __call__(
+        self, setpoints: Mapping[Any, Any], tags: str, *, reason: str = "", timeout: Duration | None = None
+    ) -> ReadingOrReadings: ...
+    @overload
+    def __call__(
+        self, setpoints: Mapping[Any, Any], tags: Iterable[str], *, reason: str = "", timeout: Duration | None = None
+    ) -> Readings: ...
+
+
+class AsyncSetAndMeasure(Protocol):
+    @overload
+    def __call__(
+        self, setpoints: Mapping[Any, Any], tags: str, *, reason: str = "", timeout: Duration | None = None
+    ) -> Coroutine[Any, Any, ReadingOrReadings]: ...
+    @overload
+    def __call__(
+        self, setpoints: Mapping[Any, Any], tags: Iterable[str], *, reason: str = "", timeout: Duration | None = None
+    ) -> Coroutine[Any, Any, Readings]: ...
