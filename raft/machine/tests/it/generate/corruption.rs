@@ -3,7 +3,7 @@
 use labkeeper_machine::commands::control_lock::{ControlLock, HandoverRequest};
 use labkeeper_machine::interlocks::InterlockState;
 use labkeeper_machine::notifications::{Outbox, PendingNotification};
-use labkeeper_machine::{Cooldown, Dump, Ownership, ReachReport, StoredCommand, TagCommand};
+use labkeeper_machine::{Cooldown, Dump, Ownership, ReachReport, TagCommand};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, CommandState, Epoch, Name, NodeId, Revision, Scope, SessionId, Timestamp};
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ fn change_commands(dump: &mut Dump, change: fn(&mut TagCommand)) {
     for stored in &mut dump.commands {
         let mut record = stored.load().expect("a command");
         change(Arc::make_mut(&mut record));
-        *stored = StoredCommand::packed(record);
+        *stored = record.into();
     }
 }
 

@@ -100,11 +100,7 @@ fn check_transition(before: &Dump, command: &LogCommand, applied: &ApplyResult, 
         };
         prop_assert_eq!(debug_text(&expected), debug_text(&after), "refused: {:?}", applied.reply);
         let is_unchanged =
-            |record: Arc<TagCommand>| {
-                before.commands.iter().filter_map(StoredCommand::load).any(|earlier| {
-                    Arc::ptr_eq(&earlier, &record) || (earlier.id == record.id && debug_text(&earlier) == debug_text(&record))
-                })
-            };
+            |record: Arc<TagCommand>| before.commands.iter().filter_map(StoredCommand::load).any(|earlier| Arc::ptr_eq(&earlier, &record));
         prop_assert!(after.commands.iter().filter_map(StoredCommand::load).all(is_unchanged), "refused: {:?}", applied.reply);
     }
     if let LogCommand::ReportCommands { node, reports } = command {
