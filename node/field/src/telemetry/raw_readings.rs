@@ -25,8 +25,8 @@ pub struct TimedReading {
 pub struct TagReadings {
     /// The latest reading, of any quality.
     pub last: Option<TimedReading>,
-    /// The latest good reading, if the latest reading is not good.
-    good: Option<TimedReading>,
+    /// The latest good reading, if the latest reading is not good. It is boxed because most tags have none.
+    good: Option<Box<TimedReading>>,
     /// The `input_age` of the next reading.
     input_age: Duration,
 }
@@ -38,7 +38,7 @@ impl TagReadings {
         if sample.quality == Quality::Good {
             self.good = None;
         } else if previous.as_ref().is_some_and(TimedReading::is_good) {
-            self.good = previous;
+            self.good = previous.map(Box::new);
         }
     }
 
@@ -56,7 +56,7 @@ impl TagReadings {
     /// value.
     #[must_use]
     pub fn last_good(&self) -> Option<&TimedReading> {
-        self.last.as_ref().filter(|last| last.is_good()).or(self.good.as_ref())
+        self.last.as_ref().filter(|last| last.is_good()).or(self.good.as_deref())
     }
 }
 
@@ -85,7 +85,7 @@ pub struct MonitoredReadings {
 impl MonitoredReadings {
     /// Adds a monitor, and gives it the current readings.
     pub fn connect(&mut self, monitor: MonitorInput, now: Moment) {
-        for reading in self.readings.good.iter().chain(&self.readings.last) {
+        for reading in self.readings.good.as_deref().into_iter().chain(&self.readings.last) {
             monitor.put(&reading.sample, reading.at, now);
         }
         self.monitors.retain(MonitorInput::is_open);
