@@ -72,7 +72,7 @@ export function describeOwners(
 /** Returns the alarm's device, followed by the devices that its guidance names. */
 function devicesOf({ alarm, action }: AlarmStatus, site: Site | undefined): string[] {
   const [, ownDevice = ''] = alarm
-    .replace(/^system\/(ramp-\w+|setpoint-lost|total-incomplete|not-evaluated|not-safe|not-writable|not-subscribed|lease-loss)/, '')
+    .replace(/^system\/(ramp-\w+|(setpoint|samples)-lost|total-incomplete|not-(evaluated|safe|writable|subscribed)|lease-loss)/, '')
     .split('/');
   const words = action.split(/[^\w.-]+/).map((word) => word.replace(/\.+$/, ''));
   return [...new Set([ownDevice, ...words])].filter((word) => site && Object.hasOwn(site.devices, word));

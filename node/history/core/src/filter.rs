@@ -42,13 +42,27 @@ pub struct RecordingFilter {
     last_skipped: Option<Reading>,
     /// Whether the last recorded reading may have been lost before it reached the disk.
     after_loss: bool,
+    /// The latest time of any reading.
+    read_at: Moment,
+    /// The time of the latest reading from a block.
+    block_reading_at: Moment,
 }
 
 impl RecordingFilter {
     /// Creates a filter for a tag that is polled every `poll`. The first reading is always recorded.
     #[must_use]
     pub const fn new(config: Recording, poll: Duration) -> Self {
-        Self { config, poll, is_on_request: false, first_check: None, last_recorded: None, last_skipped: None, after_loss: false }
+        Self {
+            config,
+            poll,
+            is_on_request: false,
+            first_check: None,
+            last_recorded: None,
+            last_skipped: None,
+            after_loss: false,
+            read_at: Moment(0),
+            block_reading_at: Moment(0),
+        }
     }
 
     /// Sets whether the tag is read only on request. Such a tag gets one stale marker after its last reading, and no repeated ones.
@@ -59,6 +73,7 @@ impl RecordingFilter {
 
     /// Processes a reading. Returns the readings to record, in time order.
     pub fn push(&mut self, reading: Reading) -> impl Iterator<Item = Reading> + use<> {
+        self.read_at = self.read_at.max(reading.at);
         let has_changed =
             self.after_loss || self.last_recorded.as_ref().is_none_or(|recorded| differs(recorded, &reading, self.config.deadband));
         let is_due = self.last_recorded.as_ref().is_some_and(|recorded| reading.at.saturating_since(recorded.at) >= self.config.every);
@@ -70,6 +85,29 @@ impl RecordingFilter {
             (None, None)
         };
         before_step.into_iter().chain(current)
+    }
+
+    /// Like [`Self::push`], for a reading that was taken before it arrived. It is never recorded before an earlier row.
+    pub fn push_from_block(&mut self, reading: Reading) -> impl Iterator<Item = Reading> + use<> {
+        let recorded_at = self.recorded_at().unwrap_or_default();
+        let at = reading.at.max(recorded_at);
+        // A poll repeats the last value between two blocks. That does not show how long the value has held.
+        let held_until = std::mem::replace(&mut self.block_reading_at, at).min(at);
+        self.last_skipped =
+            self.last_skipped.take().filter(|_| held_until > recorded_at).map(|skipped| Reading { at: held_until, ..skipped });
+        self.push(Reading { at, ..reading })
+    }
+
+    /// Returns the time of the last recorded reading.
+    #[must_use]
+    pub fn recorded_at(&self) -> Option<Moment> {
+        self.last_recorded.as_ref().map(|recorded| recorded.at)
+    }
+
+    /// Returns whether every change is recorded, because there is no deadband.
+    #[must_use]
+    pub fn records_every_change(&self) -> bool {
+        self.config.deadband <= 0.0
     }
 
     /// Returns a reading to record if nothing was recorded for too long. This is the latest reading if it is recent, and otherwise a marker
@@ -84,7 +122,7 @@ impl RecordingFilter {
         if self.is_on_request && self.last_recorded.as_ref().is_none_or(is_marked) {
             return None;
         }
-        let reading = latest.filter(|latest| at.saturating_since(latest.at) < 2 * self.poll).unwrap_or_else(|| self.stale_reading(at));
+        let reading = latest.filter(|_| at.saturating_since(self.read_at) < 2 * self.poll).unwrap_or_else(|| self.stale_reading(at));
         self.last_recorded = Some(reading.clone());
         Some(reading)
     }
@@ -215,6 +253,18 @@ mod tests {
         };
         assert_eq!([push(0, 5.0, false), push(1, 5.0, false), push(2, 5.0, true), push(3, 5.0, false)], [1, 0, 1, 0]);
         assert_eq!([push(4, 6.0, false), push(5, 7.0, true)], [2, 1], "no reading from before the loss is recorded");
+    }
+
+    #[test]
+    fn poll_between_two_blocks_adds_no_row_and_moves_none() {
+        let mut filter = RecordingFilter::new(Recording::default(), POLL);
+        let good = |at, value| Reading { at: Moment(at), value: Some(Value::F64(value)), quality: Quality::Good };
+        let mut recorded: Vec<Reading> = vec![];
+        for (at, value) in [(1, 1.0), (2, 2.0), (3, 2.0), (4, 2.0), (5, 3.0)] {
+            recorded.extend(filter.push_from_block(good(at, value)));
+            recorded.extend(filter.push(good(at + 100, value)));
+        }
+        assert_eq!(recorded, [good(1, 1.0), good(2, 2.0), good(4, 2.0), good(5, 3.0)]);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //!   origins  45120  1143                            offset and length of the embedded file of row origins
 //!   table  lab-a  the owner's session ran out       the recording node, and why it became the owner
 //!   chunk  0  7  1200  1800  1797763977000  …       table, epoch, first record, record after the last, from, to
-//!   loss   1797763980000  …                         a loss in that chunk: from, to, reason, samples
+//!   loss   1797763980000  …                         a loss in that chunk: from, to, reason, samples, and its tag if it has one
 //!   tag    600  0  f32  chiller-1/outlet  degC  60000     rows, tables, type, name, unit, maximum sample interval in ms;
 //!                                                         tag lines are in row order
 //! ```
@@ -124,8 +124,9 @@ impl FileFooter {
         }
         for (table, ChunkSpan { epoch, first, next, from_ms, to_ms, losses }) in &self.chunks {
             let _ = writeln!(text, "chunk\t{table}\t{epoch}\t{first}\t{next}\t{from_ms}\t{to_ms}");
-            for Loss { from_ms, to_ms, reason, samples } in losses {
-                let _ = writeln!(text, "loss\t{from_ms}\t{to_ms}\t{}\t{samples}", reason.as_str());
+            for Loss { from_ms, to_ms, reason, samples, tag } in losses {
+                let tag = tag.as_ref().map_or_else(String::new, |tag| format!("\t{tag}"));
+                let _ = writeln!(text, "loss\t{from_ms}\t{to_ms}\t{}\t{samples}{tag}", reason.as_str());
             }
         }
         text + &self.tags
@@ -158,7 +159,9 @@ impl FileFooter {
                 }
                 ["loss", from_ms, to_ms, reason, samples, ..] => {
                     let reason = GapReason::from_keyword(reason);
-                    let loss = Loss { from_ms: from_ms.parse().ok()?, to_ms: to_ms.parse().ok()?, reason, samples: samples.parse().ok()? };
+                    let tag = fields.get(5).map(|tag| (*tag).to_owned());
+                    let loss =
+                        Loss { from_ms: from_ms.parse().ok()?, to_ms: to_ms.parse().ok()?, reason, samples: samples.parse().ok()?, tag };
                     footer.chunks.last_mut()?.1.losses.push(loss);
                 }
                 _ => {}
@@ -202,7 +205,7 @@ mod tests {
 
     #[test]
     fn footer_text_format_is_stable() {
-        let losses = vec![Loss { from_ms: 5, to_ms: 6, reason: GapReason::Disk, samples: 9 }];
+        let losses = vec![Loss { from_ms: 5, to_ms: 6, reason: GapReason::Disk, samples: 9, tag: None }];
         let table = FooterTable { node: "lab-a".into(), cause: "the owner's session ran out".into() };
         let mut footer =
             FileFooter::new(vec![table], vec![(0, ChunkSpan { epoch: Epoch(7), first: 12, next: 18, from_ms: 1, to_ms: 9, losses })]);
@@ -222,6 +225,8 @@ mod tests {
         footer.add_tag("chiller-1/inlet", ("K", "f32", 60_000), 5, [0]);
         assert_eq!(footer.to_text(), format!("{text}tag\t5\t0\tf32\tchiller-1/inlet\tK\t60000\n"));
         assert_eq!(footer.tags().map(|tag| tag.every_ms).collect::<Vec<_>>(), [0, 60_000], "earlier versions wrote no sample interval");
+        let of_one_tag = text.replace("disk\t9", "overload\t9\tchiller-1/outlet");
+        assert_eq!(FileFooter::from_text(&of_one_tag).expect("a valid footer").to_text(), of_one_tag);
         let merged = text.replace("table", "origins\t45120\t1143\ntable");
         let footer = FileFooter::from_text(&merged).expect("a valid footer");
         assert_eq!((footer.origins, footer.to_text()), (Some((45_120, 1_143)), merged));

@@ -4,6 +4,9 @@
 use labkeeper_proto::v1;
 use std::fmt;
 
+/// The end of the detail of a gap in which one tag has lost samples.
+pub(crate) const OF_ONE_TAG: &str = "samples of this tag";
+
 /// Why a period has no samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GapReason {
@@ -72,6 +75,14 @@ pub struct Gap {
     pub reason: GapReason,
     /// Additional human-readable information. May be empty.
     pub detail: String,
+}
+
+impl Gap {
+    /// Returns whether only the queried tag has lost samples. Such a gap can contain the samples that were kept.
+    #[must_use]
+    pub fn is_loss_of_one_tag(&self) -> bool {
+        self.detail.ends_with(OF_ONE_TAG)
+    }
 }
 
 impl fmt::Display for Gap {

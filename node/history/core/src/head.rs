@@ -419,7 +419,7 @@ impl Chunk {
                 count + (self.columns.len() - before) * TAG_WEIGHT
             }
             RecordBody::Loss(loss) => {
-                self.span.losses.push(loss);
+                self.span.add_loss(loss);
                 0
             }
         };

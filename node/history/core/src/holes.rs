@@ -40,8 +40,9 @@ impl Holes {
 
     /// Removes the holes that a loss record explains. An owner that could not write skips record numbers.
     pub fn remove_explained(&mut self, stream: &StreamId, number: u64, loss: &Loss) {
-        let is_explained =
-            |hole: &Hole| hole.stream == *stream && hole.missing.end < number && hole.after_ms.is_some_and(|end| loss.from_ms <= end);
+        let is_explained = |hole: &Hole| {
+            hole.stream == *stream && hole.missing.end < number && hole.after_ms.is_some_and(|end| loss.explains_records_after(end))
+        };
         self.0.retain(|hole| !is_explained(hole));
     }
 
@@ -119,7 +120,7 @@ mod tests {
 
     #[test]
     fn records_skipped_after_a_write_failure_are_not_a_hole() {
-        let loss = |from_ms| Loss { from_ms, to_ms: 8_000, reason: GapReason::Disk, samples: 3 };
+        let loss = |from_ms| Loss { from_ms, to_ms: 8_000, reason: GapReason::Disk, samples: 3, tag: None };
         let mut holes = holes();
         holes.remove_explained(&stream("cryo", 7), 10, &loss(6_000));
         assert!(holes.may_fill(&stream("cryo", 7), &(5..9)), "the loss does not cover the start of the hole");

@@ -162,7 +162,7 @@ fn imported_rollup_replaces_only_the_part_of_the_hour_it_covers() {
     let mean = |recorded_ms: f64, imported_ms: f64| {
         let (recorded, imported) = (span(Epoch(7)), span(EPOCH_MIN));
         let part = |span, rows| {
-            let chunks = vec![crate::query::ChunkInfo { span, node: "", cause: "", is_recorded: true }];
+            let chunks = vec![crate::query::ChunkInfo { span, node: "", cause: "", is_recorded: true, tag: "" }];
             TagPart {
                 chunks,
                 pieces: vec![crate::query::TagPiece { unit: "K".into(), kind: "f32".into(), rows: std::borrow::Cow::Owned(rows) }],

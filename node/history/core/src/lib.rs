@@ -39,6 +39,7 @@ pub mod series;
 pub mod setpoints;
 pub mod silence;
 pub mod sources;
+pub mod spacing;
 pub mod span;
 pub mod stored_value;
 pub mod trend;

@@ -9,7 +9,7 @@
 //! recording for a while, and its samples must not mix with those of its successor. Imported samples are overlaid on top of all recorded
 //! ones.
 
-use crate::gap::{Gap, GapReason, normalize_gaps};
+use crate::gap::{Gap, GapReason, OF_ONE_TAG, normalize_gaps};
 use crate::head::Chunk;
 use crate::overlay;
 use crate::record::{ChunkHeader, Loss, READ_ONLY_CAUSE};
@@ -77,6 +77,8 @@ pub struct ChunkInfo<'c> {
     pub cause: &'c str,
     /// Whether the tag was recorded in this chunk.
     pub is_recorded: bool,
+    /// The tag, as "device/tag". It may be empty if the tag was not recorded.
+    pub tag: &'c str,
 }
 
 /// Samples from one source that have the same unit and type.
@@ -94,7 +96,8 @@ impl<'c> TagPart<'c> {
     pub fn from_chunk(chunk: &'c Chunk, tag: &str) -> Self {
         let recorded = chunk.tag(tag);
         let ChunkHeader { node, cause, .. } = &chunk.table.header;
-        let info = ChunkInfo { span: &chunk.span, node, cause, is_recorded: recorded.is_some() };
+        let tag = chunk.tag_header(tag).map_or("", |header| header.tag.as_str());
+        let info = ChunkInfo { span: &chunk.span, node, cause, is_recorded: recorded.is_some(), tag };
         let piece = recorded.map(|(header, rows)| TagPiece {
             unit: Cow::Borrowed(&header.unit),
             kind: Cow::Borrowed(&header.kind),
@@ -146,7 +149,8 @@ fn assemble(mut parts: Vec<TagPart<'_>>, (from_ms, to_ms): (i64, i64), context: 
         let clip = |gap: Gap| Gap { to_ms: gap.to_ms.min(successor_start_ms(chunk.span.epoch)), ..gap };
         gaps.extend(gap_before(previous.map(|span| (span, end_ms(span))), chunk, context).filter(is_missing).map(clip));
         if chunk.is_recorded {
-            gaps.extend(chunk.span.losses.iter().map(|loss| gap_from_loss(loss, chunk.cause)).map(clip));
+            let losses = chunk.span.losses.iter().filter(|loss| loss.tag.as_deref().is_none_or(|tag| tag == chunk.tag));
+            gaps.extend(losses.map(|loss| gap_from_loss(loss, chunk.cause)).map(clip));
         } else {
             gaps.push(Gap {
                 from_ms: chunk.span.from_ms,
@@ -196,6 +200,8 @@ fn assemble(mut parts: Vec<TagPart<'_>>, (from_ms, to_ms): (i64, i64), context: 
 fn gap_from_loss(loss: &Loss, cause: &str) -> Gap {
     let detail = match loss.reason {
         GapReason::NoOwner if cause == READ_ONLY_CAUSE => cause.to_owned(),
+        _ if loss.tag.is_some() && loss.samples == 0 => format!("an unknown number of {OF_ONE_TAG}"),
+        _ if loss.tag.is_some() => format!("{} {OF_ONE_TAG}", loss.samples),
         _ if loss.samples > 0 => format!("{} samples of the segment", loss.samples),
         _ => String::new(),
     };
@@ -211,7 +217,7 @@ fn gap_before(previous: Option<(&ChunkSpan, i64)>, chunk: &ChunkInfo<'_>, contex
         if context.peers_may_have_more { (GapReason::NotHere, format!("from {}", chunk.node)) } else { (GapReason::Lost, String::new()) }
     };
     // An owner that could not write skips record numbers and records the loss itself.
-    let is_explained = chunk.span.losses.iter().any(|loss| loss.from_ms <= end_ms);
+    let is_explained = chunk.span.losses.iter().any(|loss| loss.explains_records_after(end_ms));
     if previous.epoch == chunk.span.epoch {
         return if previous.next == chunk.span.first || is_explained { None } else { gap(end_ms, missing()) };
     }

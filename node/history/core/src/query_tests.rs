@@ -88,7 +88,7 @@ fn successor_supersedes_samples_of_the_former_owner() {
     let (rows, gaps) = head.query(OUTLET, 5_000, 9_000, &query_context(9_500, Epoch(9)));
     assert_eq!(rows, [(4_500, 3.0), (7_500, 3.5), (8_500, 4.0)]);
     assert_eq!(gaps, [], "the former owner was still recording when its successor began");
-    let stall = Loss { from_ms: 7_600, to_ms: 8_900, reason: GapReason::NoOwner, samples: 0 };
+    let stall = Loss { from_ms: 7_600, to_ms: 8_900, reason: GapReason::NoOwner, samples: 0, tag: None };
     let gaps = head.append(Epoch(7), 5, 9_000, RecordBody::Loss(stall)).query(OUTLET, 5_000, 9_000, &query_context(9_500, Epoch(9))).1;
     assert_eq!(gaps, [(7_600, 8_000, "no node controlled the segment".to_owned())], "the gap ends where the successor starts");
 }
@@ -121,7 +121,12 @@ fn trailing_gap_reflects_the_current_ownership() {
 fn dropped_lost_and_unrecorded_periods_are_gaps() {
     let mut head = TestHead::default();
     head.chunk(Epoch(7), 0, 0, "K").samples(Epoch(7), 1, 1_000, &[(500, 1.0)]);
-    head.append(Epoch(7), 2, 2_000, RecordBody::Loss(Loss { from_ms: 1_000, to_ms: 1_500, reason: GapReason::Overload, samples: 9 }));
+    head.append(
+        Epoch(7),
+        2,
+        2_000,
+        RecordBody::Loss(Loss { from_ms: 1_000, to_ms: 1_500, reason: GapReason::Overload, samples: 9, tag: None }),
+    );
     // Records 3 to 7 are lost.
     head.samples(Epoch(7), 5, 3_000, &[(2_500, 9.0)]).chunk(Epoch(7), 8, 4_000, "K").samples(Epoch(7), 9, 5_000, &[(4_500, 2.0)]);
     let (rows, gaps) = head.query(OUTLET, 0, 5_000, &query_context(5_000, Epoch(7)));

@@ -27,7 +27,7 @@ pub struct Record {
     pub stream: StreamId,
     /// The record's sequence number in the stream.
     pub number: u64,
-    /// All samples up to this time are in this record or an earlier one. UTC, milliseconds.
+    /// All samples up to this time are in this record or an earlier one, except those of a block that arrives later. UTC, milliseconds.
     pub until_ms: i64,
     pub body: RecordBody,
 }
@@ -82,8 +82,8 @@ pub struct TagSample {
     pub value: StoredValue,
 }
 
-/// A period in which samples are missing. It applies to every tag of the segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A period in which samples are missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
     /// Start: UTC, milliseconds.
     pub from_ms: i64,
@@ -92,6 +92,15 @@ pub struct Loss {
     pub reason: GapReason,
     /// The number of lost samples, or 0 if it is unknown.
     pub samples: u64,
+    /// The affected tag, as "device/tag". `None` means every tag of the segment.
+    pub tag: Option<String>,
+}
+
+impl Loss {
+    /// Returns whether this loss explains why the records after `end_ms` are missing. An overload skips no records.
+    pub(crate) fn explains_records_after(&self, end_ms: i64) -> bool {
+        self.reason != GapReason::Overload && self.from_ms <= end_ms
+    }
 }
 
 /// Why no record can be read at an offset.
@@ -109,7 +118,7 @@ impl Record {
         let kind = match &self.body {
             RecordBody::Chunk(header) => Kind::Chunk(header.into()),
             RecordBody::Samples(samples) => Kind::Samples(encode_samples(samples, self.until_ms)),
-            RecordBody::Loss(loss) => Kind::Loss((*loss).into()),
+            RecordBody::Loss(loss) => Kind::Loss(loss.clone().into()),
         };
         let body = v1::HistoryBody { kind: Some(kind) }.encode_to_vec();
         let record = v1::HistoryRecord {
@@ -239,14 +248,20 @@ impl From<v1::HistoryChunkRecord> for ChunkHeader {
 impl From<Loss> for v1::HistoryLossRecord {
     fn from(loss: Loss) -> Self {
         let reason = v1::HistoryGapReason::from(loss.reason).into();
-        Self { from_unix_ms: loss.from_ms, to_unix_ms: loss.to_ms, reason, samples: loss.samples }
+        Self { from_unix_ms: loss.from_ms, to_unix_ms: loss.to_ms, reason, samples: loss.samples, tag: loss.tag.unwrap_or_default() }
     }
 }
 
 impl From<v1::HistoryLossRecord> for Loss {
     fn from(wire: v1::HistoryLossRecord) -> Self {
         let reason = GapReason::from(v1::HistoryGapReason::try_from(wire.reason).unwrap_or_default());
-        Self { from_ms: wire.from_unix_ms, to_ms: wire.to_unix_ms, reason, samples: wire.samples }
+        Self {
+            from_ms: wire.from_unix_ms,
+            to_ms: wire.to_unix_ms,
+            reason,
+            samples: wire.samples,
+            tag: Some(wire.tag).filter(|tag| !tag.is_empty()),
+        }
     }
 }
 

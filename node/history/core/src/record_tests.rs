@@ -35,11 +35,12 @@ fn record_body() -> impl Strategy<Value = RecordBody> {
     prop_oneof![
         header.prop_map(RecordBody::Chunk),
         prop::collection::vec(tag_sample(), 0..99).prop_map(RecordBody::Samples),
-        any::<(i64, i64, u64)>().prop_map(|(from_ms, to_ms, samples)| RecordBody::Loss(Loss {
+        any::<(i64, i64, u64, bool)>().prop_map(|(from_ms, to_ms, samples, has_tag)| RecordBody::Loss(Loss {
             from_ms,
             to_ms,
             reason: GapReason::Disk,
-            samples
+            samples,
+            tag: has_tag.then(|| "bank/level".to_owned())
         })),
     ]
 }

@@ -51,8 +51,13 @@ impl Coverage {
         if wire.gaps.len() > GAPS_MAX {
             return Err(format!("more than {GAPS_MAX} gaps; split the period"));
         }
-        let loss =
-            |gap: &v1::HistoryGap| Loss { from_ms: gap.from_unix_ms, to_ms: gap.to_unix_ms, reason: gap.reason().into(), samples: 0 };
+        let loss = |gap: &v1::HistoryGap| Loss {
+            from_ms: gap.from_unix_ms,
+            to_ms: gap.to_unix_ms,
+            reason: gap.reason().into(),
+            samples: 0,
+            tag: None,
+        };
         let gaps: Vec<Loss> = wire.gaps.iter().map(loss).collect();
         let times = gaps.iter().flat_map(|gap| [gap.from_ms, gap.to_ms]);
         if !std::iter::once(period.start).chain(times).chain([period.end]).is_sorted() {
@@ -142,7 +147,7 @@ fn gaps_of_tag(result: &QueryResult, is_setpoint: bool) -> Vec<Gap> {
     for gap in result.gaps.iter().filter(|gap| !is_setpoint || gap.reason != GapReason::NoOwner) {
         // No node will send the samples that were missing when the file was written.
         let reason = if gap.reason == GapReason::NotHere { GapReason::Lost } else { gap.reason };
-        let filled = result.runs.iter().filter_map(|run| rows_within(&run.rows, gap));
+        let filled = result.runs.iter().filter(|_| !gap.is_loss_of_one_tag()).filter_map(|run| rows_within(&run.rows, gap));
         gaps.extend(filled.fold(vec![Gap { reason, detail: String::new(), ..*gap }], subtract_range));
     }
     gaps.sort_by_key(|gap| gap.from_ms);

@@ -81,9 +81,9 @@ pub fn find_silences<'s>(spans: impl IntoIterator<Item = (&'s ChunkSpan, i64)>, 
     joined.into_iter().flat_map(silent).collect()
 }
 
-/// Returns the periods of a chunk that are not covered by a loss.
+/// Returns the periods of a chunk that are not covered by a loss of the whole segment.
 fn without_losses((span, every_ms): (&ChunkSpan, i64)) -> Vec<RecordedPeriod> {
-    let mut losses: Vec<(i64, i64)> = span.losses.iter().map(|loss| (loss.from_ms, loss.to_ms)).collect();
+    let mut losses: Vec<(i64, i64)> = span.losses.iter().filter(|loss| loss.tag.is_none()).map(|loss| (loss.from_ms, loss.to_ms)).collect();
     losses.sort_unstable();
     let mut parts = vec![];
     let mut from_ms = span.from_ms;
@@ -129,7 +129,8 @@ mod tests {
     use crate::record::Loss;
 
     fn span(epoch: Epoch, from_s: i64, to_s: i64, losses: &[(i64, i64)]) -> ChunkSpan {
-        let loss = |(from, to): &(i64, i64)| Loss { from_ms: from * 1_000, to_ms: to * 1_000, reason: GapReason::Disk, samples: 0 };
+        let loss =
+            |(from, to): &(i64, i64)| Loss { from_ms: from * 1_000, to_ms: to * 1_000, reason: GapReason::Disk, samples: 0, tag: None };
         let first = u64::try_from(from_s).expect("in range");
         ChunkSpan { epoch, first, next: first + 1, from_ms: from_s * 1_000, to_ms: to_s * 1_000, losses: losses.iter().map(loss).collect() }
     }

@@ -5,6 +5,9 @@ use crate::record::Loss;
 use labkeeper_model::Epoch;
 use std::collections::BTreeMap;
 
+/// Losses of one tag that are at most this far apart are joined. A lasting overload then adds at most 60 lines per tag to a chunk's footer.
+const LOSSES_JOINED_MS: i64 = 10_000;
+
 /// The record numbers, time range and losses of a chunk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChunkSpan {
@@ -27,6 +30,19 @@ impl ChunkSpan {
     #[must_use]
     pub const fn key(&self) -> (Epoch, u64) {
         (self.epoch, self.first)
+    }
+
+    /// Adds a loss, or extends a recent loss of the same tag.
+    pub(crate) fn add_loss(&mut self, loss: Loss) {
+        if loss.tag.is_some()
+            && let Some(last) = self.losses.iter_mut().rfind(|other| other.tag == loss.tag)
+            && loss.from_ms <= last.to_ms.saturating_add(LOSSES_JOINED_MS)
+        {
+            (last.from_ms, last.to_ms) = (last.from_ms.min(loss.from_ms), last.to_ms.max(loss.to_ms));
+            last.samples = last.samples.saturating_add(loss.samples);
+            return;
+        }
+        self.losses.push(loss);
     }
 }
 

@@ -31,10 +31,11 @@ impl ExportWriter {
     /// # Errors
     /// Same as [`Self::new`].
     pub fn add(&mut self, tag: &str, result: QueryResult, since_ms: i64) -> io::Result<()> {
-        // A gap applies to all tags of the segment, except for `NotRecorded`, which concerns one tag.
+        // A loss without a tag applies to all tags of the segment, which `NotRecorded` does not.
         for gap in result.gaps.iter().filter(|gap| gap.reason != GapReason::NotRecorded) {
-            let loss = Loss { from_ms: gap.from_ms, to_ms: gap.to_ms, reason: gap.reason, samples: 0 };
-            if !self.span.losses.contains(&loss) {
+            let tag = gap.is_loss_of_one_tag().then(|| tag.to_owned());
+            let loss = Loss { from_ms: gap.from_ms, to_ms: gap.to_ms, reason: gap.reason, samples: 0, tag };
+            if loss.tag.is_some() || !self.span.losses.contains(&loss) {
                 self.span.losses.push(loss);
             }
         }

@@ -104,7 +104,7 @@ impl MergedFile {
         }
         if let Some(rollups) = self.rollups.as_mut().filter(|_| is_worth_rolling_up(&rows)) {
             let piece = TagPiece { unit: Cow::Borrowed(&unit), kind: Cow::Borrowed(&kind), rows: Cow::Borrowed(&rows) };
-            let mut rollup_rows = roll_up_tag(footer, &tables, piece, FINE_ROLLUP_MS);
+            let mut rollup_rows = roll_up_tag(footer, tag, &tables, piece, FINE_ROLLUP_MS);
             // Keep the last sample unaggregated, because only the next file shows how long its value holds.
             let last = rows.len() - 1;
             if rollup_rows.time_ms.last() < rows.time_ms.last() {

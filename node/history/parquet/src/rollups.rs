@@ -28,7 +28,9 @@ pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec
         let rows = cursor.rows(tag.rows.clone(), i64::MIN, i64::MAX)?;
         let tables = tag.tables().collect::<Vec<_>>();
         let piece = TagPiece { unit: Cow::Borrowed(&tag.unit), kind: tag.kind.into(), rows: Cow::Owned(rows) };
-        writer.add(tag.tag, (&tag.unit, tag.kind, 0), &tables, roll_up_tag(footer, &tables, piece, HOUR_MS)).map_err(invalid_data)?;
+        writer
+            .add(tag.tag, (&tag.unit, tag.kind, 0), &tables, roll_up_tag(footer, tag.tag, &tables, piece, HOUR_MS))
+            .map_err(invalid_data)?;
     }
     writer.finish(FileFooter::new(footer.tables.clone(), footer.chunks.clone())).map_err(invalid_data)
 }
@@ -48,14 +50,17 @@ pub fn write_hourly_rollups(segment: &str, footer: FileFooter, mut tags: Vec<(Ta
 }
 
 /// Aggregates the rows of one tag into intervals of `interval_ms`. `tables` lists the tables under which the tag was recorded.
-pub(crate) fn roll_up_tag(footer: &FileFooter, tables: &[usize], piece: TagPiece<'_>, interval_ms: i64) -> Rows {
+pub(crate) fn roll_up_tag(footer: &FileFooter, tag: &str, tables: &[usize], piece: TagPiece<'_>, interval_ms: i64) -> Rows {
     let from_ms = footer.chunks.iter().map(|(_, span)| span.from_ms).min().unwrap_or(0);
     let to_ms = footer.chunks.iter().map(|(_, span)| span.to_ms).max().unwrap_or(0);
     let epoch = footer.chunks.last().map_or(Epoch(0), |(_, span)| span.epoch);
     // Query as of the file's end, so that the time after it is not a gap. Add 1 ms, because the last sample may be in the last millisecond.
     let context = QueryContext { now_ms: to_ms + 1, epoch, owner: "the last one".to_owned(), ..QueryContext::default() };
-    let chunks =
-        footer.chunks.iter().map(|(table, span)| ChunkInfo { span, node: "", cause: "", is_recorded: tables.contains(table) }).collect();
+    let chunks = footer
+        .chunks
+        .iter()
+        .map(|(table, span)| ChunkInfo { span, node: "", cause: "", is_recorded: tables.contains(table), tag })
+        .collect();
     let result = build_result(vec![TagPart { chunks, pieces: vec![piece] }], i64::MIN, i64::MAX, &context);
     result.runs.first().map(|run| roll_up(&run.rows, &result.gaps, from_ms, to_ms, interval_ms)).unwrap_or_default()
 }

@@ -78,9 +78,10 @@ impl<'r> TagScanner<'r> {
                 *is_recorded = true;
             }
         }
+        let tag = lines.first().map_or("", |line| line.tag);
         let chunk_info = |(table, span): &(usize, &'r ChunkSpan)| {
             let FooterTable { node, cause } = &footer.tables[*table];
-            ChunkInfo { span, node, cause, is_recorded: is_recorded[*table] }
+            ChunkInfo { span, node, cause, is_recorded: is_recorded[*table], tag }
         };
         let chunks = self.chunks.iter().map(chunk_info).collect();
         let mut pieces = vec![];

@@ -7,9 +7,10 @@ use labkeeper_history::series::{Series, has_setpoint};
 use labkeeper_history::setpoints::SetpointBuffer;
 use labkeeper_history::stored_value::StoredValue;
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
-use labkeeper_model::{BadReason, Moment, Name, Sample, TagPath};
+use labkeeper_model::{BadReason, Moment, Name, Sample, TagPath, Value};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -60,6 +61,10 @@ pub(crate) struct PendingSamples {
     pub(crate) samples: Vec<(u32, Moment, StoredValue)>,
     /// The number of samples that were dropped because the buffers were full.
     pub(crate) dropped: u64,
+    /// The tags of those samples.
+    pub(crate) dropped_tags: BTreeSet<u32>,
+    /// The period and the number of the changes that each tag's driver has lost.
+    pub(crate) driver_losses: BTreeMap<u32, (Range<Moment>, u64)>,
     /// The header has changed, so a new chunk must start.
     pub(crate) has_new_header: bool,
     /// The recording has ended.
@@ -210,6 +215,42 @@ impl TagInput {
         }
     }
 
+    /// Processes a reading of a block, which was taken at boot clock time `at`.
+    pub fn offer_from_block(&self, sample: &Sample, at: Moment) {
+        let mut filter = self.filter.lock();
+        let Some(filter) = filter.as_mut() else { return };
+        for reading in filter.push_from_block(Reading { at, value: sample.value.clone(), quality: sample.quality }) {
+            self.record(&reading);
+        }
+    }
+
+    /// Processes a change that the poll with the value `polled` has overtaken. It is recorded before that poll, unless the poll is already
+    /// written. It is then recorded now, and the tag's `current` sample is repeated after it.
+    pub fn offer_overtaken(&self, change: &Value, polled: &Value, current: &Sample, now: Moment) {
+        // With a deadband, the polled value stands for the steps towards it.
+        if !self.filter.lock().as_ref().is_some_and(RecordingFilter::records_every_change) {
+            return;
+        }
+        let (buffer, number) = self.target.lock().clone();
+        let [stored, later] = [change, polled].map(|value| StoredValue::new(Some(value), current.quality));
+        if !buffer.insert_before(number, &later, stored) {
+            self.offer(&Sample { value: Some(change.clone()), ..current.clone() }, now);
+            self.offer(current, now);
+        }
+    }
+
+    /// Records a gap since the last sample, because the driver has lost `count` changes. 0 means an unknown number.
+    pub fn report_dropped(&self, count: u64, now: Moment) {
+        let mut filter = self.filter.lock();
+        let Some(filter) = filter.as_mut() else { return };
+        filter.mark_lost();
+        let (buffer, number) = &*self.target.lock();
+        let mut pending = buffer.pending.lock();
+        let (period, total) = pending.driver_losses.entry(*number).or_insert((filter.recorded_at().unwrap_or(now)..now, 0));
+        period.end = now;
+        *total = total.saturating_add(count);
+    }
+
     /// Records a sample if none was recorded for too long.
     fn check_overdue(&self, at: Moment) {
         let overdue = self.filter.lock().as_mut().and_then(|filter| filter.check_overdue(at));
@@ -231,9 +272,23 @@ impl StreamBuffer {
         if self.total_buffered.fetch_add(1, Ordering::Relaxed) >= BUFFERED_MAX {
             self.total_buffered.fetch_sub(1, Ordering::Relaxed);
             pending.dropped += 1;
+            pending.dropped_tags.insert(tag);
             return;
         }
         pending.samples.push((tag, at, stored));
+    }
+
+    /// Inserts a sample before the tag's last buffered sample with the value `later`. Returns whether that was possible.
+    fn insert_before(&self, tag: u32, later: &StoredValue, stored: StoredValue) -> bool {
+        let mut pending = self.pending.lock();
+        if self.total_buffered.load(Ordering::Relaxed) >= BUFFERED_MAX {
+            return false;
+        }
+        let Some(position) = pending.samples.iter().rposition(|(other, _, value)| *other == tag && value == later) else { return false };
+        let at = pending.samples[position].1;
+        pending.samples.insert(position, (tag, at, stored));
+        self.total_buffered.fetch_add(1, Ordering::Relaxed);
+        true
     }
 
     /// Ensures that no tag exceeds its maximum sample interval.
@@ -270,7 +325,7 @@ impl StreamBuffer {
 mod tests {
     use super::*;
     use labkeeper_model::Epoch;
-    use labkeeper_model::{Quality, Timestamp, Value};
+    use labkeeper_model::{Quality, Timestamp};
 
     #[test]
     fn full_buffer_counts_dropped_samples_without_blocking() {

@@ -5,6 +5,7 @@ use crate::import::PendingImport;
 use crate::input::{Recording, StreamBuffer};
 use crate::journal::{self, JournalFiles};
 use crate::missing::MissingData;
+use crate::overload::LatestLosses;
 use crate::setpoints::SetpointCursors;
 use crate::stall::StallDetector;
 use bytes::{Bytes, BytesMut};
@@ -26,6 +27,8 @@ const URGENT_BYTES: usize = 256 * 1024;
 /// A node's recorder. It accepts readings from the start, and stores them once its writer runs.
 #[derive(Default)]
 pub struct Recorder {
+    /// The devices that have lost samples in an overload.
+    pub losses: LatestLosses,
     pub(crate) buffers: Mutex<Vec<Arc<StreamBuffer>>>,
     pub(crate) arrivals: Mutex<Vec<ReplicatedRecords>>,
     pub(crate) imports: Mutex<Vec<PendingImport>>,

@@ -3,6 +3,7 @@
 use crate::import::{ImportWriters, PendingImport};
 use crate::input::{PendingSamples, StreamBuffer};
 use crate::journal::HistoryJournal;
+use crate::overload::{LatestLosses, loss_records};
 use crate::recorder::{Recorder, ReplicatedRecords};
 use labkeeper_disk::Folder;
 use labkeeper_history::StreamId;
@@ -11,6 +12,7 @@ use labkeeper_history::files::day_of;
 use labkeeper_history::gap::GapReason;
 use labkeeper_history::head::{Head, RecordLocation, RecordOrder};
 use labkeeper_history::record::{ChunkHeader, Loss, Record, RecordBody, SAMPLES_MAX, TagSample};
+use labkeeper_history::spacing::{SampleSpacing, TagLoss};
 use labkeeper_history::stored_value::StoredValue;
 use labkeeper_model::{Moment, Timestamp};
 use std::collections::BTreeMap;
@@ -66,6 +68,7 @@ struct LocalStream {
     lost_on_failure: Option<(i64, u64)>,
     /// A period without readings that has not been recorded yet.
     missed: Option<Loss>,
+    spacing: SampleSpacing,
 }
 
 /// Returns the part of a stall in which a stream has no readings.
@@ -152,9 +155,6 @@ impl JournalWriter {
             let until_ms = clock.time(at).as_millis();
             buffer.check_overdue(at);
             let pending = buffer.drain();
-            if pending.dropped > 0 {
-                buffer.mark_lost();
-            }
             // A hung disk delays this round. A stream that has ended meanwhile must not cover the time of the takeover.
             let until_ms = if pending.has_ended { until_ms.min(due_ms) } else { until_ms };
             // The next recording of the stream already has the samples since it was opened.
@@ -176,24 +176,32 @@ impl JournalWriter {
             };
             let local = self.streams.entry(buffer.stream.clone()).or_insert(local);
             if pending.has_new_header {
-                (local.header, local.chunk_start_ms) = (buffer.header.lock().clone(), None);
+                let header = buffer.header.lock().clone();
+                local.spacing.renumber(&local.header, &header);
+                (local.header, local.chunk_start_ms) = (header, None);
             }
             if let Some(stall) = &last_stall {
                 // No node controlled the segment during the stall.
                 let [from_ms, to_ms] = stalled_period(stall, buffer.opened, &pending.samples).map(|at| clock.time(at).as_millis());
-                local.missed = (from_ms < to_ms).then_some(Loss { from_ms, to_ms, reason: GapReason::NoOwner, samples: 0 });
+                local.missed = (from_ms < to_ms).then_some(Loss { from_ms, to_ms, reason: GapReason::NoOwner, samples: 0, tag: None });
             }
             if local.opened != buffer.opened {
                 // A new recording continues the stream.
                 local.missed = pause_loss(local.recorded_until_ms, clock.time(buffer.opened).as_millis()).or(local.missed.take());
                 local.opened = buffer.opened;
             }
-            local.write(buffer, pending, &clock, until_ms, write_batch);
+            // A sample that has moved beyond this round waits for the next one, unless its recording or its clock ends here.
+            let taken_until_ms = if pending.has_ended || step.is_some() { i64::MAX } else { until_ms };
+            let losses = local.accept(pending, &clock, (at, until_ms), &self.recorder.losses);
+            let samples = local.spacing.take_samples(taken_until_ms);
+            let until_ms = samples.iter().map(|sample| sample.time_ms).fold(until_ms, i64::max);
+            local.write(buffer, samples, losses, until_ms, write_batch);
             if let Some(step) = step {
                 let (from_ms, to_ms) = (step.from.as_millis(), step.to.as_millis());
-                let loss = Loss { from_ms: from_ms.min(to_ms), to_ms: from_ms.max(to_ms), reason: GapReason::Clock, samples: 0 };
+                let loss = Loss { from_ms: from_ms.min(to_ms), to_ms: from_ms.max(to_ms), reason: GapReason::Clock, samples: 0, tag: None };
                 local.add_record(&buffer.stream, RecordBody::Loss(loss), until_ms, write_batch);
                 (local.recorded_until_ms, local.chunk_start_ms) = (to_ms, None);
+                local.spacing = SampleSpacing::default();
             }
         }
     }
@@ -213,6 +221,7 @@ impl JournalWriter {
             lost: None,
             lost_on_failure: None,
             missed: None,
+            spacing: SampleSpacing::default(),
         }
     }
 
@@ -291,27 +300,48 @@ fn evict_excess(head: &mut Head) {
 
 /// Returns the loss for a pause between two recordings of a stream, if the pause is long enough.
 fn pause_loss(from_ms: i64, to_ms: i64) -> Option<Loss> {
-    (to_ms - from_ms >= PAUSE_MS_MIN).then_some(Loss { from_ms, to_ms, reason: GapReason::NoOwner, samples: 0 })
+    (to_ms - from_ms >= PAUSE_MS_MIN).then_some(Loss { from_ms, to_ms, reason: GapReason::NoOwner, samples: 0, tag: None })
 }
 
 impl LocalStream {
-    fn write(
+    /// Gives the samples of a round their times. Returns the overloads of the round, and notes them in `latest`.
+    fn accept(
         &mut self,
-        buffer: &StreamBuffer,
         pending: PendingSamples,
         clock: &RecorderClock,
-        until_ms: i64,
-        write_batch: &mut WriteBatch,
-    ) {
+        (now, until_ms): (Moment, i64),
+        latest: &LatestLosses,
+    ) -> Vec<Loss> {
+        let PendingSamples { samples, dropped, mut dropped_tags, driver_losses, .. } = pending;
+        let time_ms = |at: Moment| clock.time(at).as_millis();
+        self.spacing.extend(samples.into_iter().map(|(tag, at, value)| TagSample { tag, time_ms: time_ms(at), value }));
+        for (tag, (period, samples)) in driver_losses {
+            self.spacing.add_loss(tag, TagLoss { from_ms: time_ms(period.start), to_ms: time_ms(period.end), samples });
+        }
+        let tag_losses = self.spacing.take_losses();
+        dropped_tags.extend(tag_losses.keys());
+        latest.record(&self.header, &dropped_tags, now);
+        let mut losses = loss_records(&self.header, &tag_losses);
+        if dropped > 0 {
+            let from_ms = self.recorded_until_ms.min(until_ms - 1);
+            losses.push(Loss { from_ms, to_ms: until_ms, reason: GapReason::Overload, samples: dropped, tag: None });
+        }
+        losses
+    }
+
+    fn write(&mut self, buffer: &StreamBuffer, samples: Vec<TagSample>, losses: Vec<Loss>, until_ms: i64, write_batch: &mut WriteBatch) {
+        if losses.iter().any(|loss| loss.tag.is_none()) {
+            buffer.mark_lost();
+        }
         let (stream, mut setpoints) = (&buffer.stream, buffer.setpoints.lock());
-        let PendingSamples { samples, dropped, .. } = pending;
         self.lost_on_failure = None;
         let has_recent_record = self.chunk_start_ms.is_some() && until_ms - self.recorded_until_ms < SILENCE_MS_MAX;
-        if samples.is_empty() && dropped == 0 && self.missed.is_none() && !setpoints.is_due(until_ms) && has_recent_record {
+        if samples.is_empty() && losses.is_empty() && self.missed.is_none() && !setpoints.is_due(until_ms) && has_recent_record {
             return;
         }
         let (since_ms, lost) = self.lost.unwrap_or((self.recorded_until_ms, 0));
-        self.lost_on_failure = Some((since_ms, lost + samples.len() as u64 + dropped));
+        let at_risk = losses.iter().map(|loss| loss.samples).fold(samples.len() as u64, u64::saturating_add);
+        self.lost_on_failure = Some((since_ms, lost.saturating_add(at_risk)));
         let is_expired = |start_ms: i64| until_ms - start_ms >= CHUNK_MS_MAX || day_of(until_ms) > day_of(self.recorded_until_ms);
         let is_full = self.chunk_samples >= CHUNK_SAMPLES_MAX.max(CHUNK_SAMPLES_PER_TAG_MIN * self.header.tags.len())
             || self.chunk_start_ms.is_some_and(is_expired);
@@ -321,20 +351,17 @@ impl LocalStream {
             (self.chunk_start_ms, self.chunk_samples) = (Some(start_ms), 0);
         }
         if let Some((from_ms, samples)) = self.lost.take() {
-            let loss = Loss { from_ms, to_ms: self.recorded_until_ms, reason: GapReason::Disk, samples };
+            let loss = Loss { from_ms, to_ms: self.recorded_until_ms, reason: GapReason::Disk, samples, tag: None };
             self.add_record(stream, RecordBody::Loss(loss), self.recorded_until_ms, write_batch);
         }
         if let Some(missed) = self.missed.take() {
             self.add_record(stream, RecordBody::Loss(missed), until_ms, write_batch);
         }
-        if dropped > 0 {
-            let loss = Loss { from_ms: self.recorded_until_ms, to_ms: until_ms, reason: GapReason::Overload, samples: dropped };
+        for loss in losses {
             self.add_record(stream, RecordBody::Loss(loss), until_ms, write_batch);
         }
         self.chunk_samples += samples.len();
-        let tag_sample = |(tag, at, stored)| TagSample { tag, time_ms: clock.time(at).as_millis(), value: stored };
-        let mut samples =
-            setpoints.take_samples(chunk_start_ms, until_ms).into_iter().chain(samples.into_iter().map(tag_sample)).peekable();
+        let mut samples = setpoints.take_samples(chunk_start_ms, until_ms).into_iter().chain(samples).peekable();
         loop {
             let part = samples.by_ref().take(SAMPLES_MAX).collect();
             self.add_record(stream, RecordBody::Samples(part), until_ms, write_batch);

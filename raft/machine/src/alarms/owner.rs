@@ -30,11 +30,20 @@ pub enum OwnerAlarm {
     NotSubscribed,
     /// An integral lacks a period, or has lost its previous total.
     TotalIncomplete,
+    /// The history lacks changes of the device, because they came too fast.
+    SamplesLost,
 }
 
 impl OwnerAlarm {
-    const ALL: &[Self] =
-        &[Self::NotSafe, Self::NotWritable, Self::NotEvaluated, Self::SetpointLost, Self::NotSubscribed, Self::TotalIncomplete];
+    const ALL: &[Self] = &[
+        Self::NotSafe,
+        Self::NotWritable,
+        Self::NotEvaluated,
+        Self::SetpointLost,
+        Self::NotSubscribed,
+        Self::TotalIncomplete,
+        Self::SamplesLost,
+    ];
 
     /// Returns the kind as it appears in the alarm's id.
     #[must_use]
@@ -46,13 +55,14 @@ impl OwnerAlarm {
             Self::SetpointLost => "setpoint-lost",
             Self::NotSubscribed => "not-subscribed",
             Self::TotalIncomplete => "total-incomplete",
+            Self::SamplesLost => "samples-lost",
         }
     }
 
     pub(super) const fn priority(self) -> Priority {
         match self {
             Self::NotSafe | Self::NotWritable => Priority::High,
-            Self::NotSubscribed | Self::TotalIncomplete => Priority::Medium,
+            Self::NotSubscribed | Self::TotalIncomplete | Self::SamplesLost => Priority::Medium,
             Self::NotEvaluated | Self::SetpointLost => Priority::Low,
         }
     }

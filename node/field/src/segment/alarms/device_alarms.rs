@@ -1,4 +1,4 @@
-//! Sets the two alarms that every device has by default: `system/not-evaluated/DEVICE` and `system/setpoint-lost/DEVICE`.
+//! Sets the system alarms that every device has by default: `not-evaluated`, `setpoint-lost` and `samples-lost`.
 //!
 //! Each covers all tags of its device, so one fault raises one alarm.
 
@@ -84,6 +84,7 @@ impl DeviceAlarms {
                 (alarms.unwrap_or_default(), setpoints.update(&readings, name, device, running_time))
             });
             segment.owner_alarms.set(OwnerAlarm::SetpointLost, name, lost);
+            segment.owner_alarms.set(OwnerAlarm::SamplesLost, name, describe_lost_samples(segment, name, now.moment));
             segment.calculator.update_total_alarm(&segment.name, name, &segment.owner_alarms);
             let delay = NOT_EVALUATED_AFTER.saturating_add(device.timeout.saturating_mul(COMM_FAULT_TIMEOUTS));
             let text = match debounce.update(Some(!alarms.is_empty()), delay, running_time) {
@@ -95,6 +96,13 @@ impl DeviceAlarms {
             segment.owner_alarms.set(OwnerAlarm::NotEvaluated, name, text);
         }
     }
+}
+
+/// Describes the samples of a device that the history has recently lost.
+fn describe_lost_samples(segment: &Segment, device: &Name, now: Moment) -> Option<String> {
+    let (at, tag) = segment.context.recorder.losses.of_device(device.as_str())?;
+    let text = || format!("the history lacks changes of {}/{tag}; see its gaps, and let the device send fewer", segment.name);
+    (now.saturating_since(at) < LOSS_SHOWN_FOR).then(text)
 }
 
 /// Describes the unevaluated alarms of a device, except those that are silenced or that another alarm of the device explains.

@@ -1,0 +1,118 @@
+//! Converts the lost samples of single tags to gaps, and remembers each device's latest loss for its alarm.
+
+use labkeeper_history::gap::GapReason;
+use labkeeper_history::record::{ChunkHeader, Loss, TagHeader};
+use labkeeper_history::spacing::TagLoss;
+use labkeeper_model::Moment;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most tags that get their own gap in one round, which takes about 10 kB. More tags share one gap of the whole segment.
+const TAG_GAPS_MAX: usize = 100;
+
+/// The latest loss of each device that this node has recorded.
+#[derive(Debug, Default)]
+pub struct LatestLosses(Mutex<BTreeMap<String, (Moment, String)>>);
+
+impl LatestLosses {
+    /// Returns when a device has last lost samples, and one of the affected tags as "device/tag".
+    #[must_use]
+    pub fn of_device(&self, device: &str) -> Option<(Moment, String)> {
+        self.0.lock().get(device).cloned()
+    }
+
+    pub(crate) fn record(&self, header: &ChunkHeader, numbers: &BTreeSet<u32>, at: Moment) {
+        if numbers.is_empty() {
+            return;
+        }
+        for TagHeader { tag, .. } in header.tags.iter().filter(|tag| numbers.contains(&tag.number)) {
+            let device = tag.split('/').next().unwrap_or_default();
+            self.0.lock().insert(device.to_owned(), (at, tag.clone()));
+        }
+    }
+}
+
+/// Returns the records for the losses of one round, which are keyed by tag number.
+pub(crate) fn loss_records(header: &ChunkHeader, losses: &BTreeMap<u32, TagLoss>) -> Vec<Loss> {
+    let record = |TagLoss { from_ms, to_ms, samples }, tag| Loss { from_ms, to_ms, reason: GapReason::Overload, samples, tag };
+    match losses.values().copied().reduce(TagLoss::join) {
+        None => vec![],
+        Some(all) if losses.len() > TAG_GAPS_MAX => vec![record(all, None)],
+        Some(_) => header.tags.iter().filter_map(|tag| Some(record(*losses.get(&tag.number)?, Some(tag.tag.clone())))).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::fixture::{TestNode, at, level, offer, record_seconds};
+    use labkeeper_disk::simulated::SimulatedDisk;
+    use labkeeper_history::series::Series;
+    use labkeeper_model::{Quality, Sample, Value};
+
+    fn values(node: &TestNode) -> Vec<f64> {
+        node.history().0.into_iter().map(|(_, value)| value).collect()
+    }
+
+    fn overloads(node: &TestNode, tag: &str) -> Vec<String> {
+        let (_, gaps) = node.history_of(&Series::parse(tag).unwrap());
+        gaps.into_iter().filter(|gap| gap.contains("faster")).collect()
+    }
+
+    #[test]
+    fn changes_that_arrive_together_are_all_recorded_even_if_the_recording_ends() {
+        let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
+        let recording = node.record(7, 0);
+        let sent: Vec<f64> = (0..500).map(f64::from).collect();
+        sent.iter().for_each(|value| offer(&recording, 1, *value));
+        drop(recording);
+        node.round(1);
+        assert_eq!(values(&node), sent);
+        assert_eq!(node.recorder.losses.of_device("bank"), None);
+    }
+
+    #[test]
+    fn excess_is_counted_in_a_gap_of_its_own_tag() {
+        let disk = SimulatedDisk::default();
+        let mut node = TestNode::start(&disk, 0).unwrap();
+        let recording = node.record(7, 0);
+        for second in [1, 3] {
+            (0..1_501).for_each(|value| offer(&recording, second, f64::from(value)));
+            node.round(second + 1);
+        }
+        assert_eq!(node.recorder.losses.of_device("bank"), Some((at(4).0, "bank/level".to_owned())));
+        let restarted = TestNode::start(&disk, 9).unwrap();
+        assert_eq!(values(&restarted).len(), 2_002);
+        let expected = "1 to 4: samples arrived faster than they could be written: 1000 samples of this tag";
+        assert_eq!(overloads(&restarted, "cryo/bank/level"), [expected]);
+        assert!(overloads(&restarted, "cryo/bank/supply").is_empty());
+    }
+
+    #[test]
+    fn loss_in_a_driver_is_a_gap_and_the_next_reading_is_recorded() {
+        let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
+        let recording = node.record(7, 0);
+        record_seconds(&mut node, &recording, 0..2);
+        recording.input(&level().tag).unwrap().report_dropped(7, at(3).0);
+        offer(&recording, 3, 1.0);
+        node.round(4);
+        assert_eq!(values(&node), [0.0, 1.0, 1.0]);
+        assert_eq!(
+            overloads(&node, "cryo/bank/level"),
+            ["1 to 3: samples arrived faster than they could be written: 7 samples of this tag"]
+        );
+        assert!(node.recorder.losses.of_device("bank").is_some());
+    }
+
+    #[test]
+    fn overtaken_change_precedes_its_poll_unless_that_is_written() {
+        let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
+        let recording = node.record(7, 0);
+        let current = Sample { time: at(0).1, value: Some(Value::F64(0.5)), quality: Quality::Good };
+        offer(&recording, 0, 0.5);
+        for (second, change) in [(0, 0.2), (1, 0.3)] {
+            recording.input(&level().tag).unwrap().offer_overtaken(&Value::F64(change), &Value::F64(0.5), &current, at(second).0);
+            node.round(second + 1);
+        }
+        assert_eq!(values(&node), [0.2, 0.5, 0.3, 0.5]);
+    }
+}
