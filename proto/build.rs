@@ -78,6 +78,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".labkeeper.v1.Batch.commands")
         .bytes(".labkeeper.v1.Part.data")
         .bytes(".labkeeper.v1.SnapshotChunk.data")
+        .bytes(".labkeeper.v1.WatchOwnedResponse.encoded")
         .bytes(".labkeeper.v1.PullHistoryResponse.records")
         // prost does not derive these traits for a message with a list of messages, but the released types implement them.
         .message_attribute(".labkeeper.v1.ProposeRequest", "#[derive(Eq, Hash)]")

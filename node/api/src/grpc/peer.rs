@@ -94,10 +94,13 @@ impl PeerService for Services {
         tracing::debug!(node = request.get_ref().node, "a peer subscribed to this node's samples");
         let (out, stream) = mpsc::channel(RELAY_QUEUE);
         let (me, cluster, stop) = (identity.node_id, Cluster::clone(&self.cluster), self.stop.clone());
-        let v1::WatchOwnedRequest { origin, next_change, .. } = request.into_inner();
+        let v1::WatchOwnedRequest { origin, next_change, accepts_encoded, .. } = request.into_inner();
         match origin {
             Some(origin) => tokio::spawn(stop.run_until_cancelled_owned(relay::forward(NodeId(origin), next_change, me, cluster, out))),
-            None => tokio::spawn(stop.run_until_cancelled_owned(relay::serve(self.tags.latest.clone(), next_change, me, cluster, out))),
+            None => {
+                let serve = relay::serve(self.tags.latest.clone(), next_change, accepts_encoded, me, cluster, out);
+                tokio::spawn(stop.run_until_cancelled_owned(serve))
+            }
         };
         Ok(Response::new(ReceiverStream::new(stream)))
     }

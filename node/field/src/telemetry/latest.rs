@@ -11,12 +11,13 @@ use super::arrays::LatestArrays;
 use super::change_log::ChangeLog;
 use super::filter::Filter;
 use super::monitor::MonitorInput;
+use super::relay_rounds::RelayRounds;
 use super::subscription::Subscription;
 use labkeeper_host::clock;
 use labkeeper_model::{BadReason, Moment, NodeId, Quality, Sample, Selector, TagPath, UncertainReason};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// A sample with the node that measured it.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,13 +41,15 @@ pub struct LatestSamples {
     missed: Mutex<BTreeMap<TagPath, Moment>>,
     /// The arrays that this node has read. Their samples are only summaries.
     pub arrays: LatestArrays,
+    /// The state that the relay streams of this node share. The first stream creates it.
+    pub(super) relay_rounds: OnceLock<tokio::sync::Mutex<RelayRounds>>,
 }
 
 impl Default for LatestSamples {
     fn default() -> Self {
         // No run of a node has more changes than nanoseconds.
         let changes = Mutex::new(ChangeLog::new(clock::now().0.unsigned_abs()));
-        Self { tags: RwLock::default(), changes, missed: Mutex::default(), arrays: LatestArrays::default() }
+        Self { tags: RwLock::default(), changes, missed: Mutex::default(), arrays: LatestArrays::default(), relay_rounds: OnceLock::new() }
     }
 }
 
@@ -58,22 +61,14 @@ struct Tags {
     published: u64,
 }
 
-/// The samples of one node that are queued for one relay stream: every change of an input of another segment's condition, and the latest
-/// sample of every other tag.
-#[derive(Debug)]
-pub struct RelaySubscription {
-    latest: Arc<Subscription>,
-    /// The number of the first change that has not been taken.
-    pub next_change: u64,
-    /// The ids of the tags whose changes were discarded before they were taken. The stream clears the list.
-    pub missed: Vec<u32>,
-}
-
-impl RelaySubscription {
-    /// Waits until a sample is pending. Cancel safe.
-    pub async fn changed(&self) {
-        self.latest.changed().await;
-    }
+/// Samples for a relay stream: every change of an input of another segment's condition, and then the latest sample of every other tag.
+#[derive(Debug, Default)]
+pub(super) struct RelayBatch {
+    pub(super) samples: Vec<(u32, MeasuredSample)>,
+    /// The number of the first change that is not included.
+    pub(super) next_change: u64,
+    /// The ids of the tags whose changes were discarded before they were read.
+    pub(super) missed: Vec<u32>,
 }
 
 #[derive(Debug)]
@@ -305,27 +300,19 @@ impl LatestSamples {
         row.monitors.push(monitor);
     }
 
-    /// Starts collecting the samples of this node, `origin`, for a relay stream. `next_change` continues an earlier stream.
-    #[must_use]
-    pub fn subscribe_relay(&self, origin: NodeId, next_change: Option<u64>) -> RelaySubscription {
-        let next_change = next_change.unwrap_or_else(|| self.changes.lock().end());
-        RelaySubscription { latest: self.subscribe(Filter::by_origin(origin)), next_change, missed: vec![] }
-    }
-
-    /// Takes the samples that are queued for a relay stream. Those of each tag are in measurement order, and inputs come first.
-    #[must_use]
-    pub fn take_for_relay(&self, relay: &mut RelaySubscription) -> Vec<(u32, MeasuredSample)> {
+    /// Reads the changes from `next_change` on, and the latest samples of the tags that `take_ids` returns. The samples of each tag are in
+    /// measurement order, and inputs come first. Without `next_change`, no earlier changes are included.
+    pub(super) fn read_for_relay(&self, next_change: Option<u64>, take_ids: impl FnOnce() -> Vec<u32>) -> RelayBatch {
         // The lock keeps out new samples, which could otherwise overtake the queued ones.
         let tags = self.tags.read();
-        let (mut samples, missed) = self.changes.lock().since(relay.next_change, clock::boot());
-        relay.next_change = self.changes.lock().end();
-        relay.missed.extend(missed);
+        let end = self.changes.lock().end();
+        let (mut samples, missed) = self.changes.lock().since(next_change.unwrap_or(end), clock::boot());
         let queued: BTreeMap<u32, _> = samples.iter().map(|(id, measured)| (*id, measured.sample.time)).collect();
-        let mut ids = relay.latest.take();
+        let mut ids = take_ids();
         ids.sort_by_key(|id| !tags.rows[*id as usize].is_remote_input);
         let latest = ids.into_iter().filter_map(|id| Some((id, tags.rows[id as usize].measured.clone()?)));
         samples.extend(latest.filter(|(id, measured)| queued.get(id) != Some(&measured.sample.time)));
-        samples
+        RelayBatch { samples, next_change: end, missed }
     }
 
     /// Returns the latest sample of a tag.
@@ -423,11 +410,13 @@ mod tests {
     fn the_relay_gets_every_change_of_a_remote_input_and_the_latest_of_other_tags() {
         let latest = LatestSamples::default();
         latest.set_remote_inputs(&[path("s/d/input")].into());
-        let (mut relay, input, other) =
-            (latest.subscribe_relay(NodeId(1), None), latest.id(&path("s/d/input")), latest.id(&path("s/d/other")));
+        let (input, other) = (latest.id(&path("s/d/input")), latest.id(&path("s/d/other")));
+        let (pending, mut relay) = (latest.subscribe(Filter::by_origin(NodeId(1))), latest.read_for_relay(None, Vec::new));
         let publish = |id, n: usize| latest.publish(id, NodeId(1), Sample { time: Timestamp(n as i64), ..sample(n as f64) }, None);
-        let mut taken =
-            || latest.take_for_relay(&mut relay).into_iter().map(|(id, measured)| (id, measured.sample.time.0)).collect::<Vec<_>>();
+        let mut taken = || {
+            relay = latest.read_for_relay(Some(relay.next_change), || pending.take());
+            relay.samples.iter().map(|(id, measured)| (*id, measured.sample.time.0)).collect::<Vec<_>>()
+        };
         for n in 1..=3 {
             publish(input, n);
             publish(other, n);
@@ -444,13 +433,14 @@ mod tests {
         for (reason, is_invalidated) in [(BadReason::NoValue, true), (BadReason::NotYetRead, false)] {
             let (latest, tag) = (LatestSamples::default(), path("s/d/input"));
             latest.set_remote_inputs(&[tag.clone()].into());
-            let (mut relay, id) = (latest.subscribe_relay(NodeId(1), None), latest.id(&tag));
+            let (start, id) = (latest.read_for_relay(None, Vec::new).next_change, latest.id(&tag));
             latest.publish(id, NodeId(1), sample(7.0), None);
             latest.publish(id, NodeId(1), Sample { quality: Quality::Bad(reason), ..sample(7.0) }, None);
             latest.mark_unreliable(id);
             assert_eq!(latest.last_good(&tag).is_none(), is_invalidated);
             latest.publish(id, NodeId(1), sample(8.0), None);
-            assert_eq!(latest.take_for_relay(&mut relay).iter().any(|(_, measured)| measured.is_unreliable), is_invalidated);
+            let relayed = latest.read_for_relay(Some(start), || vec![id]).samples;
+            assert_eq!(relayed.iter().any(|(_, measured)| measured.is_unreliable), is_invalidated);
         }
     }
 

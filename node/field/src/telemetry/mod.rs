@@ -30,6 +30,8 @@ pub mod raw_readings;
 pub(crate) mod readers;
 pub mod readings;
 pub mod relay;
+mod relay_encoding;
+mod relay_rounds;
 pub mod setpoint_loss;
 pub mod sink;
 pub mod subscription;

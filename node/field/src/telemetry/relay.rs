@@ -7,6 +7,8 @@
 
 use super::latest::{LatestSamples, MeasuredSample};
 use super::readers::remote_inputs;
+use super::relay_encoding::{StreamWriter, read_names, take_samples};
+use super::relay_rounds::{Position, RelayRounds};
 use crate::peers::{Forwarding, Peers};
 use labkeeper_model::{NodeId, Sample, TagPath};
 use labkeeper_proto::v1;
@@ -16,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, Streaming};
 
@@ -31,11 +33,6 @@ const RECONNECT_AFTER: Duration = Duration::from_millis(200);
 /// How long a direct stream may take to open before a third node is asked. With [`IDLE_TIMEOUT`], it is half of an interlock's default
 /// `max_age`.
 const FORWARD_AFTER: Duration = Duration::from_millis(500);
-/// The maximum number of samples in one message. A sample usually takes 60 bytes. With the longest name, text value and quality message it
-/// takes 900 bytes, which gives 3.6 MB of gRPC's 4 MB limit.
-const MESSAGE_SAMPLES_MAX: usize = 4_000;
-/// The maximum number of tags with missed changes that a message names. With the longest names, they fill the rest of that limit.
-const MISSED_MAX: usize = 2_000;
 
 /// Maintains one stream from every other node. Dropping the future ends the streams.
 pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers: Arc<Peers>) {
@@ -83,7 +80,8 @@ impl OpenStream {
     async fn open(cluster: &Cluster, me: NodeId, grpc: &str, origin: Option<NodeId>, next_change: Option<u64>) -> Result<Self, Status> {
         let mut client = cluster.peer(grpc).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let origin = origin.map(|id| id.0);
-        let request = v1::WatchOwnedRequest { node: cluster.read(|machine| machine.node_name(me)), origin, next_change };
+        let request =
+            v1::WatchOwnedRequest { node: cluster.read(|machine| machine.node_name(me)), origin, next_change, accepts_encoded: true };
         let rest = timeout(IDLE_TIMEOUT, client.watch_owned(request)).await.map_err(|_| timed_out())??.into_inner();
         let mut stream = Self { first: None, rest };
         let first = stream.next().await?;
@@ -172,18 +170,20 @@ impl Receiver {
         let Self { origin, cluster, latest, peers, .. } = self;
         let forwarding = via.map(|via| Forwarding { via, since: Instant::now() });
         let log_failure = |status: &Status| tracing::debug!(node = origin.0, %status, "a node's sample stream failed");
-        let mut tags: Vec<Option<(u32, TagPath)>> = vec![];
-        while let Ok(message) = stream.next().await.inspect_err(log_failure) {
+        let mut tags: HashMap<u32, Option<(u32, TagPath)>> = HashMap::new();
+        while let Ok(mut message) = stream.next().await.inspect_err(log_failure) {
+            let samples = take_samples(&mut message).map_err(|error| Status::data_loss(error.to_string()));
+            let Ok(samples) = samples.inspect_err(log_failure) else { return };
             peers.record_relay_message(*origin, forwarding);
             let current = cluster.read(|machine| current_segments(&message.segments, |segment| machine.ownership(segment).epoch.0));
-            tags.extend(message.names.iter().map(|name| TagPath::parse(name).ok().map(|path| (latest.id(&path), path))));
+            read_names(&message, &mut tags, |name| TagPath::parse(name).ok().map(|path| (latest.id(&path), path)));
             let accept = |owned: v1::OwnedSample| {
-                let (tag, _) = tags.get(owned.id as usize)?.as_ref().filter(|(_, path)| current.contains(path.segment()))?;
+                let (tag, _) = tags.get(&owned.id)?.as_ref().filter(|(_, path)| current.contains(path.segment()))?;
                 let sample = Sample::try_from(owned.sample?).ok()?;
                 let quality_message = (!owned.why.is_empty()).then(|| owned.why.into());
                 Some((*tag, MeasuredSample { origin: *origin, sample, quality_message, is_unreliable: owned.unreliable }))
             };
-            latest.publish_relayed(message.samples.into_iter().filter_map(accept).collect());
+            latest.publish_relayed(samples.into_iter().filter_map(accept).collect());
             let missed = message.missed.iter().filter_map(|name| TagPath::parse(name).ok());
             missed.filter(|tag| current.contains(tag.segment())).for_each(|tag| latest.record_missed(tag));
             if message.next_change.is_some() {
@@ -224,62 +224,41 @@ fn current_segments(claimed: &[v1::OwnedSegment], known_epoch: impl Fn(&str) -> 
 pub async fn serve(
     latest: Arc<LatestSamples>,
     next_change: Option<u64>,
+    accepts_encoded: bool,
     me: NodeId,
     cluster: Cluster,
     out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>,
 ) {
-    let mut subscription = latest.subscribe_relay(me, next_change);
-    // Maps the table's tag ids to the ids used on this stream.
-    let mut ids: HashMap<u32, u32> = HashMap::new();
-    // A node without samples would otherwise look unreachable until its first keepalive.
-    let mut wait = Duration::ZERO;
+    let rounds = latest.relay_rounds.get_or_init(|| tokio::sync::Mutex::new(RelayRounds::new(&latest, me, Instant::now())));
+    let pending = Arc::clone(&rounds.lock().await.pending);
+    let mut position = Position { round: 0, next_change };
+    let mut writer = StreamWriter::new(accepts_encoded);
     loop {
-        let _ = timeout(wait, subscription.changed()).await;
-        wait = KEEPALIVE_INTERVAL;
-        let pending = latest.take_for_relay(&mut subscription);
-        let mut parts = split(&pending).into_iter().peekable();
-        while let Some(samples) = parts.next() {
-            let mut message = message(&latest, &cluster, me, samples, &mut ids);
-            message.missed = subscription.missed.drain(..).filter_map(|id| Some(latest.path(id)?.to_string())).take(MISSED_MAX).collect();
-            message.next_change = parts.peek().is_none().then_some(subscription.next_change);
+        let (batch, due, mut next_round) = {
+            let mut rounds = rounds.lock().await;
+            (rounds.read(&latest, &mut position, Instant::now()), rounds.due, rounds.signal.subscribe())
+        };
+        for index in 0.. {
+            let Some(mut message) = writer.message(&latest, &batch, index) else { break };
+            message.segments = owned_segments(&cluster, me);
             if out.send(Ok(message)).await.is_err() {
                 return;
             }
         }
-        sleep(FLUSH_INTERVAL).await;
+        sleep_until(due).await;
+        // A change wakes only one stream. That stream starts the round, which wakes the others.
+        tokio::select! {
+            _ = timeout(KEEPALIVE_INTERVAL, pending.changed()) => {}
+            _ = next_round.changed() => {}
+        }
     }
 }
 
-/// Splits the samples into one slice per message. Without samples, returns one empty slice, which is sent as a keepalive.
-fn split<T>(pending: &[T]) -> Vec<&[T]> {
-    if pending.is_empty() {
-        return vec![pending];
-    }
-    pending.chunks(MESSAGE_SAMPLES_MAX).collect()
-}
-
-fn message(
-    latest: &LatestSamples,
-    cluster: &Cluster,
-    me: NodeId,
-    pending: &[(u32, MeasuredSample)],
-    ids: &mut HashMap<u32, u32>,
-) -> v1::WatchOwnedResponse {
-    let segments = cluster.read(|machine| {
+fn owned_segments(cluster: &Cluster, me: NodeId) -> Vec<v1::OwnedSegment> {
+    cluster.read(|machine| {
         let owned = machine.ownerships().filter(|(_, ownership)| ownership.owner == Some(me));
         owned.map(|(segment, ownership)| v1::OwnedSegment { segment: segment.to_owned(), epoch: ownership.epoch.0 }).collect()
-    });
-    let mut response = v1::WatchOwnedResponse { segments, ..Default::default() };
-    for (table_id, measured) in pending {
-        let next_id = u32::try_from(ids.len()).unwrap_or(u32::MAX);
-        let id = *ids.entry(*table_id).or_insert_with(|| {
-            response.names.push(latest.path(*table_id).map(|path| path.to_string()).unwrap_or_default());
-            next_id
-        });
-        let why = measured.quality_message.as_deref().unwrap_or_default().to_owned();
-        response.samples.push(v1::OwnedSample { id, sample: Some((&measured.sample).into()), why, unreliable: measured.is_unreliable });
-    }
-    response
+    })
 }
 
 #[cfg(test)]
