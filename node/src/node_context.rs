@@ -19,6 +19,7 @@ use labkeeper_api::tags::Tags;
 use labkeeper_config::{HistoryConfig, NodeConfig};
 use labkeeper_drivers::mqtt;
 use labkeeper_field::execute::reporter::CommandReportQueue;
+use labkeeper_field::history_copies;
 use labkeeper_field::lease::handle::LeaseHandle;
 use labkeeper_field::lease::session::SessionContext;
 use labkeeper_field::peers::Peers;
@@ -26,6 +27,7 @@ use labkeeper_field::segment::context::OwnerContext;
 use labkeeper_field::segment::probes::ProbeContext;
 use labkeeper_field::telemetry::latest::LatestSamples;
 use labkeeper_field::telemetry::{file_sync, history_sync, relay};
+use labkeeper_history::placement::{KeptHistory, Placement};
 use labkeeper_host::StartError;
 use labkeeper_keys::{ConnectionLimit, Port};
 use labkeeper_machine::log_command::NodeInfo;
@@ -105,6 +107,11 @@ impl NodeContext {
         let peers = Arc::new(Peers::default());
         let lease_handle = LeaseHandle::default();
         let recorder = Arc::new(Recorder::default());
+        // A rehearsal has no other nodes to ask.
+        if !cluster.is_rehearsal() {
+            let local = KeptHistory { scope: config.history.segments, copies: config.history.copies, ..KeptHistory::default() };
+            recorder.set_placement(Placement { local, ..Placement::default() });
+        }
         let status = Arc::new(StatusSource {
             cluster: cluster.clone(),
             me: me.clone(),
@@ -272,7 +279,7 @@ impl NodeContext {
         ctx.ready();
         // The node controls no devices until it belongs to a site.
         let Some(Some(site)) = ctx.token().run_until_cancelled(start::first_site_id(&self.cluster)).await else { return Ok(()) };
-        let HistoryConfig { dir, keep, disk } = self.config.history.clone();
+        let HistoryConfig { dir, keep, disk, .. } = self.config.history.clone();
         let config = RecorderConfig { path: dir, site: CommandId(site).to_string(), retention: keep, bytes_max: disk };
         Ok(labkeeper_recorder::run(self.history.recorder().clone(), config, ctx.token()).await?)
     }
@@ -285,7 +292,9 @@ impl NodeContext {
             let cluster = self.cluster.clone();
             let recorder = self.history.recorder().clone();
             let records = history_sync::run(cluster.clone(), me, recorder.clone(), self.peers.clone());
-            tokio::join!(records, file_sync::run(cluster, me, recorder));
+            let HistoryConfig { segments, copies, .. } = self.config.history;
+            let placement = history_copies::run(&self.cluster, me, self.history.recorder(), &self.peers, segments, copies);
+            tokio::join!(placement, records, file_sync::run(cluster, me, recorder));
         };
         ctx.token().run_until_cancelled(fetch).await;
         Ok(())

@@ -9,6 +9,8 @@ pub(crate) mod forward;
 pub mod ingest;
 mod overlap;
 mod piecewise;
+mod route;
+mod route_follow;
 pub(crate) mod series_filter;
 mod unconfigured;
 
@@ -127,6 +129,13 @@ impl History {
     /// # Errors
     /// Fails if a glob is malformed, the period ends before it starts, a tag has never existed, or too many queries are running.
     pub async fn query(&self, request: &v1::QueryHistoryRequest) -> Result<QueryStream, ApiError> {
+        if request.segment.is_empty() && !request.passed_on && !self.keeps_all() {
+            return self.route_query(request).await;
+        }
+        self.query_here(request).await
+    }
+
+    async fn query_here(&self, request: &v1::QueryHistoryRequest) -> Result<QueryStream, ApiError> {
         let query = self.resolve_query(request, false).await?;
         let permit = self.acquire_query_slot()?;
         if !request.passed_on
@@ -157,12 +166,7 @@ impl History {
         request: &v1::QueryHistoryRequest,
         with_unconfigured: bool,
     ) -> Result<ResolvedQuery, ApiError> {
-        let now_ms = clock::now().as_millis();
-        let to_ms = if request.to_unix_ms == 0 { now_ms } else { request.to_unix_ms };
-        if request.from_unix_ms >= to_ms {
-            let message = format!("from_unix_ms: {} is not before the end, {to_ms}", request.from_unix_ms);
-            return Err(ApiError::new(ErrorCode::BadRequest, message));
-        }
+        let to_ms = end_of_period(request)?;
         let mut series = self.matching_series(&request.selectors).await?;
         // A client that requests positions is going to follow new samples, so it only needs configured tags.
         if with_unconfigured || (!request.positions && self.first_unmatched_glob(&request.selectors, &series).is_some()) {
@@ -170,6 +174,7 @@ impl History {
             series.sort();
             series.dedup();
         }
+        series.retain(|series| request.segment.is_empty() || series.tag.segment() == request.segment);
         let positions = request.positions.then(|| labkeeper_raft::run_blocking(|| self.recorder.end_positions()));
         Ok(ResolvedQuery { series, from_ms: request.from_unix_ms, to_ms, points_max: request.points_max, positions })
     }
@@ -257,6 +262,7 @@ impl History {
         let to_messages = move |queried: &QueriedTag, result: &QueryResult| {
             wire::messages(&queried.series.to_string(), result, from_ms, to_ms, points_max)
         };
+        let is_partial = !self.keeps_all() && !self.recorder.placement().local.complete.contains(segment);
         let (batch, segment_state) = (queried.clone(), context.clone());
         let result = spawn_blocking(move || {
             let _thread = thread_permit;
@@ -265,6 +271,9 @@ impl History {
             let messages = recorder.query_with_former_names(&batch, (from_ms, to_ms), &segment_state, options, |queried, mut result| {
                 if !is_readable {
                     result.gaps.iter_mut().for_each(mark_as_unread);
+                }
+                if is_partial {
+                    result.gaps.iter_mut().for_each(mark_as_elsewhere);
                 }
                 rows += result.runs.iter().map(|run| run.rows.len()).sum::<usize>();
                 to_messages(queried, &result)
@@ -278,7 +287,11 @@ impl History {
                 let reader = PiecewiseReader { recorder: self.recorder.clone(), threads: self.threads.clone() };
                 let mut result = vec![];
                 for queried in &*queried {
-                    result.push(to_messages(queried, &reader.read_aggregated(queried, (from_ms, to_ms), &context, options).await?));
+                    let mut aggregated = reader.read_aggregated(queried, (from_ms, to_ms), &context, options).await?;
+                    if is_partial {
+                        aggregated.gaps.iter_mut().for_each(mark_as_elsewhere);
+                    }
+                    result.push(to_messages(queried, &aggregated));
                 }
                 (0, result)
             }
@@ -328,6 +341,24 @@ impl History {
             peers_ahead,
             peers_may_have_more: !self.recorder.is_complete(),
         }
+    }
+}
+
+/// Returns the end of the requested period, which must be after its start.
+fn end_of_period(request: &v1::QueryHistoryRequest) -> Result<i64, ApiError> {
+    let now_ms = clock::now().as_millis();
+    let to_ms = if request.to_unix_ms == 0 { now_ms } else { request.to_unix_ms };
+    if request.from_unix_ms >= to_ms {
+        let message = format!("from_unix_ms: {} is not before the end, {to_ms}", request.from_unix_ms);
+        return Err(ApiError::new(ErrorCode::BadRequest, message));
+    }
+    Ok(to_ms)
+}
+
+/// Corrects a gap in a segment of which this node has only a part. Another node may have data for that period.
+fn mark_as_elsewhere(gap: &mut Gap) {
+    if matches!(gap.reason, GapReason::Expired | GapReason::NoOwner | GapReason::Lost) {
+        (gap.reason, gap.detail) = (GapReason::NotHere, "no node with a complete copy of this segment has responded".to_owned());
     }
 }
 

@@ -188,6 +188,7 @@ impl StatusSource {
             election: self.elections.last(),
             health: Some(self.health.to_wire()),
             samples_from_day: self.recorder.oldest_day(Tier::Samples),
+            kept_history: Some(v1::KeptHistory::from(&self.recorder.placement().local)),
             serves_epics: self.serves_epics.load(Ordering::Relaxed),
         }
     }

@@ -166,7 +166,11 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
     let timing = Timing::read(timing_table.as_ref());
     let drivers = DriversConfig::read(&root);
     let history_table = root.table("history");
-    let history = HistoryConfig::read(history_table.as_ref(), Path::new(data_dir.as_deref().unwrap_or_default()));
+    let history = HistoryConfig::read(
+        history_table.as_ref(),
+        Path::new(data_dir.as_deref().unwrap_or_default()),
+        reach.as_deref().unwrap_or_default(),
+    );
     let audit = AuditConfig::read(root.table("audit"));
     let backup = BackupConfig::read(root.table("backup"), Path::new(data_dir.as_deref().unwrap_or_default()));
 

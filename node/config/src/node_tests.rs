@@ -1,4 +1,5 @@
 use super::*;
+use labkeeper_history::placement::HistoryScope;
 use labkeeper_model::LeaseTerms;
 use std::time::Duration;
 
@@ -39,6 +40,8 @@ drift_ppm = 5_000
 dir = "/srv/history"
 keep = "90d"
 disk = "120GB"
+segments = "own"
+copies = 3
 "#;
 
 /// The minimal valid configuration.
@@ -71,7 +74,7 @@ fn every_key_is_read() {
     assert_eq!(config.mail_password_file, Some(PathBuf::from("/etc/labkeeper/mail-password")));
     let dir = PathBuf::from("/srv/history");
     let keep = Duration::from_secs(90 * 86_400);
-    assert_eq!(config.history, HistoryConfig { dir, keep, disk: Some(120_000_000_000) });
+    assert_eq!(config.history, HistoryConfig { dir, keep, disk: Some(120_000_000_000), segments: HistoryScope::Own, copies: 3 });
     let ms = Duration::from_millis;
     let terms = LeaseTerms { renew: ms(200), lease: ms(1_400), guard: ms(600), drift_ppm: 5_000 };
     assert_eq!(config.timing.terms(), terms);
@@ -87,7 +90,16 @@ fn omitted_keys_get_their_defaults() {
     assert_eq!(config.field_source, None);
     assert!(config.check_paths);
     assert_eq!(config.mail_password_file, None);
-    assert_eq!(config.history, HistoryConfig { dir: "data/history".into(), keep: Duration::from_secs(30 * 86_400), disk: None });
+    assert_eq!(
+        config.history,
+        HistoryConfig {
+            dir: "data/history".into(),
+            keep: Duration::from_secs(30 * 86_400),
+            disk: None,
+            segments: HistoryScope::All,
+            copies: 1
+        }
+    );
     assert_eq!(config.seeds, [""; 0]);
 }
 
@@ -217,4 +229,11 @@ fn documented_fast_preset_is_valid_and_reassigns_within_a_second() {
     assert_eq!([timing.write_timeout, timing.stall, timing.longest_election()], [100, 50, 275].map(ms));
     assert!(timing.longest_election() + timing.terms().expiry_delay() <= ms(936));
     assert_eq!([75, 76].map(|sync| timing.slow_disk_warning(ms(sync)).is_some()), [false, true]);
+}
+
+#[test]
+fn only_a_witness_may_keep_no_history() {
+    let text = MINIMAL.to_owned() + "[history]\nsegments = \"none\"\n";
+    assert!(parse_error(&text).contains("reach = []"));
+    assert!(NodeConfig::parse(&text.replace("[\"*\"]", "[]"), "node.toml").is_ok());
 }

@@ -21,6 +21,7 @@
 pub mod computed;
 pub mod execute;
 pub mod health;
+pub mod history_copies;
 pub mod lease;
 pub mod measure;
 pub mod peers;

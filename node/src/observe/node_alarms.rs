@@ -120,6 +120,8 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 check_certificate(&context),
                 check_snapshot(&context),
                 check_links(&context),
+                history_alarm(&context, "history-lag", context.recorder.placement().lag_alarm.clone()),
+                history_alarm(&context, "history-copies", context.recorder.placement().copies_alarm.clone()),
                 connections_id.map(|id| (id, is_short, shortage)),
                 check_recording(&context).map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
                 // The shared alarm clears unless a publisher reports under it.
@@ -237,6 +239,13 @@ fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
         let text = machine.nodes().keys().find_map(describe);
         (machine.feature_level() >= FeatureLevel::Four).then(|| (alarm, text.is_some(), text.unwrap_or_default()))
     })
+}
+
+/// Reports a finding about the history's copies. Returns `None` below feature level 4.
+fn history_alarm(context: &NodeAlarmsContext, kind: &str, text: Option<String>) -> Option<(AlarmId, bool, String)> {
+    let alarm = AlarmId::system(&Name::new(kind).ok()?, &context.config.name);
+    let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Four);
+    has_feature_level.then(|| (alarm, text.is_some(), text.unwrap_or_default()))
 }
 
 fn is_reported_active(cluster: &Cluster, alarm: &AlarmId) -> bool {

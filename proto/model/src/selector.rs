@@ -121,6 +121,12 @@ impl Selector {
         names
     }
 
+    /// Returns whether the selector could match a tag of this segment.
+    #[must_use]
+    pub fn may_match_in(&self, segment: &str) -> bool {
+        self.parts.first().is_some_and(|first| parts_match(std::slice::from_ref(first), &[segment]))
+    }
+
     /// Returns the only tag that the selector can match, or `None` if it has wildcards.
     #[must_use]
     pub fn literal(&self) -> Option<TagPath> {

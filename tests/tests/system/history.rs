@@ -1,6 +1,7 @@
 //! Tests history. The samples that an owner records are replicated to every node and survive the owner, and every gap has a reason.
 
 mod backup;
+mod copies;
 mod files;
 
 use anyhow::{Context as _, ensure};

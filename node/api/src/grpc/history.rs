@@ -25,7 +25,7 @@ impl HistoryService for Services {
     }
 
     async fn follow_history(&self, request: Request<v1::FollowHistoryRequest>) -> Result<Response<Self::FollowHistoryStream>, Status> {
-        let receiver = self.history.follow(request.get_ref())?;
+        let receiver = self.history.follow(request.get_ref()).await?;
         Ok(Response::new(ReceiverStream::new(receiver).map_err(Status::from).boxed()))
     }
 

@@ -93,6 +93,8 @@ impl History {
         let StorageUsage { samples_bytes, hours_bytes, bytes_max, bytes_per_day: bytes_a_day, from_day } =
             self.recorder.storage_usage(day_of(clock::now().as_millis()));
         v1::CheckHistoryResponse {
+            partial: !self.keeps_all(),
+            segments: self.recorder.placement().local.segments.iter().cloned().collect(),
             samples_bytes,
             hours_bytes,
             bytes_max,
@@ -109,7 +111,7 @@ impl History {
         }
     }
 
-    /// Counts the records of currently owned segments that their owners have and this node lacks.
+    /// Counts the records of the kept and currently owned segments that their owners have and this node lacks.
     fn records_behind(&self) -> u64 {
         let local = self.recorder.positions();
         let owned: Vec<_> = self.tags.cluster.read(|machine| {
@@ -123,6 +125,7 @@ impl History {
             let next = positions_from_wire(&state.history).get(&stream).copied()?;
             Some(next.saturating_sub(local.get(&stream).copied().unwrap_or(0)))
         };
-        owned.into_iter().filter_map(missing).sum()
+        let placement = self.recorder.placement();
+        owned.into_iter().filter(|(segment, ..)| placement.local.keeps(segment)).filter_map(missing).sum()
     }
 }

@@ -25,11 +25,20 @@ impl History {
     /// # Errors
     /// See [`Self::query`]. Also fails if a glob matches no tag.
     pub async fn export(&self, request: v1::ExportHistoryRequest) -> Result<ExportStream, ApiError> {
-        let selectors = request.selectors.clone();
+        if request.segment.is_empty() && !request.passed_on && !self.keeps_all() {
+            return self.route_export(request).await;
+        }
+        self.export_here(request).await
+    }
+
+    pub(super) async fn export_here(&self, request: v1::ExportHistoryRequest) -> Result<ExportStream, ApiError> {
+        let (selectors, segment) = (request.selectors.clone(), request.segment.clone());
         let (from_unix_ms, to_unix_ms) = (request.from_unix_ms, request.to_unix_ms);
-        let query_request = v1::QueryHistoryRequest { selectors, from_unix_ms, to_unix_ms, ..Default::default() };
+        let query_request = v1::QueryHistoryRequest { selectors, segment, from_unix_ms, to_unix_ms, ..Default::default() };
         let mut query = self.resolve_query(&query_request, true).await?;
-        if let Some(text) = self.first_unmatched_glob(&query_request.selectors, &query.series) {
+        if request.segment.is_empty()
+            && let Some(text) = self.first_unmatched_glob(&query_request.selectors, &query.series)
+        {
             return Err(ApiError::new(ErrorCode::UnknownTag, format!("no tag matches {text}")));
         }
         // The series in a file are sorted by their full name.

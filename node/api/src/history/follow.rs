@@ -9,6 +9,8 @@
 use crate::error::ApiError;
 use crate::history::series_filter::SeriesFilter;
 use crate::history::{History, SEND_TIMEOUT};
+use labkeeper_history::import::base_segment;
+use labkeeper_history::placement::Segments;
 use labkeeper_history::query::SampleRun;
 use labkeeper_history::rows::Rows;
 use labkeeper_history::series::Series;
@@ -43,6 +45,8 @@ struct HistoryFollower {
     recorder: Arc<Recorder>,
     threads: Arc<Semaphore>,
     filter: SeriesFilter,
+    /// The segments to follow; empty for all.
+    segments: Segments,
     out: mpsc::Sender<Result<v1::FollowHistoryResponse, ApiError>>,
 }
 
@@ -51,7 +55,14 @@ impl History {
     ///
     /// # Errors
     /// Fails if a glob is malformed or there are too many followers.
-    pub fn follow(&self, request: &v1::FollowHistoryRequest) -> Result<FollowStream, ApiError> {
+    pub async fn follow(&self, request: &v1::FollowHistoryRequest) -> Result<FollowStream, ApiError> {
+        if request.segments.is_empty() && !self.keeps_all() {
+            return self.route_follow(request.clone()).await;
+        }
+        self.follow_here(request)
+    }
+
+    pub(super) fn follow_here(&self, request: &v1::FollowHistoryRequest) -> Result<FollowStream, ApiError> {
         let filter = SeriesFilter::parse(&request.selectors)?;
         let limit_error = |_| {
             ApiError::new(
@@ -60,7 +71,7 @@ impl History {
             )
         };
         let permit = self.followers.clone().try_acquire_owned().map_err(limit_error)?;
-        let positions = match request.positions.as_slice() {
+        let mut positions = match request.positions.as_slice() {
             [] if request.everything => FollowPositions::new(),
             [] => labkeeper_raft::run_blocking(|| self.recorder.end_positions()),
             requested => requested
@@ -70,8 +81,10 @@ impl History {
                 })
                 .collect(),
         };
+        let segments: Segments = request.segments.iter().cloned().collect();
         let (out, receiver) = mpsc::channel(1);
-        let follower = Arc::new(HistoryFollower { recorder: self.recorder.clone(), threads: self.threads.clone(), filter, out });
+        let follower = Arc::new(HistoryFollower { recorder: self.recorder.clone(), threads: self.threads.clone(), filter, segments, out });
+        positions.retain(|stream, _| follower.follows(base_segment(&stream.segment)));
         tokio::spawn(async move {
             if let Err(error) = follower.run(positions).await
                 && error.kind() != io::ErrorKind::BrokenPipe
@@ -97,6 +110,10 @@ pub(crate) fn to_wire(positions: &FollowPositions) -> Vec<v1::HistoryPosition> {
 }
 
 impl HistoryFollower {
+    fn follows(&self, segment: &str) -> bool {
+        self.segments.is_empty() || self.segments.contains(segment)
+    }
+
     /// Streams until the client stops reading, which is reported as `BrokenPipe`.
     async fn run(self: &Arc<Self>, mut positions: FollowPositions) -> io::Result<()> {
         let mut new_records = self.recorder.subscribe();
@@ -123,7 +140,8 @@ impl HistoryFollower {
     /// Sends all available records and returns the new positions. Must run on a blocking thread.
     fn catch_up(&self, mut positions: FollowPositions) -> io::Result<FollowPositions> {
         loop {
-            let batches = self.recorder.next_batches(&positions.iter().map(|(stream, (next, _))| (stream.clone(), *next)).collect())?;
+            let from = positions.iter().map(|(stream, (next, _))| (stream.clone(), *next)).collect();
+            let batches = self.recorder.next_batches_of(&from, |segment| self.follows(segment))?;
             if batches.is_empty() {
                 return Ok(positions);
             }

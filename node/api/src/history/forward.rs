@@ -8,8 +8,10 @@
 
 use crate::error::ApiError;
 use crate::history::{History, ResolvedQuery, SEND_TIMEOUT};
-use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use labkeeper_history::files::{Tier, day_of};
+use labkeeper_history::placement::KeptHistory;
 use labkeeper_history::trend::HOUR_MS;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -26,7 +28,12 @@ impl History {
             return None;
         }
         let nodes = self.tags.cluster.read(|machine| machine.nodes().iter().map(|(id, node)| (*id, node.grpc.clone())).collect::<Vec<_>>());
-        let oldest_day_of = |id| self.tags.peers.state(id)?.samples_from_day;
+        let oldest_day_of = |id| {
+            let state = self.tags.peers.state(id)?;
+            let kept = state.kept_history.map(KeptHistory::from).unwrap_or_default();
+            let has_segments = kept.keeps_all() || query.series.iter().all(|series| kept.complete.contains(series.tag.segment()));
+            state.samples_from_day.filter(|_| has_segments)
+        };
         let others = nodes.into_iter().filter_map(|(id, address)| Some((oldest_day_of(id)?, address)));
         let (_, address) = others.filter(|(day, _)| *day < own_oldest_day).min()?;
         // If that node is unreachable, fall back to the local hourly rollups.
@@ -34,15 +41,21 @@ impl History {
     }
 }
 
+/// The responses of this node or of another one.
+pub(super) type Responses<M> = BoxStream<'static, Result<M, ApiError>>;
+
 /// Relays another node's response stream for as long as the client reads it.
-pub(crate) fn relay_stream<M: Send + 'static>(
-    mut upstream: Streaming<M>,
-    permit: OwnedSemaphorePermit,
-) -> mpsc::Receiver<Result<M, ApiError>> {
+pub(crate) fn relay_stream<M: Send + 'static>(upstream: Streaming<M>, permit: OwnedSemaphorePermit) -> mpsc::Receiver<Result<M, ApiError>> {
+    relay(upstream.map_err(ApiError::from).boxed(), permit)
+}
+
+/// Relays responses up to the first error.
+pub(super) fn relay<M: Send + 'static>(mut upstream: Responses<M>, permit: OwnedSemaphorePermit) -> mpsc::Receiver<Result<M, ApiError>> {
     let (out, messages) = mpsc::channel(1);
     tokio::spawn(async move {
         while let Some(message) = upstream.next().await {
-            if !matches!(timeout(SEND_TIMEOUT, out.send(message.map_err(ApiError::from))).await, Ok(Ok(()))) {
+            let is_error = message.is_err();
+            if !matches!(timeout(SEND_TIMEOUT, out.send(message)).await, Ok(Ok(()))) || is_error {
                 break;
             }
         }

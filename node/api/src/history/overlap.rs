@@ -44,6 +44,7 @@ impl History {
         mut rollups: Vec<Rollup>,
         keep_existing: bool,
     ) -> Result<ComparedBatch, ApiError> {
+        self.check_import_target(&batch.segment)?;
         let thread_permit = self.threads.clone().acquire_owned().await.map_err(internal_error)?;
         let history = self.clone();
         let compare = move || -> Result<ComparedBatch, ApiError> {

@@ -21,6 +21,15 @@ impl SeriesFilter {
         self.0.iter().map(|(glob, _)| glob.clone()).collect()
     }
 
+    pub(crate) fn may_match_in(&self, segment: &str) -> bool {
+        self.0.is_empty() || self.0.iter().any(|(glob, _)| glob.may_match_in(segment))
+    }
+
+    /// Returns the globs that could match in a segment. `texts` are the globs from which this filter was parsed.
+    pub(crate) fn texts_for(&self, texts: &[String], segment: &str) -> Vec<String> {
+        texts.iter().zip(&self.0).filter(|(_, (glob, _))| glob.may_match_in(segment)).map(|(text, _)| text.clone()).collect()
+    }
+
     pub(crate) fn matches(&self, series: &Series) -> bool {
         let is_match = |(glob, is_setpoint): &(Selector, bool)| *is_setpoint == series.is_setpoint && glob.matches(&series.tag);
         (self.0.is_empty() && !series.is_setpoint) || self.0.iter().any(is_match)

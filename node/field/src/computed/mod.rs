@@ -52,6 +52,13 @@ pub fn inputs_of(site: &SiteSpec, path: &TagPath) -> Vec<TagPath> {
     computed.and_then(|(_, tag)| Formula::new(tag, site).ok()).map(|formula| formula.tags().to_vec()).unwrap_or_default()
 }
 
+/// Returns the segments whose history an owner of `segment` reads, to refill windows and to continue totals.
+pub(crate) fn history_needed_by(site: &SiteSpec, segment: &str) -> BTreeSet<String> {
+    let evaluator = Evaluator::new(site, segment);
+    let tags = evaluator.windows.keys().map(|(tag, ..)| tag).chain(evaluator.totals.keys().map(|(tag, _)| tag));
+    tags.map(|tag| tag.segment().to_owned()).collect()
+}
+
 /// The calculator of one segment. It outlives restarts of the segment's buses.
 pub(crate) struct SegmentCalculator {
     cluster: Cluster,

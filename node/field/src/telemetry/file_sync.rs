@@ -12,6 +12,8 @@ use super::history_sync::PEER_READS;
 use super::piece_size::PieceSize;
 use labkeeper_history::exchange::{DayDigest, StoredFile, day_digests, differing_files};
 use labkeeper_history::files::{FileName, Tier, day_of};
+use labkeeper_history::import::base_segment;
+use labkeeper_history::placement::KeptHistory;
 use labkeeper_host::clock;
 use labkeeper_model::{Epoch, NodeId};
 use labkeeper_proto::v1;
@@ -41,16 +43,27 @@ const PIECE_PAUSE: Duration = Duration::from_millis(50);
 pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
     let mut retry_delay = RETRY_DELAY_MIN;
     loop {
-        let others: Vec<String> =
-            cluster.read(|machine| machine.nodes().iter().filter(|(id, _)| **id != me).map(|(_, node)| node.grpc.clone()).collect());
+        let others: Vec<(NodeId, String)> = cluster
+            .read(|machine| machine.nodes().iter().filter(|(id, _)| **id != me).map(|(id, node)| (*id, node.grpc.clone())).collect());
+        let placement = recorder.placement();
+        let kept = &placement.local;
         let mut is_complete = true;
-        for grpc in others {
+        // A node that does not keep a segment may still have files of it, so all nodes are asked.
+        for (id, grpc) in others {
+            let mut has_all = true;
             for tier in [Tier::Samples, Tier::Hours] {
-                if let Err(why) = catch_up(&cluster, &grpc, &recorder, tier).await {
+                if let Err(why) = catch_up(&cluster, &grpc, &recorder, tier, kept).await {
                     tracing::debug!(node = grpc, why, "failed to synchronize history files with a node");
-                    is_complete = false;
+                    has_all = false;
                 }
             }
+            if let Some(peer) = placement.peers.get(&id).filter(|_| has_all) {
+                recorder.mark_fetched(kept.segments.intersection(&peer.complete).cloned());
+            }
+            is_complete &= has_all;
+        }
+        if is_complete {
+            recorder.mark_fetched(kept.segments.iter().cloned());
         }
         // This waits while the journal is replayed from the disk.
         let target = recorder.clone();
@@ -61,8 +74,12 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
     }
 }
 
-/// Fetches all files that one node has and this node lacks, newest days first.
-async fn catch_up(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, tier: Tier) -> Result<(), String> {
+/// Fetches all files of the kept segments that one node has and this node lacks, newest days first.
+async fn catch_up(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, tier: Tier, kept: &KeptHistory) -> Result<(), String> {
+    if !kept.keeps_all() && kept.segments.is_empty() {
+        return Ok(());
+    }
+    let segments: Vec<String> = if kept.keeps_all() { vec![] } else { kept.segments.iter().cloned().collect() };
     let oldest_day = recorder.oldest_day(tier).ok_or("this node's own history is not open yet")?;
     let mut client = cluster.peer(grpc).map_err(error_message)?;
     let mut to_day = day_of(clock::now().as_millis()) + 2;
@@ -73,7 +90,7 @@ async fn catch_up(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, tier:
         let local_files =
             spawn_blocking(move || source.stored_files(tier, from_day..to_day)).await.map_err(error_message)?.map_err(error_message)?;
         let days = day_digests(&local_files).into_iter().map(day_to_wire).collect();
-        let request = v1::CompareHistoryRequest { from_day, to_day, days, hours: tier == Tier::Hours };
+        let request = v1::CompareHistoryRequest { from_day, to_day, days, hours: tier == Tier::Hours, segments: segments.clone() };
         let response = match timeout(REQUEST_TIMEOUT, client.compare_history(request)).await.map_err(error_message)? {
             Ok(response) => response.into_inner(),
             // The node runs an older version that has no history files.
@@ -81,6 +98,9 @@ async fn catch_up(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, tier:
             Err(status) => return Err(error_message(status)),
         };
         for file in response.files {
+            if !recorder.placement().local.keeps(&file.segment) {
+                return Err(format!("this node has stopped keeping {}", file.segment));
+            }
             let source = recorder.clone();
             let stored = stored_from_wire(&file);
             if spawn_blocking(move || source.needs_file(tier, &stored)).await.map_err(error_message)?.map_err(error_message)? {
@@ -132,12 +152,14 @@ fn error_message(error: impl Display) -> String {
 /// # Errors
 /// Returns disk errors.
 pub async fn compare(recorder: Arc<Recorder>, request: v1::CompareHistoryRequest) -> io::Result<v1::CompareHistoryResponse> {
-    let v1::CompareHistoryRequest { from_day, to_day, days, hours } = request;
+    let v1::CompareHistoryRequest { from_day, to_day, days, hours, segments } = request;
     let tier = tier(hours);
     let peer_digests: Vec<DayDigest> =
         days.into_iter().map(|v1::HistoryDay { segment, day, crc32 }| DayDigest { segment, day, crc32 }).collect();
     let compare = move || {
-        let files = differing_files(recorder.stored_files(tier, from_day..to_day)?, &peer_digests);
+        let mut files = recorder.stored_files(tier, from_day..to_day)?;
+        files.retain(|file| segments.is_empty() || segments.iter().any(|segment| segment == base_segment(&file.name.segment)));
+        let files = differing_files(files, &peer_digests);
         let files = files.into_iter().map(|file| v1::HistoryFile { hours, ..stored_to_wire(file) }).collect();
         Ok(v1::CompareHistoryResponse { files, older_day: recorder.day_before(tier, from_day) })
     };

@@ -1,4 +1,4 @@
-//! Replicates the other nodes' recorded history, so that every node has all of it and the loss of a node loses no data.
+//! Replicates the other nodes' records of the segments that this node keeps, so that the loss of a node loses no data.
 //!
 //! ```text
 //!   find the nodes with missing records ─► request a piece ─► queue it ─► request again from the new position
@@ -48,13 +48,15 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>, peers: A
         let others: BTreeMap<NodeId, Positions> =
             nodes.iter().filter_map(|id| Some((*id, positions_from_wire(&peers.state(*id)?.history)))).collect();
         let mut sources = choose_sources(&recorder.positions(), me, &others, &recording);
+        let placement = recorder.placement();
         followed.retain(|id, _| nodes.contains(id));
         for id in nodes {
             let (wanted, _) = followed.entry(id).or_insert_with(|| {
                 let (wanted, receiver) = watch::channel(Streams::new());
                 (wanted, AbortOnDropHandle::new(tokio::spawn(follow(id, cluster.clone(), recorder.clone(), receiver))))
             });
-            let streams = sources.remove(&id).unwrap_or_default();
+            let mut streams = sources.remove(&id).unwrap_or_default();
+            streams.retain(|stream| placement.local.keeps(&stream.segment));
             wanted.send_replace(streams);
         }
         sleep(CHECK_INTERVAL).await;

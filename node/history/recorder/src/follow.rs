@@ -65,13 +65,21 @@ impl Recorder {
     /// # Errors
     /// Returns an I/O error.
     pub fn next_batches(&self, positions: &Positions) -> io::Result<Vec<FollowBatch>> {
+        self.next_batches_of(positions, |_| true)
+    }
+
+    /// Like [`Self::next_batches`], for the wanted segments and their imports.
+    ///
+    /// # Errors
+    /// Returns an I/O error.
+    pub fn next_batches_of(&self, positions: &Positions, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<FollowBatch>> {
         let segments: BTreeSet<String> = {
             let head = self.head.read();
             let in_files = self.store(Tier::Samples).map(|store| store.files()).unwrap_or_default();
             head.segments().map(|(segment, _)| segment.to_owned()).chain(in_files.into_keys().map(|name| name.segment)).collect()
         };
         let mut batches = vec![];
-        for segment in segments {
+        for segment in segments.into_iter().filter(|segment| is_wanted(base_segment(segment))) {
             batches.extend(self.next_batch(&segment, positions)?);
         }
         Ok(batches)

@@ -30,6 +30,7 @@ mod journal;
 mod missing;
 mod names;
 mod overload;
+mod placement;
 mod pull_window;
 mod query;
 mod recorder;

@@ -11,6 +11,7 @@ use crate::stall::StallDetector;
 use bytes::{Bytes, BytesMut};
 use labkeeper_history::StreamId;
 use labkeeper_history::head::{Head, RecordLocation};
+use labkeeper_history::placement::{Placement, Segments};
 use labkeeper_history::sources::Positions;
 use labkeeper_model::Moment;
 use labkeeper_model::site::SiteSpec;
@@ -54,6 +55,9 @@ pub struct Recorder {
     pub(crate) changes: watch::Sender<u64>,
     /// This node's name. It is set when the node first records a segment.
     pub(crate) node_name: OnceLock<String>,
+    pub(crate) placement: Mutex<Arc<Placement>>,
+    /// The kept segments whose files this node has fetched since it began to keep them.
+    pub(crate) fetched: Mutex<Segments>,
     total_buffered: Arc<AtomicUsize>,
 }
 

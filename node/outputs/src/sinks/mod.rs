@@ -1,4 +1,5 @@
-//! Forwards the history to the databases and streams in the site configuration, while this node is the leader.
+//! Forwards the history to the databases and streams in the site configuration. The leader does that, or another node if the
+//! leader does not keep all segments.
 //!
 //! A slow or unreachable server blocks nothing. When it recovers, the missing samples are read from memory or from files, provided that
 //! they are still retained. A sink that fails or stays behind raises the alarm `system/sink/NAME`.
@@ -47,6 +48,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
 /// The timeout for an alarm report. A lost report is repeated at the next check.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+const NO_SINK_NODE: &str = "no running node keeps all history: start one with segments = \"all\" under [history]";
 
 /// The dependencies of the sinks worker.
 #[derive(Clone)]
@@ -156,7 +158,9 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
     while ctx.token().run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some() {
         ctx.progress();
         let is_leader = context.cluster.status().role == Role::Leader;
-        let wanted = if is_leader { context.cluster.read(|machine| machine.site().sinks.clone()) } else { BTreeMap::new() };
+        let sink_node = find_sink_node(&context, is_leader);
+        let runs_sinks = sink_node.is_some() && sink_node == context.cluster.status().node_id;
+        let wanted = if runs_sinks { context.cluster.read(|machine| machine.site().sinks.clone()) } else { BTreeMap::new() };
         running.retain(|name, sink| wanted.get(name) == Some(&sink.spec));
         context.statuses.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| wanted.contains_key(name.as_str()));
         let Some(identity) = context.cluster.identity() else { continue };
@@ -173,12 +177,24 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
             let task = AbortOnDropHandle::new(tokio::spawn(sink.run()));
             running.insert(name, RunningSink { spec, monitor: SinkMonitor::default(), _task: task });
         }
-        if is_leader {
+        if runs_sinks {
             let problems = find_problems(&mut running, &context.statuses);
+            ctx.token().run_until_cancelled(report_alarms(&context, identity.node_id, problems)).await;
+        } else if is_leader && sink_node.is_none() && !context.recorder.placement().segments.is_empty() {
+            let site = context.cluster.read(|machine| machine.site().clone());
+            let problems = site.sinks.keys().map(|name| (name.clone(), Some(NO_SINK_NODE.to_owned()))).collect();
             ctx.token().run_until_cancelled(report_alarms(&context, identity.node_id, problems)).await;
         }
     }
     Ok(())
+}
+
+/// Returns the node that runs the sinks, if there is one.
+fn find_sink_node(context: &SinksContext, is_leader: bool) -> Option<NodeId> {
+    let (status, placement) = (context.cluster.status(), context.recorder.placement());
+    let me = status.node_id?;
+    let leader = if is_leader { me } else { status.leader.filter(|leader| *leader != me)? };
+    context.cluster.read(|machine| placement.sink_node(me, leader, |id| machine.session(id).is_some_and(|session| session.alive)))
 }
 
 /// Returns the alarm text of each sink, or `None` if it is up to date. Omits the sinks whose alarm stays as it is.

@@ -20,6 +20,7 @@
 //! | `system/connections/NODE` | the node reports that a port is full, or that it has no file descriptors; from feature level 3 on |
 //! | `system/certificate/NODE` | the node reports that its `http_cert` expires soon; from feature level 3 on |
 //! | `system/link/NODE` | the node reports that it gets the samples of another node through a third one; from feature level 4 on |
+//! | `system/history-lag/NODE`, `system/history-copies/NODE` | the node reports a lagging or missing copy; from feature level 4 on |
 //! | `system/name-lookup/NODE`, `system/log-output/NODE` | the node reports that this service of its host hangs; from feature level 4 on |
 //!
 //! The alarms about interlocks, notifications, access, ramps, restores, outages and the logbook are raised by their own modules.
@@ -72,7 +73,8 @@ const OTHER_SITE: &str = "other-site";
 /// The alarms that a node may report about itself from feature level 3 on.
 const NODE_KINDS_LEVEL_3: [&str; 3] = [OTHER_SITE, "connections", "certificate"];
 /// The alarms that a node may report about itself from feature level 4 on.
-const NODE_KINDS_LEVEL_4: [&str; 6] = ["link", "snapshot-damaged", "name-lookup", "log-output", "audit-archive", "audit-budget"];
+const NODE_KINDS_LEVEL_4: [&str; 8] =
+    ["history-lag", "history-copies", "link", "snapshot-damaged", "name-lookup", "log-output", "audit-archive", "audit-budget"];
 
 /// Returns the kind of a system alarm; empty for any other alarm.
 fn kind(id: &AlarmId) -> &str {

@@ -24,6 +24,8 @@ struct NodeJson {
     bytes_max: u64,
     bytes_a_day: u64,
     behind: u64,
+    /// The segments whose history the node keeps. Null if it keeps all.
+    segments: Option<Vec<String>>,
     files: u32,
     files_read: u32,
     damaged: Vec<String>,
@@ -70,6 +72,7 @@ impl NodeJson {
             bytes_max: response.bytes_max,
             bytes_a_day: response.bytes_a_day,
             behind: response.behind,
+            segments: response.partial.then_some(response.segments),
             files: response.files,
             files_read: response.files_read,
             damaged: response.damaged,
@@ -162,6 +165,12 @@ fn print_table(nodes: &[NodeJson], output: Output) -> Result<(), CliError> {
     };
     let header = row(["NODE", "FROM", "KEEP", "SAMPLES", "ROLLUPS", "LIMIT", "PER DAY", "FULL IN", "BEHIND"]);
     output.table(&std::iter::once(header).chain(nodes.iter().map(node_row)).collect::<Vec<_>>())?;
+    for node in nodes {
+        if let Some(segments) = &node.segments {
+            let kept = if segments.is_empty() { "no history".to_owned() } else { segments.join(", ") };
+            output.line(format!("{} keeps {kept}", node.node))?;
+        }
+    }
     nodes.iter().flat_map(|node| node.sinks.iter().map(move |sink| (node, sink))).try_for_each(|(node, sink)| {
         let until = sink.until.as_ref().map_or_else(|| "nothing exported yet".to_owned(), |until| format!("exported up to {until}"));
         let error = if sink.error.is_empty() { String::new() } else { format!("; current error: {}", sink.error) };

@@ -59,7 +59,7 @@ impl Positions {
 
 async fn follow(client: &Client, selectors: &[String], positions: &Positions) -> Result<Streaming<v1::FollowHistoryResponse>, Failure> {
     let positions = positions.0.values().cloned().collect();
-    let request = v1::FollowHistoryRequest { selectors: selectors.to_vec(), positions, everything: true };
+    let request = v1::FollowHistoryRequest { selectors: selectors.to_vec(), positions, everything: true, ..Default::default() };
     client
         .call(Retry::Idempotent, async |channel, _| {
             let mut service = HistoryServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);

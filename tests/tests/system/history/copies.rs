@@ -1,0 +1,57 @@
+//! Tests nodes that keep only a part of the history.
+
+use super::{TAG, set_values, wait_for_history};
+use anyhow::{Context as _, ensure};
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
+use labkeeper_tests::harness::history::{now_ms, query, query_tags, random_samples};
+use labkeeper_tests::harness::wait;
+use labkeeper_tests::{Lab, Setup};
+use std::collections::BTreeSet;
+
+#[tokio::test]
+async fn witness_without_history_answers_from_the_copies_of_other_nodes() -> anyhow::Result<()> {
+    let from = now_ms()?;
+    let setup = Setup::new(3, Lab::for_nodes(2)?).with_long_lease().with_node_toml("\n[history]\nsegments = \"own\"\n");
+    let mut cluster = setup.start().await?;
+    let witness = &mut cluster.nodes[2];
+    witness.stop().await?;
+    let config = std::fs::read_to_string(witness.config())?.replace("[\"*\"]", "[]").replace("\"own\"", "\"none\"");
+    std::fs::write(witness.config(), config)?;
+    std::fs::remove_dir_all(witness.data_dir().join("history"))?;
+    witness.start().await?;
+    set_values(&cluster.clients(), 1..3).await?;
+    wait_for_history(&cluster, from, 2.0).await?;
+
+    let clients = cluster.clients();
+    let stored = v1::QueryHistoryRequest { selectors: vec![TAG.to_owned()], from_unix_ms: from, passed_on: true, ..Default::default() };
+    wait::until("exactly the two other nodes to store the samples", wait::SOON, || async {
+        for (index, client) in clients.iter().enumerate() {
+            let history = query(client, stored.clone()).await?;
+            ensure!(history[TAG].samples.iter().any(|sample| sample.value == Some(2.0)) == (index < 2), "node {index}: {history:?}");
+        }
+        let all = query_tags(&clients[2], "*/*/s01", from..0).await?;
+        ensure!(all.values().filter(|history| !history.samples.is_empty()).count() == 3, "{all:?}");
+        Ok(())
+    })
+    .await?;
+
+    let mut service = HistoryServiceClient::new(clients[2].channel());
+    let selectors = vec!["*/*/s01".to_owned()];
+    let export = v1::ExportHistoryRequest { selectors: selectors.clone(), from_unix_ms: from, ..Default::default() };
+    ensure!(service.export_history(export).await?.into_inner().message().await?.is_some());
+    let follow = v1::FollowHistoryRequest { selectors, everything: true, ..Default::default() };
+    let mut stream = service.follow_history(follow).await?.into_inner();
+    let mut followed = BTreeSet::new();
+    while followed.len() < 3 {
+        followed.extend(stream.message().await?.context("the stream has ended")?.tags.into_iter().map(|tag| tag.tag));
+    }
+    let import = futures::stream::iter([random_samples(TAG, from - super::DAY_MS, 0)]);
+    let refused = service.ingest_history(import).await?.into_inner().message().await.expect_err("the witness cannot compare it");
+    ensure!(refused.message().contains("send the import to"), "{refused}");
+
+    cluster.nodes[0].kill9()?;
+    let history = query_tags(&clients[2], TAG, from..0).await?;
+    ensure!(history[TAG].samples.iter().any(|sample| sample.value == Some(2.0)), "{history:?}");
+    cluster.finish()
+}
