@@ -135,7 +135,7 @@ fn register_sinks(registry: &mut Registry, sinks: &Sinks) {
     }
     registry.register(
         "sink_exported_timestamp_seconds",
-        "On the leader, the time up to which a sink has all samples; 0 if unknown",
+        "On the node that runs a sink, the time up to which it has all samples; 0 if unknown",
         exported,
     );
 }

@@ -4,7 +4,7 @@ use super::{TAG, set_values, wait_for_history};
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
-use labkeeper_tests::harness::history::{now_ms, query, query_tags, random_samples};
+use labkeeper_tests::harness::history::{now_ms, query, query_tags, random_samples, wait_for_agreement};
 use labkeeper_tests::harness::wait;
 use labkeeper_tests::{Lab, Setup};
 use std::collections::BTreeSet;
@@ -32,14 +32,20 @@ async fn witness_without_history_answers_from_the_copies_of_other_nodes() -> any
         }
         let all = query_tags(&clients[2], "*/*/s01", from..0).await?;
         ensure!(all.values().filter(|history| !history.samples.is_empty()).count() == 3, "{all:?}");
+        // An export needs the witness to know a copy of each segment.
+        let export = v1::ExportHistoryRequest { selectors: vec!["*/*/s01".to_owned()], from_unix_ms: from, ..Default::default() };
+        let mut chunks = HistoryServiceClient::new(clients[2].channel()).export_history(export).await?.into_inner();
+        let mut files = BTreeSet::new();
+        while let Some(chunk) = chunks.message().await? {
+            files.insert(chunk.file);
+        }
+        ensure!(files.len() >= 3, "{files:?}");
         Ok(())
     })
     .await?;
 
     let mut service = HistoryServiceClient::new(clients[2].channel());
     let selectors = vec!["*/*/s01".to_owned()];
-    let export = v1::ExportHistoryRequest { selectors: selectors.clone(), from_unix_ms: from, ..Default::default() };
-    ensure!(service.export_history(export).await?.into_inner().message().await?.is_some());
     let follow = v1::FollowHistoryRequest { selectors, everything: true, ..Default::default() };
     let mut stream = service.follow_history(follow).await?.into_inner();
     let mut followed = BTreeSet::new();
@@ -51,7 +57,7 @@ async fn witness_without_history_answers_from_the_copies_of_other_nodes() -> any
     ensure!(refused.message().contains("send the import to"), "{refused}");
 
     cluster.nodes[0].kill9()?;
-    let history = query_tags(&clients[2], TAG, from..0).await?;
-    ensure!(history[TAG].samples.iter().any(|sample| sample.value == Some(2.0)), "{history:?}");
+    // Only the copy still has the first value, because the device has the second.
+    wait_for_agreement(&cluster, TAG, from, |history| history.samples.iter().any(|sample| sample.value == Some(1.0))).await?;
     cluster.finish()
 }
