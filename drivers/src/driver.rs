@@ -158,6 +158,11 @@ pub trait Driver: Send {
         pending()
     }
 
+    /// Takes a [`Pushed::Dropped`] for each tag whose updates were still waiting when their connection was lost.
+    fn take_undelivered(&mut self) -> Vec<Pushed> {
+        vec![]
+    }
+
     /// Sends an ad hoc read-only query for a user who is exploring a device. The query needs no configured tag. Its syntax depends on the
     /// protocol.
     fn probe(&mut self, _unit_id: u8, _query: &str) -> impl Future<Output = Result<String, DriverError>> + Send {
@@ -254,12 +259,14 @@ pub enum Shortfall {
 pub enum Pushed {
     /// A new reading of a tag.
     Reading { device: usize, tag: usize, reading: Reading },
+    /// Readings of pushed tags, oldest first, each with the time at which it was taken.
+    Block(Vec<(Change, Instant)>),
     /// Changes of polled tags between two polls, in the server's order. Unlike pushed readings, they are not repeated.
     Changes(Vec<Change>),
     /// The reason why the server does not report the changes of some monitored tags, or `None` if it reports all.
     Unmonitored { device: usize, reason: Option<String> },
-    /// Updates of the device were lost, for example because a queue was full.
-    Dropped { device: usize },
+    /// Updates of a tag were lost before its next reading, for example because a queue was full. `count` is 0 if it is unknown.
+    Dropped { device: usize, tag: usize, count: u64 },
     /// The device went offline while the connection stayed open. Its tags are bad and it is not written to until it is online again or the
     /// bus reconnects.
     Offline {
@@ -271,7 +278,7 @@ pub enum Pushed {
     Online { device: usize },
 }
 
-/// A change that the monitor of a polled tag has reported, or that was pushed during a write.
+/// A change that the monitor of a polled tag has reported, or that was pushed in a block or during a write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
     pub device: usize,

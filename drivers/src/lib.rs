@@ -46,6 +46,7 @@ mod secop;
 pub mod send_permit;
 pub mod sim;
 pub mod socket;
+mod undelivered;
 pub mod variable;
 
 pub use bus::{

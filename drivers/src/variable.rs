@@ -122,14 +122,18 @@ impl BusTags {
     }
 
     /// Returns the positions of the tags with a monitor.
+    #[cfg(feature = "opcua")]
     pub(crate) fn monitored(&self) -> impl Iterator<Item = usize> {
         (0..self.all.len()).filter(|position| self.all[*position].1.monitor)
     }
 
-    /// Reports that updates of the tags at these positions may have been lost.
-    pub(crate) fn dropped(&self, positions: impl IntoIterator<Item = usize>) -> Vec<Pushed> {
-        let devices: BTreeSet<usize> = positions.into_iter().map(|position| self.locate(position).0).collect();
-        devices.into_iter().map(|device| Pushed::Dropped { device }).collect()
+    /// Reports lost updates. `counts` has the position of each tag, with their number or with 0 if that is unknown.
+    pub(crate) fn dropped(&self, counts: impl IntoIterator<Item = (usize, u64)>) -> Vec<Pushed> {
+        let report = |(position, count): (usize, u64)| {
+            let (device, tag) = self.locate(position);
+            Pushed::Dropped { device, tag, count }
+        };
+        counts.into_iter().map(report).collect()
     }
 
     /// Reports the state of each device's monitors. `failures` has the position of each failed monitor, with the cause.

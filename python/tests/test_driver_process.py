@@ -57,8 +57,10 @@ def test_pushes_respect_their_credit_and_count_every_drop():
             pushes.add(name, value)
             if rng.random() < 0.01 or value == 4_999:
                 pushes.grant(more := rng.randrange(3, 50))
-                samples, replaced = pushes.take()
-                credit, sent, dropped = credit + more, sent + samples, dropped + replaced
+                credit += more
+                while pushes.is_ready():
+                    batch = pushes.take()
+                    sent, dropped = sent + batch.samples, dropped + sum(batch.dropped.values())
                 assert len(sent) <= credit, seed
         assert (dict(sent), len(sent) + dropped) == (last, 5_000), seed
         assert [value for _, value in sent[:CREDIT]] == list(range(CREDIT)), seed

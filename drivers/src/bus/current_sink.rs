@@ -2,7 +2,7 @@
 
 use super::SampleSink;
 use crate::array::Array;
-use labkeeper_model::{Name, Sample, Timestamp};
+use labkeeper_model::{Moment, Name, Sample, Timestamp, Value};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -10,6 +10,8 @@ use std::sync::Arc;
 pub(super) struct CurrentSink {
     pub(super) sink: Arc<dyn SampleSink>,
     pub(super) retired: BTreeSet<Name>,
+    /// While a reading of a block is reported: the index of its tag, and when it was taken.
+    pub(super) block_reading: Option<(usize, Moment)>,
 }
 
 // A method with a default must be passed on too.
@@ -20,8 +22,29 @@ impl SampleSink for CurrentSink {
     }
 
     fn sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample) {
+        if let Some((_, taken_at)) = self.block_reading.filter(|(block_index, _)| *block_index == index) {
+            return self.block_sample(device, tag, index, sample, taken_at);
+        }
         if !self.retired.contains(device) {
             self.sink.sample(device, tag, index, sample);
+        }
+    }
+
+    fn block_sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample, taken_at: Moment) {
+        if !self.retired.contains(device) {
+            self.sink.block_sample(device, tag, index, sample, taken_at);
+        }
+    }
+
+    fn overtaken(&self, device: &Name, tag: &Name, change: &Value, polled: &Value, current: &Sample) {
+        if !self.retired.contains(device) {
+            self.sink.overtaken(device, tag, change, polled, current);
+        }
+    }
+
+    fn dropped(&self, device: &Name, tag: &Name, count: u64) {
+        if !self.retired.contains(device) {
+            self.sink.dropped(device, tag, count);
         }
     }
 

@@ -19,8 +19,8 @@ use crate::clock::Clock;
 use crate::driver::{Change, DriverError, Reading};
 use crate::variable::has_monitor;
 use labkeeper_model::site::{DeviceSpec, TagSpec};
-use labkeeper_model::{BadReason, Name, Quality, Sample, Timestamp, Value};
-use std::collections::BTreeSet;
+use labkeeper_model::{BadReason, Moment, Name, Quality, Sample, Timestamp, Value};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -67,9 +67,10 @@ impl LastValues {
             liveness: Liveness::of(device),
             unmonitored: None,
             dropped_at: None,
+            written_at: BTreeMap::new(),
         };
         let devices = spec.devices.iter().map(device).collect();
-        Self { sink: Box::new(CurrentSink { sink, retired: BTreeSet::new() }), clock, devices }
+        Self { sink: Box::new(CurrentSink { sink, retired: BTreeSet::new(), block_reading: None }), clock, devices }
     }
 
     /// Stops passing a device's samples to the sink.
@@ -140,8 +141,10 @@ impl LastValues {
         self.devices[device].unmonitored = reason;
     }
 
-    pub(super) fn record_dropped(&mut self, device: usize, at: Instant) {
-        self.devices[device].dropped_at = Some(at);
+    pub(super) fn record_dropped(&mut self, device: usize, tag: usize, count: u64, at: Instant) {
+        let device = &mut self.devices[device];
+        device.dropped_at = Some(at);
+        self.sink.dropped(&device.name, &device.tags[tag].name, count);
     }
 
     /// Reports the readings of one response, which arrived at `time`. The `alive` tag goes first, because it applies to the others.
@@ -167,6 +170,12 @@ impl LastValues {
             if state.recent_polls.as_mut().is_none_or(|polls| polls.admit(&reading)) {
                 let age = state.unchanged_for(&reading);
                 self.devices[device].report_reading(&*self.sink, tag, reading, age, self.clock.now());
+            } else if let Reading::Timestamped(value, time) = &reading {
+                let device = &self.devices[device];
+                let state = &device.tags[tag];
+                if let Some(polled) = state.recent_polls.as_ref().and_then(|polls| polls.first_poll_after(value, *time)) {
+                    self.sink.overtaken(&device.name, &state.name, value, polled, &state.last);
+                }
             }
         }
         for (device, tag) in changed {
@@ -201,13 +210,31 @@ impl LastValues {
         tag.is_outdated = false;
     }
 
+    /// Stores and reports the readings of a block. One that was taken before a write cannot confirm that write.
+    pub(super) fn report_block(&mut self, block: Vec<(Change, Instant)>) {
+        let (at, boot, now) = (timer::now(), Moment(self.clock.boot_ns()), self.clock.now());
+        for (Change { device, tag, reading }, taken_at) in block {
+            self.store_pushed(device, tag, reading.clone(), taken_at);
+            let (device, age) = (&mut self.devices[device], at.saturating_duration_since(taken_at));
+            if device.written_at.get(&tag).is_some_and(|written_at| taken_at < *written_at) {
+                (device.tags[tag].is_superseded, device.tags[tag].is_outdated) = (true, true);
+            }
+            self.sink.block_reading = Some((tag, boot.saturating_sub(age)));
+            device.report_reading(&*self.sink, tag, reading, age, now);
+        }
+        self.sink.block_reading = None;
+    }
+
     /// Records that a write was sent. If "on" and then "off" are commanded, an "off" that was pushed before both must not confirm the
     /// second command.
     pub(super) fn record_write(&mut self, device: usize, tag: usize, value: &Value) {
-        let tags = &mut self.devices[device].tags;
+        let DeviceValues { tags, written_at, .. } = &mut self.devices[device];
         let readback = tags[tag].readback.as_ref().and_then(|name| tags.binary_search_by_key(&name, |tag| &tag.name).ok()).unwrap_or(tag);
         for index in [tag, readback] {
             let state = &mut tags[index];
+            if state.pushed.is_some() {
+                written_at.insert(index, timer::now());
+            }
             // A device need not push an unchanged value. Verification itself waits for a pushed readback.
             let is_unchanged = state.last.value.as_ref().is_some_and(|last| last.within(value, 0.0));
             state.is_outdated = state.pushed.is_none() || !(index == readback || is_unchanged);

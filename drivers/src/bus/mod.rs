@@ -59,7 +59,7 @@ pub use write_trace::{ENTRIES_MAX, WriteEntry, WriteStatus};
 
 use crate::array::Array;
 use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing};
-use labkeeper_model::{Name, Sample, Timestamp};
+use labkeeper_model::{Moment, Name, Sample, Timestamp, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -72,6 +72,18 @@ pub trait SampleSink: Send + Sync {
     ///
     /// `index` is the tag's position among the tags of its device, sorted by name. A lookup by name would cost more than reading the tag.
     fn sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample);
+
+    /// Like [`Self::sample`], for a sample of a block. It was taken at `taken_at` on the boot clock.
+    fn block_sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample, _taken_at: Moment) {
+        self.sample(device, tag, index, sample);
+    }
+
+    /// Receives a change that only the history needs, because the poll with the value `polled` has overtaken it. `current` is the tag's
+    /// last sample.
+    fn overtaken(&self, _device: &Name, _tag: &Name, _change: &Value, _polled: &Value, _current: &Sample) {}
+
+    /// Called when changes of a tag were lost since its last sample. `count` is 0 if it is unknown.
+    fn dropped(&self, _device: &Name, _tag: &Name, _count: u64) {}
 
     /// Receives the array of an array tag, just before the sample with the same time that summarizes it.
     fn array(&self, _device: &Name, _tag: &Name, _array: Arc<Array>, _time: Timestamp) {}

@@ -49,6 +49,11 @@ impl RecentPolls {
         !is_redundant
     }
 
+    /// Returns the value of the first poll after a change, unless a poll has reported the change itself.
+    pub(super) fn first_poll_after(&self, value: &Value, time: Timestamp) -> Option<&Value> {
+        self.polls.iter().find(|(_, at)| *at >= time).map(|(polled, _)| polled).filter(|polled| *polled != value)
+    }
+
     /// Returns the polled reading to repeat after a batch of changes, if they have replaced it with an older one.
     pub(super) fn take_newer_poll(&mut self) -> Option<Reading> {
         let is_replaced = std::mem::take(&mut self.has_reported) && self.is_last_change_overtaken;

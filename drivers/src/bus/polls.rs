@@ -19,6 +19,8 @@ use std::time::Instant;
 
 /// The maximum number of batches of pushed updates that are processed before a request. The rest of a flood is processed between requests.
 const PUSH_BATCHES_MAX: usize = 64;
+/// Other tasks get the thread after a block, or after a batch of more updates than this. Tokio would let 128 batches run in a row.
+const UPDATES_IN_A_ROW_MAX: usize = 100;
 
 impl<D: Driver> BusLoop<D> {
     /// Performs one step of a poll, which is at most one request and the confirmations around it.
@@ -151,6 +153,26 @@ impl<D: Driver> BusLoop<D> {
         self.heartbeats.iter_mut().filter(|heartbeat| heartbeat.device == device).for_each(|heartbeat| heartbeat.due = now());
     }
 
+    /// Processes the updates that arrive between two requests.
+    pub(super) async fn serve_pushed(&mut self, pushed: Result<Vec<Pushed>, DriverError>) {
+        let is_large =
+            pushed.as_ref().is_ok_and(|updates| updates.len() > UPDATES_IN_A_ROW_MAX || matches!(updates.last(), Some(Pushed::Block(_))));
+        // A lost connection has already been reported for all devices, and the scheduler decides when to retry.
+        drop(self.handle_pushed(pushed));
+        if is_large {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Reports the updates that were lost with their connection.
+    pub(super) fn report_undelivered(&mut self) {
+        for update in self.driver.take_undelivered() {
+            if let Pushed::Dropped { device, tag, count } = update {
+                self.shared.last_values.lock().record_dropped(device, tag, count, now());
+            }
+        }
+    }
+
     /// Processes the pushed updates that have already arrived.
     pub(super) fn drain_pushed(&mut self) -> Result<(), DriverError> {
         for _ in 0..PUSH_BATCHES_MAX {
@@ -176,9 +198,10 @@ impl<D: Driver> BusLoop<D> {
                         last_values.report_pushed(device, &[tag], at);
                     }
                 }
+                Pushed::Block(block) => self.shared.last_values.lock().report_block(block),
                 Pushed::Changes(changes) => self.shared.last_values.lock().report_changes(changes),
                 Pushed::Unmonitored { device, reason } => self.shared.last_values.lock().set_unmonitored(device, reason),
-                Pushed::Dropped { device } => self.shared.last_values.lock().record_dropped(device, at),
+                Pushed::Dropped { device, tag, count } => self.shared.last_values.lock().record_dropped(device, tag, count, at),
                 Pushed::Offline { device, error } => {
                     self.shared.last_values.lock().mark_pushed_stale(device);
                     self.on_device_failed(device, &error, at);

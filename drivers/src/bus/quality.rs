@@ -7,6 +7,7 @@ use crate::driver::{NOT_LIVE, Reading};
 use crate::health::OFFLINE_AFTER;
 use labkeeper_model::site::Limits;
 use labkeeper_model::{BadReason, Name, Quality, Sample, Timestamp, UncertainReason, Value};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 pub(super) const STALE: Quality = Quality::Uncertain(UncertainReason::Stale);
@@ -33,6 +34,8 @@ pub(super) struct DeviceValues {
     pub unmonitored: Option<String>,
     /// When pushed updates were last lost.
     pub dropped_at: Option<Instant>,
+    /// When each tag, or a tag that it verifies, was last written. Only tags with a pushed reading are listed.
+    pub written_at: BTreeMap<usize, Instant>,
 }
 
 #[derive(Clone)]

@@ -164,9 +164,9 @@ impl<D: Driver> BusLoop<D> {
                     self.measure().await;
                 }
                 () = timer.until(due) => self.perform(action).await,
-                // A lost connection has already been reported for all devices, and the scheduler decides when to retry.
-                pushed = self.driver.next_pushed(), if awaits_pushes => drop(self.handle_pushed(pushed)),
+                pushed = self.driver.next_pushed(), if awaits_pushes => self.serve_pushed(pushed).await,
             }
+            self.report_undelivered();
             // Pushed updates and polls without requests never wait, so yield explicitly to avoid blocking the thread.
             tokio::task::consume_budget().await;
             if let Some(fault) = self.interruption.take().or_else(|| self.driver.take_fault()) {
@@ -319,6 +319,8 @@ impl<D: Driver> BusLoop<D> {
 
     /// Handles a missing or invalid response: marks all tags of the device as bad and starts its backoff.
     pub(super) fn on_device_failed(&mut self, device: usize, error: &DriverError, started: Instant) {
+        // The gap must start before the bad samples.
+        self.report_undelivered();
         self.held.clear();
         self.devices[device].check.has_responded = false;
         self.shared.last_values.lock().report_device_failure(device, error);

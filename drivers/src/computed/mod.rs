@@ -28,8 +28,8 @@ pub trait Calculator: Send + Sync {
     fn evaluate(&self, device: &Name, tags: &[usize]) -> Vec<Reading>;
 
     /// Returns the new results for the changes of inputs since the last call, oldest first and each with the index of its tag. Also returns
-    /// whether changes were dropped. Must not block.
-    fn take_changes(&self, device: &Name) -> (Vec<(usize, Reading)>, bool);
+    /// the tags of which changes were dropped. Must not block.
+    fn take_changes(&self, device: &Name) -> (Vec<(usize, Reading)>, Vec<usize>);
 }
 
 /// The driver of computed devices.
@@ -95,14 +95,13 @@ impl Driver for ComputedDriver {
         loop {
             let mut updates = vec![];
             for (device, (name, tag_count)) in self.devices.iter().enumerate() {
-                let (mut changes, has_dropped) =
-                    self.calculator.as_ref().map(|calculator| calculator.take_changes(name)).unwrap_or_default();
+                let (mut changes, dropped) = self.calculator.as_ref().map(|calculator| calculator.take_changes(name)).unwrap_or_default();
                 // The bus of a changed device may get the results of its new tags, which it discards.
                 changes.retain(|(tag, _)| tag < tag_count);
                 if !changes.is_empty() {
                     updates.push(Pushed::Changes(changes.into_iter().map(|(tag, reading)| Change { device, tag, reading }).collect()));
                 }
-                updates.extend(has_dropped.then_some(Pushed::Dropped { device }));
+                updates.extend(dropped.into_iter().filter(|tag| tag < tag_count).map(|tag| Pushed::Dropped { device, tag, count: 0 }));
             }
             if !updates.is_empty() {
                 return Ok(updates);

@@ -7,6 +7,7 @@ use crate::buffered::BufferedStream;
 use crate::driver::{DriverError, WriteError};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
+use crate::undelivered::Undelivered;
 use crate::variable::no_response;
 use bytes::{Buf as _, Bytes};
 use labkeeper_epics::ca::dbr::{Dbr, Form, Native, VALUE_BYTES_MAX};
@@ -84,7 +85,9 @@ pub(super) struct Circuit {
     pub channels: Vec<Channel>,
     /// The updates of monitors that have not been taken yet, each with its channel.
     pub events: VecDeque<(usize, Response)>,
-    pub has_dropped_events: bool,
+    /// The number of updates that each channel has lost from that queue.
+    pub dropped_events: BTreeMap<usize, u64>,
+    pub undelivered: Undelivered<usize>,
     /// The channels whose monitor the server has refused, each with the reason.
     pub refused_monitors: BTreeMap<usize, String>,
     pub have_refusals_changed: bool,
@@ -101,6 +104,13 @@ pub(super) struct Circuit {
     next_id: u32,
     retry_at: Instant,
     retry_pause: Duration,
+}
+
+impl Drop for Circuit {
+    fn drop(&mut self) {
+        self.events.iter().for_each(|(channel, _)| self.undelivered.add(*channel, 1));
+        self.dropped_events.iter().for_each(|(channel, count)| self.undelivered.add(*channel, *count));
+    }
 }
 
 impl Circuit {
@@ -121,7 +131,8 @@ impl Circuit {
             searcher,
             channels,
             events,
-            has_dropped_events: false,
+            dropped_events: BTreeMap::new(),
+            undelivered: Undelivered::default(),
             refused_monitors: BTreeMap::new(),
             have_refusals_changed: true,
             unanswered: BTreeMap::new(),
@@ -170,6 +181,7 @@ impl Circuit {
         }
         self.pending_channels = self.channels.iter().filter(|channel| channel.is_pending).count();
         self.unanswered = self.unanswered.iter().filter_map(|(from, request)| Some((*kept.get(from)?, *request))).collect();
+        self.dropped_events = self.dropped_events.iter().filter_map(|(from, count)| Some((*kept.get(from)?, *count))).collect();
         self.events = self.events.drain(..).filter_map(|(from, event)| Some((*kept.get(&from)?, event))).collect();
         self.refused_monitors =
             self.refused_monitors.iter().filter_map(|(from, reason)| Some((*kept.get(from)?, reason.clone()))).collect();
@@ -371,8 +383,11 @@ impl Circuit {
     fn queue_event(&mut self, id: u32, response: Response) {
         if let Some(channel) = self.monitored(id) {
             self.have_refusals_changed |= self.refused_monitors.remove(&channel).is_some();
-            self.has_dropped_events |= self.events.len() >= EVENTS_MAX;
-            self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX - 1));
+            if self.events.len() >= EVENTS_MAX
+                && let Some((oldest, _)) = self.events.pop_front()
+            {
+                *self.dropped_events.entry(oldest).or_default() += 1;
+            }
             // A payload keeps its whole receive buffer in memory, so a queued one is copied.
             self.events.push_back((channel, response.map(|(header, payload)| (header, Bytes::copy_from_slice(&payload)))));
         }

@@ -7,6 +7,7 @@ use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
+use crate::undelivered::Undelivered;
 use crate::variable::{self, BusTags, no_response};
 use labkeeper_epics::ca::dbr::{Form, Native};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub struct EpicsDriver {
     site: u32,
     tags: BusTags,
     circuit: Option<Circuit>,
+    undelivered: Undelivered<usize>,
 }
 
 impl EpicsDriver {
@@ -26,7 +28,7 @@ impl EpicsDriver {
     #[must_use]
     pub fn new(spec: &BusSpec, link: Link, site: u32) -> Self {
         let tags = BusTags::of(spec);
-        Self { link, site, tags, circuit: None }
+        Self { link, site, tags, circuit: None, undelivered: Undelivered::default() }
     }
 
     fn channels(&self) -> Vec<Channel> {
@@ -48,7 +50,9 @@ impl Driver for EpicsDriver {
 
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
-        self.circuit = Some(Circuit::open(&self.link, self.site, self.channels(), self.tags.timeout_max()).await?);
+        let mut circuit = Circuit::open(&self.link, self.site, self.channels(), self.tags.timeout_max()).await?;
+        circuit.undelivered = self.undelivered.clone();
+        self.circuit = Some(circuit);
         Ok(())
     }
 
@@ -116,19 +120,22 @@ impl Driver for EpicsDriver {
         let change = |(position, response): (usize, Response)| {
             self.tags.change(position, value::reading(&self.tags.all[position].0, circuit.channels[position].count(), &response))
         };
-        let mut updates = vec![Pushed::Changes(circuit.events.drain(..).map(change).collect())];
-        if std::mem::take(&mut circuit.has_dropped_events) {
-            updates.extend(self.tags.dropped(self.tags.monitored()));
-        }
+        let mut updates = self.tags.dropped(std::mem::take(&mut circuit.dropped_events));
+        updates.push(Pushed::Changes(circuit.events.drain(..).map(change).collect()));
         if std::mem::take(&mut circuit.have_refusals_changed) {
             updates.extend(self.tags.unmonitored(&circuit.refused_monitors));
         }
         Ok(updates)
     }
 
+    fn take_undelivered(&mut self) -> Vec<Pushed> {
+        self.tags.dropped(self.undelivered.take())
+    }
+
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
         let Some(mut circuit) = old.circuit.take() else { return Ok(()) };
         circuit.replace_channels(self.channels(), &self.tags.kept_positions(&old.tags, unchanged));
+        circuit.undelivered = self.undelivered.clone();
         circuit.create_channels(self.tags.timeout_max()).await?;
         self.circuit = Some(circuit);
         Ok(())

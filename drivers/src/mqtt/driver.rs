@@ -21,6 +21,7 @@ use crate::clock::Clock;
 use crate::driver::{Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
+use crate::undelivered::Undelivered;
 use labkeeper_model::Name;
 use labkeeper_model::site::{DeviceSpec, MqttReply};
 use mqttbytes::v5::{Packet, Publish};
@@ -43,6 +44,7 @@ pub struct MqttDriver {
     clock: Arc<dyn Clock>,
     connection: Option<Connection>,
     has_connected: bool,
+    undelivered: Undelivered<(usize, usize)>,
 }
 
 struct Connection {
@@ -66,7 +68,15 @@ impl MqttDriver {
     /// Creates a disconnected driver.
     #[must_use]
     pub fn new(spec: &BusSpec, link: Link, options: BusOptions, clock: Arc<dyn Clock>) -> Self {
-        Self { devices: spec.devices.clone().into_iter().collect(), link, options, clock, connection: None, has_connected: false }
+        Self {
+            devices: spec.devices.clone().into_iter().collect(),
+            link,
+            options,
+            clock,
+            connection: None,
+            has_connected: false,
+            undelivered: Undelivered::default(),
+        }
     }
 
     fn may_control(&self) -> bool {
@@ -109,6 +119,7 @@ impl MqttDriver {
         if !self.has_connected {
             topics.for_changed(unchanged, TopicRouter::report_missing);
         }
+        topics.undelivered = self.undelivered.clone();
         let mut connection = Connection { session, topics, clock, is_read_only };
         connection.follow_clock();
         connection.request_state(&self.options.lease_check).await?;
@@ -199,6 +210,10 @@ impl Driver for MqttDriver {
                 connection.topics.handle_message(&message(&packet), now);
             }
         }
+    }
+
+    fn take_undelivered(&mut self) -> Vec<Pushed> {
+        self.undelivered.take().into_iter().map(|((device, tag), count)| Pushed::Dropped { device, tag, count }).collect()
     }
 
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {

@@ -6,12 +6,13 @@
 use super::value::{Message, quoted};
 use crate::bus::UnchangedDevices;
 use crate::driver::{DriverError, Pushed, Reading, WriteRequest};
+use crate::undelivered::Undelivered;
 use labkeeper_model::site::{DeviceSpec, MqttRequest, TagSpec, has_same_reading};
 use labkeeper_model::{BadReason, Name, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The number of updates that may be buffered during a command, in addition to one for each listener. At 50,000 values a second, that
+/// The number of updates that may be buffered during a command, in addition to two for each listener. At 50,000 values a second, that
 /// covers one second and takes 3 MB. Beyond this limit, only the latest updates are kept.
 const BACKLOG_MAX: usize = 50_000;
 /// How often a state request is sent while values are missing. A device may announce itself before it subscribes, and so miss the first.
@@ -68,6 +69,8 @@ pub(super) struct TopicRouter {
     /// By device index.
     requests: BTreeMap<usize, PendingRequest>,
     updates: Vec<Pushed>,
+    /// By device and tag.
+    pub(super) undelivered: Undelivered<(usize, usize)>,
     /// The site time minus the boot time when they were last read.
     clock_offset_ns: Option<i64>,
 }
@@ -101,6 +104,7 @@ impl TopicRouter {
             listeners,
             requests,
             updates: vec![],
+            undelivered: Undelivered::default(),
             clock_offset_ns: None,
         }
     }
@@ -195,7 +199,7 @@ impl TopicRouter {
                 }
             }
         }
-        if self.updates.len() > self.listeners_count + BACKLOG_MAX {
+        if self.updates.len() > 2 * self.listeners_count + BACKLOG_MAX {
             self.keep_latest();
         }
     }
@@ -268,19 +272,37 @@ impl TopicRouter {
     fn keep_latest(&mut self) {
         let (mut read, mut offline, mut online) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         self.updates.reverse();
-        let mut dropped = BTreeSet::new();
+        let mut dropped: BTreeMap<(usize, usize), u64> = BTreeMap::new();
         self.updates.retain(|update| match *update {
             Pushed::Reading { device, tag, .. } if read.insert((device, tag)) => true,
-            Pushed::Reading { device, .. } | Pushed::Dropped { device } => {
-                dropped.insert(device);
+            Pushed::Reading { device, tag, .. } => {
+                *dropped.entry((device, tag)).or_default() += 1;
+                false
+            }
+            Pushed::Dropped { device, tag, count } => {
+                *dropped.entry((device, tag)).or_default() += count;
                 false
             }
             Pushed::Offline { device, .. } => offline.insert(device),
             Pushed::Online { device } => online.insert(device),
-            Pushed::Changes(_) | Pushed::Unmonitored { .. } => true,
+            Pushed::Block(_) | Pushed::Changes(_) | Pushed::Unmonitored { .. } => true,
         });
-        self.updates.extend(dropped.into_iter().map(|device| Pushed::Dropped { device }));
+        self.updates.extend(dropped.into_iter().map(|((device, tag), count)| Pushed::Dropped { device, tag, count }));
         self.updates.reverse();
+    }
+}
+
+impl Drop for TopicRouter {
+    fn drop(&mut self) {
+        for update in &self.updates {
+            match *update {
+                Pushed::Reading { device, tag, reading: Reading::Value(_) | Reading::Timestamped(..) } => {
+                    self.undelivered.add((device, tag), 1)
+                }
+                Pushed::Dropped { device, tag, count } => self.undelivered.add((device, tag), count),
+                _ => {}
+            }
+        }
     }
 }
 

@@ -55,10 +55,13 @@ fn message_may_omit_a_value_only_if_max_age_is_set() {
 #[test]
 fn backlog_overflow_keeps_only_the_latest_update() {
     // The router has three listeners.
-    let last = BACKLOG_MAX as u64 + 3;
+    let last = BACKLOG_MAX as u64 + 2 * 3;
     let mut topics = router(device());
     (0..=last).for_each(|n| topics.handle_message(&Message::new("t", format!("[{n}]").as_bytes(), false), Timestamp(0)));
-    assert!(topics.take().unwrap() == [vec![Pushed::Dropped { device: 0 }], update(Reading::Value(Value::U64(last)))].concat());
+    assert!(
+        topics.take().unwrap()
+            == [vec![Pushed::Dropped { device: 0, tag: 0, count: last }], update(Reading::Value(Value::U64(last)))].concat()
+    );
 }
 
 #[test]
@@ -161,4 +164,13 @@ fn value_keeps_its_age_when_the_time_is_corrected() {
     receive(&mut topics, "t", "[7]", 5);
     topics.follow_clock(at(96), 1_000_000_000);
     assert_eq!(after_change(&topics, device()), update(Reading::Timestamped(Value::U64(7), at(95))));
+}
+
+#[test]
+fn updates_of_a_dropped_connection_are_counted() {
+    let mut topics = router(device());
+    (0..2).for_each(|n| topics.handle_message(&Message::new("t", format!("[{n}]").as_bytes(), false), Timestamp(0)));
+    let undelivered = topics.undelivered.clone();
+    drop(topics);
+    assert_eq!(undelivered.take().get(&(0, 0)), Some(&2));
 }

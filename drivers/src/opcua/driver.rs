@@ -10,6 +10,7 @@ use crate::bus::{BusSpec, UnchangedDevices};
 use crate::driver::{ActionReply, Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, WriteError, WriteRequest};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
+use crate::undelivered::Undelivered;
 use crate::variable::{self, BusTags, Login};
 use labkeeper_model::site::{ServerOptions, TagSpec};
 use labkeeper_model::{BadReason, Value};
@@ -28,6 +29,7 @@ pub(crate) struct OpcUaDriver {
     protocols: ProtocolSettings,
     tags: BusTags,
     session: Option<OpenSession>,
+    undelivered: Undelivered<usize>,
 }
 
 struct OpenSession {
@@ -50,7 +52,7 @@ struct OpenSession {
 impl OpcUaDriver {
     pub(crate) fn new(spec: &BusSpec, link: Link, protocols: ProtocolSettings) -> Self {
         let (tags, options) = (BusTags::of(spec), spec.devices.values().next().map(|device| device.server.clone()).unwrap_or_default());
-        Self { link, options, protocols, tags, session: None }
+        Self { link, options, protocols, tags, session: None, undelivered: Undelivered::default() }
     }
 
     /// Takes the session out, so that an error or a dropped future closes it.
@@ -189,7 +191,7 @@ impl Driver for OpcUaDriver {
         let password = self.protocols.secret(self.options.password.as_ref()).await?.unwrap_or_default();
         let login = Login { options: self.options.clone(), certificate, password };
         let connection = Connection::open(&self.link, login.clone(), self.tags.timeout_max()).await?;
-        let subscription = Subscription::new(&self.tags);
+        let subscription = Subscription::new(&self.tags, self.undelivered.clone());
         let mut session = OpenSession {
             connection,
             server: (self.link.clone(), login),
@@ -264,6 +266,10 @@ impl Driver for OpcUaDriver {
         Ok(updates)
     }
 
+    fn take_undelivered(&mut self) -> Vec<Pushed> {
+        self.tags.dropped(self.undelivered.take())
+    }
+
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
         let Some(mut session) = old.session.take() else { return Ok(()) };
         session.connection.wait = self.tags.timeout_max();
@@ -271,7 +277,8 @@ impl Driver for OpcUaDriver {
         session.codes.clear();
         session.output_names.clear();
         session.resolve_nodes(&self.tags);
-        session.subscription.replace_tags(&mut session.connection, &self.tags, &self.tags.kept_positions(&old.tags, unchanged)).await?;
+        let kept = self.tags.kept_positions(&old.tags, unchanged);
+        session.subscription.replace_tags(&mut session.connection, &self.tags, &kept, self.undelivered.clone()).await?;
         session.read_values(vec![]).await?;
         self.session = Some(session);
         Ok(())

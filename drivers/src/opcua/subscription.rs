@@ -2,11 +2,12 @@
 
 use super::connection::{Connection, attribute};
 use crate::driver::{DriverError, Pushed};
+use crate::undelivered::Undelivered;
 use crate::variable::BusTags;
 use opcua::client::{MonitoredItemMap, OnSubscriptionNotificationCore};
 use opcua::types::{
-    AttributeId, DataChangeNotification, DataValue, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters, NodeId,
-    NotificationMessage, TimestampsToReturn,
+    AttributeId, DataChangeNotification, DataValue, ExtensionObject, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters,
+    NodeId, NotificationMessage, TimestampsToReturn,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,6 +49,25 @@ struct Active {
     next_number: Option<u32>,
     received_at: Instant,
     silence_max: Duration,
+    undelivered: Undelivered<usize>,
+}
+
+impl Active {
+    /// Returns the changes in a message, each with the position of its tag.
+    fn changes(&self, notifications: Vec<ExtensionObject>) -> Vec<(usize, DataValue)> {
+        let items = notifications.into_iter().filter_map(|data| data.into_inner_as::<DataChangeNotification>()?.monitored_items).flatten();
+        items.filter_map(|item| Some((self.monitors.get(&item.client_handle)?.0, item.value))).collect()
+    }
+}
+
+impl Drop for Active {
+    fn drop(&mut self) {
+        while let Ok(message) = self.messages.try_recv() {
+            for (position, _) in self.changes(message.notification_data.unwrap_or_default()) {
+                self.undelivered.add(position, 1);
+            }
+        }
+    }
 }
 
 /// Tags are identified by their positions in [`BusTags`].
@@ -62,10 +82,11 @@ pub(super) struct Subscription {
     /// The tags that may have lost changes since the last report.
     dropped: BTreeSet<usize>,
     retry_at: Instant,
+    undelivered: Undelivered<usize>,
 }
 
 impl Subscription {
-    pub(super) fn new(tags: &BusTags) -> Self {
+    pub(super) fn new(tags: &BusTags, undelivered: Undelivered<usize>) -> Self {
         Self {
             monitored: tags.monitored().collect(),
             active: None,
@@ -74,6 +95,7 @@ impl Subscription {
             is_missing_reported: false,
             dropped: BTreeSet::new(),
             retry_at: Instant::now(),
+            undelivered,
         }
     }
 
@@ -83,9 +105,11 @@ impl Subscription {
         connection: &mut Connection,
         tags: &BusTags,
         kept: &BTreeMap<usize, usize>,
+        undelivered: Undelivered<usize>,
     ) -> Result<(), DriverError> {
-        *self = Self { active: self.active.take(), abandoned: self.abandoned, ..Self::new(tags) };
+        *self = Self { active: self.active.take(), abandoned: self.abandoned, ..Self::new(tags, undelivered) };
         let Some(active) = &mut self.active else { return Ok(()) };
+        active.undelivered = self.undelivered.clone();
         let mut obsolete = vec![];
         for (handle, (from, id)) in std::mem::take(&mut active.monitors) {
             if let Some(to) = kept.get(&from) {
@@ -165,6 +189,7 @@ impl Subscription {
                     next_number: None,
                     received_at: Instant::now(),
                     silence_max,
+                    undelivered: self.undelivered.clone(),
                 });
             }
             Err(status) => self.fail(&format!("the server refused the subscription with {}", status.sub_code())),
@@ -202,15 +227,14 @@ impl Subscription {
         if sequence_number != 0 && active.next_number.replace(next_number).is_some_and(|expected| sequence_number > expected) {
             self.dropped.clone_from(&self.monitored);
         }
-        let items = notifications.into_iter().filter_map(|data| data.into_inner_as::<DataChangeNotification>()?.monitored_items).flatten();
-        let changes: Vec<_> = items.filter_map(|item| Some((active.monitors.get(&item.client_handle)?.0, item.value))).collect();
+        let changes = active.changes(notifications);
         self.dropped.extend(changes.iter().filter(|(_, value)| value.status().overflow()).map(|(position, _)| *position));
         Ok(changes)
     }
 
     /// Returns the news about missing monitors and lost changes.
     pub(super) fn take_reports(&mut self, tags: &BusTags) -> Vec<Pushed> {
-        let mut reports = tags.dropped(std::mem::take(&mut self.dropped));
+        let mut reports = tags.dropped(std::mem::take(&mut self.dropped).into_iter().map(|position| (position, 0)));
         if !std::mem::replace(&mut self.is_missing_reported, true) {
             reports.extend(tags.unmonitored(&self.missing));
         }

@@ -16,6 +16,7 @@ mod failed_getters;
 mod permission;
 mod port;
 mod process;
+mod pushes;
 mod wire;
 
 pub use driver::PythonDriver;

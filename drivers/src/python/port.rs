@@ -5,6 +5,7 @@
 //! await between a write's guard and its frame. A process that lets the socket fill up is treated as dead.
 
 use super::array;
+use super::pushes::PushQueue;
 use super::wire::{self, FromDriverKind, ToDriverKind, pb};
 use bytes::BytesMut;
 use rustix::net::{RecvFlags, SendFlags};
@@ -20,9 +21,8 @@ use tokio::time::{Instant, sleep};
 /// The interval between lease messages, which is a third of the lease renewal interval. The kill timer of the process lags behind the lease
 /// by at most this much. For comparison, 0.3 s of the lease remain after an election.
 const LEASE_EVERY: Duration = Duration::from_millis(100);
-/// The maximum number of pushed samples that the bus has not taken yet. Credit is returned with each lease message, which allows 10,000
-/// samples a second.
-const CREDIT: usize = 1_000;
+/// The most credit that one lease message returns. It limits a process to 100,000 samples a second, so that it cannot occupy the node.
+const CREDIT_RETURNED_MAX: u32 = 10_000;
 
 struct PortShared {
     socket: AsyncFd<OwnedFd>,
@@ -42,14 +42,10 @@ impl PortShared {
     }
 
     fn send_lease(&self, interrupts: bool) {
-        self.send(
-            ToDriverKind::Lease(pb::to_driver::Lease {
-                until: (self.kill_deadline)(),
-                credit: self.credit_to_return.swap(0, Ordering::Relaxed),
-                interrupts,
-            }),
-            0,
-        );
+        let owed = self.credit_to_return.swap(0, Ordering::Relaxed);
+        let credit = owed.min(CREDIT_RETURNED_MAX);
+        self.credit_to_return.fetch_add(owed - credit, Ordering::Relaxed);
+        self.send(ToDriverKind::Lease(pb::to_driver::Lease { until: (self.kill_deadline)(), credit, interrupts }), 0);
     }
 }
 
@@ -67,13 +63,11 @@ pub(super) enum PortLost {
 pub(super) struct Port {
     shared: Arc<PortShared>,
     incoming: BytesMut,
-    pushed: Vec<pb::to_driver::Write>,
+    pub(super) pushed: PushQueue,
     /// The parts of an array that the current request has returned so far, joined into one.
     pub(super) array: Option<pb::from_driver::ArrayPart>,
     /// The number of pushed samples that were replaced by newer ones.
     pub(super) dropped: u64,
-    /// Whether that count has grown since the bus was last told.
-    pub(super) has_dropped: bool,
     /// Whether the process has a tag change to handle.
     pub(super) has_event: bool,
     /// Whether a response of the instrument may be outstanding.
@@ -101,10 +95,9 @@ impl Port {
         Ok(Self {
             shared,
             incoming: BytesMut::new(),
-            pushed: vec![],
+            pushed: PushQueue::default(),
             array: None,
             dropped: 0,
-            has_dropped: false,
             has_event: false,
             may_be_shifted: false,
             has_refused_send: false,
@@ -144,14 +137,10 @@ impl Port {
         self.last_received_at = Instant::now();
         match message {
             FromDriverKind::Ended(reason) => Err(PortLost::Ended(reason)),
-            FromDriverKind::Push(push) if self.pushed.len() + push.samples.len() > CREDIT => {
-                Err(PortLost::Ended("the driver process pushed more samples than its credit allows".into()))
-            }
             FromDriverKind::Push(push) => {
                 self.has_event |= push.has_event;
-                self.pushed.extend(push.samples);
                 self.dropped = self.dropped.saturating_add(push.dropped);
-                self.has_dropped |= push.dropped > 0;
+                self.pushed.add(push, self.last_received_at.into_std()).map_err(PortLost::Ended)?;
                 Ok(None)
             }
             FromDriverKind::ArrayPart(part) => array::append(&mut self.array, part).map(|()| None).map_err(PortLost::Ended),
@@ -163,9 +152,8 @@ impl Port {
         }
     }
 
-    /// Takes the buffered pushed samples, and returns their credit to the process.
-    pub(super) fn take_pushed(&mut self) -> Vec<pb::to_driver::Write> {
-        self.shared.credit_to_return.fetch_add(u32::try_from(self.pushed.len()).unwrap_or_default(), Ordering::Relaxed);
-        std::mem::take(&mut self.pushed)
+    /// Allows the process to push so many more samples.
+    pub(super) fn return_credit(&self, credit: usize) {
+        self.shared.credit_to_return.fetch_add(u32::try_from(credit).unwrap_or_default(), Ordering::Relaxed);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::rig::{Rig, advance, rig_of};
 use crate::support::{device, name, tag};
-use labkeeper_drivers::driver::{Pushed, Reading};
+use labkeeper_drivers::driver::{Change, Pushed, Reading};
 use labkeeper_drivers::{BusOptions, ValueStatus};
 use labkeeper_model::site::{Alive, DeviceSpec, MqttSource, TagSpec, ValueType};
 use labkeeper_model::{Quality, UncertainReason, Value};
@@ -59,9 +59,21 @@ async fn max_age_of_a_tag_replaces_that_of_its_device() {
 #[tokio::test(start_paused = true)]
 async fn lost_changes_are_reported_for_a_minute() {
     let rig = start(|_| {});
-    rig.script.push(Some(Pushed::Dropped { device: 0 }));
+    rig.script.push(Some(Pushed::Dropped { device: 0, tag: 1, count: 3 }));
     advance(59_000).await;
     assert!(rig.bus.missed_changes()[0].is_some());
     advance(2_000).await;
     assert_eq!(rig.bus.missed_changes(), [None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn age_of_a_reading_from_a_block_counts_from_its_own_time() {
+    let rig = start(|spec| spec.max_age = Some(Duration::from_secs(1)));
+    advance(5_000).await;
+    for (age_ms, expected) in [(2_000, STALE), (200, Quality::Good)] {
+        let taken_at = (tokio::time::Instant::now() - Duration::from_millis(age_ms)).into_std();
+        rig.script.push(Some(Pushed::Block(vec![(Change { device: 0, tag: 1, reading: Reading::Value(Value::U64(7)) }, taken_at)])));
+        advance(200).await;
+        assert_eq!(rig.bus.last_reading("d", "life").unwrap().0.sample.quality, expected);
+    }
 }

@@ -14,6 +14,7 @@ use super::call::{GRACE, PendingCall};
 use super::failed_getters::FailedGetters;
 use super::permission::{Permissions, UNGUARDED};
 use super::port::{Port, PortLost};
+use super::pushes::EXTRA_CREDIT;
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
 use super::{ProgramCredentials, run_driver_process};
 use crate::bus::{BusOptions, BusSpec, Restriction};
@@ -59,6 +60,8 @@ pub struct PythonDriver {
     class: pb::from_driver::Description,
     /// Bad readings that still have to be reported, for tags that are configured as pushed but that the class does not push.
     unsupported_pushed: Vec<Pushed>,
+    /// The reports of samples that were still waiting when their process ended.
+    undelivered: Vec<Pushed>,
     stream: Option<TcpStream>,
     is_open: bool,
     errors: usize,
@@ -118,6 +121,7 @@ impl PythonDriver {
             port,
             class,
             unsupported_pushed,
+            undelivered: vec![],
             stream,
             is_open: false,
             errors: 0,
@@ -225,6 +229,7 @@ impl PythonDriver {
             token,
             authority,
             has_guard: true,
+            extra_credit: EXTRA_CREDIT,
         };
         let wrong_protocol = || {
             DriverError::permanent("the driver's runtime uses an incompatible protocol; reinstall the driver with this version's package")
@@ -279,9 +284,15 @@ impl PythonDriver {
         Err(error)
     }
 
+    fn end_process(&mut self) {
+        if let Some(port) = self.port.take() {
+            self.undelivered.extend(port.pushed.discard(&self.tags));
+        }
+    }
+
     /// Ends the process after its port was lost. Samples get the first line of the reason, and the supervisor gets all of it.
     fn on_port_lost(&mut self, lost: PortLost) -> DriverError {
-        self.port = None;
+        self.end_process();
         self.close();
         let is_fault = matches!(lost, PortLost::Ended(_)) || self.python.link != PythonLink::Host;
         let (error, reason): (fn(String) -> DriverError, _) = match lost {
@@ -453,17 +464,10 @@ impl Driver for PythonDriver {
                 self.dropped_warn_above = port.dropped.saturating_mul(2);
                 tracing::warn!(device = self.path, dropped = port.dropped, "a driver pushes samples too fast; older samples were dropped");
             }
-            let dropped = std::mem::take(&mut port.has_dropped).then_some(Pushed::Dropped { device: 0 });
-            let updates = port.take_pushed().into_iter().filter_map(|sample| {
-                let tag = self.tags.binary_search_by(|(name, _)| name.as_str().cmp(&sample.tag)).ok()?;
-                Some(Pushed::Reading {
-                    device: 0,
-                    tag,
-                    reading: wire::reading(sample.value.unwrap_or_default(), self.tags[tag].1.value_type),
-                })
-            });
-            let updates: Vec<Pushed> = updates.chain(self.unsupported_pushed.drain(..)).chain(dropped).collect();
-            if !updates.is_empty() || port.has_event {
+            let (mut updates, credit) = port.pushed.take(&self.tags);
+            port.return_credit(credit);
+            updates.append(&mut self.unsupported_pushed);
+            if !updates.is_empty() || port.has_event || !port.pushed.is_empty() {
                 return Ok(updates);
             }
             match timeout_at(port.last_received_at + SILENCE_MAX, port.next()).await {
@@ -475,6 +479,10 @@ impl Driver for PythonDriver {
             }
         };
         Err(self.on_port_lost(lost))
+    }
+
+    fn take_undelivered(&mut self) -> Vec<Pushed> {
+        std::mem::take(&mut self.undelivered)
     }
 
     fn take_event_request(&mut self) -> bool {

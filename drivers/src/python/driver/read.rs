@@ -122,7 +122,7 @@ impl PythonDriver {
             if self.can_reopen() {
                 self.connect().await?;
             } else if has_responded || timeouts > 0 {
-                self.port = None;
+                self.end_process();
                 self.connect().await?;
             }
         }

@@ -233,13 +233,15 @@ impl Sources for TagInputs {
 }
 
 impl Calculator for SegmentCalculator {
-    fn take_changes(&self, device: &Name) -> (Vec<(usize, Reading)>, bool) {
+    fn take_changes(&self, device: &Name) -> (Vec<(usize, Reading)>, Vec<usize>) {
         let (state, now) = (self.current_state(), clock::boot());
-        let (mut changes, mut has_dropped) = (vec![], false);
+        let (mut changes, mut dropped) = (vec![], vec![]);
         for (tag, inputs) in state.followed.get(device.as_str()).into_iter().flat_map(BTreeMap::values) {
             let (index, Some(raw)) = &state.devices[device.as_str()][*tag] else { continue };
             let (outcomes, is_incomplete) = inputs.evaluate(&state.evaluator, *index, &self.inputs, now);
-            has_dropped |= is_incomplete;
+            if is_incomplete {
+                dropped.push(*tag);
+            }
             let Some((_, newest)) = outcomes.last() else { continue };
             let mut raw = raw.lock();
             raw.readings.set_input_age(newest.input_age);
@@ -253,7 +255,7 @@ impl Calculator for SegmentCalculator {
             }
         }
         changes.sort_by_key(|(at, ..)| *at);
-        (changes.into_iter().map(|(_, tag, reading)| (tag, reading)).collect(), has_dropped)
+        (changes.into_iter().map(|(_, tag, reading)| (tag, reading)).collect(), dropped)
     }
 
     fn evaluate(&self, device: &Name, tags: &[usize]) -> Vec<Reading> {

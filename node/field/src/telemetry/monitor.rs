@@ -22,7 +22,7 @@ use std::time::Duration;
 /// MQTT values that arrive within this time count as one message. The values of one message are microseconds apart, unless the thread is
 /// preempted for a time slice of some milliseconds.
 const SAME_MESSAGE_WINDOW: Duration = Duration::from_millis(10);
-/// The most states that wait for a computed tag. The bus takes them ten times a second, and a Python driver's queue holds as many values.
+/// The most states that wait for a computed tag. The bus takes them ten times a second, and a block of one second at 1 kHz fits.
 const STATES_MAX: usize = 1_000;
 
 /// Returns the time within which the changes of a tag and of other tags of its device belong to one poll.

@@ -9,7 +9,7 @@ use super::latest::LatestSamples;
 use super::raw_readings::{RawReadings, SharedReadings};
 use labkeeper_drivers::bus::{BusSpec, SampleSink};
 use labkeeper_host::clock;
-use labkeeper_model::{Name, NodeId, Quality, Sample, TagPath, Timestamp};
+use labkeeper_model::{Moment, Name, NodeId, Quality, Sample, TagPath, Timestamp, Value};
 use labkeeper_recorder::Recording;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -78,6 +78,31 @@ impl BusSink {
         let tags = self.tags.get(device)?;
         tags.binary_search_by_key(&tag, |(name, _)| name).ok().map(|index| &tags[index].1)
     }
+
+    /// Passes a sample to its consumers. `taken_at` is set for a sample of a block, and only the history uses it.
+    fn deliver(&self, device: &Name, index: usize, sample: Sample, taken_at: Option<Moment>) {
+        self.readings_taken.fetch_add(1, Ordering::Relaxed);
+        let Some((_, row)) = self.tags.get(device).and_then(|tags| tags.get(index)) else { return };
+        let now = clock::boot();
+        if let Some(tag) = &row.raw_readings {
+            let mut shared = tag.lock();
+            shared.readings.put(&sample, now);
+            shared.monitors.iter().for_each(|monitor| monitor.put(&sample, now, now));
+        }
+        if let Some(recorded) = &row.recorded {
+            match taken_at {
+                Some(taken_at) => recorded.offer_from_block(&sample, taken_at),
+                None => recorded.offer(&sample, now),
+            }
+        }
+        if let Some(alarms) = &row.alarms {
+            alarms.offer(&sample);
+        }
+        if row.deadband.lock().passes(&sample, row.deadband_width) || self.latest.is_remote_input(row.id) {
+            let quality_message = if sample.quality == Quality::Good { None } else { row.quality_message.lock().clone() };
+            self.latest.publish(row.id, self.me, sample, quality_message);
+        }
+    }
 }
 
 impl SampleSink for BusSink {
@@ -112,23 +137,22 @@ impl SampleSink for BusSink {
     }
 
     fn sample(&self, device: &Name, _: &Name, index: usize, sample: Sample) {
-        self.readings_taken.fetch_add(1, Ordering::Relaxed);
-        let Some((_, row)) = self.tags.get(device).and_then(|tags| tags.get(index)) else { return };
-        let now = clock::boot();
-        if let Some(tag) = &row.raw_readings {
-            let mut shared = tag.lock();
-            shared.readings.put(&sample, now);
-            shared.monitors.iter().for_each(|monitor| monitor.put(&sample, now, now));
+        self.deliver(device, index, sample, None);
+    }
+
+    fn block_sample(&self, device: &Name, _: &Name, index: usize, sample: Sample, taken_at: Moment) {
+        self.deliver(device, index, sample, Some(taken_at));
+    }
+
+    fn overtaken(&self, device: &Name, tag: &Name, change: &Value, polled: &Value, current: &Sample) {
+        if let Some(recorded) = self.find(device, tag).and_then(|row| row.recorded.as_ref()) {
+            recorded.offer_overtaken(change, polled, current, clock::boot());
         }
-        if let Some(recorded) = &row.recorded {
-            recorded.offer(&sample, now);
-        }
-        if let Some(alarms) = &row.alarms {
-            alarms.offer(&sample);
-        }
-        if row.deadband.lock().passes(&sample, row.deadband_width) || self.latest.is_remote_input(row.id) {
-            let quality_message = if sample.quality == Quality::Good { None } else { row.quality_message.lock().clone() };
-            self.latest.publish(row.id, self.me, sample, quality_message);
+    }
+
+    fn dropped(&self, device: &Name, tag: &Name, count: u64) {
+        if let Some(recorded) = self.find(device, tag).and_then(|row| row.recorded.as_ref()) {
+            recorded.report_dropped(count, clock::boot());
         }
     }
 }

@@ -104,7 +104,7 @@ async fn superseded_samples_of_a_former_owner_are_not_sent() {
 }
 
 #[test]
-fn later_sample_in_the_same_millisecond_is_sent() {
+fn all_samples_of_one_millisecond_are_sent() {
     let mut node = TestNode::start(&SimulatedDisk::default(), 0).expect("disk space");
     let recording = node.record(7, 0);
     [1.0, 2.0].into_iter().for_each(|value| offer(&recording, 0, value));
@@ -116,5 +116,5 @@ fn later_sample_in_the_same_millisecond_is_sent() {
         Ok(())
     };
     node.recorder.read_batch(&batches[0], all_tags, consume).expect("readable");
-    assert_eq!(sent, [2.0]);
+    assert_eq!(sent, [1.0, 2.0]);
 }

@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import inspect
 import typing
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import IntEnum
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar, Unpack, overload
 
 from ._arguments import Parameters
 from ._array import element_of
+from ._block_times import to_monotonic
 from ._keys import ActionKeys, TagKeys, check_keys
 from ._link import DeviceError, Link
 
@@ -147,6 +148,10 @@ class Pushed(Member):
     def __init__(self, kind: type, **keys: Unpack[TagKeys]) -> None:
         super().__init__(kind, dict(keys))
 
+    def _column(self, values: Any) -> list[Value | None]:
+        column = list(values.tolist() if hasattr(values, "tolist") else values)
+        return column if set(map(type, column)) == {self.kind} else [self.plain(value) for value in column]
+
 
 class Kept(Member, Generic[T]):
     """Persistent program state, stored as a setpoint: `target = Kept(4.2, unit="K")`. It is read and assigned like an attribute."""
@@ -255,6 +260,7 @@ class Driver:
     expected: ClassVar[tuple[type[Exception], ...]] = ()
     """Additional exception types, such as a library's, that are handled like `OSError`."""
     _push: Callable[[str, Value | None], None]
+    _push_timed_columns: Callable[[list[float], dict[str, list[Value | None]]], None]
 
     def open(self) -> None:
         """Prepares the instrument without changing its outputs. It is called at each takeover, and again after errors."""
@@ -265,10 +271,22 @@ class Driver:
 
     def push(self, name: str, value: Value | None) -> None:
         """Reports a value of a `Pushed` tag. It may be called from any thread once `open` has started, and never blocks."""
-        member = getattr(type(self), name, None)
-        if not isinstance(member, Pushed):
-            raise TypeError(f"{type(self).__name__} has no {name} = Pushed(...)")
-        self._push(name, member.plain(value))
+        value = _pushed_member(self, name).plain(value)
+        self._push(name, value)
+
+    def push_block(self, times: Iterable[float], values: Mapping[str, Iterable[Value | None]]) -> None:
+        """Like `push`, for samples that were taken earlier: `self.push_block([now - 0.001, now], {"x": [0.5, 0.7]})`.
+
+        `times` are seconds as from `time.time()`, in order and at most a minute old. `values` has one value per time for each tag.
+        Lists and NumPy arrays are accepted, and are copied.
+        """
+        seconds = to_monotonic(times)
+        columns = {name: _pushed_member(self, name)._column(column) for name, column in values.items()}
+        for name, column in columns.items():
+            if len(column) != len(seconds):
+                raise ValueError(f"{name} has {len(column)} values for {len(seconds)} times; pass one value per time")
+        if columns:
+            self._push_timed_columns(seconds, columns)
 
     def __init_subclass__(cls) -> None:
         for name, value in vars(cls).items():
@@ -279,6 +297,13 @@ class Driver:
                 raise TypeError(f"{cls.__name__}.{name} would hide an inherited attribute; give the tag another name")
         if handlers(cls):
             _add_subscription_tags(cls)
+
+
+def _pushed_member(driver: Driver, name: str) -> Pushed:
+    member = getattr(type(driver), name, None)
+    if not isinstance(member, Pushed):
+        raise TypeError(f"{type(driver).__name__} has no {name} = Pushed(...)")
+    return member
 
 
 def _attributes(cls: type) -> list[tuple[str, object]]:

@@ -34,7 +34,7 @@ def is_harmless(driver: Driver, method: object) -> bool:
     if hasattr(type(driver), "__getattr__") or type(driver).__setattr__ is not object.__setattr__:
         return False
     waiting = [method]
-    seen: dict[int, object] = {id(known): known for known in (driver, Driver.push)}
+    seen: dict[int, object] = {id(known): known for known in (driver, Driver.push, Driver.push_block)}
     while waiting:
         if id(value := waiting.pop()) not in seen:
             seen[id(value)] = value

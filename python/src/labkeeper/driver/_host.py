@@ -122,4 +122,4 @@ class Host(Server):
             )
         settings = {key: to_value(value) for key, value in self._settings.items()}
         local = {"class_name": self._class_name, "link": "host", "settings": settings}
-        return pb.ToDriver(hello={"protocol": hello.protocol, "has_guard": hello.has_guard, **local})
+        return pb.ToDriver(hello={"protocol": hello.protocol, "has_guard": hello.has_guard, "extra_credit": hello.extra_credit, **local})

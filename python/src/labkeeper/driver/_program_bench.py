@@ -102,7 +102,7 @@ class _Trial:
         program = self._program = self.scenario.cls(**self.scenario.settings)
         lab = _SimulatedLab(self)
         hello = pb.ToDriver.Hello(device=DEVICE, digest="bench", timeout_ms=1_000)
-        vars(program).update(_hello=hello, _connect=lambda **_: lab, _push=lambda *_: None)
+        vars(program).update(_hello=hello, _connect=lambda **_: lab, _push=lambda *_: None, _push_timed_columns=lambda *_: None)
         self.site.own_tags = {
             f"{DEVICE}/{name}": partial(vars(program).get, name, member.default) if isinstance(member, Kept) else getattr(program, name)
             for name, member in members(type(program)).items()

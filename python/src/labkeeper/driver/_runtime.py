@@ -32,7 +32,7 @@ from ._guard import Guard, has_link
 from ._interrupts import Interrupted, Interrupts
 from ._link import DeviceError, Link, WriteRefused
 from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
-from ._pushes import Pushes
+from ._pushes import Columns, Pushes
 
 if TYPE_CHECKING:
     from ._timer import KillTimer
@@ -45,6 +45,12 @@ INTERRUPTIBLE = {"read", "probe", "write", "run", "action", "handle_event", "han
 
 def to_wire(value: Value | None) -> Any:
     return pb.Value() if value is None else to_value(value)
+
+
+def _column_to_wire(name: str, values: list[Value | None]) -> dict[str, Any]:
+    if set(map(type, values)) == {float}:
+        return {"tag": name, "numbers": values}
+    return {"tag": name, "values": [to_wire(value) for value in values]}
 
 
 def kill_process_group() -> NoReturn:
@@ -176,8 +182,13 @@ class Runtime:
                 self._timer.set_deadline(self._until)
 
     def _push(self, name: str, value: Value | None) -> None:
-        with self._push_condition:
+        with self.interrupts.allowed(False), self._push_condition:
             self._pushes.add(name, value)
+            self._push_condition.notify()
+
+    def _push_block(self, times: list[float], columns: Columns) -> None:
+        with self.interrupts.allowed(False), self._push_condition:
+            self._pushes.add_block(times, columns)
             self._push_condition.notify()
 
     def _announce_event(self) -> None:
@@ -190,11 +201,17 @@ class Runtime:
             with self._push_condition:
                 self._push_condition.wait_for(lambda: self._has_new_event or self._pushes.is_ready(), ALIVE_EVERY_S)
                 self._has_new_event = False
-                samples, dropped = self._pushes.take()
+                batch = self._pushes.take()
+            blocks = [
+                {"times_s": times, "columns": [_column_to_wire(*column) for column in columns.items()]} for times, columns in batch.blocks
+            ]
             self.send(
                 push={
-                    "samples": [{"tag": name, "value": to_wire(value)} for name, value in samples],
-                    "dropped": dropped,
+                    "samples": [{"tag": name, "value": to_wire(value)} for name, value in batch.samples],
+                    "blocks": blocks,
+                    "dropped": sum(batch.dropped.values()),
+                    "dropped_by_tag": batch.dropped,
+                    "sent_s": time.monotonic(),
                     "has_event": self._events.is_waiting(),
                 }
             )
@@ -277,7 +294,9 @@ class Runtime:
         with self._guard.skipping_refused():
             self._driver = cls(**settings)
         self._getters = Getters(self._driver, self._report_doubt)
-        vars(self._driver).update(_push=self._push, _hello=hello)
+        with self._push_condition:
+            self._pushes.start(hello.extra_credit)
+        vars(self._driver).update(_push=self._push, _push_timed_columns=self._push_block, _hello=hello)
         self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event, self._guard)
         vars(self._driver).update(_subscription_error=self._events.problem)
         if hello.link == "tcp":

@@ -101,7 +101,7 @@ impl DeviceAlarms {
 /// Describes the samples of a device that the history has recently lost.
 fn describe_lost_samples(segment: &Segment, device: &Name, now: Moment) -> Option<String> {
     let (at, tag) = segment.context.recorder.losses.of_device(device.as_str())?;
-    let text = || format!("the history lacks changes of {}/{tag}; see its gaps, and let the device send fewer", segment.name);
+    let text = || format!("the history lacks changes of {}/{tag}; check the device's rate and its connection", segment.name);
     (now.saturating_since(at) < LOSS_SHOWN_FOR).then(text)
 }
 
