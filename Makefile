@@ -217,6 +217,11 @@ measure-bench: ui python-package ## compare set-and-measure from Python with p4p
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "set and measure" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
+.PHONY: blocks-bench
+blocks-bench: ui python-package ## record fifty tags at 1 kHz on three nodes, and fail on a lost sample or above one core: make blocks-bench [LABKEEPER_BIN=PATH]
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
+	@$(STEP) "blocks of samples" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(OPTIMISED))) $(IN_PYTHON) tests/bench_blocks.py
+
 .PHONY: computed-bench
 computed-bench: ui python-package ## measure the processor time of 1,000 computed tags at 1 Hz, and fail above 2 % of a core: make computed-bench [LABKEEPER_BIN=PATH]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))

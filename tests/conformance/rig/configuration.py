@@ -27,6 +27,7 @@ def _tags(driver: Driver) -> Keys:
     tags |= {name: {"type": "bool", "access": "w", "action": True} for name in ACTIONS}
     if driver.link:
         tags = _site_file.tags(CODE.load("Model"))
+        del tags["stream"]  # It has no value until a check adds it and runs `burst`.
     for name in SETPOINTS:
         tags[name] |= {"access": "rw", "limits": {"min": 0, "max": 1e6}}
     tags["heater"] |= {"safe": 0, "verify": {"readback": "power", "tolerance": 0.01, "timeout": "4s"}}

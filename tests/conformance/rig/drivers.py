@@ -17,6 +17,8 @@ class Lacks(Enum):
     DISABLED = "The protocol cannot mark a value as disabled. An `alive` tag does that."
     ADDRESS = "Only the driver knows how to reach the instrument, so a standby cannot check its path beforehand."
     SHARING = "A device of this driver never shares its connection."
+    PUSHES = "The device is only polled."
+    FLOODS = "The device is only polled, or its server discards such updates before they reach a node."
 
 
 @dataclass(frozen=True)
@@ -40,14 +42,15 @@ def _python(title: str, link: str, *lacks: Lacks) -> Driver:
     return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, Lacks.SHARING, *lacks}, link=link)
 
 
+POLLED = {Lacks.CODE, Lacks.DISABLED, Lacks.PUSHES, Lacks.FLOODS}
 DRIVERS = [
-    Driver("Modbus TCP", "modbus-tcp", modbus.serve_tcp, modbus.source, {Lacks.CODE, Lacks.DISABLED}),
-    Driver("Modbus RTU", "modbus-rtu", modbus.serve_rtu, modbus.source, {Lacks.CODE, Lacks.DISABLED}),
-    Driver("SCPI", "scpi", text.serve_scpi, text.source, {Lacks.CODE, Lacks.BUSY, Lacks.DISABLED}, text.SCPI_KEYS),
-    Driver("Line", "line", text.serve_line, text.source, {Lacks.CODE, Lacks.BUSY, Lacks.DISABLED}, text.LINE_KEYS),
+    Driver("Modbus TCP", "modbus-tcp", modbus.serve_tcp, modbus.source, POLLED),
+    Driver("Modbus RTU", "modbus-rtu", modbus.serve_rtu, modbus.source, POLLED),
+    Driver("SCPI", "scpi", text.serve_scpi, text.source, POLLED | {Lacks.BUSY}, text.SCPI_KEYS),
+    Driver("Line", "line", text.serve_line, text.source, POLLED | {Lacks.BUSY}, text.LINE_KEYS),
     Driver("MQTT", "mqtt", mqtt.serve, mqtt.source, {Lacks.CODE, Lacks.BUSY}, mqtt.KEYS),
-    Driver("EPICS", "epics", epics.serve, epics.source, {Lacks.CODE, Lacks.BUSY}),
-    Driver("OPC UA", "opcua", opcua.serve, opcua.source, {Lacks.CODE, Lacks.BUSY}, opcua.KEYS),
+    Driver("EPICS", "epics", epics.serve, epics.source, {Lacks.CODE, Lacks.BUSY, Lacks.FLOODS}),
+    Driver("OPC UA", "opcua", opcua.serve, opcua.source, {Lacks.CODE, Lacks.BUSY, Lacks.FLOODS}, opcua.KEYS),
     Driver("SECoP", "secop", secop.serve, secop.source, {Lacks.CODE}, secop.KEYS),
     _python("Python, node's link", "tcp"),
     _python("Python, own link", "own", Lacks.ADDRESS),

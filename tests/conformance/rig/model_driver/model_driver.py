@@ -9,7 +9,7 @@ import time
 from collections.abc import Generator
 
 from labkeeper import Reading
-from labkeeper.driver import DeviceError, Driver, SerialLink, Tag, action, on, tag
+from labkeeper.driver import DeviceError, Driver, Pushed, SerialLink, Tag, action, on, tag
 
 
 class SocketPort:
@@ -46,6 +46,7 @@ def number(name: str) -> Tag[float]:
 class Model(Driver):
     heater, trim, target = number("heater"), number("trim"), number("target")
     power, position, sensor, counter = number("power"), number("position"), number("sensor"), number("counter")
+    stream = Pushed(float)
 
     def __init__(self, address: str = "", timeout: float = 1) -> None:
         self._address, self._timeout = address, timeout
@@ -89,6 +90,14 @@ class Model(Driver):
     @action
     def pulse(self) -> None:
         self._write("pulse", 1)
+
+    @action
+    def burst(self) -> None:
+        """Pushes as many values as `trim` says, and then 0."""
+        count = int(self.trim())
+        for step in range(count):
+            self.push("stream", -float(count + step))
+        self.push("stream", 0.0)
 
     @action(timeout="10min")
     def bake(self) -> Generator[str, None, None]:

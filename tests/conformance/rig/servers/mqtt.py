@@ -28,7 +28,9 @@ def _text(text: str) -> bytes:
 async def serve(instrument: Instrument, port: int, directory: Path) -> None:
     broker = Process("mosquitto", directory, os.environ, port)
     # A user namespace has no other user to which the broker could change.
-    (directory / "broker.conf").write_text(f"user root\nlistener {port} 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n")
+    (directory / "broker.conf").write_text(
+        f"user root\nmax_queued_messages 0\nlistener {port} 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n"
+    )
     broker.arguments = ["-c", directory / "broker.conf"]
     broker.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
