@@ -130,8 +130,8 @@ impl OpenChunk {
     fn header_to_extend(&self, now_ms: i64) -> ChunkHeader {
         let mut header = self.header.clone();
         if self.is_full(now_ms) {
-            header.tags.retain(|tag| self.latest(tag.number) > i64::MIN);
-            (0..).zip(&mut header.tags).for_each(|(number, tag)| tag.number = number);
+            let with_samples = self.header.tags.iter().filter(|tag| self.latest(tag.number) > i64::MIN);
+            header.tags = (0..).zip(with_samples).map(|(number, tag)| TagHeader { number, ..tag.clone() }).collect();
         }
         header
     }
@@ -213,7 +213,7 @@ fn merge_headers(mut merged: ChunkHeader, header: &ChunkHeader) -> Option<ChunkH
     }
     let known: BTreeMap<&str, &TagHeader> = merged.tags.iter().map(|tag| (tag.tag.as_str(), tag)).collect();
     let mut new_tags = vec![];
-    for tag in &header.tags {
+    for tag in header.tags.iter() {
         match known.get(tag.tag.as_str()) {
             Some(known) if (&known.unit, &known.kind, known.every_ms) == (&tag.unit, &tag.kind, tag.every_ms) => {}
             Some(_) => return None,
@@ -221,7 +221,9 @@ fn merge_headers(mut merged: ChunkHeader, header: &ChunkHeader) -> Option<ChunkH
         }
     }
     (u32::try_from(merged.tags.len()).ok()?..).zip(&mut new_tags).for_each(|(number, tag)| tag.number = number);
-    merged.tags.extend(new_tags);
+    if !new_tags.is_empty() {
+        merged.tags = merged.tags.iter().cloned().chain(new_tags).collect();
+    }
     (merged.node == header.node && merged.cause.len() <= CAUSE_BYTES_MAX).then_some(merged)
 }
 
@@ -291,7 +293,7 @@ impl ImportWriter {
 
     fn write(&mut self, batch: ImportBatch, arrived_ms: i64) -> Vec<Record> {
         let ImportBatch { node: (_, node), cause, tags, mut samples, hold_ms, coverage, .. } = batch;
-        let header = ChunkHeader { node, cause, tags };
+        let header = ChunkHeader { node, cause, tags: tags.into() };
         // Column order is the fastest to compress and to append to the head.
         let order = |sample: &TagSample| (sample.tag, sample.time_ms);
         if !samples.is_sorted_by_key(order) {

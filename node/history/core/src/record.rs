@@ -13,6 +13,7 @@ use labkeeper_model::Epoch;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_body::Kind;
 use prost::Message as _;
+use std::sync::Arc;
 
 /// Size of the length and the checksum.
 const HEADER_BYTES: usize = 8;
@@ -54,8 +55,8 @@ pub struct ChunkHeader {
     pub node: String,
     /// Human-readable reason why the node became the owner, or [`READ_ONLY_CAUSE`].
     pub cause: String,
-    /// The tags that may have samples in the chunk.
-    pub tags: Vec<TagHeader>,
+    /// The tags that may have samples in the chunk. The recorder and the head share the list.
+    pub tags: Arc<[TagHeader]>,
 }
 
 /// A tag's configuration at the time of recording.

@@ -31,7 +31,11 @@ fn record_body() -> impl Strategy<Value = RecordBody> {
         kind: "f32".into(),
         every_ms,
     });
-    let header = (".{0,9}", prop::collection::vec(tag, 0..9)).prop_map(|(cause, tags)| ChunkHeader { node: "lab-a".into(), cause, tags });
+    let header = (".{0,9}", prop::collection::vec(tag, 0..9)).prop_map(|(cause, tags)| ChunkHeader {
+        node: "lab-a".into(),
+        cause,
+        tags: tags.into(),
+    });
     prop_oneof![
         header.prop_map(RecordBody::Chunk),
         prop::collection::vec(tag_sample(), 0..99).prop_map(RecordBody::Samples),

@@ -103,7 +103,7 @@ pub fn silences_in_chunks(chunks: &Chunks) -> Vec<Silence> {
     let mut result = vec![];
     let spans = effective_spans(chunks.values().map(|chunk| &chunk.span));
     // A tag that is in several chunks is checked once.
-    let mut tags: Vec<&str> = chunks.values().flat_map(|chunk| &chunk.table.header.tags).map(|tag| tag.tag.as_str()).collect();
+    let mut tags: Vec<&str> = chunks.values().flat_map(|chunk| chunk.table.header.tags.iter()).map(|tag| tag.tag.as_str()).collect();
     tags.sort_unstable();
     tags.dedup();
     for tag in tags {

@@ -145,7 +145,7 @@ mod tests {
     fn used_milliseconds_follow_a_tag_to_its_new_number() {
         let header = |number| {
             let tag = TagHeader { number, tag: "d/a".into(), unit: String::new(), kind: "f64".into(), every_ms: 0 };
-            ChunkHeader { tags: vec![tag], ..ChunkHeader::default() }
+            ChunkHeader { tags: [tag].into(), ..ChunkHeader::default() }
         };
         let mut spacing = SampleSpacing::default();
         spacing.extend([sample(0, 7, 1)].into_iter());

@@ -80,7 +80,7 @@ impl Recording {
         opened: Moment,
         total_buffered: Arc<AtomicUsize>,
     ) -> Self {
-        let header = ChunkHeader { node: node.to_owned(), cause: cause.to_owned(), tags: vec![] };
+        let header = ChunkHeader { node: node.to_owned(), cause: cause.to_owned(), tags: Arc::default() };
         Self::with_inputs(stream, header, site, opened, total_buffered, &|_| None)
     }
 
@@ -176,7 +176,7 @@ impl Recording {
         };
         let readings = self.inputs.iter().map(|(path, input)| tag_header(input.target.lock().1, Series::readings(path.clone())));
         let setpoints = self.setpoints.iter().map(|(path, number)| tag_header(*number, Series::setpoints(path.clone())));
-        let tags: Vec<TagHeader> = readings.chain(setpoints).flatten().collect();
+        let tags: Arc<[TagHeader]> = readings.chain(setpoints).flatten().collect();
         if self.buffer.header.lock().tags != tags {
             self.buffer.header.lock().tags = tags;
             self.buffer.pending.lock().has_new_header = true;

@@ -17,7 +17,7 @@ impl Recorder {
         let in_memory: Vec<_> = self.head.read().segments().map(|(segment, chunks)| (segment.to_owned(), chunks.clone())).collect();
         for (segment, chunks) in &in_memory {
             let recent = chunks.values().filter(|chunk| day_of(chunk.span.to_ms) >= first_day);
-            recent.flat_map(|chunk| &chunk.table.header.tags).for_each(|tag| add(segment, &tag.tag));
+            recent.flat_map(|chunk| chunk.table.header.tags.iter()).for_each(|tag| add(segment, &tag.tag));
         }
         for store in [Tier::Samples, Tier::Hours].into_iter().filter_map(|tier| self.store(tier)) {
             let mut seen = BTreeSet::new();
