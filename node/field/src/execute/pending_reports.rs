@@ -1,6 +1,7 @@
 //! Delays the reports of a confirmed write until its first readback, so that they share a log entry with the outcome (ADR 0072).
 
 use futures::future::join;
+use labkeeper_drivers::capabilities;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{OnLeaseLoss, SiteSpec};
@@ -15,6 +16,10 @@ const DELAY_MAX: Duration = Duration::from_millis(20);
 /// recognizes those only for a setpoint that was reported as sent. A move with a `done` tag outlasts its first readback.
 pub(super) fn may_delay(site: &SiteSpec, tag: &TagPath) -> bool {
     let Some((device, spec)) = site.tag(tag) else { return false };
+    // The first readback of such a device can fail the command. A client that waits only for `written` would then always get that failure.
+    if capabilities(device).confirms_final_value {
+        return false;
+    }
     let has_interlock = site.interlocks.values().any(|interlock| interlock.tags.contains(tag));
     !has_interlock && device.on_lease_loss != OnLeaseLoss::Safe && spec.done.is_none() && site.stop_action(tag).is_none()
 }
@@ -66,7 +71,7 @@ impl Drop for PendingReports<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::{DeviceSpec, InterlockSpec, TagSpec};
+    use labkeeper_model::site::{DeviceSpec, DriverKind, InterlockSpec, TagSpec};
     use labkeeper_model::{CommandId, CommandState, Epoch, Name, Timestamp};
     use std::pin::pin;
     use tokio::time::sleep;
@@ -100,6 +105,8 @@ mod tests {
         let interlocks = [(name("door"), InterlockSpec { tags: vec![path("valve")], ..InterlockSpec::default() })].into();
         let mut site = SiteSpec { devices: [(name("plc"), device.clone())].into(), interlocks, ..SiteSpec::default() };
         assert_eq!(["plain", "valve", "axis"].map(|tag| may_delay(&site, &path(tag))), [true, false, false]);
+        site.devices.insert(name("plc"), DeviceSpec { driver: DriverKind::Secop, ..device.clone() });
+        assert!(!may_delay(&site, &path("plain")));
         site.devices.insert(name("plc"), DeviceSpec { on_lease_loss: OnLeaseLoss::Safe, ..device });
         assert!(!may_delay(&site, &path("plain")));
     }
