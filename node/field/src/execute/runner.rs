@@ -17,7 +17,7 @@ use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::OnLeaseLoss;
-use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
+use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value, WaitLevel};
 use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job::{Event, Next, SetpointJob, Timed, current_value};
 use std::pin::pin;
@@ -28,6 +28,8 @@ use tokio::time::{Instant, sleep};
 /// How often to check whether a device reports a value that was written through an intermediary, such as an MQTT broker. Such a device
 /// pushes its values, so a check sends no request.
 const CONFIRM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a planned stop waits for the commit of a write's report. It covers two commits on a slow disk, but not an election.
+const REPORT_WAIT_MAX: Duration = Duration::from_millis(100);
 /// How often a command that waits after an outage checks whether it may continue. It adds about 2% to a takeover.
 pub(super) const SUSPENSION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) const WAITS_AFTER_OUTAGE: &str =
@@ -66,7 +68,7 @@ impl Runner {
         let now = self.now_for(&mut job);
         let mut next = job.start(now);
         let mut pending = PendingReports::new(&self.segment.context.reports);
-        let mut delays_reports = false;
+        let (mut delays_reports, mut has_written) = (false, false);
         loop {
             for report in job.take_reports() {
                 self.log_report(&report);
@@ -90,13 +92,23 @@ impl Runner {
                     self.send(job.wanted().clone(), Some(self.current_record().deadline), |_, _| true).await.unwrap_or_else(unconfirmed)
                 }
             };
+            has_written |= matches!(event, Event::Written(_));
             // A confirmed write is followed at once by its first readback, or by the end of the job.
             delays_reports = matches!(event, Event::Written(_))
                 && self.segment.context.cluster.read(|machine| may_delay(machine.site(), &self.record.tag));
             let now = self.now_for(&mut job);
             next = job.handle(event, now);
         }
-        pending.flush().await;
+        if pending.flush().await && has_written && self.must_end() {
+            self.wait_for_write_report().await;
+        }
+    }
+
+    /// Delays a handover or an edit until the write is in the log. The next job would otherwise send it again if the readback lags (A18).
+    async fn wait_for_write_report(&self) {
+        let id = self.record.id;
+        let is_reported = |machine: &Machine| machine.command(&id).is_none_or(|record| WaitLevel::Written.is_reached_by(record.state()));
+        self.segment.context.cluster.wait_for_command(id, Instant::now() + REPORT_WAIT_MAX, is_reported).await;
     }
 
     /// Returns the site time, and moves the job's timers if that time has been corrected. One read of the state covers both, because a
