@@ -18,6 +18,7 @@ use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use labkeeper_model::time::max_transfer_time;
 use labkeeper_model::{ErrorCode, LeaseTerms, TagPath};
 use labkeeper_proto::v1;
+use labkeeper_raft::codec::CodecError;
 use labkeeper_raft::{Cluster, codec, run_blocking};
 use prost::Message as _;
 use rustix::time::{ClockId, clock_gettime};
@@ -228,7 +229,11 @@ fn redaction_warning() -> Problem {
 
 fn parse(site: Option<v1::Site>, encoded: Option<Vec<u8>>) -> Result<SiteSpec, ApiError> {
     if let Some(bytes) = encoded {
-        return codec::site::decode(&bytes).map_err(|error| ApiError::new(ErrorCode::SiteInvalid, error.to_string()));
+        return codec::site::decode(&bytes).map_err(|error| {
+            // gRPC prescribes INTERNAL for malformed protobuf.
+            let code = if matches!(error, CodecError::Protobuf(_)) { ErrorCode::Internal } else { ErrorCode::SiteInvalid };
+            ApiError::new(code, error.to_string())
+        });
     }
     let site = site.ok_or_else(|| ApiError::new(ErrorCode::BadRequest, "site: missing"))?;
     site.try_into().map_err(|error: labkeeper_proto::convert::ConvertError| ApiError::new(ErrorCode::SiteInvalid, error.to_string()))
@@ -237,6 +242,15 @@ fn parse(site: Option<v1::Site>, encoded: Option<Vec<u8>>) -> Result<SiteSpec, A
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn encoded_configuration_has_the_errors_of_a_decoded_one() {
+        let invalid = v1::Site { devices: [("a/b".to_owned(), v1::Device::default())].into(), ..Default::default() };
+        let error = parse(None, Some(invalid.encode_to_vec())).expect_err("an invalid name");
+        assert_eq!(Some(error), parse(Some(invalid), None).err());
+        let malformed = parse(None, Some(vec![0xff])).expect_err("a truncated field");
+        assert_eq!(tonic::Status::from(malformed).code(), tonic::Code::Internal);
+    }
 
     #[test]
     fn configuration_is_refused_only_if_it_would_outlast_the_shortest_lease() {
