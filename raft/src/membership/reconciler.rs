@@ -13,6 +13,7 @@ use crate::status::Role;
 use crate::types::{self, ReadKind};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use labkeeper_machine::{FeatureLevel, Machine};
 use labkeeper_model::{ErrorCode, NodeId};
 use openraft::ChangeMembers;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -82,8 +83,16 @@ impl Cluster {
         let _guard = self.shared.membership_lock.lock().await;
         let Some(view) = self.membership_view(member).map(|view| ready_checks.classify(view, voter_timeout)) else { return Ok(()) };
         let Some(change) = view.next_change() else { return Ok(()) };
-        let dead_voters: Vec<String> = self.read(|machine| view.dead.iter().map(|id| machine.node_name(*id)).collect());
-        tracing::info!(?change, ?dead_voters, "changing the Raft membership");
+        if let Some((old, new)) = view.replacement_in(&change) {
+            // The report comes first, because the next leader would finish the change without knowing its cause.
+            if self.read(Machine::feature_level) >= FeatureLevel::Four {
+                let Some(report) = self.read(|machine| machine.voter_replacement_report(view.leader, old, new)) else { return Ok(()) };
+                self.commit_command(report).await?;
+            }
+            let (old, new) = self.read(|machine| (machine.node_name(old), machine.node_name(new)));
+            tracing::warn!(%old, %new, "replacing a dead voter");
+        }
+        tracing::info!(?change, "changing the Raft membership");
         self.change_members(member, change.into_request()).await
     }
 

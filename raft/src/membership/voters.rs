@@ -89,6 +89,13 @@ impl MembershipView {
         self.without_excluded(voters).or_else(|| self.with_one_replaced(voters)).map(MembershipChange::SetVoters)
     }
 
+    /// Returns the dead voter that a change replaces, and the node that gets its vote. A node that was removed from the site does not count.
+    pub(super) fn replacement_in(&self, change: &MembershipChange) -> Option<(NodeId, NodeId)> {
+        let MembershipChange::SetVoters(voters) = change else { return None };
+        let old = self.voter_sets.last()?.difference(voters).find(|id| self.dead.contains(id) && self.site.contains(id))?;
+        Some((*old, *voters.intersection(&self.learners).next()?))
+    }
+
     /// Returns whether a majority of each voter set is ready.
     pub(super) fn has_quorum(&self) -> bool {
         self.voter_sets.iter().all(|voters| voters.intersection(&self.ready).count() * 2 > voters.len())

@@ -226,3 +226,11 @@ fn every_choice_is_reached_if_enough_of_its_nodes_are_healthy() {
         }
     }
 }
+
+#[test]
+fn only_the_exchange_of_a_dead_member_is_reported_as_a_replacement() {
+    let replacement = |view: MembershipView| view.replacement_in(&view.next_change().expect("a change"));
+    assert_eq!(replacement(site_of(4, &[3])), Some((NodeId(3), NodeId(4))));
+    assert_eq!(replacement(MembershipView { excluded: ids(&[3]), ..site_of(4, &[]) }), None);
+    assert_eq!(replacement(MembershipView { site: ids(&[1, 2, 4]), ..site_of(4, &[3]) }), None);
+}

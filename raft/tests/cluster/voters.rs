@@ -1,8 +1,8 @@
 //! The choice of voters and the replacement of a dead voter, with real sockets and disks.
 
 use crate::harness::{Node, TEST_TIMEOUT, propose, test_deadline, three_node_site_with, wait_for_leader};
-use labkeeper_machine::{Operation, RequestOrigin};
-use labkeeper_model::{ErrorCode, Name, NodeId};
+use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
+use labkeeper_model::{AlarmId, ErrorCode, LeaseTerms, Name, NodeId, SessionId};
 use labkeeper_raft::{Options, RaftStatus};
 use std::time::Duration;
 
@@ -13,6 +13,11 @@ async fn four_node_site() -> Vec<Node> {
     let learner = Node::start_with("lab-d", tempfile::tempdir().expect("a directory"), None, configure).await;
     learner.join(&nodes[0]).await;
     nodes.push(learner);
+    // A leader needs a session to report a replacement.
+    for node in &nodes {
+        let open = LogCommand::OpenSession { node: node.id(), after: SessionId(0), terms: LeaseTerms::default() };
+        nodes[0].cluster.propose(open, test_deadline()).await.expect("an outcome").reply.expect("a session");
+    }
     nodes
 }
 
@@ -33,7 +38,11 @@ async fn site_survives_a_second_failure_after_a_dead_voter_is_replaced() {
     let _first = nodes.remove(0).kill();
     wait_for_voters(&nodes).await;
     let _second = nodes.remove(0).kill();
-    propose(&nodes[wait_for_leader(&nodes).await].cluster, 1).await;
+    let leader = &nodes[wait_for_leader(&nodes).await].cluster;
+    propose(leader, 1).await;
+    let id = AlarmId::parse("system/voter-replaced/a").expect("an id");
+    let alarm = leader.read(|machine| machine.alarm(&id)).expect("an alarm");
+    assert!(alarm.condition.is_active() && alarm.text.ends_with("lab-d"), "{}", alarm.text);
 }
 
 #[tokio::test(flavor = "multi_thread")]

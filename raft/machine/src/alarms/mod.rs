@@ -28,6 +28,7 @@ mod rules;
 mod store;
 mod system;
 mod view;
+mod voter_replaced;
 
 pub use flood::{FLOODS_MAX, Flood, FloodArea, Floods};
 pub use health::{NODE_STALLED, NOT_CONTROLLED};

@@ -22,6 +22,7 @@
 //! | `system/link/NODE` | the node reports that it gets the samples of another node through a third one; from feature level 4 on |
 //! | `system/history-lag/NODE`, `system/history-copies/NODE` | the node reports a lagging or missing copy; from feature level 4 on |
 //! | `system/name-lookup/NODE`, `system/log-output/NODE` | the node reports that this service of its host hangs; from feature level 4 on |
+//! | `system/voter-replaced/NODE` | the leader's report is not acknowledged (see `voter_replaced`); from feature level 4 on |
 //!
 //! The alarms about interlocks, notifications, access, ramps, restores, outages and the logbook are raised by their own modules.
 //! So are those that a segment's owner reports (`owner` and `lease_loss`).
@@ -29,6 +30,7 @@
 use super::health::{NODE_STALLED, NOT_CONTROLLED};
 use super::lease_loss::LEASE_LOSS;
 use super::owner::OwnerAlarm;
+use super::voter_replaced::VOTER_REPLACED;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, check_len, truncate};
 use crate::{FeatureLevel, Machine, NoFailover};
@@ -97,7 +99,7 @@ pub(super) fn rules(id: &AlarmId, priority: Priority) -> Rules {
     let on_delay = if matches!(kind(id), NO_OWNER | NO_FAILOVER) { NO_OWNER_DELAY } else { Duration::ZERO };
     Rules {
         on_delay,
-        clears_on_ack: matches!(kind(id), OUTCOME_UNKNOWN | RESTORE_FAILED | RAMP_FAILED | LEASE_LOSS),
+        clears_on_ack: matches!(kind(id), OUTCOME_UNKNOWN | RESTORE_FAILED | RAMP_FAILED | LEASE_LOSS | VOTER_REPLACED),
         ..Rules::plain(priority)
     }
 }
@@ -314,6 +316,7 @@ impl Machine {
             let is_clock_jump = self.feature_level >= FeatureLevel::Three && parts(alarm) == Some((CLOCK_JUMP, "site"));
             if !is_clock_jump
                 && !self.is_health_alarm(alarm)
+                && self.replaced_voter(alarm).is_none()
                 && !self.is_publisher_alarm(&name, alarm)
                 && !parts(alarm).is_some_and(|(kind, subject)| may_report(kind) && subject == name)
             {
@@ -323,6 +326,8 @@ impl Machine {
         for (alarm, active, text) in reports {
             if self.is_health_alarm(&alarm) {
                 self.report_health(&alarm, active, text, effects);
+            } else if active && let Some(voter) = self.replaced_voter(&alarm) {
+                self.record_voter_replacement(&alarm, voter, text, effects);
             } else {
                 self.set_internal_alarm(&alarm, active, priority(&alarm), &text, effects);
             }

@@ -1,7 +1,7 @@
 //! Tests the behaviour that depends on the site's feature level: which nodes may join, which epochs are granted, and the 32-byte running
 //! hash of a replica's results.
 
-use labkeeper_machine::alarms::AlarmCommand;
+use labkeeper_machine::alarms::{AlarmCommand, AlarmOp};
 use labkeeper_machine::{
     Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Rejection, Reply, RequestOrigin, SetpointRequest,
 };
@@ -250,4 +250,22 @@ fn choice_of_voters_needs_level_4_and_follows_a_replaced_node() {
         lab.apply(Operation::RemoveNode { id }.into_command(RequestOrigin::new("ann", ""))).expect("a removal");
     }
     assert!(lab.0.excluded_from_voting().is_empty(), "some node must be able to vote");
+}
+
+#[test]
+fn voter_replacement_needs_level_4_and_is_audited_once_and_shown_until_it_is_acknowledged() {
+    let report_twice = |lab: &mut Lab| {
+        lab.apply(LogCommand::AdmitNode { node: node("b"), level: FeatureLevel::Four }).expect("an admission");
+        let report = lab.0.voter_replacement_report(NodeId(1), NodeId(lab.0.applied()), NodeId(1)).expect("a report");
+        [report.clone(), report].map(|report| lab.apply(report).is_ok())
+    };
+    assert_eq!(report_twice(&mut Lab::at_level(FeatureLevel::Three)), [false; 2]);
+    let mut lab = Lab::at_level(FeatureLevel::Four);
+    assert_eq!(report_twice(&mut lab), [true; 2]);
+    assert_eq!(lab.0.audit().filter(|entry| entry.target == "b" && entry.detail.ends_with("its vote goes to a")).count(), 1);
+    let id = AlarmId::system(&name("voter-replaced"), &name("b"));
+    let occurrence = lab.0.alarm(&id).filter(|alarm| alarm.condition.is_active()).expect("an active alarm").occurrence;
+    let acknowledge = Operation::Alarm(id.clone(), AlarmOp::Acknowledge { occurrence });
+    lab.apply(acknowledge.into_command(RequestOrigin::new("ann", ""))).expect("an acknowledgement");
+    assert!(lab.0.alarm(&id).is_none_or(|alarm| !alarm.condition.is_active()));
 }
