@@ -179,3 +179,31 @@ async fn node_removal_completes_if_the_leader_dies_during_the_request() -> anyho
     .await?;
     cluster.finish()
 }
+
+#[tokio::test]
+async fn cluster_voters_moves_the_votes_to_the_chosen_node_and_back() -> anyhow::Result<()> {
+    let cluster = Cluster::without_faults(3).await?;
+    let (endpoint, client) = (cluster.nodes[1].grpc.address().to_string(), &cluster.nodes[1].client);
+    cli::run(&endpoint, &["cluster", "voters", "set", "lab-a", "lab-b", "lab-x"]).await?.expect_error("no node lab-x")?;
+    cli::run(&endpoint, &["cluster", "voters", "set", "lab-b"]).await?.expect_error("--force")?;
+    cli::run(&endpoint, &["cluster", "voters", "set", "lab-b", "--force"]).await?.with_code(0)?;
+    // The leader first observes the chosen node for ten seconds.
+    wait::until("lab-b to lead as the only voter", 2 * wait::SOON, || async {
+        let status = client.status().await?;
+        ensure!(status.voters == ["lab-b"] && status.leader == "lab-b", "{} leads {:?}", status.leader, status.voters);
+        Ok(())
+    })
+    .await?;
+    let shown = cli::run(&endpoint, &["cluster", "voters", "--json"]).await?.with_code(0)?.json()?;
+    assert_eq!([&shown["voters"], &shown["allowed_voters"]], [&serde_json::json!(["lab-b"]); 2]);
+    let status = cli::run(&endpoint, &["cluster", "status"]).await?;
+    assert!(status.out.contains("allow three nodes with `labkeeper cluster voters set`"), "{}", status.out);
+    cli::run(&endpoint, &["cluster", "transfer", "lab-a"]).await?.expect_error("lab-a may not vote")?;
+    cli::run(&endpoint, &["cluster", "leave", "lab-b"]).await?.expect_error("no other node may vote")?;
+    let request = v1::SetSetpointRequest { wait: v1::WaitLevel::Verified.into(), ..setpoint("cryo/bank-cryo/gain", Kind::Number(1.0)) };
+    assert_eq!(cluster.set(0, request).await?.state(), v1::CommandState::Verified);
+
+    cli::run(&endpoint, &["cluster", "voters", "reset"]).await?.with_code(0)?;
+    wait_for_voters(client, &["lab-a", "lab-b", "lab-c"]).await?;
+    cluster.finish()
+}

@@ -65,6 +65,9 @@ fn fault_tolerance(status: &v1::GetClusterStatusResponse) -> Option<String> {
     let tolerance = match (status.voters.len(), status.may_lose) {
         (0, _) => return None,
         _ if status.leader.is_empty() => "too few respond for a quorum".to_owned(),
+        (1, _) if !status.allowed_voters.is_empty() => {
+            "the site stops if it fails; allow three nodes with `labkeeper cluster voters set`".to_owned()
+        }
         (1, _) => "the site stops if it fails; three nodes would tolerate one failure".to_owned(),
         (2, _) => "the site stops if either fails; add a third node".to_owned(),
         (_, 0) => "cannot tolerate another failure".to_owned(),
