@@ -89,7 +89,7 @@ impl MembershipView {
         self.without_excluded(voters).or_else(|| self.with_one_replaced(voters)).map(MembershipChange::SetVoters)
     }
 
-    /// Returns the dead voter that a change replaces, and the node that gets its vote. A node that was removed from the site does not count.
+    /// Returns the dead voter that a change replaces, and the node that gets its vote. A removed node does not count.
     pub(super) fn replacement_in(&self, change: &MembershipChange) -> Option<(NodeId, NodeId)> {
         let MembershipChange::SetVoters(voters) = change else { return None };
         let old = self.voter_sets.last()?.difference(voters).find(|id| self.dead.contains(id) && self.site.contains(id))?;
