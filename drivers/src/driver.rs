@@ -158,6 +158,12 @@ pub trait Driver: Send {
         pending()
     }
 
+    /// Returns whether updates wait in a queue that can be long. A priority write overtakes them. The driver must then report them as a
+    /// [`Pushed::Block`], whose times show that they are older than the write.
+    fn has_backlog(&self) -> bool {
+        false
+    }
+
     /// Takes a [`Pushed::Dropped`] for each tag whose updates were still waiting when their connection was lost.
     fn take_undelivered(&mut self) -> Vec<Pushed> {
         vec![]

@@ -173,9 +173,34 @@ impl<D: Driver> BusLoop<D> {
         }
     }
 
-    /// Processes the pushed updates that have already arrived.
+    /// Processes one batch of the updates that were queued during a request. Returns `false` if there is none.
+    pub(super) async fn serve_backlog_batch(&mut self) -> bool {
+        let has_backlog = self.driver.is_connected() && self.driver.has_backlog();
+        if has_backlog {
+            let pushed = self.driver.next_pushed().await;
+            self.serve_pushed(pushed).await;
+        }
+        has_backlog
+    }
+
+    /// Processes the queued updates. Any of them may trip an interlock, so priority writes are served between the batches.
+    pub(super) async fn serve_backlog(&mut self, generation: u64) {
+        for _ in 0..PUSH_BATCHES_MAX {
+            if !self.serve_backlog_batch().await {
+                return;
+            }
+            if self.shared.priority.has_write() && self.shared.queues.is_newest(generation) {
+                self.serve_priority_job().await;
+            }
+        }
+    }
+
+    /// Processes the pushed updates that have already arrived. A priority write does not wait for a backlog.
     pub(super) fn drain_pushed(&mut self) -> Result<(), DriverError> {
         for _ in 0..PUSH_BATCHES_MAX {
+            if self.driver.has_backlog() && self.shared.priority.is_writing() {
+                break;
+            }
             let Some(pushed) = self.driver.next_pushed().now_or_never() else { break };
             self.handle_pushed(pushed)?;
         }

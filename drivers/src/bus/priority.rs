@@ -5,6 +5,7 @@
 //! | the queue is full | refused | never: a caller has at most one job for each tag |
 //! | the device or the connection is in backoff | refused | attempted |
 //! | the device has not been read | refused | attempted |
+//! | pushed samples wait in a long queue | waits | a write overtakes them |
 //! | a step of an action or a slow write blocks the bus | waits | a write interrupts it |
 //! | any request blocks the bus while the lease ends | waits | the caller interrupts it ([`BusHandle::interrupt`]) |
 //! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
@@ -108,7 +109,11 @@ impl PriorityLane {
         !self.jobs.lock().is_empty()
     }
 
-    fn has_write(&self) -> bool {
+    pub(super) fn is_writing(&self) -> bool {
+        self.writing.try_lock().is_err()
+    }
+
+    pub(super) fn has_write(&self) -> bool {
         self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)))
     }
 
@@ -161,8 +166,7 @@ impl PriorityLane {
 
     /// Waits until the running write has exceeded its device's timeout and must give way. A priority write never has to.
     pub(super) async fn slow_write_overdue(&self, device_timeout: Duration) {
-        let is_priority_write = self.writing.try_lock().is_err();
-        if is_priority_write {
+        if self.is_writing() {
             std::future::pending::<()>().await;
         }
         futures::future::join(sleep(device_timeout), self.write_overdue()).await;

@@ -166,6 +166,10 @@ impl<D: Driver> BusLoop<D> {
                 () = timer.until(due) => self.perform(action).await,
                 pushed = self.driver.next_pushed(), if awaits_pushes => self.serve_pushed(pushed).await,
             }
+            // An interrupted driver is still busy, so it must get no further write.
+            if self.interruption.is_none() {
+                self.serve_backlog(generation).await;
+            }
             self.report_undelivered();
             // Pushed updates and polls without requests never wait, so yield explicitly to avoid blocking the thread.
             tokio::task::consume_budget().await;

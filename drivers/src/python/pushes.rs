@@ -29,6 +29,8 @@ pub(super) struct PushQueue {
     /// Each message, with the time at which it was sent.
     messages: VecDeque<(Push, Instant)>,
     samples: usize,
+    /// The number of messages at the front that a write has overtaken.
+    overtaken: usize,
     /// When the last message was sent, on the process's clock and on the node's.
     last_sent: Option<(f64, Instant)>,
 }
@@ -55,12 +57,18 @@ impl PushQueue {
     }
 
     fn latest_send_time(&self, sent_s: f64) -> Option<Instant> {
-        let (last_s, last_at) = self.last_sent?;
+        // A runtime before version 0.4 sends no time.
+        let (last_s, last_at) = self.last_sent.filter(|_| sent_s != 0.0)?;
         last_at.checked_add(Duration::try_from_secs_f64((sent_s - last_s) * (1.0 + DRIFT_MAX)).ok()?)
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.messages.is_empty()
+    }
+
+    /// Notes that a write overtakes the waiting samples. They are then reported with their times, so that they cannot verify it.
+    pub(super) fn mark_overtaken(&mut self) {
+        self.overtaken = self.messages.len();
     }
 
     /// Takes the oldest updates. Also returns their credit, which includes the samples of tags that are not configured.
@@ -74,8 +82,13 @@ impl PushQueue {
             for sample in push.samples {
                 let Some(tag) = position(tags, &sample.tag) else { continue };
                 let reading = wire::reading(sample.value.unwrap_or_default(), tags[tag].1.value_type);
-                updates.push(Pushed::Reading { device: 0, tag, reading });
+                updates.push(if self.overtaken > 0 {
+                    Pushed::Block(vec![(Change { device: 0, tag, reading }, sent_at)])
+                } else {
+                    Pushed::Reading { device: 0, tag, reading }
+                });
             }
+            self.overtaken = self.overtaken.saturating_sub(1);
             for block in &push.blocks {
                 updates.push(Pushed::Block(readings(block, (push.sent_s, sent_at), tags)));
             }
@@ -186,5 +199,15 @@ mod tests {
         let push = Push { dropped: 5, dropped_by_tag: [("b".to_owned(), 5)].into(), ..block(vec![100.0; 2], 2) };
         queue.add(push, Instant::now()).unwrap();
         assert_eq!(queue.discard(&tags()), [(0, 2), (1, 7)].map(report_dropped));
+    }
+
+    #[test]
+    fn only_samples_from_before_a_write_get_their_times() {
+        let push = || Push { samples: vec![pb::to_driver::Write { tag: "a".into(), value: None }], ..Push::default() };
+        let mut queue = PushQueue::default();
+        queue.add(push(), Instant::now()).unwrap();
+        queue.mark_overtaken();
+        queue.add(push(), Instant::now()).unwrap();
+        assert!(matches!(queue.take(&tags()).0[..], [Pushed::Block(_), Pushed::Reading { .. }]));
     }
 }

@@ -1,6 +1,6 @@
 //! Tests the keys `alive` and `max_age`, and the reports of missed changes, on a paused clock.
 
-use crate::rig::{Rig, advance, rig_of};
+use crate::rig::{Rig, advance, rig, rig_of};
 use crate::support::{device, name, tag};
 use labkeeper_drivers::driver::{Change, Pushed, Reading};
 use labkeeper_drivers::{BusOptions, ValueStatus};
@@ -76,4 +76,17 @@ async fn age_of_a_reading_from_a_block_counts_from_its_own_time() {
         advance(200).await;
         assert_eq!(rig.bus.last_reading("d", "life").unwrap().0.sample.quality, expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn safe_value_overtakes_queued_samples_and_loses_none() {
+    let rig = rig(&[("d", 1)], 1_000, 100, BusOptions::default());
+    rig.run();
+    advance(500).await;
+    rig.script.set_backlog(50);
+    rig.bus.write_priority(&name("d"), &name("a"), Value::U64(0), None, || Ok(())).await.unwrap();
+    advance(100).await;
+    let log = rig.script.since(500);
+    assert!(log.iter().take(2).any(|(_, operation)| operation.starts_with("write")), "{log:?}");
+    assert_eq!(rig.script.count("batch"), 50);
 }

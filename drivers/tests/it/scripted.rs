@@ -32,6 +32,7 @@ struct ScriptState {
     rejected_tag: Option<usize>,
     ignored_tags: Vec<usize>,
     pushed: Vec<Pushed>,
+    backlog: u64,
 }
 
 /// The state that a test shares with its drivers: their behaviour, and a log of their operations. Log times are in milliseconds since the
@@ -72,6 +73,11 @@ impl Script {
     /// Queues an update for the driver's next call of `next_pushed`.
     pub(crate) fn push(&self, update: Option<Pushed>) {
         self.inner.lock().unwrap().pushed.extend(update);
+    }
+
+    /// Queues so many batches of updates.
+    pub(crate) fn set_backlog(&self, batches: u64) {
+        self.inner.lock().unwrap().backlog = batches;
     }
 
     fn send_delay(&self) -> Duration {
@@ -176,7 +182,16 @@ impl Driver for ScriptedDriver {
         true
     }
 
+    fn has_backlog(&self) -> bool {
+        self.script.inner.lock().unwrap().backlog > 0
+    }
+
     async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
+        if self.has_backlog() {
+            self.script.inner.lock().unwrap().backlog -= 1;
+            self.script.record("batch");
+            return Ok(vec![]);
+        }
         let updates = std::mem::take(&mut self.script.inner.lock().unwrap().pushed);
         if updates.is_empty() { std::future::pending().await } else { Ok(updates) }
     }

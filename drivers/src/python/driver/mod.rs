@@ -418,6 +418,7 @@ impl Driver for PythonDriver {
             return Err(refused());
         }
         port.send(message, begin_by);
+        self.port.iter_mut().for_each(|port| port.pushed.mark_overtaken());
         let is_stop =
             tag.stop_value().as_ref() == Some(&request.value) && self.tags.iter().any(|(_, tag)| tag.stop.as_ref() == Some(&name));
         self.permissions.making_safe = (is_stop || tag.is_safe(&request.value)).then(|| name.clone());
@@ -479,6 +480,10 @@ impl Driver for PythonDriver {
             }
         };
         Err(self.on_port_lost(lost))
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.port.as_ref().is_some_and(|port| !port.pushed.is_empty())
     }
 
     fn take_undelivered(&mut self) -> Vec<Pushed> {
