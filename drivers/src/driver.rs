@@ -164,6 +164,13 @@ pub trait Driver: Send {
         false
     }
 
+    /// Gives up the updates that still wait, so that [`Self::take_undelivered`] reports them. Called just before the driver is dropped.
+    fn discard_updates(&mut self) {
+        if Self::RECEIVES_PUSHES {
+            self.close();
+        }
+    }
+
     /// Takes a [`Pushed::Dropped`] for each tag whose updates were still waiting when their connection was lost.
     fn take_undelivered(&mut self) -> Vec<Pushed> {
         vec![]

@@ -43,9 +43,8 @@ impl SampleSink for CurrentSink {
     }
 
     fn dropped(&self, device: &Name, tag: &Name, count: u64) {
-        if !self.retired.contains(device) {
-            self.sink.dropped(device, tag, count);
-        }
+        // The history of a retired device continues, so it needs the gap.
+        self.sink.dropped(device, tag, count);
     }
 
     fn array(&self, device: &Name, tag: &Name, array: Arc<Array>, time: Timestamp) {

@@ -158,7 +158,12 @@ impl<D: Driver + 'static> BusLoop<D> {
         match request {
             EndRequest::ShutDown(permit, _done) => {
                 while self.serve_priority_job().await {}
+                // A backlog must not delay the driver's cleanup.
+                if self.driver.is_connected() && !self.driver.has_backlog() {
+                    drop(self.drain_pushed());
+                }
                 self.driver.shut_down(&permit).await;
+                while self.serve_backlog_batch().await {}
             }
             EndRequest::Keep(sender) => {
                 if self.driver.is_connected() {

@@ -147,6 +147,15 @@ impl LastValues {
         self.sink.dropped(&device.name, &device.tags[tag].name, count);
     }
 
+    /// Counts a pushed change of a retired device as lost. It cannot be recorded, because its unit or its scale may be out of date.
+    fn count_if_retired(&self, device: usize, tag: usize, reading: &Reading) {
+        let (Reading::Value(value) | Reading::Timestamped(value, _)) = reading else { return };
+        let DeviceValues { name, tags, .. } = &self.devices[device];
+        if self.is_retired(device) && tags[tag].last.value.as_ref() != Some(value) {
+            self.sink.dropped(name, &tags[tag].name, 1);
+        }
+    }
+
     /// Reports the readings of one response, which arrived at `time`. The `alive` tag goes first, because it applies to the others.
     pub(super) fn report_readings(&mut self, device: usize, tags: &[usize], readings: Vec<Reading>, time: Timestamp) {
         let device = &mut self.devices[device];
@@ -166,6 +175,10 @@ impl LastValues {
     pub(super) fn report_changes(&mut self, changes: Vec<Change>) {
         let changed: Vec<_> = changes.iter().map(|change| (change.device, change.tag)).collect();
         for Change { device, tag, reading } in changes {
+            // The changes of a computed tag can be derived from its inputs.
+            if self.devices[device].tags[tag].recent_polls.is_some() {
+                self.count_if_retired(device, tag, &reading);
+            }
             let state = &mut self.devices[device].tags[tag];
             if state.recent_polls.as_mut().is_none_or(|polls| polls.admit(&reading)) {
                 let age = state.unchanged_for(&reading);
@@ -205,6 +218,7 @@ impl LastValues {
 
     /// Stores a pushed reading.
     pub(super) fn store_pushed(&mut self, device: usize, tag: usize, reading: Reading, at: Instant) {
+        self.count_if_retired(device, tag, &reading);
         let tag = &mut self.devices[device].tags[tag];
         (tag.pushed, tag.is_superseded) = (Some(Box::new((reading, at))), false);
         tag.is_outdated = false;

@@ -66,6 +66,14 @@ pub(super) struct BusLoop<D: Driver> {
     has_measured: bool,
 }
 
+// A run can end at any await, so this is the only place that sees every end.
+impl<D: Driver> Drop for BusLoop<D> {
+    fn drop(&mut self) {
+        self.driver.discard_updates();
+        self.report_undelivered();
+    }
+}
+
 fn jitter() -> f64 {
     rand::random()
 }

@@ -90,3 +90,19 @@ async fn safe_value_overtakes_queued_samples_and_loses_none() {
     assert!(log.iter().take(2).any(|(_, operation)| operation.starts_with("write")), "{log:?}");
     assert_eq!(rig.script.count("batch"), 50);
 }
+
+#[tokio::test(start_paused = true)]
+async fn queued_samples_are_delivered_at_a_shutdown_and_counted_at_an_abort() {
+    for is_planned in [true, false] {
+        let rig = rig(&[("d", 1)], 1_000, 100, BusOptions::default());
+        let task = rig.run();
+        advance(333).await;
+        rig.script.set_backlog(5);
+        if is_planned {
+            rig.bus.shut_down(Duration::from_secs(1)).await;
+        }
+        task.abort();
+        drop(task.await);
+        assert_eq!((rig.script.count("batch") == 5, rig.bus.missed_changes()[0].is_none()), (is_planned, is_planned));
+    }
+}

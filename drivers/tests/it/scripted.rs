@@ -89,7 +89,7 @@ impl Script {
     }
 
     pub(crate) fn driver(&self, spec: &BusSpec) -> ScriptedDriver {
-        ScriptedDriver { script: self.clone(), devices: spec.devices.values().cloned().collect(), connected: false }
+        ScriptedDriver { script: self.clone(), devices: spec.devices.values().cloned().collect(), connected: false, undelivered: vec![] }
     }
 
     pub(crate) fn set(&self, unit: u8, behavior: UnitBehavior) {
@@ -116,6 +116,7 @@ pub(crate) struct ScriptedDriver {
     script: Script,
     devices: Vec<DeviceSpec>,
     connected: bool,
+    undelivered: Vec<Pushed>,
 }
 
 impl ScriptedDriver {
@@ -180,6 +181,15 @@ impl Driver for ScriptedDriver {
 
     fn may_have_ignored_read(&self, _: usize) -> bool {
         true
+    }
+
+    fn discard_updates(&mut self) {
+        let count = self.script.inner.lock().unwrap().backlog;
+        self.undelivered.extend((count > 0).then_some(Pushed::Dropped { device: 0, tag: 0, count }));
+    }
+
+    fn take_undelivered(&mut self) -> Vec<Pushed> {
+        std::mem::take(&mut self.undelivered)
     }
 
     fn has_backlog(&self) -> bool {

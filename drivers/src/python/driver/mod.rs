@@ -216,6 +216,7 @@ impl PythonDriver {
         let kill_deadline =
             move || if needs_timer || (!link.has_address() && subscribes.load(Ordering::Relaxed)) { boot_ns_after(&*lease) } else { 0 };
         let port = socket.and_then(|socket| Port::open(socket, kill_deadline));
+        self.end_process();
         self.port = Some(port.map_err(|error| DriverError::unreachable(format!("cannot start the driver process: {error}")))?);
         let hello = pb::to_driver::Hello {
             protocol: PROTOCOL,
@@ -484,6 +485,10 @@ impl Driver for PythonDriver {
 
     fn has_backlog(&self) -> bool {
         self.port.as_ref().is_some_and(|port| !port.pushed.is_empty())
+    }
+
+    fn discard_updates(&mut self) {
+        self.end_process();
     }
 
     fn take_undelivered(&mut self) -> Vec<Pushed> {
