@@ -13,10 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 /// Maximum number of buffered samples across all segments, which take 15 MB. At 100,000 samples per second this covers 2.6 s, which is
 /// longer than a slow disk sync.
 const BUFFERED_MAX: usize = 262_144;
+/// How long samples stay in the buffer for the changes that a poll has overtaken. A server usually delays its changes by 100 ms.
+const MONITOR_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// Records one segment under one epoch. Recording ends when this is dropped.
 #[derive(Debug)]
@@ -50,6 +53,8 @@ pub(crate) struct StreamBuffer {
     pub(crate) header: Mutex<ChunkHeader>,
     pub(crate) setpoints: Mutex<SetpointBuffer>,
     pending: Mutex<PendingSamples>,
+    /// Whether a recorded tag has a monitor.
+    pub(crate) has_monitors: AtomicBool,
     /// The number of buffered samples across all buffers.
     total_buffered: Arc<AtomicUsize>,
 }
@@ -65,6 +70,8 @@ pub(crate) struct PendingSamples {
     pub(crate) dropped_tags: BTreeSet<u32>,
     /// The period and the number of the changes that each tag's driver has lost.
     pub(crate) driver_losses: BTreeMap<u32, (Range<Moment>, u64)>,
+    /// The samples after this time have stayed in the buffer.
+    pub(crate) held_after: Option<Moment>,
     /// The header has changed, so a new chunk must start.
     pub(crate) has_new_header: bool,
     /// The recording has ended.
@@ -103,7 +110,16 @@ impl Recording {
         let segment = stream.segment.clone();
         let pending = Mutex::new(PendingSamples { has_new_header: true, ..PendingSamples::default() });
         let (header, setpoints) = (Mutex::new(header), Mutex::default());
-        let buffer = Arc::new(StreamBuffer { stream, opened, inputs: OnceLock::new(), header, setpoints, pending, total_buffered });
+        let buffer = Arc::new(StreamBuffer {
+            stream,
+            opened,
+            inputs: OnceLock::new(),
+            header,
+            setpoints,
+            pending,
+            has_monitors: AtomicBool::new(false),
+            total_buffered,
+        });
         let mut numbers = 0..;
         let segment_tags = || site.tags().filter(|(path, ..)| path.segment() == segment);
         let input = |(number, (path, device, tag)): (u32, (TagPath, &DeviceSpec, &TagSpec))| {
@@ -167,6 +183,8 @@ impl Recording {
 
     /// Updates the list of recorded tags in the header. If it has changed, a new chunk starts.
     fn update_header(&self, site: &SiteSpec) {
+        let mut sources = self.inputs.keys().filter_map(|path| recorded_tag(site, path)?.source.variable());
+        self.buffer.has_monitors.store(sources.any(|source| source.monitor), Ordering::Relaxed);
         let tag_header = |number: u32, series: Series| {
             let (device, tag) = site.tag(&series.tag)?;
             let every = max_sample_interval(&tag.record?, device.poll_interval(tag)).as_millis();
@@ -225,7 +243,7 @@ impl TagInput {
     }
 
     /// Processes a change that the poll with the value `polled` has overtaken. It is recorded before that poll, unless the poll is already
-    /// written. It is then recorded now, and the tag's `current` sample is repeated after it.
+    /// written. It is then counted as lost, because it would show a step backwards. `current` is the tag's last sample.
     pub fn offer_overtaken(&self, change: &Value, polled: &Value, current: &Sample, now: Moment) {
         // With a deadband, the polled value stands for the steps towards it.
         if !self.filter.lock().as_ref().is_some_and(RecordingFilter::records_every_change) {
@@ -234,8 +252,7 @@ impl TagInput {
         let (buffer, number) = self.target.lock().clone();
         let [stored, later] = [change, polled].map(|value| StoredValue::new(Some(value), current.quality));
         if !buffer.insert_before(number, &later, stored) {
-            self.offer(&Sample { value: Some(change.clone()), ..current.clone() }, now);
-            self.offer(current, now);
+            self.report_dropped(1, now);
         }
     }
 
@@ -307,11 +324,20 @@ impl StreamBuffer {
             .for_each(|input| input.filter.lock().iter_mut().for_each(RecordingFilter::mark_lost));
     }
 
-    /// Removes and returns all buffered data.
-    pub(crate) fn drain(&self) -> PendingSamples {
+    /// Returns the time after which samples must stay buffered, because a monitor may still report earlier changes.
+    pub(crate) fn hold_after(&self, now: Moment) -> Option<Moment> {
+        self.has_monitors.load(Ordering::Relaxed).then(|| now.saturating_sub(MONITOR_DELAY_MAX))
+    }
+
+    /// Removes and returns the buffered data. The samples after `hold_after` stay, unless the recording has ended or the buffer is full.
+    pub(crate) fn drain(&self, hold_after: Option<Moment>) -> PendingSamples {
         let mut pending = self.pending.lock();
         let has_ended = pending.has_ended;
-        let taken = std::mem::replace(&mut *pending, PendingSamples { has_ended, ..PendingSamples::default() });
+        let mut taken = std::mem::replace(&mut *pending, PendingSamples { has_ended, ..PendingSamples::default() });
+        taken.held_after = hold_after.filter(|_| !has_ended && taken.dropped == 0);
+        if let Some(after) = taken.held_after {
+            pending.samples = taken.samples.extract_if(.., |(_, at, _)| *at > after).collect();
+        }
         self.total_buffered.fetch_sub(taken.samples.len(), Ordering::Relaxed);
         taken
     }
@@ -336,6 +362,7 @@ mod tests {
             header: Mutex::default(),
             setpoints: Mutex::default(),
             pending: Mutex::default(),
+            has_monitors: AtomicBool::new(false),
             total_buffered: count.clone(),
         };
         let count = Arc::new(AtomicUsize::new(0));
@@ -343,9 +370,9 @@ mod tests {
         let stored = || StoredValue::new(Some(&Value::F64(1.0)), Quality::Good);
         (0..BUFFERED_MAX).for_each(|_| one.push(0, Moment(0), stored()));
         other.push(0, Moment(0), stored());
-        assert_eq!((other.drain().dropped, one.drain().samples.len()), (1, BUFFERED_MAX));
+        assert_eq!((other.drain(None).dropped, one.drain(None).samples.len()), (1, BUFFERED_MAX));
         other.push(0, Moment(0), stored());
-        assert_eq!((other.drain().samples.len(), count.load(Ordering::Relaxed)), (1, 0));
+        assert_eq!((other.drain(None).samples.len(), count.load(Ordering::Relaxed)), (1, 0));
     }
 
     #[test]
@@ -365,7 +392,7 @@ mod tests {
         let offer = |value| {
             let sample = Sample { time: Timestamp(0), value: Some(Value::F64(value)), quality: Quality::Good };
             recording.input(&path).expect("a tag input").offer(&sample, Moment(0));
-            let taken = recording.buffer().drain();
+            let taken = recording.buffer().drain(None);
             (taken.samples.len(), taken.has_new_header, recording.buffer().header.lock().tags.len())
         };
         assert_eq!([offer(1.0), offer(2.0)], [(1, true, 1), (1, false, 1)]);
@@ -377,7 +404,7 @@ mod tests {
         let input = recording.input(&path).expect("a tag input");
         let next = recording.successor(&site(Some(Default::default())), Moment(1));
         input.offer(&Sample { time: Timestamp(0), value: Some(Value::F64(5.0)), quality: Quality::Good }, Moment(1));
-        let counts = [&recording, &next].map(|recording| recording.buffer().drain().samples.len());
+        let counts = [&recording, &next].map(|recording| recording.buffer().drain(None).samples.len());
         assert_eq!(counts, [0, 1], "a running bus feeds the successor");
     }
 }

@@ -113,6 +113,21 @@ mod tests {
             recording.input(&level().tag).unwrap().offer_overtaken(&Value::F64(change), &Value::F64(0.5), &current, at(second).0);
             node.round(second + 1);
         }
-        assert_eq!(values(&node), [0.2, 0.5, 0.3, 0.5]);
+        assert_eq!(values(&node), [0.2, 0.5]);
+        assert_eq!(overloads(&node, "cryo/bank/level").len(), 1);
+    }
+
+    #[test]
+    fn poll_just_before_a_round_waits_for_the_changes_of_a_monitor() {
+        let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
+        let recording = node.record(7, 0);
+        recording.buffer().has_monitors.store(true, std::sync::atomic::Ordering::Relaxed);
+        let current = Sample { time: at(1).1, value: Some(Value::F64(0.5)), quality: Quality::Good };
+        offer(&recording, 1, 0.5);
+        node.round(1);
+        recording.input(&level().tag).unwrap().offer_overtaken(&Value::F64(0.2), &Value::F64(0.5), &current, at(1).0);
+        node.round(2);
+        assert_eq!(values(&node), [0.2, 0.5]);
+        assert!(overloads(&node, "cryo/bank/level").is_empty());
     }
 }

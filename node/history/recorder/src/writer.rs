@@ -154,12 +154,15 @@ impl JournalWriter {
                 if step.is_some() && !self.streams.contains_key(&buffer.stream) { (self.clock, None) } else { (clock, step) };
             let until_ms = clock.time(at).as_millis();
             buffer.check_overdue(at);
-            let pending = buffer.drain();
+            let next = buffers.iter().find(|next| next.stream == buffer.stream && next.opened > buffer.opened);
+            let recorded_ms = self.streams.get(&buffer.stream).map_or(i64::MIN, |local| local.recorded_until_ms);
+            let pending = buffer.drain(buffer.hold_after(at).filter(|_| step.is_none() && next.is_none()));
+            // A chunk's setpoints are a millisecond after its start, and the record must cover them.
+            let earliest_ms = recorded_ms.max(clock.time(buffer.opened).as_millis()) + 1;
+            let until_ms = pending.held_after.map_or(until_ms, |after| clock.time(after).as_millis().max(earliest_ms));
             // A hung disk delays this round. A stream that has ended meanwhile must not cover the time of the takeover.
             let until_ms = if pending.has_ended { until_ms.min(due_ms) } else { until_ms };
             // The next recording of the stream already has the samples since it was opened.
-            let next = buffers.iter().find(|next| next.stream == buffer.stream && next.opened > buffer.opened);
-            let recorded_ms = self.streams.get(&buffer.stream).map_or(i64::MIN, |local| local.recorded_until_ms);
             let until_ms = next.map_or(until_ms, |next| until_ms.min(clock.time(next.opened).as_millis().max(recorded_ms)));
             // The buffer may hold samples that arrived after the round began. A record must not contain samples later than its own time.
             let until_ms = pending.samples.iter().map(|(_, at, _)| clock.time(*at).as_millis()).fold(until_ms, i64::max);
