@@ -32,7 +32,7 @@ pub struct FollowBatch {
     segment: String,
     /// The consumer's positions after this batch. A batch of imports may advance several streams.
     pub positions: Positions,
-    /// All samples of these streams up to this time are in this batch or an earlier one. UTC, milliseconds.
+    /// All samples of these streams up to this time are in this batch or an earlier one, except those of later blocks. UTC, milliseconds.
     pub until_ms: i64,
     /// Samples from this time on are superseded and are not sent.
     to_ms: i64,
@@ -43,7 +43,7 @@ pub struct FollowBatch {
 
 enum BatchSource {
     Records { table: Arc<TagTable>, bytes: Bytes },
-    File { name: FileName, file: Arc<HistoryFile>, selected: Vec<bool> },
+    File { name: FileName, file: Arc<HistoryFile>, selected: Vec<bool>, repeats_records: bool },
 }
 
 /// A timestamp in UTC milliseconds, and a value.
@@ -177,10 +177,10 @@ impl FollowBatch {
         base_segment(&self.segment) != self.segment
     }
 
-    /// Returns whether the batch is read from a file. A file yields whole chunks, so the consumer may already have part of the first one.
+    /// Returns whether the batch starts before the consumer's position, because a file yields whole chunks.
     #[must_use]
-    pub const fn is_from_file(&self) -> bool {
-        matches!(self.source, BatchSource::File { .. })
+    pub const fn repeats_records(&self) -> bool {
+        matches!(self.source, BatchSource::File { repeats_records: true, .. })
     }
 
     fn read(

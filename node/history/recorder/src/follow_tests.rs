@@ -61,7 +61,10 @@ fn consumer_receives_every_sample_once_from_memory_and_files() {
     assert_eq!(late_consumer, live_consumer);
     // A consumer that has part of an evicted chunk receives that whole chunk again, and nothing else.
     let mut partial_consumer = live_consumer.clone();
-    partial_consumer.insert(stream(7), 3);
+    for (position, repeats) in [(0, false), (3, true)] {
+        partial_consumer.insert(stream(7), position);
+        assert_eq!(node.recorder.next_batches(&partial_consumer).expect("readable")[0].repeats_records(), repeats);
+    }
     assert_eq!(follow(&node, &mut partial_consumer).0, (0..5).collect::<Vec<_>>());
 }
 

@@ -172,7 +172,7 @@ impl Recorder {
             positions,
             until_ms,
             to_ms,
-            source: BatchSource::File { name: name.clone(), file, selected },
+            source: BatchSource::File { name: name.clone(), file, selected, repeats_records: backlog.position(epoch) > first },
             corrections,
         }))
     }
