@@ -244,6 +244,12 @@ def test_export_leaves_complete_files_or_none(tmp_path):
     assert (tmp_path / "day.parquet").read_bytes() == b"halfhalf"
 
 
+def test_export_from_an_incomplete_copy_warns(tmp_path):
+    fake_site = FakeSite([pb.ExportHistoryResponse(file="day.parquet", data=b"half", warning="samples may be missing")], [])
+    with pytest.warns(UserWarning, match="may be missing"):
+        assert fake_site.run(_history.export(fake_site.session, TAG, "-1h", tmp_path))
+
+
 def test_watch_reports_a_disconnect_once_and_then_the_removed_tags():
     def snapshot(*tags):
         return [pb.WatchTagsResponse(readings=[{"tag": tag, "sample": {"value": {"integer": 4}, "quality": 1}} for tag in tags])]

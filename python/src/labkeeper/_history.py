@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import warnings
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -87,6 +88,8 @@ def export(
             size = 0
             while chunks := (yield from read_stream(_EXPORT, read_timeout)):
                 for chunk in chunks:
+                    if chunk.warning:
+                        warnings.warn(chunk.warning, stacklevel=1)
                     name = Path(chunk.file).name  # Prevents path traversal.
                     if not overwrite and (target / name).exists():
                         raise FileExistsError(f"{target / name} already exists: choose another folder, or pass overwrite=True")

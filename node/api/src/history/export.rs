@@ -43,6 +43,7 @@ impl History {
         }
         // The series in a file are sorted by their full name.
         query.series.sort_by_cached_key(Series::to_string);
+        let is_routed = !request.segment.is_empty();
         let permit = self.acquire_query_slot()?;
         if !request.passed_on
             && let Some(mut peer) = self.node_with_older_samples(&query).await
@@ -54,7 +55,7 @@ impl History {
         let history = self.clone();
         tokio::spawn(async move {
             for series in query.series.chunk_by(|a, b| a.tag.segment() == b.tag.segment()) {
-                if history.export_segment(series, query.from_ms, query.to_ms, &out).await.is_none() {
+                if history.export_segment(series, query.from_ms, query.to_ms, is_routed, &out).await.is_none() {
                     break;
                 }
             }
@@ -69,9 +70,14 @@ impl History {
         series: &[Series],
         from_ms: i64,
         to_ms: i64,
+        is_routed: bool,
         out: &mpsc::Sender<Result<v1::ExportHistoryResponse, ApiError>>,
     ) -> Option<()> {
         let segment = series.first()?.tag.segment().to_owned();
+        let is_partial = (is_routed || !self.keeps_all()) && !self.recorder.placement().local.complete.contains(&segment);
+        let mut warning = is_partial.then(|| {
+            format!("no complete copy of {segment} has responded, so samples may be missing; export again when its nodes have caught up")
+        });
         let context = self.segment_state(&segment);
         let queries: Vec<QueriedTag> = series.iter().map(|series| self.recorder_query(series.clone())).collect();
         // Skip the days before the first file, so that a request for years of history does not iterate over empty days.
@@ -105,11 +111,17 @@ impl History {
                 remaining.drain(..exported);
                 let name = FileName { segment: segment.clone(), day, number: file_number }.to_string();
                 for chunk in file.unwrap_or_default().chunks(CHUNK_BYTES) {
-                    let chunk = v1::ExportHistoryResponse { file: name.clone(), data: chunk.to_vec() };
+                    let chunk =
+                        v1::ExportHistoryResponse { file: name.clone(), data: chunk.to_vec(), warning: warning.take().unwrap_or_default() };
                     timeout(SEND_TIMEOUT, out.send(Ok(chunk))).await.ok()?.ok()?;
                 }
                 file_number += 1;
             }
+        }
+        // Without a file to carry the warning, the client would conclude that nothing was recorded.
+        if let Some(warning) = warning {
+            let _ = timeout(SEND_TIMEOUT, out.send(Err(ApiError::new(ErrorCode::NodeUnreachable, warning)))).await;
+            return None;
         }
         Some(())
     }

@@ -45,6 +45,9 @@ async fn witness_without_history_answers_from_the_copies_of_other_nodes() -> any
     .await?;
 
     let mut service = HistoryServiceClient::new(clients[2].channel());
+    let local = v1::ExportHistoryRequest { selectors: vec![TAG.to_owned()], from_unix_ms: from, passed_on: true, ..Default::default() };
+    let incomplete = service.export_history(local).await?.into_inner().message().await.expect_err("the witness has no copy");
+    ensure!(incomplete.message().contains("no complete copy"), "{incomplete}");
     let selectors = vec!["*/*/s01".to_owned()];
     let follow = v1::FollowHistoryRequest { selectors, everything: true, ..Default::default() };
     let mut stream = service.follow_history(follow).await?.into_inner();

@@ -79,6 +79,9 @@ pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
             files.push(complete.finish(&args.out, output)?);
         }
         let Some(chunk) = chunk else { break };
+        if !chunk.warning.is_empty() {
+            note(format!("warning: {}", chunk.warning));
+        }
         let file = match &mut current_file {
             Some(file) => file,
             None => current_file.insert(PartialFile::begin(&args.out, &chunk.file)?),
