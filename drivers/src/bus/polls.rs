@@ -186,7 +186,7 @@ impl<D: Driver> BusLoop<D> {
     /// Processes the queued updates. Any of them may trip an interlock, so priority writes are served between the batches.
     pub(super) async fn serve_backlog(&mut self, generation: u64) {
         for _ in 0..PUSH_BATCHES_MAX {
-            if !self.serve_backlog_batch().await {
+            if !self.shared.queues.is_newest(generation) || !self.serve_backlog_batch().await {
                 return;
             }
             if self.shared.priority.has_write() && self.shared.queues.is_newest(generation) {

@@ -145,6 +145,7 @@ impl<D: Driver> BusLoop<D> {
             }
             if !self.shared.priority.has_job() {
                 self.serve_event().await;
+                self.serve_backlog(generation).await;
             }
             progress();
             let at = now();
