@@ -2,13 +2,14 @@
 
 use crate::commit::{Proposals, commit_and_wait, with_request_id};
 use crate::error::ApiError;
-use labkeeper_machine::{NODES_MAX, Operation, RequestOrigin};
+use labkeeper_machine::{Machine, NODES_MAX, Operation, RequestOrigin};
 use labkeeper_model::{ErrorCode, Name};
 use labkeeper_proto::v1;
 use std::collections::BTreeSet;
 
 /// The smallest number of voters that tolerates a failure.
 const TOLERANT_VOTERS_MIN: usize = 3;
+const SINGLE_VOTER: &str = "the site would have one voter, and would stop if that node failed";
 
 /// Commits the choice. The leader then moves the votes.
 ///
@@ -27,10 +28,21 @@ fn check_choice(request: &v1::SetAllowedVotersRequest, site_size: usize) -> Resu
     let nodes: Result<BTreeSet<Name>, _> = request.nodes.iter().map(|name| Name::new(name)).collect();
     let nodes = nodes.map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("nodes: {error}")))?;
     if (1..TOLERANT_VOTERS_MIN).contains(&nodes.len()) && site_size >= TOLERANT_VOTERS_MIN && !request.force {
-        let message = "the site would have one voter, and would stop if that node failed; name at least three nodes, or use --force";
+        let message = format!("{SINGLE_VOTER}; name at least three nodes, or use --force");
         return Err(ApiError::new(ErrorCode::BadRequest, message));
     }
     Ok(nodes)
+}
+
+/// Refuses a removal after which the choice, and not the size of the site, would leave a single voter.
+pub(crate) fn check_removal(machine: &Machine, request: &v1::LeaveClusterRequest) -> Result<(), ApiError> {
+    let excluded = machine.excluded_from_voting();
+    let is_chosen = !excluded.is_empty() && machine.node_by_name(&request.node).is_some_and(|(id, _)| !excluded.contains(&id));
+    if is_chosen && machine.nodes().len() - excluded.len() == TOLERANT_VOTERS_MIN && !request.force {
+        let message = format!("{SINGLE_VOTER}; first choose another node with `labkeeper cluster voters set`, or use --force");
+        return Err(ApiError::new(ErrorCode::BadRequest, message));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

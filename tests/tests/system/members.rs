@@ -207,3 +207,14 @@ async fn cluster_voters_moves_the_votes_to_the_chosen_node_and_back() -> anyhow:
     wait_for_voters(client, &["lab-a", "lab-b", "lab-c"]).await?;
     cluster.finish()
 }
+
+#[tokio::test]
+async fn removing_one_of_three_chosen_voters_needs_force() -> anyhow::Result<()> {
+    let mut cluster = Cluster::without_faults(4).await?;
+    let endpoint = cluster.nodes[0].grpc.address().to_string();
+    cli::run(&endpoint, &["cluster", "voters", "set", "lab-a", "lab-b", "lab-c"]).await?.with_code(0)?;
+    cli::run(&endpoint, &["cluster", "leave", "lab-c"]).await?.expect_error("the site would have one voter")?;
+    cluster.nodes[2].stop().await?;
+    cli::run(&endpoint, &["cluster", "leave", "lab-c", "--force"]).await?.with_code(0)?;
+    cluster.finish()
+}

@@ -122,6 +122,7 @@ impl ClusterService for Services {
 
     async fn leave_cluster(&self, request: Request<v1::LeaveClusterRequest>) -> Result<Response<v1::LeaveClusterResponse>, Status> {
         authorize_via_log(&self.cluster, Permission::Admin, "LeaveCluster", &request.get_ref().node, "").await?;
+        self.cluster.read(|machine| crate::voters::check_removal(machine, request.get_ref()))?;
         self.membership.leave(&request.get_ref().node, &caller().name(&request.get_ref().actor)).await?;
         Ok(Response::new(v1::LeaveClusterResponse {}))
     }

@@ -37,7 +37,7 @@ pub(crate) enum ClusterCommand {
     /// Add the running, empty node at --endpoint to a site, first as a learner and then as a voter
     Join(JoinArgs),
     /// Remove a node permanently
-    Leave(NodeArgs),
+    Leave(LeaveArgs),
     /// Show the nodes, the leader and the owner of each segment
     Status(status::StatusArgs),
     /// Transfer leadership to a node
@@ -102,7 +102,19 @@ pub(crate) struct JoinArgs {
     client: ClientArgs,
 }
 
-/// Arguments of `leave` and `transfer`.
+/// Arguments of `leave`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LeaveArgs {
+    /// Name of the node
+    node: String,
+    /// Remove one of three chosen voters, although the site then has a single voter
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// Arguments of `transfer`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeArgs {
     /// Name of the node
@@ -201,8 +213,8 @@ async fn join(args: &ClientArgs, to: Option<&str>, replaces: &str, codes: &JoinC
     Ok(())
 }
 
-async fn leave(args: &NodeArgs) -> Result<(), CliError> {
-    let request = v1::LeaveClusterRequest { node: args.node.clone(), actor: args.client.actor() };
+async fn leave(args: &LeaveArgs) -> Result<(), CliError> {
+    let request = v1::LeaveClusterRequest { node: args.node.clone(), actor: args.client.actor(), force: args.force };
     long_timeout_client(&args.client)?
         .call(Retry::AtMostOnce, async |channel, _| ClusterServiceClient::new(channel).leave_cluster(request.clone()).await)
         .await?;

@@ -131,7 +131,8 @@ async fn check_not_running_elsewhere(to: &str, config: &NodeConfig) -> Result<()
 /// Removes the node from the site. If the site does not know the node, it has already been removed.
 async fn leave(to: &str, config: &NodeConfig) -> Result<(), CliError> {
     let channel = connect(to, RESPONSE_TIMEOUT).await?;
-    let request = v1::LeaveClusterRequest { node: config.name.to_string(), actor: whoami() };
+    // A chosen voter gets its vote back when it has rejoined.
+    let request = v1::LeaveClusterRequest { node: config.name.to_string(), actor: whoami(), force: true };
     match ClusterServiceClient::new(channel).leave_cluster(request).await {
         Ok(_) => Ok(()),
         Err(status) => {
