@@ -16,7 +16,7 @@ mod unconfigured;
 
 use crate::error::ApiError;
 use crate::history::follow::{FOLLOWERS_MAX, FollowPositions, to_wire};
-use crate::history::forward::relay_stream;
+use crate::history::forward::{relay_stream, send_or_abort};
 use crate::history::series_filter::SeriesFilter;
 use crate::tags::Tags;
 use futures::{StreamExt as _, stream};
@@ -39,7 +39,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Blocking threads that read history at the same time, sized for a small machine with two cores.
@@ -241,8 +240,7 @@ impl History {
             for message in messages {
                 // A client that does not read blocks no other query, and times out.
                 let message = v1::QueryHistoryResponse { tags: vec![message], ..Default::default() };
-                let sent = timeout(SEND_TIMEOUT, out.send(Ok(message))).await;
-                if !matches!(sent, Ok(Ok(()))) {
+                if !send_or_abort(&out, Ok(message)).await {
                     return;
                 }
             }

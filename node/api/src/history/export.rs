@@ -1,8 +1,8 @@
 //! Exports history as Parquet files: one per segment and day, or several if the day has a lot of data.
 
 use crate::error::ApiError;
-use crate::history::forward::relay_stream;
-use crate::history::{History, SEND_TIMEOUT};
+use crate::history::History;
+use crate::history::forward::{relay_stream, send_or_abort};
 use labkeeper_history::files::{DAY_MS, FileName, day_of};
 use labkeeper_history::series::Series;
 use labkeeper_model::ErrorCode;
@@ -11,7 +11,6 @@ use labkeeper_recorder::QueriedTag;
 use std::io;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 /// Bytes per message, below the 4 MB that gRPC clients accept.
 const CHUNK_BYTES: usize = 1024 * 1024;
@@ -113,14 +112,14 @@ impl History {
                 for chunk in file.unwrap_or_default().chunks(CHUNK_BYTES) {
                     let chunk =
                         v1::ExportHistoryResponse { file: name.clone(), data: chunk.to_vec(), warning: warning.take().unwrap_or_default() };
-                    timeout(SEND_TIMEOUT, out.send(Ok(chunk))).await.ok()?.ok()?;
+                    send_or_abort(out, Ok(chunk)).await.then_some(())?;
                 }
                 file_number += 1;
             }
         }
         // Without a file to carry the warning, the client would conclude that nothing was recorded.
         if let Some(warning) = warning {
-            let _ = timeout(SEND_TIMEOUT, out.send(Err(ApiError::new(ErrorCode::NodeUnreachable, warning)))).await;
+            send_or_abort(out, Err(ApiError::new(ErrorCode::NodeUnreachable, warning))).await;
             return None;
         }
         Some(())

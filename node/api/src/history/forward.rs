@@ -13,6 +13,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use labkeeper_history::files::{Tier, day_of};
 use labkeeper_history::placement::KeptHistory;
 use labkeeper_history::trend::HOUR_MS;
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
@@ -55,11 +56,42 @@ pub(super) fn relay<M: Send + 'static>(mut upstream: Responses<M>, permit: Owned
     tokio::spawn(async move {
         while let Some(message) = upstream.next().await {
             let is_error = message.is_err();
-            if !matches!(timeout(SEND_TIMEOUT, out.send(message)).await, Ok(Ok(()))) || is_error {
+            if !send_or_abort(&out, message).await || is_error {
                 break;
             }
         }
         drop(permit);
     });
     messages
+}
+
+/// Sends a response, and returns whether the stream continues. A client that has paused for too long gets an error when it reads again,
+/// because it would take a plain end for a complete result.
+pub(super) async fn send_or_abort<M: Send + 'static>(out: &mpsc::Sender<Result<M, ApiError>>, message: Result<M, ApiError>) -> bool {
+    if let Ok(sent) = timeout(SEND_TIMEOUT, out.send(message)).await {
+        return sent.is_ok();
+    }
+    let error = ApiError::new(ErrorCode::Overloaded, format!("the result is incomplete: the client did not read it for {SEND_TIMEOUT:?}"));
+    let out = out.clone();
+    // This task holds no query slot, and ends with the client's stream.
+    tokio::spawn(async move { out.send(Err(error)).await.is_ok() });
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+    use tokio::sync::Semaphore;
+
+    #[tokio::test(start_paused = true)]
+    async fn paused_client_frees_its_slot_and_gets_an_error() {
+        let slots = Arc::new(Semaphore::new(1));
+        let permit = slots.clone().try_acquire_owned().expect("a slot");
+        let mut messages = relay(futures::stream::iter([Ok(1_u8), Ok(2)]).boxed(), permit);
+        tokio::time::sleep(SEND_TIMEOUT * 2).await;
+        assert_eq!(slots.available_permits(), 1);
+        assert!(matches!(messages.recv().await, Some(Ok(1))));
+        assert!(matches!(messages.recv().await, Some(Err(_))));
+    }
 }
