@@ -18,6 +18,31 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 /// The response stream of an export.
 pub type ExportStream = mpsc::Receiver<Result<v1::ExportHistoryResponse, ApiError>>;
 
+/// What an export has found so far.
+#[derive(Default)]
+struct Summary {
+    last_file: String,
+    /// The segments of which another node may have more samples.
+    incomplete: Vec<String>,
+}
+
+impl Summary {
+    /// Returns the last message of an incomplete export. It continues the last file, because clients take every message for a file's chunk.
+    fn into_warning(self) -> Option<Result<v1::ExportHistoryResponse, ApiError>> {
+        if self.incomplete.is_empty() {
+            return None;
+        }
+        let segments = self.incomplete.join(", ");
+        let warning =
+            format!("no complete copy of {segments} was read, so samples may be missing; export again when all nodes have caught up");
+        // Without a file to carry the warning, the client would conclude that nothing was recorded.
+        if self.last_file.is_empty() {
+            return Some(Err(ApiError::new(ErrorCode::NodeUnreachable, warning)));
+        }
+        Some(Ok(v1::ExportHistoryResponse { file: self.last_file, data: vec![], warning }))
+    }
+}
+
 impl History {
     /// Starts an export. It stops when the receiver is dropped.
     ///
@@ -42,7 +67,6 @@ impl History {
         }
         // The series in a file are sorted by their full name.
         query.series.sort_by_cached_key(Series::to_string);
-        let is_routed = !request.segment.is_empty();
         let permit = self.acquire_query_slot()?;
         if !request.passed_on
             && let Some(mut peer) = self.node_with_older_samples(&query).await
@@ -53,10 +77,14 @@ impl History {
         let (out, receiver) = mpsc::channel(1);
         let history = self.clone();
         tokio::spawn(async move {
+            let mut summary = Summary::default();
             for series in query.series.chunk_by(|a, b| a.tag.segment() == b.tag.segment()) {
-                if history.export_segment(series, query.from_ms, query.to_ms, is_routed, &out).await.is_none() {
-                    break;
+                if history.export_segment(series, query.from_ms, query.to_ms, &mut summary, &out).await.is_none() {
+                    return;
                 }
+            }
+            if let Some(warning) = summary.into_warning() {
+                send_or_abort(&out, warning).await;
             }
             drop(permit);
         });
@@ -69,14 +97,11 @@ impl History {
         series: &[Series],
         from_ms: i64,
         to_ms: i64,
-        is_routed: bool,
+        summary: &mut Summary,
         out: &mpsc::Sender<Result<v1::ExportHistoryResponse, ApiError>>,
     ) -> Option<()> {
         let segment = series.first()?.tag.segment().to_owned();
-        let is_partial = (is_routed || !self.keeps_all()) && !self.recorder.placement().local.complete.contains(&segment);
-        let mut warning = is_partial.then(|| {
-            format!("no complete copy of {segment} has responded, so samples may be missing; export again when its nodes have caught up")
-        });
+        let mut is_partial = !self.recorder.placement().local.complete.contains(&segment);
         let context = self.segment_state(&segment);
         let queries: Vec<QueriedTag> = series.iter().map(|series| self.recorder_query(series.clone())).collect();
         // Skip the days before the first file, so that a request for years of history does not iterate over empty days.
@@ -99,7 +124,7 @@ impl History {
                     drop(thread_permit);
                     result
                 });
-                let (file, exported) = match result.await.map_err(io::Error::other).flatten() {
+                let (file, exported, lacks_records) = match result.await.map_err(io::Error::other).flatten() {
                     Ok(result) => result,
                     Err(error) => {
                         let code = if error.kind() == io::ErrorKind::FileTooLarge { ErrorCode::TooLarge } else { ErrorCode::Internal };
@@ -107,21 +132,18 @@ impl History {
                         return None;
                     }
                 };
+                is_partial |= lacks_records;
                 remaining.drain(..exported);
                 let name = FileName { segment: segment.clone(), day, number: file_number }.to_string();
                 for chunk in file.unwrap_or_default().chunks(CHUNK_BYTES) {
-                    let chunk =
-                        v1::ExportHistoryResponse { file: name.clone(), data: chunk.to_vec(), warning: warning.take().unwrap_or_default() };
+                    let chunk = v1::ExportHistoryResponse { file: name.clone(), data: chunk.to_vec(), warning: String::new() };
+                    summary.last_file.clone_from(&name);
                     send_or_abort(out, Ok(chunk)).await.then_some(())?;
                 }
                 file_number += 1;
             }
         }
-        // Without a file to carry the warning, the client would conclude that nothing was recorded.
-        if let Some(warning) = warning {
-            send_or_abort(out, Err(ApiError::new(ErrorCode::NodeUnreachable, warning))).await;
-            return None;
-        }
+        summary.incomplete.extend(is_partial.then_some(segment));
         Some(())
     }
 }

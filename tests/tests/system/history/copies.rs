@@ -64,3 +64,22 @@ async fn witness_without_history_answers_from_the_copies_of_other_nodes() -> any
     wait_for_agreement(&cluster, TAG, from, |history| history.samples.iter().any(|sample| sample.value == Some(1.0))).await?;
     cluster.finish()
 }
+
+#[tokio::test]
+async fn export_warns_at_a_full_node_that_could_not_catch_up() -> anyhow::Result<()> {
+    let from = now_ms()?;
+    let mut cluster = Setup::new(2, Lab::for_nodes(2)?).with_long_lease().start().await?;
+    set_values(&cluster.clients(), 1..3).await?;
+    wait_for_history(&cluster, from, 2.0).await?;
+    cluster.nodes[1].kill9()?;
+    cluster.nodes[0].stop().await?;
+    cluster.nodes[0].start().await?;
+    wait::until("the export to warn", wait::SOON, || async {
+        let export = v1::ExportHistoryRequest { selectors: vec![TAG.to_owned()], from_unix_ms: from, ..Default::default() };
+        let mut chunks = HistoryServiceClient::new(cluster.nodes[0].client.channel()).export_history(export).await?.into_inner();
+        while !chunks.message().await?.context("no warning")?.warning.contains("no complete copy of cryo") {}
+        Ok(())
+    })
+    .await?;
+    cluster.finish()
+}
