@@ -187,16 +187,26 @@ impl Planner<'_> {
         });
     }
 
-    /// Of the nodes that respond, the one with the lowest id reports missing copies.
     fn check_copies(&mut self, placement: &Placement, site: &SiteSpec, now: Moment) -> Option<String> {
         let required = self.members.copies() as usize;
-        let counts = site.segments.keys().map(|segment| (placement.sources(segment.as_str()).len(), segment));
+        let owner = |segment: &str| self.cluster.read(|machine| machine.ownership(segment).owner);
+        let segments = site.segments.keys().filter(|segment| reports_copies(placement, self.me, segment.as_str(), owner(segment.as_str())));
+        let counts = segments.map(|segment| (placement.sources(segment.as_str()).len(), segment));
         let fewest = counts.min().filter(|(count, _)| *count < required);
         self.short_since = fewest.map(|_| self.short_since.unwrap_or(now));
         let (count, segment) = fewest?;
-        let is_due = now.saturating_since(self.short_since?) >= SHORTAGE_MAX && placement.peers.keys().all(|id| *id > self.me);
-        is_due.then(|| format!("the history of {segment} has {count} of {required} copies: start or add a node, or lower `copies`"))
+        let is_due = now.saturating_since(self.short_since?) >= SHORTAGE_MAX;
+        is_due.then(|| {
+            format!("the history of {segment} has {count} of {required} copies: start, reconnect or add a node, or lower `copies`")
+        })
     }
+}
+
+/// Returns whether this node reports a segment's missing copies. Of the nodes that respond, the one with the lowest id does. So does a node
+/// whose copy is cut off from the owner, because the other nodes still count that copy.
+fn reports_copies(placement: &Placement, me: NodeId, segment: &str, owner: Option<NodeId>) -> bool {
+    let is_cut_off = owner.is_some_and(|owner| owner != me && !placement.peers.contains_key(&owner));
+    placement.peers.keys().all(|id| *id > me) || (is_cut_off && placement.local.keeps(segment))
 }
 
 #[cfg(test)]
@@ -211,6 +221,12 @@ mod tests {
         members.note(id, None, minute(9));
         assert_eq!([10, 11].map(|n| members.scope(id, minute(n))), [HistoryScope::All, HistoryScope::Nothing]);
         assert_eq!(members.copies(), 3);
+    }
+
+    #[test]
+    fn copy_that_is_cut_off_from_its_owner_reports_itself() {
+        let placement = Placement { peers: [(NodeId(1), KeptHistory::default())].into(), ..Placement::default() };
+        assert_eq!([1, 2, 3].map(|owner| reports_copies(&placement, NodeId(2), "cryo", Some(NodeId(owner)))), [false, false, true]);
     }
 
     #[test]
