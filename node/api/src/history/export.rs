@@ -101,7 +101,8 @@ impl History {
         out: &mpsc::Sender<Result<v1::ExportHistoryResponse, ApiError>>,
     ) -> Option<()> {
         let segment = series.first()?.tag.segment().to_owned();
-        let mut is_partial = !self.recorder.placement().local.complete.contains(&segment);
+        // A rehearsal has no other nodes, and compares its copy with none.
+        let mut is_partial = !self.tags.cluster.is_rehearsal() && !self.recorder.placement().local.complete.contains(&segment);
         let context = self.segment_state(&segment);
         let queries: Vec<QueriedTag> = series.iter().map(|series| self.recorder_query(series.clone())).collect();
         // Skip the days before the first file, so that a request for years of history does not iterate over empty days.
