@@ -35,7 +35,11 @@ struct Prepared<'a> {
 pub(crate) async fn serve(services: &Services, request: v1::SetAndMeasureRequest) -> Result<v1::SetAndMeasureResponse, ApiError> {
     let until = request::wait_until(request.wait_ms_max)?;
     check_setpoints(&request.setpoints)?;
-    if let Some(measure) = &request.measure {
+    // A retry must return its commands, even if an edit has removed a measured tag since.
+    let is_retry = services
+        .cluster
+        .read(|machine| request.setpoints.iter().any(|setpoint| request::id(&setpoint.id).is_ok_and(|id| machine.command(&id).is_some())));
+    if !is_retry && let Some(measure) = &request.measure {
         request::wait_until(measure.wait_ms_max)?;
         services.tags.select_for_measurement(measure)?;
     }
