@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Everything that a bus needs, except its driver.
 pub struct BusParts {
     spec: BusSpec,
-    sink: Arc<dyn SampleSink>,
+    pub(crate) sink: Arc<dyn SampleSink>,
     pub(crate) options: BusOptions,
     pub(crate) clock: Arc<dyn Clock>,
 }

@@ -25,7 +25,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
         }
     }
     if members(modules).any(|(module, _)| parameters.has(module, "pollinterval")) {
-        let warning = "it stays good if the node's own polling hangs; give max_age to the values that alarms or interlocks read";
+        let warning = "a hang of the node's own polling is detected only after regular updates; give max_age to the values that alarms or interlocks read";
         catalog.warnings.push(("*:value".to_owned(), warning.to_owned()));
     }
     Ok(catalog)

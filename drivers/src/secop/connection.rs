@@ -26,6 +26,8 @@ pub(super) struct Connection {
     pub parameters: Parameters,
     /// The parameters that the node has reported since the caller last took them.
     pub reported: BTreeSet<String>,
+    /// The modules whose `value` was updated after the handshake, since the caller last took them.
+    pub updated: BTreeSet<String>,
     /// When the last ping was sent or answered, and whether its answer is still missing.
     ping: (Instant, bool),
 }
@@ -34,9 +36,16 @@ impl Connection {
     /// Connects, checks the node's identity, and waits for the first value of every parameter.
     pub(super) async fn open(link: &Link, equipment_id: Option<&str>, wait: Duration) -> Result<Self, DriverError> {
         let (stream, wait) = (BufferedStream::new(link.open().await?), wait.max(HANDSHAKE_TIMEOUT));
-        let mut connection =
-            Self { stream, scanned: 0, parameters: Parameters::default(), reported: BTreeSet::new(), ping: (Instant::now(), false) };
+        let mut connection = Self {
+            stream,
+            scanned: 0,
+            parameters: Parameters::default(),
+            reported: BTreeSet::new(),
+            updated: BTreeSet::new(),
+            ping: (Instant::now(), false),
+        };
         timeout(wait, connection.handshake(equipment_id)).await.map_err(|_| no_response(wait))??;
+        connection.updated.clear();
         Ok(connection)
     }
 
@@ -85,6 +94,7 @@ impl Connection {
                 let message = Message::parse(&line).ok_or_else(|| DriverError::protocol("the device does not send text; check address"))?;
                 if self.parameters.store(&message) {
                     self.reported.insert(message.specifier.clone());
+                    self.updated.extend(message.specifier.strip_suffix(":value").map(str::to_owned));
                 } else if message.action == "pong" {
                     self.ping = (Instant::now(), false);
                 }
@@ -103,8 +113,9 @@ impl Connection {
         }
     }
 
-    /// Waits until a parameter is reported. Pings the node every `interval`, and fails if it does not answer within `wait`. Cancel safe.
-    pub(super) async fn wait_for_reports(&mut self, interval: Duration, wait: Duration) -> Result<(), DriverError> {
+    /// Waits until a parameter is reported, or returns `true` when a ping is answered. Pings the node every `interval`, and fails if it
+    /// does not answer within `wait`. Cancel safe.
+    pub(super) async fn wait_for_reports(&mut self, interval: Duration, wait: Duration) -> Result<bool, DriverError> {
         while self.reported.is_empty() {
             let (since, is_awaited) = self.ping;
             if !is_awaited && since.elapsed() >= interval {
@@ -113,12 +124,13 @@ impl Connection {
                 continue;
             }
             match timeout_at(since + if is_awaited { wait } else { interval }, self.next()).await {
+                Ok(Ok(message)) if message.action == "pong" => return Ok(true),
                 Ok(message) => drop(message?),
                 Err(_) if is_awaited => return Err(no_response(wait)),
                 Err(_) => {}
             }
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Sends a `change` or a `do` under its permit. Returns the data of the reply, or the class and the text of the node's error.

@@ -13,7 +13,8 @@ pub(crate) struct Secop;
 
 impl Descriptor for Secop {
     fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
-        parts.open(SecopDriver::new)
+        let sink = parts.sink.clone();
+        parts.open(move |spec, link| SecopDriver::new(spec, link, &*sink))
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {

@@ -2,7 +2,8 @@
 
 use super::connection::{Connection, HANDSHAKE_TIMEOUT};
 use super::parameters::{Parameters, REPLY_TIMEOUT_MAX};
-use crate::bus::{BusSpec, UnchangedDevices};
+use super::polling::{self, Polling};
+use crate::bus::{BusSpec, SampleSink, UnchangedDevices};
 use crate::driver::{
     Change, Delivery, Driver, DriverError, NotSentReason, Pushed, ReadRequest, Reading, Shortfall, TransientCause, WriteError, WriteRequest,
 };
@@ -10,11 +11,11 @@ use crate::link::Link;
 use crate::mqtt::parse_json;
 use crate::send_permit::SendPermit;
 use crate::variable::{BusTags, no_response};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// The longest interval between pings. A shorter poll interval applies instead, so that a dead node is noticed as fast as a polled one.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -42,11 +43,15 @@ pub(crate) struct SecopDriver {
     tags: BusTags,
     /// The positions of the tags whose reading depends on each parameter.
     readers: BTreeMap<String, Vec<usize>>,
+    /// The polling of each module. It outlives the connection, because a node sends its old values to each new one.
+    polling: BTreeMap<String, Polling>,
+    /// By position, the module of each readable tag without a `max_age`.
+    watched: BTreeMap<usize, String>,
     connection: Option<Connection>,
 }
 
 impl SecopDriver {
-    pub(crate) fn new(spec: &BusSpec, link: Link) -> Self {
+    pub(crate) fn new(spec: &BusSpec, link: Link, sink: &dyn SampleSink) -> Self {
         let (tags, mut readers) = (BusTags::of(spec), BTreeMap::<_, Vec<_>>::new());
         for (position, (_, source)) in tags.all.iter().enumerate().filter(|(_, (tag, _))| tag.access.is_readable()) {
             let status = source.name().strip_suffix(":value").map(|module| format!("{module}:status"));
@@ -54,7 +59,47 @@ impl SecopDriver {
         }
         let equipment_id = spec.devices.values().find_map(|device| device.server.equipment_id.clone());
         let ping_interval = spec.devices.values().map(|device| device.poll).fold(PING_INTERVAL_MAX, Duration::min);
-        Self { link, equipment_id, ping_interval, tags, readers, connection: None }
+        let (mut polling, mut watched) = (BTreeMap::<String, Polling>::new(), BTreeMap::new());
+        for (index, (device_name, device)) in spec.devices.iter().enumerate() {
+            for (position, (name, tag)) in tags.positions(index).zip(device.tags.iter()) {
+                if tag.access.is_readable()
+                    && tag.max_age.or(device.max_age).is_none()
+                    && let Some((module, _)) = tags.all[position].1.name().split_once(':')
+                {
+                    let state = polling.entry(module.to_owned()).or_insert_with(|| Polling::new(Instant::now()));
+                    state.has_stopped |= sink.was_stale(device_name, name, polling::STOPPED);
+                    watched.insert(position, module.to_owned());
+                }
+            }
+        }
+        Self { link, equipment_id, ping_interval, tags, readers, polling, watched, connection: None }
+    }
+
+    /// Returns the reading of a tag. A measured value is stale while the node does not poll its module.
+    fn reading(&self, parameters: &Parameters, position: usize) -> Option<Reading> {
+        let (tag, source) = &self.tags.all[position];
+        let reading = parameters.reading(tag)?;
+        let has_stopped = self.watched.get(&position).and_then(|module| self.polling.get(module)).is_some_and(|state| state.has_stopped);
+        Some(if has_stopped && parameters.is_measured(source.name()) { polling::stale(reading) } else { reading })
+    }
+
+    /// Waits for a report or the answer to a ping. Returns the positions of the tags whose readings may have changed. Cancel safe.
+    async fn next_positions(&mut self) -> Result<BTreeSet<usize>, DriverError> {
+        let connection = self.connection.as_mut().ok_or_else(DriverError::not_connected)?;
+        let is_answered = connection.wait_for_reports(self.ping_interval, self.tags.timeout_max()).await?;
+        let (reported, updated) = (std::mem::take(&mut connection.reported), std::mem::take(&mut connection.updated));
+        let mut positions: BTreeSet<usize> =
+            reported.iter().filter_map(|parameter| self.readers.get(parameter)).flatten().copied().collect();
+        let (parameters, now) = (&connection.parameters, Instant::now());
+        for (module, state) in &mut self.polling {
+            let has_resumed = updated.contains(module) && state.record_update(parameters, module, now);
+            // The answer to a ping shows that no older update is still on its way.
+            if has_resumed || (is_answered && state.check(parameters, module, now)) {
+                let of_module = self.watched.iter().filter(|(_, name)| *name == module).map(|(position, _)| *position);
+                positions.extend(of_module.filter(|position| parameters.is_measured(self.tags.all[*position].1.name())));
+            }
+        }
+        Ok(positions)
     }
 
     /// Sends a `change` or a `do`, and interprets the reply.
@@ -74,7 +119,7 @@ impl SecopDriver {
             for &position in self.readers.get(updated).into_iter().flatten() {
                 let (spec, _) = &self.tags.all[position];
                 if spec.array.is_none()
-                    && let Some(reading) = parameters.reading(spec)
+                    && let Some(reading) = self.reading(parameters, position)
                 {
                     report(self.tags.change(position, reading));
                 }
@@ -123,6 +168,7 @@ impl Driver for SecopDriver {
         let mut connection = Connection::open(&self.link, self.equipment_id.as_deref(), self.tags.timeout_max()).await?;
         // Constants and unknown parameters get their reading although the node reports nothing.
         connection.reported.extend(self.readers.keys().cloned());
+        self.polling.values_mut().for_each(|state| state.silent_since = Instant::now());
         self.connection = Some(connection);
         Ok(())
     }
@@ -182,18 +228,18 @@ impl Driver for SecopDriver {
     }
 
     async fn next_pushed(&mut self) -> Result<Vec<Pushed>, DriverError> {
-        let connection = self.connection.as_mut().ok_or_else(DriverError::not_connected)?;
-        connection.wait_for_reports(self.ping_interval, self.tags.timeout_max()).await?;
-        let positions = std::mem::take(&mut connection.reported).into_iter().filter_map(|parameter| self.readers.get(&parameter)).flatten();
-        let push = |position: &usize| {
-            let (device, tag) = self.tags.locate(*position);
-            Some(Pushed::Reading { device, tag, reading: connection.parameters.reading(&self.tags.all[*position].0)? })
+        let positions = self.next_positions().await?;
+        let connection = self.connection.as_ref().ok_or_else(DriverError::not_connected)?;
+        let push = |position: usize| {
+            let (device, tag) = self.tags.locate(position);
+            Some(Pushed::Reading { device, tag, reading: self.reading(&connection.parameters, position)? })
         };
-        Ok(positions.filter_map(push).collect())
+        Ok(positions.into_iter().filter_map(push).collect())
     }
 
     async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
         self.connection = old.connection.take();
+        self.polling.append(&mut old.polling);
         if let Some(connection) = &mut self.connection {
             // The connection knows all parameters, so the changed devices get their first readings from it.
             let is_changed = |position: &usize| !unchanged.values().any(|device| *device == self.tags.locate(*position).0);

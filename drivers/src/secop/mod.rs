@@ -5,7 +5,8 @@
 //!                          └── parameters.rs ── datainfo.rs  updates and module states -> readings               (pure)
 //! ```
 //!
-//! After `activate`, the node sends every value and then each change, so tags are pushed and not polled.
+//! After `activate`, the node sends every value and then each change, so tags are pushed and not polled. `polling.rs` detects that
+//! the node's own polling has stopped.
 
 mod browse;
 mod connection;
@@ -14,6 +15,7 @@ pub(crate) mod descriptor;
 mod driver;
 mod message;
 mod parameters;
+mod polling;
 
 pub(crate) use browse::browse;
 pub(crate) use driver::SecopDriver;

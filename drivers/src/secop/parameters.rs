@@ -62,6 +62,19 @@ impl Parameters {
         stated.unwrap_or(REPLY_TIMEOUT_DEFAULT).min(REPLY_TIMEOUT_MAX)
     }
 
+    /// Returns the interval at which the node polls a module, which is a parameter or a property.
+    pub(super) fn poll_interval(&self, module: &str) -> Option<Duration> {
+        let parameter = self.scalar(module, "pollinterval").and_then(|value| value.as_f64());
+        let seconds = parameter.or_else(|| self.description["modules"][module]["pollinterval"].as_f64())?;
+        // The limit keeps multiples of the interval from overflowing.
+        Duration::try_from_secs_f64(seconds.min(f64::from(u32::MAX))).ok()
+    }
+
+    /// Returns whether only the node changes a parameter.
+    pub(super) fn is_measured(&self, specifier: &str) -> bool {
+        self.accessible(specifier).is_some_and(|accessible| accessible["readonly"] != false && accessible["constant"].is_null())
+    }
+
     /// Returns the description of `module:accessible`.
     pub(super) fn accessible(&self, specifier: &str) -> Option<&Json> {
         let (module, name) = specifier.split_once(':')?;
@@ -148,7 +161,7 @@ impl Parameters {
         DataInfo(&self.description["modules"][module]["accessibles"][name]["datainfo"])
     }
 
-    fn scalar(&self, module: &str, name: &str) -> Option<Value> {
+    pub(super) fn scalar(&self, module: &str, name: &str) -> Option<Value> {
         self.info(module, name).decode(&self.reports.get(&format!("{module}:{name}"))?.as_ref().ok()?.0)
     }
 
