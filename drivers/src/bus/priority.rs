@@ -164,12 +164,21 @@ impl PriorityLane {
         }
     }
 
-    /// Waits until the running write has exceeded its device's timeout and must give way. A priority write never has to.
-    pub(super) async fn slow_write_overdue(&self, device_timeout: Duration) {
-        if self.is_writing() {
-            std::future::pending::<()>().await;
+    /// Waits until the running write has exceeded its device's timeout and must give way. A priority write has to only if it
+    /// `is_single_request`, because the device then has all of it.
+    pub(super) async fn slow_write_overdue(&self, device_timeout: Duration, is_single_request: bool) {
+        if !self.is_writing() {
+            futures::future::join(sleep(device_timeout), self.write_overdue()).await;
+            return;
         }
-        futures::future::join(sleep(device_timeout), self.write_overdue()).await;
+        sleep(device_timeout).await;
+        loop {
+            let added = self.added.notified();
+            if is_single_request && self.has_write() {
+                return;
+            }
+            added.await;
+        }
     }
 }
 

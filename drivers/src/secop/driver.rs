@@ -201,6 +201,11 @@ impl Driver for SecopDriver {
         self.write_and_report(request, permit, &drop::<Change>).await
     }
 
+    fn is_single_request(&self, request: &WriteRequest) -> bool {
+        let (_, source) = &self.tags.all[self.tags.position(request.device, request.tag)];
+        self.connection.as_ref().is_none_or(|connection| connection.parameters.go_command(source.name()).is_none())
+    }
+
     async fn write_and_report(
         &mut self,
         request: &WriteRequest,
@@ -210,8 +215,7 @@ impl Driver for SecopDriver {
         let (tag, source) = &self.tags.all[self.tags.position(request.device, request.tag)];
         let (parameters, specifier) = (&self.connection.as_ref().ok_or_else(not_connected)?.parameters, source.name().to_owned());
         let (action, line) = parameters.request(tag, &request.value)?;
-        // A module with the command `go` does not move before it gets that command.
-        let go = specifier.strip_suffix(":target").filter(|module| parameters.has(module, "go")).map(|module| format!("{module}:go"));
+        let go = parameters.go_command(&specifier);
         self.send(request.device, (action, &line), &specifier, permit, report).await?;
         let Some(go) = go else { return Ok(Delivery::Confirmed) };
         match self.send(request.device, ("do", &format!("do {go}\n")), &go, permit, report).await {

@@ -123,6 +123,11 @@ impl Parameters {
         self.description["modules"][module]["accessibles"].get(name).is_some()
     }
 
+    /// Returns the command that must follow a change. A module with the command `go` does not move before it gets that command.
+    pub(super) fn go_command(&self, specifier: &str) -> Option<String> {
+        specifier.strip_suffix(":target").filter(|module| self.has(module, "go")).map(|module| format!("{module}:go"))
+    }
+
     pub(super) fn is_drivable(&self, module: &str) -> bool {
         self.description["modules"][module]["interface_classes"].as_array().is_some_and(|classes| classes.contains(&"Drivable".into()))
     }
