@@ -62,6 +62,21 @@ def test_clients_of_a_killed_node_come_back_and_times_rise(site, kind, capfd):
     assert not any(warning in capfd.readouterr().err for warning in ("Identical process variable", "Duplicate"))
 
 
+def test_release_of_a_button_runs_nothing_after_a_failover(site) -> None:
+    def put(node, value: float) -> bool:
+        with RawCa(node.epics) as client:
+            client.send(19, 6, 1, client.channel(pv("step:SP")), 1, struct.pack(">d", value))
+            return client.receive(19)[3] == 1
+
+    assert put(site.owner("hall"), 0) and put(site.owner("hall"), 1)
+    site.owner("hall").kill()
+    site.lab.set(tag("level"), 9, wait="verified")
+    successor = site.owner("hall")
+    until(lambda: answering(pv("step:SP")) == [successor.epics], "the new owner answers")
+    assert (put(successor, 0), site.lab.measure(tag("step")).value) == (False, 1)
+    assert (put(successor, 0), site.lab.measure(tag("step")).value) == (True, 0)
+
+
 def test_pv_that_was_never_read_is_invalid_and_has_a_time(tmp_path):
     text = site_toml().replace("ramp = 1.0", 'ramp = 1.0 }\nunread = { register = "holding:60", type = "u16", poll = false')
     with running_site(tmp_path, text, epics=True) as site:

@@ -1,8 +1,9 @@
 //! Recognizes the release of a button, which writes 1 when it is pressed and 0 when it is released. Does no I/O.
 
 use labkeeper_epics::name::Role;
-use labkeeper_model::Value;
+use labkeeper_machine::Machine;
 use labkeeper_model::site::{TagSpec, ValueType};
+use labkeeper_model::{TagPath, Timestamp, Value};
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -18,11 +19,13 @@ pub(super) enum Meaning {
     Release,
     /// A 0 that runs nothing, although the client may expect that.
     Ignored,
+    /// A 0 that is a command, unless another node has received its press.
+    Unknown,
 }
 
-/// The time of each recent press, by its PV and its client.
+/// The time of the last put and whether it was a press, by its PV and its client.
 #[derive(Default)]
-pub(super) struct Buttons(HashMap<(String, String), Instant>);
+pub(super) struct Buttons(HashMap<(String, String), (Instant, bool)>);
 
 impl Buttons {
     /// Records a put, and returns its meaning.
@@ -30,25 +33,29 @@ impl Buttons {
         if role != Role::Stop && !tag.is_trigger() {
             return Meaning::Command;
         }
-        self.0.retain(|_, pressed_at| now.duration_since(*pressed_at) < PRESS_MAX);
-        let key = (pv.to_owned(), client.to_owned());
-        let was_pressed = self.0.remove(&key).is_some();
+        self.0.retain(|_, (put_at, _)| now.duration_since(*put_at) < PRESS_MAX);
         let number = if let Value::Bool(flag) = value { Some(f64::from(*flag)) } else { value.as_f64() };
-        if number == Some(1.0) {
-            self.0.insert(key, now);
-        }
+        let was_pressed = self.0.insert((pv.to_owned(), client.to_owned()), (now, number == Some(1.0))).map(|(_, is_press)| is_press);
         let is_flag = role == Role::Stop || tag.value_type == ValueType::Bool;
         match (number == Some(0.0), was_pressed, is_flag) {
-            (false, ..) | (true, false, false) => Meaning::Command,
-            (true, true, true) => Meaning::Release,
+            (false, ..) | (true, Some(false), false) => Meaning::Command,
+            (true, Some(true), true) => Meaning::Release,
+            (true, None, false) => Meaning::Unknown,
             _ => Meaning::Ignored,
         }
     }
 }
 
+/// Returns whether a client's last command for an action is a recent press. A put's `reason` identifies its client at every node.
+pub(super) fn is_press_committed(machine: &Machine, tag: &TagPath, reason: &str, now: Timestamp) -> bool {
+    let mut recent =
+        machine.recent_actions().take_while(|action| action.steps.first().is_some_and(|(_, at)| now.saturating_since(*at) < PRESS_MAX));
+    recent.find(|action| action.tag == *tag && action.reason == reason).is_some_and(|action| action.requested.as_f64() == Some(1.0))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::Meaning::{Command, Ignored, Release};
+    use super::Meaning::{Command, Ignored, Release, Unknown};
     use super::*;
     use labkeeper_model::site::{ActionSpec, Labels};
 
@@ -76,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_is_a_value_if_it_is_late_or_from_another_client() {
-        assert_eq!(meanings(ValueType::U16, false, [("a", 1, 0), ("b", 0, 1), ("a", 0, 60)]), [Command; 3]);
+    fn log_decides_about_a_zero_that_is_late_or_from_another_client() {
+        assert_eq!(meanings(ValueType::U16, false, [("a", 1, 0), ("b", 0, 1), ("a", 0, 60)]), [Command, Unknown, Unknown]);
     }
 }

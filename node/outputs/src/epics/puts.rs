@@ -7,7 +7,7 @@
 //!
 //! A lane outlives the connection, because `caput` disconnects right after its put. No connection ever waits for a lane.
 
-use super::buttons::Meaning;
+use super::buttons::{Meaning, is_press_committed};
 use super::hub::Hub;
 use super::view::{Outcome, describe};
 use labkeeper_api::auth::DelegatedCaller;
@@ -16,9 +16,11 @@ use labkeeper_api::request;
 use labkeeper_api::stop::Stop;
 use labkeeper_epics::name::{PvName, Role};
 use labkeeper_epics::{Put, Ticket};
+use labkeeper_host::clock;
 use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, Quality, Sample, TagPath, Value, WaitLevel};
 use labkeeper_proto::v1;
+use labkeeper_raft::ReadKind;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -30,6 +32,8 @@ use tokio::time::{Instant, timeout};
 const WAITING_MAX: usize = 64;
 /// How long to wait until this node has applied a committed put. A follower is at most one heartbeat behind.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a possible release waits for a leader. It covers several elections.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stop waits for the device to come to rest. It is below the 30 s after which pyepics gives up on a put.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -47,12 +51,16 @@ pub(super) struct QueuedPut {
     /// The number of stalls of this process when the put was read.
     pub stalls: u64,
     pub completions: Completions,
+    /// Whether it may be the release of a button that was pressed at another node.
+    pub may_be_release: bool,
 }
 
 /// The result of committing a put.
 enum Committed {
     Command(Box<v1::Command>),
     Stop(Box<Stop>),
+    /// It was the release of a button.
+    Nothing,
 }
 
 /// The waiting puts of each tag that has a put being committed.
@@ -60,15 +68,12 @@ enum Committed {
 pub(super) struct Lanes(Mutex<HashMap<TagPath, VecDeque<QueuedPut>>>);
 
 impl Lanes {
-    pub(super) fn submit(&self, hub: &Arc<Hub>, put: QueuedPut) {
+    pub(super) fn submit(&self, hub: &Arc<Hub>, mut put: QueuedPut) {
         match put.meaning(hub) {
             Meaning::Command => {}
-            // A client that waits would take a success for proof that the action has run.
-            Meaning::Ignored if put.put.waits => {
-                let message = "this 0 counts as the release of a button; put 1, or give the action needs_value";
-                return put.complete(Err(describe("ignored", ErrorCode::BadRequest, message)));
-            }
-            Meaning::Release | Meaning::Ignored => return put.complete(Ok(())),
+            Meaning::Unknown => put.may_be_release = true,
+            Meaning::Ignored => return put.ignore(),
+            Meaning::Release => return put.complete(Ok(())),
         }
         let is_action = hub.publications().site.tag(&put.name.tag).is_some_and(|(_, tag)| tag.action.is_some());
         let mut lanes = self.0.lock();
@@ -102,6 +107,7 @@ async fn run_lane(hub: Arc<Hub>, first: QueuedPut) {
         match put.caller.scope(put.commit(&hub)).await {
             Ok(Committed::Command(command)) => drop(tokio::spawn(put.finish(Arc::clone(&hub), *command))),
             Ok(Committed::Stop(stop)) => drop(tokio::spawn(put.finish_stop(Arc::clone(&hub), *stop))),
+            Ok(Committed::Nothing) => put.ignore(),
             Err(error) => put.fail(&hub, &error),
         }
         next = hub.lanes.next(&tag);
@@ -124,7 +130,24 @@ impl QueuedPut {
         let _ = self.completions.send((self.put.ticket, outcome));
     }
 
+    /// Completes a 0 that runs nothing. A client that waits would take a success for proof that the action has run.
+    fn ignore(&self) {
+        let message = "this 0 counts as the release of a button; put 1, or give the action needs_value";
+        self.complete(if self.put.waits { Err(describe("ignored", ErrorCode::BadRequest, message)) } else { Ok(()) });
+    }
+
+    /// Looks for the press in the log. After a failover, this node may not have applied it yet.
+    async fn follows_committed_press(&self, hub: &Hub) -> Result<bool, ApiError> {
+        let (cluster, now) = (&hub.services.cluster, clock::now());
+        let barrier = cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + CATCH_UP_TIMEOUT).await;
+        barrier.map_err(|_| ApiError::new(ErrorCode::NoLeader, "this node cannot reach a leader"))?;
+        Ok(cluster.read(|machine| is_press_committed(machine, &self.name.tag, &self.reason, now)))
+    }
+
     async fn commit(&self, hub: &Hub) -> Result<Committed, ApiError> {
+        if self.may_be_release && self.follows_committed_press(hub).await? {
+            return Ok(Committed::Nothing);
+        }
         if hub.stalls.count() != self.stalls {
             return Err(ApiError::new(ErrorCode::Expired, "the node stood still after it had received the put"));
         }
