@@ -76,6 +76,17 @@ impl CliError {
         Self { text: format!("{}; {hint}", self.text), ..self }
     }
 
+    /// Suggests `--text` if a text tag has refused a value that looks like a number or a boolean. The node's message is a stored text, so
+    /// its wording is stable.
+    #[must_use]
+    pub(super) fn with_text_hint(self) -> Self {
+        if self.has_code(ErrorCode::WrongType) && self.text.contains("the tag takes string") {
+            self.with_hint("add --text to send the value as you typed it")
+        } else {
+            self
+        }
+    }
+
     #[must_use]
     pub(super) fn exit_code(&self) -> ExitCode {
         ExitCode::from(self.exit)
@@ -148,6 +159,12 @@ impl From<v1::Error> for ErrorJson {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_text_tag_gets_the_hint_about_text() {
+        let has_hint = |message: &str| CliError::failed(ErrorCode::WrongType, message).with_text_hint().text.contains("--text");
+        assert_eq!(["the tag takes string(250), not an integer", "the tag takes f32, not a text"].map(has_hint), [true, false]);
+    }
 
     #[test]
     fn error_is_one_line_with_code_name_and_remedy() {
