@@ -66,10 +66,11 @@ impl Import {
             compares_existing: true,
             ..Default::default()
         };
-        for compared in self.history.prepare(v1::IngestHistoryRequest { actor: actor.clone(), ..request }).await? {
+        for mut compared in self.history.prepare(v1::IngestHistoryRequest { actor: actor.clone(), ..request }).await? {
             response.samples += compared.batch.samples.len() as u64;
             response.replaced += compared.overlap.replaced.len() as u64;
             response.skipped += compared.overlap.skipped.len() as u64;
+            response.skipped_by_tag.append(&mut compared.skipped_by_tag);
             if dry_run {
                 continue;
             }
@@ -105,7 +106,7 @@ impl History {
     ///
     /// # Errors
     /// Fails if the disk cannot be written.
-    async fn store(&self, ComparedBatch { batch, rollups, overlap }: ComparedBatch) -> Result<(), ApiError> {
+    async fn store(&self, ComparedBatch { batch, rollups, overlap, .. }: ComparedBatch) -> Result<(), ApiError> {
         // Restored history can consist of gaps alone.
         if batch.samples.is_empty() && (batch.coverage.is_none() || !overlap.skipped.is_empty()) {
             return Ok(());

@@ -7,7 +7,7 @@ use labkeeper_history::import::ImportBatch;
 use labkeeper_history::rows::Rollup;
 use labkeeper_history::series::Series;
 use labkeeper_recorder::{ImportComparison, Overlap};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::spawn_blocking;
 
 /// The most tags that one audit entry names. They fill a few lines.
@@ -18,6 +18,8 @@ pub(super) struct ComparedBatch {
     pub batch: ImportBatch,
     pub rollups: Vec<Rollup>,
     pub overlap: Overlap,
+    /// The number of samples that `keep_existing` has left out, by tag.
+    pub skipped_by_tag: BTreeMap<String, u64>,
 }
 
 impl ComparedBatch {
@@ -56,9 +58,13 @@ impl History {
             let (context, interval_ms) = (history.segment_state(&batch.segment), rollups.first().map_or(1, |rollup| rollup.interval_ms));
             let import = ImportComparison { tags: &tags, samples: &batch.samples, interval_ms, keep_existing, context, rows_max: ROWS_MAX };
             let overlap = history.recorder.compare_import(&import).map_err(|_| too_many_samples())?;
+            let mut counts = vec![0_u64; batch.tags.len()];
+            overlap.skipped.iter().for_each(|index| counts[batch.samples[*index].tag as usize] += 1);
+            let names = batch.tags.iter().map(|header| format!("{}/{}", batch.segment, header.tag));
+            let skipped_by_tag = names.zip(counts).filter(|(_, count)| *count > 0).collect();
             remove(&mut batch.samples, &overlap.skipped);
             remove(&mut rollups, &overlap.skipped);
-            Ok(ComparedBatch { batch, rollups, overlap })
+            Ok(ComparedBatch { batch, rollups, overlap, skipped_by_tag })
         };
         spawn_blocking(compare).await.map_err(internal_error)?
     }

@@ -190,10 +190,14 @@ pub(super) async fn ingest(
     let mut import = crate::history::ingest::Import::new(state.services.history.clone(), state.services.cluster.clone());
     for tags in batches(&tags) {
         let imported = import.import_message(v1::IngestHistoryRequest { tags, ..request.clone() }).await?;
+        for (tag, count) in &imported.skipped_by_tag {
+            *total.skipped_by_tag.entry(tag.clone()).or_default() += count;
+        }
         total = v1::IngestHistoryResponse {
             samples: total.samples + imported.samples,
             replaced: total.replaced + imported.replaced,
             skipped: total.skipped + imported.skipped,
+            skipped_by_tag: total.skipped_by_tag,
             ..imported
         };
     }

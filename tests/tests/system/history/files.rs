@@ -24,6 +24,8 @@ async fn import_reports_and_audits_replaced_measurements_or_keeps_them() -> anyh
     ] {
         let output = cli::run(&endpoints, &[&["history", "import", &path][..], options].concat()).await?.with_code(0)?;
         ensure!(output.err.contains(message), "{output:?}");
+        let count = output.out.split_whitespace().skip_while(|cell| *cell != TAG).nth(1);
+        ensure!(count == Some(if options.contains(&"--keep-existing") { "1" } else { "2" }), "{output:?}");
         wait_for_agreement(&cluster, TAG, begin, |history| {
             history.samples.iter().filter(|sample| sample.value == Some(77.0)).count() == imported
         })

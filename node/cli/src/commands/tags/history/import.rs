@@ -321,6 +321,7 @@ struct Sender<'a> {
     /// `None` if a node was too old to count them.
     replaced: Option<u64>,
     skipped: u64,
+    skipped_by_tag: BTreeMap<String, usize>,
     reported_at: Instant,
 }
 
@@ -329,7 +330,7 @@ impl<'a> Sender<'a> {
         let mut client = Client::with_endpoints(args.client.endpoint.clone(), args.client.timeout.max(BATCH_TIMEOUT))?;
         // Disable hedged requests, because both nodes would store the batch.
         client.hedge_delay = BATCH_TIMEOUT;
-        Ok(Self { args, client, sent: 0, replaced: Some(0), skipped: 0, reported_at: Instant::now() })
+        Ok(Self { args, client, sent: 0, replaced: Some(0), skipped: 0, skipped_by_tag: BTreeMap::new(), reported_at: Instant::now() })
     }
 
     fn report_overlap(&self) {
@@ -351,6 +352,9 @@ impl<'a> Sender<'a> {
         let response = send(&self.client, &request).await?;
         self.sent += response.samples + response.skipped;
         self.skipped += response.skipped;
+        for (tag, count) in &response.skipped_by_tag {
+            *self.skipped_by_tag.entry(tag.clone()).or_default() += *count as usize;
+        }
         self.replaced = self.replaced.filter(|_| response.compares_existing).map(|count| count + response.replaced);
         if self.reported_at.elapsed() > PROGRESS_INTERVAL {
             note(format!("{} of {} samples", self.sent, summary.tags.iter().map(|count| count.rows).sum::<usize>()));
@@ -389,12 +393,17 @@ async fn send(client: &Client, request: &v1::IngestHistoryRequest) -> Result<v1:
 
 fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), CliError> {
     let (kept, replaced, skipped) = (!sender.args.dry_run, sender.replaced, sender.skipped);
+    let imported = |count: &TagCount| count.rows.saturating_sub(sender.skipped_by_tag.get(&count.tag).copied().unwrap_or(0));
     if output.json {
-        let tag =
-            |count: &TagCount| TagJson { tag: count.tag.clone(), samples: count.rows, from: time(count.from_ms), to: time(count.to_ms) };
+        let tag = |count: &TagCount| TagJson {
+            tag: count.tag.clone(),
+            samples: imported(count),
+            from: time(count.from_ms),
+            to: time(count.to_ms),
+        };
         return output.json(&ImportJson { kept, replaced, skipped, tags: tags.iter().map(tag).collect() }, JsonLayout::Document);
     }
-    let line = |count: &TagCount| row([&count.tag, &count.rows.to_string(), &time(count.from_ms), &time(count.to_ms)]);
+    let line = |count: &TagCount| row([&count.tag, &imported(count).to_string(), &time(count.from_ms), &time(count.to_ms)]);
     output.table(&std::iter::once(row(["TAG", "SAMPLES", "FROM", "TO"])).chain(tags.iter().map(line)).collect::<Vec<_>>())?;
     if kept { Ok(()) } else { output.line("dry run: nothing was imported") }
 }
