@@ -2,10 +2,14 @@
 
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
+use labkeeper_history::gap::GapReason;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::Series;
 use labkeeper_history::trend::FINE_ROLLUP_MS;
 use std::sync::Arc;
+
+/// The most by which two tags' first samples differ if their recording starts together. It covers a takeover and a slow first poll.
+const START_SKEW_MS_MAX: i64 = 60_000;
 
 /// A series in a query, with its current configuration and its former names.
 #[derive(Clone, Debug)]
@@ -53,8 +57,8 @@ impl Recorder {
         self.query_many(&series, from_ms, to_ms, context, options, complete)?.into_iter().flatten().collect()
     }
 
-    /// A former name ends at the first measured sample of the next name. A reused name also ends at an imported one, because a restored
-    /// history consists of imports and must not mix two tags.
+    /// A former name ends at the first measured sample of the next name. A reused name also ends at an imported one, unless this site has
+    /// measured it before the rename. A restored history consists of imports, and must not mix two tags.
     fn prepend_former_names(
         &self,
         queried: &QueriedTag,
@@ -65,9 +69,14 @@ impl Recorder {
     ) -> Result<QueryResult, TooManyRows> {
         let (mut next_name, mut next_context) = (&queried.series, current_context);
         let (mut at_ms, mut next_start_ms) = (to_ms, result.first_sample_ms());
-        for PreviousName { series, factor, is_reused, context } in &queried.former_names {
-            if !is_reused && self.has_imports(next_name.tag.segment(), (from_ms, at_ms), options.interval_ms) {
-                next_start_ms = self.query_measured(next_name, (from_ms, at_ms), next_context, options)?.first_sample_ms();
+        for previous in &queried.former_names {
+            let PreviousName { series, factor, is_reused, context } = previous;
+            if self.has_imports(next_name.tag.segment(), (from_ms, at_ms), options.interval_ms) {
+                let measured = self.query_measured(next_name, (from_ms, at_ms), next_context, options)?;
+                let times_ms = [from_ms, next_start_ms.unwrap_or(at_ms), measured.first_sample_ms().unwrap_or(at_ms)];
+                if !is_reused || self.was_measured_before_rename(previous, &measured, times_ms, options)? {
+                    next_start_ms = measured.first_sample_ms();
+                }
             }
             at_ms = next_start_ms.unwrap_or(at_ms).min(at_ms);
             if at_ms <= from_ms {
@@ -86,5 +95,30 @@ impl Recorder {
             result = result.prepend_former(former, *factor, [from_ms, at_ms, to_ms], &queried.unit, &queried.kind);
         }
         Ok(result)
+    }
+
+    /// Returns whether a former name was measured while the next name did not exist. `next` holds the measurements of the next name. They
+    /// start at `measured_ms`, and its imports start at `imported_ms`.
+    fn was_measured_before_rename(
+        &self,
+        PreviousName { series, context, .. }: &PreviousName,
+        next: &QueryResult,
+        [from_ms, imported_ms, measured_ms]: [i64; 3],
+        options: QueryOptions,
+    ) -> Result<bool, TooManyRows> {
+        if measured_ms <= imported_ms.max(from_ms) {
+            return Ok(false);
+        }
+        let Some(first_ms) = self.query_measured(series, (from_ms, measured_ms), context, options)?.first_sample_ms() else {
+            return Ok(false);
+        };
+        let imported_ms = imported_ms.max(from_ms);
+        if first_ms <= imported_ms
+            || next.gaps.iter().any(|gap| gap.reason == GapReason::NotRecorded && first_ms < gap.to_ms && gap.from_ms < measured_ms)
+        {
+            return Ok(true);
+        }
+        // The next name's segment is newer, or has only started later. Restored samples of the former name could be those of the other tag.
+        Ok(first_ms + START_SKEW_MS_MAX < measured_ms && self.query(series, imported_ms, first_ms, context, options)?.runs.is_empty())
     }
 }

@@ -333,3 +333,36 @@ async fn last_of_concurrent_imports_wins_on_every_node() {
         }
     }
 }
+
+/// Returns the values of `renamed`, whose former name `level` belongs to another tag, after an import of 50 under the new name.
+fn values_after_import_under_new_name(node: &mut TestNode, second: u64) -> Vec<f64> {
+    let mut import = batch(1, second..second + 1, 50.0);
+    import.tags[0].tag = "bank/renamed".into();
+    let kind = import.tags[0].kind.clone();
+    let _reply = node.recorder.queue_import(import, at(100).1.as_millis());
+    node.round(100);
+    let context = QueryContext { now_ms: i64::MAX, ..QueryContext::default() };
+    let former = crate::PreviousName { series: level(), factor: None, is_reused: true, context: context.clone().into() };
+    let series = labkeeper_history::series::Series::parse("cryo/bank/renamed").expect("a tag");
+    let tags = [crate::QueriedTag { series, unit: "mm".into(), kind, former_names: vec![former] }];
+    let runs = node.recorder.query_with_former_names(&tags, (0, 20_000), &context, ALL, |_, result| result.runs);
+    runs.expect("within the row limit").into_iter().flatten().flat_map(|run| run.rows.value).collect()
+}
+
+#[test]
+fn import_under_a_new_name_hides_no_measurement_of_a_reused_name() {
+    for (second, expected) in [(5, vec![50.0, 10.0, 11.0, 12.0]), (11, vec![10.0, 50.0, 12.0])] {
+        let mut node = TestNode::start(&SimulatedDisk::default(), 10).expect("disk space");
+        let recording = node.record(7, 10);
+        record_seconds(&mut node, &recording, 10..13);
+        drop(recording);
+        assert_eq!(values_after_import_under_new_name(&mut node, second), expected);
+    }
+}
+
+#[test]
+fn restored_samples_of_a_reused_name_end_where_the_new_name_starts() {
+    let mut node = TestNode::start(&SimulatedDisk::default(), 0).expect("disk space");
+    assert!(import_seconds(&mut node, 50, 10..15, 1.0));
+    assert_eq!(values_after_import_under_new_name(&mut node, 11), [1.0, 50.0]);
+}
