@@ -12,7 +12,6 @@ use crate::services::Services;
 use crate::tags::Tags;
 use crate::wire;
 use compare::{Difference, Samples, differences, tags_to_read};
-use labkeeper_host::clock;
 use labkeeper_machine::outage::{Outage, OutageState, Work};
 use labkeeper_machine::restores::{Restore, RestoreState};
 use labkeeper_machine::{Machine, Operation, RequestOrigin};
@@ -30,10 +29,6 @@ const DIFFERENCES_MAX: usize = 50;
 /// # Errors
 /// Fails without a quorum. Work is suspended only when control returns, so the list would be incomplete.
 pub(crate) async fn list(tags: &Tags) -> Result<v1::ListSuspendedWorkResponse, ApiError> {
-    // Without this quick response, a client's last attempt would time out, and the node would seem unreachable.
-    if tags.cluster.read(|machine| machine.no_quorum_since(clock::now())).is_some() {
-        return Err(ApiError::new(ErrorCode::NoLeader, "waiting work can be listed only when the site has a quorum"));
-    }
     try_catch_up(&tags.cluster).await?;
     let mut items: Vec<(Work, Outage)> = tags.cluster.read(|machine| {
         let listed = machine.suspended_work().filter(|(work, _)| machine.suspended_parent(work).is_none());

@@ -116,3 +116,14 @@ fn endpoints_are_validated() {
     assert!(client(vec!["a:1".into(), "b:1".into()], TIMEOUT).single_endpoint().is_err());
     assert_eq!(client(vec!["a:1".into()], TIMEOUT).single_endpoint().ok(), Some("a:1"));
 }
+
+#[test]
+fn timeout_keeps_the_earlier_error_and_the_doubt() {
+    let earlier = Failure::new(FailureKind::Retryable, ErrorCode::NoLeader, "no quorum");
+    let failure = Failure::timed_out("a:1").after(Some(&earlier), true);
+    assert_eq!((failure.kind, failure.code()), (FailureKind::InDoubt, Some(ErrorCode::NoLeader)));
+    assert_eq!(Failure::timed_out("a:1").after(Some(&failure), true), failure);
+    let unreachable = Failure::unreachable("a:1", "no connection");
+    assert_eq!(unreachable.clone().after(Some(&earlier), true), earlier);
+    assert_eq!(unreachable.clone().after(Some(&earlier), false), unreachable, "the node has stopped");
+}

@@ -110,6 +110,25 @@ impl Failure {
         self.error.code.strip_prefix("LAB").and_then(|n| n.parse().ok()).and_then(ErrorCode::from_number)
     }
 
+    /// Keeps the node's `earlier` error if this attempt got no response. The last attempt has only the rest of the time, so its timeout
+    /// does not show that the node is unreachable. An outcome that is in doubt stays in doubt.
+    #[must_use]
+    pub(crate) fn after(self, earlier: Option<&Self>, is_time_up: bool) -> Self {
+        const IN_DOUBT: &str = "; a later attempt got no response, so its outcome is unknown";
+        let is_silent = |failure: &Self| failure.code() == Some(ErrorCode::NodeUnreachable);
+        let is_in_doubt = self.kind == FailureKind::InDoubt;
+        let Some(earlier) = earlier.filter(|earlier| !is_silent(earlier) && !earlier.is_persistent()) else { return self };
+        let has_no_response = is_silent(&self) && (is_in_doubt || is_time_up);
+        if !has_no_response {
+            return self;
+        }
+        let mut error = earlier.error.clone();
+        if is_in_doubt && earlier.kind != FailureKind::InDoubt {
+            error.message.push_str(IN_DOUBT);
+        }
+        Self { kind: self.kind.max(earlier.kind), error }
+    }
+
     /// Checks whether an immediate retry is pointless, because the node is unreachable or belongs to no cluster.
     #[must_use]
     pub(crate) fn is_persistent(&self) -> bool {

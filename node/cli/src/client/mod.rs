@@ -231,7 +231,10 @@ impl Client {
                         }
                         Err(failure) if failure.kind == FailureKind::Final => return Err(failure),
                         Err(failure) if failure.kind == FailureKind::InDoubt && retry == Retry::AtMostOnce => return Err(in_doubt(&failure)),
-                        Err(failure) => failures.insert(index, failure),
+                        Err(failure) => {
+                            let failure = failure.after(failures.get(&index), Instant::now() >= deadline);
+                            failures.insert(index, failure)
+                        }
                     };
                     let is_round_over = round.is_empty();
                     if is_round_over && in_flight.is_empty() && failures.values().all(Failure::is_persistent) {
