@@ -83,6 +83,17 @@ pub(crate) fn time_of_day(time: Timestamp) -> String {
     format!("{:02}:{:02}:{:02} UTC", seconds / 3_600, seconds / 60 % 60, seconds % 60)
 }
 
+/// Formats the UTC date and time, to the second. This is Howard Hinnant's `civil_from_days`, whose years start in March.
+pub(crate) fn date_and_time(time: Timestamp) -> String {
+    let days = time.as_millis().div_euclid(86_400_000) + 719_468;
+    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let year = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    let month = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * month + 2) / 5 + 1;
+    format!("{}-{:02}-{day:02} {}", era * 400 + year + month / 10, (month + 2) % 12 + 1, time_of_day(time))
+}
+
 /// Formats a duration in the largest unit that needs no fraction: `2s`, `250ms`, `10us`, `7ns`.
 pub(crate) fn duration(duration: Duration) -> String {
     let nanos = duration.as_nanos();
@@ -118,6 +129,14 @@ mod tests {
             assert_eq!(time_of_day(Timestamp::from_millis(millis)), text);
         }
         assert_eq!(time_of_day(Timestamp(i64::MAX)), "23:47:16 UTC");
+    }
+
+    #[test]
+    fn dates_follow_leap_years() {
+        let cases = [(-1, "1969-12-31 23:59:59 UTC"), (951_782_400, "2000-02-29 00:00:00 UTC"), (4_107_542_400, "2100-03-01 00:00:00 UTC")];
+        for (seconds, text) in cases {
+            assert_eq!(date_and_time(Timestamp::from_millis(seconds * 1_000)), text);
+        }
     }
 
     #[test]

@@ -19,8 +19,8 @@
 use super::system;
 use crate::reply::Effect;
 use crate::state::Session;
-use crate::text::{duration, time_of_day};
-use crate::{LogCommand, Machine};
+use crate::text::{date_and_time, duration, time_of_day};
+use crate::{FeatureLevel, LogCommand, Machine};
 use labkeeper_model::{AlarmId, Name, Timestamp};
 use std::time::Duration;
 
@@ -60,7 +60,9 @@ impl Machine {
     /// Raises and clears the alarm for an outage that has just ended.
     pub(crate) fn record_quorum_loss(&mut self, since: Timestamp, effects: &mut Vec<Effect>) {
         let Some(alarm) = Self::no_quorum_alarm() else { return };
-        let (from, to) = (time_of_day(since), time_of_day(self.time));
+        let day = |time: Timestamp| time.as_millis().div_euclid(86_400_000);
+        let needs_dates = self.feature_level() >= FeatureLevel::Four && day(since) != day(self.time);
+        let [from, to] = [since, self.time].map(|time| if needs_dates { date_and_time(time) } else { time_of_day(time) });
         let lasted = Duration::from_secs(self.time.saturating_since(since).as_secs());
         let text = format!("nothing could be committed for {}, from {from} to {to}", duration(lasted));
         self.set_internal_alarm(&alarm, true, system::priority(&alarm), &text, effects);
