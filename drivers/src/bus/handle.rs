@@ -414,6 +414,14 @@ impl BusHandle {
         self.shared.last_values.lock().missed_changes()
     }
 
+    /// Counts the moments at which a device may have restarted: its new connections, and its requests without a response.
+    #[must_use]
+    pub fn interruptions(&self, device: &Name) -> u64 {
+        let bus = self.serving(device.as_str());
+        let stats = bus.shared.stats.lock();
+        stats.connects.saturating_sub(1) + stats.devices.get(device).map_or(0, |device| device.errors.timeout + device.errors.unreachable)
+    }
+
     /// Returns a snapshot of the bus's statistics.
     #[must_use]
     pub fn stats(&self) -> BusStats {

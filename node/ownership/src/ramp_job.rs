@@ -131,6 +131,11 @@ impl RampJob {
         self.read(control, Duration::ZERO, now)
     }
 
+    /// Records why the ramp waits, for the message if its deadline passes.
+    pub fn set_last_error(&mut self, error: &str) {
+        error.clone_into(&mut self.last_error);
+    }
+
     /// Advances the ramp after a [`Next::Wait`], and returns the next step.
     #[must_use]
     pub fn tick(&mut self, control: RampControl, now: Timestamp, at: Moment) -> Next {

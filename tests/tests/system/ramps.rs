@@ -82,6 +82,33 @@ async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyho
     cluster.finish()
 }
 
+/// A user's pause keeps the steps away while the test changes the device.
+#[tokio::test]
+async fn ramp_takes_no_step_after_a_quick_restart_of_its_device() -> anyhow::Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
+    let request = v1::SetSetpointRequest { ramp_per_s: Some(0.01), ..setpoint(TAG, Kind::Number(30.0)) };
+    let id = cluster.set(0, request).await?.id;
+    wait_for_state(&cluster.clients(), &id, CommandState::Dispatched).await?;
+    cli::run(&endpoints, &["ramp", "hold", TAG]).await?.with_code(0)?;
+    wait_for_ramp(client, |ramp| ramp.at.is_some()).await?;
+    write_directly(&address(client).await?, 40.0).await?;
+    let connections = async || anyhow::Ok(cluster.plant.connections().await?.len());
+    let (before, connections_before) = (steps(&cluster).await?, connections().await?);
+    cluster.plant.fault("bank-cryo", "hang_up:20").await?;
+    wait::until("a new connection", wait::SOON, || async {
+        ensure!(connections().await? > connections_before);
+        Ok(())
+    })
+    .await?;
+    cluster.plant.clear_fault("bank-cryo").await?;
+
+    cli::run(&endpoints, &["ramp", "resume", TAG]).await?.with_code(0)?;
+    crate::backups::wait_for_transition(client, "system/outage/site", "RAISED").await?;
+    assert_eq!(steps(&cluster).await?, before);
+    cluster.finish()
+}
+
 /// The reassertion is ramped too: its mean slope over any interval stays within the configured rate.
 #[tokio::test]
 async fn value_changed_at_the_device_is_reasserted_at_the_ramp_rate() -> anyhow::Result<()> {

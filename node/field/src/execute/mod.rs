@@ -7,6 +7,7 @@ mod pending_reports;
 pub mod policy_ramp;
 pub mod ramp_runner;
 pub mod reporter;
+mod restart_check;
 pub mod runner;
 pub(crate) mod settling;
 
@@ -69,7 +70,10 @@ impl Execution {
             Self::Ramp(ramp_run) => runner.run_ramp(*ramp_run).await,
             Self::Action(action_run) => {
                 // An action waits before its intent is committed. After its deadline, the job ends it without sending it.
-                while runner.is_suspended() && runner.should_continue() && clock::now() < runner.current_record().deadline {
+                while runner.should_continue()
+                    && clock::now() < runner.current_record().deadline
+                    && (runner.check_restarts().await.is_err() || runner.is_suspended())
+                {
                     tokio::time::sleep(SUSPENSION_CHECK_INTERVAL).await;
                 }
                 runner.run_action(*action_run).await;

@@ -9,6 +9,7 @@ use crate::segment::Segment;
 use labkeeper_drivers::bus::BusHandle;
 use labkeeper_host::clock;
 use labkeeper_model::{LogIndex, Name, Revision, TagPath, Value};
+use labkeeper_ownership::job::current_value;
 use labkeeper_ownership::ramp::{Ramp, RampProfile, as_value};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,15 +67,34 @@ impl PolicyRamp {
     /// Returns the reason if the ramp ends early: a handover, a newer setpoint, or a failed or fenced write.
     pub async fn run(self) -> Result<(), String> {
         let Some(mut ramp) = self.ramp else { return self.write(self.target.clone()).await };
+        let mut interruptions = self.handle.interruptions(&self.device);
         while !ramp.is_at_target(ramp.written()) {
             sleep_unless_zero(ramp.time_to_next_step(clock::boot())).await;
             self.check_not_stopping()?;
-            if let Some(step) = ramp.step(clock::boot()) {
+            if let Some(restarted) = self.restart_if_interrupted(ramp.written(), &mut interruptions).await {
+                ramp = restarted;
+            } else if let Some(step) = ramp.step(clock::boot()) {
                 self.write(as_value(step, &self.target)).await?;
                 ramp.handle_written(step);
             }
         }
         Ok(())
+    }
+
+    /// Returns a ramp from the device's reading, if the device has lost the last step in an interruption. The read comes first, because
+    /// only a request reveals a closed connection. A second read then uses the new one.
+    async fn restart_if_interrupted(&self, written: f64, interruptions: &mut u64) -> Option<Ramp> {
+        drop(self.handle.read_back(&self.device, &self.name).await);
+        if *interruptions == self.handle.interruptions(&self.device) {
+            return None;
+        }
+        let sample = self.handle.read_back(&self.device, &self.name).await.0.ok()?;
+        let (reading, (device, spec)) = current_value(&sample).zip(self.segment.site.tag(&self.tag))?;
+        *interruptions = self.handle.interruptions(&self.device);
+        if reading.within(&as_value(written, &self.target), spec.verification(&self.name, reading)?.tolerance) {
+            return None;
+        }
+        Some(Ramp::new(reading.as_f64()?, self.target.as_f64()?, RampProfile::of(device, spec, None)?, clock::boot()))
     }
 
     /// Writes one value. Like a command, it waits while an interlock has no verdict, which ends within the interlock's `max_age`.

@@ -2,7 +2,7 @@
 //!
 //! Before each step, the runner reads from the replicated state whether a user has paused or stopped the ramp. The job makes all decisions.
 
-use super::runner::{Runner, SUSPENSION_CHECK_INTERVAL, sleep_unless_zero};
+use super::runner::{Runner, SUSPENSION_CHECK_INTERVAL, WAITS_AFTER_OUTAGE, sleep_unless_zero};
 use labkeeper_host::clock;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_machine::{LogCommand, Machine, OperateCommand, RampProgress, RampState};
@@ -44,8 +44,15 @@ impl Runner {
                     return self.run_setpoint(job, readback).await;
                 }
                 _ if !self.should_continue() => return,
+                // The ramp must not report a new start while its pause is being committed.
+                Next::Read(pause) if self.segment.restarts.has_pending_request() => {
+                    sleep_unless_zero(SUSPENSION_CHECK_INTERVAL).await;
+                    Next::Read(pause)
+                }
                 // A trip also ends a suspended ramp. Otherwise the ramp restarts from a new reading, because the device may have changed.
                 _ if self.is_suspended() => {
+                    self.forget_paused_position();
+                    ramp_job.set_last_error(WAITS_AFTER_OUTAGE);
                     sleep_unless_zero(SUSPENSION_CHECK_INTERVAL).await;
                     let now = self.now_for(&mut ramp_job);
                     match self.interlock_event(&target) {
@@ -60,15 +67,17 @@ impl Runner {
                 }
                 Next::Read(pause) => {
                     sleep_unless_zero(pause).await;
-                    let reading = self.read(position.as_ref()).await;
+                    let reading = self.read_position(position.as_ref()).await;
                     let now = self.now_for(&mut ramp_job);
                     ramp_job.handle(reading, self.ramp_control(), now, clock::boot())
                 }
                 Next::Write(step) => {
                     // The deadline applies only to the first step. A ramp that started in time may take as long as it needs.
                     let deadline = (!ramp_job.is_dispatched()).then_some(self.current_record().deadline);
+                    self.measure_lag();
                     let written =
-                        self.write_if(step, deadline, |machine, record| ramp_control_of(machine, record) == RampControl::Run).await;
+                        self.write_if(step.clone(), deadline, |machine, record| ramp_control_of(machine, record) == RampControl::Run).await;
+                    self.record_step(&step, &written);
                     let now = self.now_for(&mut ramp_job);
                     ramp_job.handle(written, self.ramp_control(), now, clock::boot())
                 }

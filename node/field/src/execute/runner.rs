@@ -8,8 +8,9 @@
 //! The bus applies the write guard. A command adds its deadline and [`Runner::write_condition`].
 
 use super::pending_reports::{PendingReports, may_delay};
+use super::restart_check::RampPosition;
 use crate::segment::Segment;
-use labkeeper_drivers::bus::BusHandle;
+use labkeeper_drivers::bus::{BusHandle, WriteReceipt};
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{Delivery, DriverError, NotSentReason, Shortfall, TransientCause, WriteError};
 use labkeeper_host::clock;
@@ -20,6 +21,7 @@ use labkeeper_model::site::OnLeaseLoss;
 use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value, WaitLevel};
 use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job::{Event, Next, SetpointJob, Timed, current_value};
+use parking_lot::Mutex;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +48,8 @@ pub struct Runner {
     /// Makes a planned stop of the device wait for this command.
     _job: tokio::sync::watch::Receiver<bool>,
     is_stop: bool,
+    /// `None` unless the command is a ramp that has read its device.
+    pub(super) position: Mutex<Option<RampPosition>>,
 }
 
 impl Runner {
@@ -56,7 +60,7 @@ impl Runner {
         let handle = segment.bus_of(&device)?.clone();
         let is_stop = segment.context.cluster.read(|machine| machine.is_stop(&record));
         let _job = segment.register_job(&device)?;
-        Some(Self { segment, record, handle, device, tag, _job, is_stop }).filter(|runner| !runner.must_end())
+        Some(Self { segment, record, handle, device, tag, _job, is_stop, position: Mutex::new(None) }).filter(|runner| !runner.must_end())
     }
 
     /// Runs a setpoint's job until it ends, or until this node may not execute the command any more.
@@ -184,7 +188,7 @@ impl Runner {
         &self,
         value: Value,
         deadline: Option<Timestamp>,
-        precondition: impl Fn(&Machine, &TagCommand) -> bool + Send + 'static,
+        precondition: impl Fn(&Machine, &TagCommand) -> bool + Copy + Send + 'static,
     ) -> Event {
         match self.send(value.clone(), deadline, precondition).await {
             Some(event) => event,
@@ -215,20 +219,20 @@ impl Runner {
         &self,
         value: Value,
         deadline: Option<Timestamp>,
-        precondition: impl Fn(&Machine, &TagCommand) -> bool + Send + 'static,
+        precondition: impl Fn(&Machine, &TagCommand) -> bool + Copy + Send + 'static,
     ) -> Option<Event> {
         if let Some(blocked) = self.interlock_event(&value) {
             return Some(blocked);
         }
-        let (handle, condition) = (self.handle.with_deadline(deadline), self.write_condition(value.clone(), precondition));
+        let handle = self.handle.with_deadline(deadline);
         let outcome = if self.is_stop {
+            let condition = self.write_condition(value.clone(), precondition);
             handle.write_priority(&self.device, &self.tag, value, None, condition).await
         } else {
-            let _turn = self.handle.turn(&self.device).await;
-            if !self.should_continue() {
-                return Some(Event::NotSent("this node has stopped executing the command".into()));
+            match self.write_checked(&handle, value, precondition).await {
+                Ok(outcome) => outcome,
+                Err(reason) => return Some(Event::NotSent(reason)),
             }
-            handle.write(&self.device, &self.tag, value, condition).await
         };
         Some(match outcome {
             Ok(written) if written.delivery == Delivery::Forwarded => return None,
@@ -236,6 +240,33 @@ impl Runner {
             Ok(written) => Event::Written(written.at),
             Err(error) => failure_event(error),
         })
+    }
+
+    /// Checks for restarted devices, and then writes. The bus may open a new connection for the write, which then needs another check. That
+    /// happens only once, because a device may close its connection after every request.
+    async fn write_checked(
+        &self,
+        handle: &BusHandle,
+        value: Value,
+        precondition: impl Fn(&Machine, &TagCommand) -> bool + Copy + Send + 'static,
+    ) -> Result<Result<WriteReceipt, WriteError>, String> {
+        let mut is_first = true;
+        loop {
+            let count = handle.interruptions(&self.device);
+            let is_guarded = Box::pin(self.check_restarts()).await? && is_first;
+            let _turn = handle.turn(&self.device).await;
+            if !self.should_continue() {
+                return Err("this node has stopped executing the command".into());
+            }
+            let (bus, device, condition) = (handle.clone(), self.device.clone(), self.write_condition(value.clone(), precondition));
+            let is_unchecked = move || is_guarded && bus.interruptions(&device) != count;
+            let must_repeat = is_unchecked.clone();
+            let guard = move || if is_unchecked() { Err(WAITS_AFTER_OUTAGE.to_owned()) } else { condition() };
+            match handle.write(&self.device, &self.tag, value.clone(), guard).await {
+                Err(WriteError::NotSent(reason)) if !matches!(reason, NotSentReason::Driver(_)) && must_repeat() => is_first = false,
+                outcome => return Ok(outcome),
+            }
+        }
     }
 
     /// Returns the outcome of a write of `value` if an interlock blocks it, or if the tag was forced to its safe value after the commit.

@@ -21,6 +21,7 @@ pub mod probes;
 pub mod quarantine;
 pub mod read_only;
 pub mod reconfigure;
+mod restarts;
 mod running;
 mod safe_outputs;
 pub(crate) mod setpoint_history;
@@ -78,6 +79,8 @@ pub struct Segment {
     pub owner_alarms: Arc<owner_alarms::OwnerAlarms>,
     /// Records the readings in the history.
     pub recording: Arc<Recording>,
+    /// Finds work whose device has restarted.
+    pub(crate) restarts: Arc<restarts::Restarts>,
     raw_readings: Arc<RawReadings>,
     buses: Buses,
     calculator: Arc<SegmentCalculator>,
@@ -124,6 +127,7 @@ impl Segment {
             interlocks: Arc::new(InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs)),
             owner_alarms: Arc::default(),
             overrides: Arc::default(),
+            restarts: Arc::default(),
             recording: Arc::new(context.start_recording(&name, epoch, describe_grant(&context, &name, epoch), &site)),
             alarm_feed: Arc::new(AlarmFeed::new(raw_readings.tags().into_iter())),
             calculator: SegmentCalculator::new(&context, &site, &name, &raw_readings),

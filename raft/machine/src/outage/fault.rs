@@ -1,6 +1,7 @@
 //! Decides which commands wait while a device has a communication fault. The device may have lost its setpoints. It may also be
 //! restarting, and would get a retry before the end of its fault is committed.
 
+use super::Work;
 use crate::{CommandKind, Machine, TagCommand};
 use labkeeper_model::{CommandState, Name, TagPath, Value};
 
@@ -32,6 +33,26 @@ impl Machine {
         !self.sets_safe_value(record) && sent.commands.keys().any(is_lost) && !self.is_cleanup(program, record)
     }
 
+    /// Returns whether a command of a `finally` block has waited for its device, which has now returned. A healthy device would have taken
+    /// it during the fault, and it would expire if it also waited for the check. A ramp waits again after its first step.
+    pub(super) fn is_delayed_cleanup(&self, record: &TagCommand) -> bool {
+        let Some(work @ Work::Program(program)) = self.suspended_sender(record) else { return false };
+        let Some((fault, (_, committed))) = self.comm_fault_of(&record.tag).zip(record.steps.first()) else { return false };
+        let has_returned = fault.occurrence > 0 && !fault.condition.is_active() && fault.since.max(fault.last_report_at) >= *committed;
+        let is_recent = self.time.saturating_since(*committed) <= self.site.resume_within
+            && self.suspension(work).is_some_and(|outage| !outage.follows_restart);
+        let is_ramping = record.state() != CommandState::Committed && self.active_ramp(&record.tag).is_some();
+        has_returned && is_recent && !is_ramping && self.is_in_finally_block(program, record)
+    }
+
+    /// Returns the tags of a device whose values work needs. A faulty device has none, because the end of its fault starts a check.
+    #[must_use]
+    pub fn tags_needed_on(&self, work: &Work, device: &Name) -> Vec<TagPath> {
+        let written = self.commands_of(work).into_keys().filter(|tag| self.must_keep_setpoint(tag));
+        let tags = written.chain(self.equal_rows_of(work).iter().map(|row| row.tag.clone()));
+        tags.filter(|tag| tag.device() == device.as_str() && !self.has_comm_fault(tag)).collect()
+    }
+
     pub(super) fn sets_safe_value(&self, record: &TagCommand) -> bool {
         self.site.tag(&record.tag).zip(record.accepted.as_ref()).is_some_and(|((_, spec), value)| spec.is_safe(value))
     }
@@ -51,9 +72,10 @@ impl Machine {
         let running = self.running_tag(program).and_then(|tag| self.setpoints.get(&tag));
         let stop =
             running.filter(|setpoint| setpoint.value == Value::Bool(false)).and_then(|setpoint| self.commands.get(&setpoint.command_id));
-        if stop.is_some_and(|stop| stop.log_index < record.log_index) {
-            return true;
-        }
+        stop.is_some_and(|stop| stop.log_index < record.log_index) || self.is_in_finally_block(program, record)
+    }
+
+    fn is_in_finally_block(&self, program: &Name, record: &TagCommand) -> bool {
         let Some((run, (_, committed))) = self.runs.get(program).zip(record.steps.first()) else { return false };
         let commands = run.steps.iter().rev().filter(|step| step.kind == "once");
         commands.take_while(|step| step.replay.contains(CLEANUP_KEY)).any(|step| step.started <= *committed)

@@ -77,7 +77,8 @@ pub struct OutageCheck {
 }
 
 impl OutageCheck {
-    /// The `index` with which an owner asks for a check, because a device has restarted. No outage has this index.
+    /// The `index` with which an owner asks for a check, because a device has restarted. With a `problem`, the work is paused at once. No
+    /// outage has this index.
     pub const REQUEST: LogIndex = 0;
 }
 
@@ -104,7 +105,7 @@ impl Machine {
     #[must_use]
     pub fn is_suspended(&self, record: &TagCommand) -> bool {
         let is_ramp_suspended = !self.outages.work.is_empty() && self.suspension(&Work::Ramp(record.tag.clone())).is_some();
-        if !is_ramp_suspended && !self.is_sender_waiting(record) {
+        if (!is_ramp_suspended && !self.is_sender_waiting(record)) || self.is_delayed_cleanup(record) {
             return false;
         }
         if record.kind == CommandKind::Action {
@@ -119,7 +120,7 @@ impl Machine {
     /// Returns whether a command's work must wait. The owner also checks this when it retries an action that it has not sent yet.
     #[must_use]
     pub fn is_sender_waiting(&self, record: &TagCommand) -> bool {
-        self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record)
+        (self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record)) && !self.is_delayed_cleanup(record)
     }
 
     /// Suspends the work that uses the segment of the newest takeover.
@@ -190,7 +191,10 @@ impl Machine {
         let OutageCheck { work, index, problem } = check;
         if index == OutageCheck::REQUEST {
             if self.work_using(|_| true).contains(&work) {
-                self.suspend(work, self.time, false, effects);
+                self.suspend(work.clone(), self.time, false, effects);
+                if !problem.is_empty() {
+                    self.pause_work(&work, &truncate(problem, MESSAGE_LEN_MAX), effects);
+                }
             }
             return Reply::Done;
         }

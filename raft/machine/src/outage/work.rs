@@ -1,7 +1,7 @@
 //! Gives ramps, restores and runs one interface: whether they are in progress, which tags they use, and which commands they have sent.
 
 use crate::restores::RestoreRow;
-use crate::{ClientRequest, FeatureLevel, Machine, Operation, RampState, TagCommand};
+use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
 use labkeeper_model::{CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -138,7 +138,26 @@ impl Machine {
     pub(super) fn suspended_sender(&self, record: &TagCommand) -> Option<&Work> {
         // Ramps are ordered last.
         let mut senders = self.suspended_work().map(|(work, _)| work).take_while(|work| !matches!(work, Work::Ramp(_)));
-        senders.find(|work| match work {
+        senders.find(|work| self.has_sent(work, record))
+    }
+
+    /// Returns the restore or program whose values must hold when a command is written. Safe values, cleanups, and actions that have
+    /// started under another owner do not depend on them.
+    #[must_use]
+    pub fn sender_to_check(&self, record: &TagCommand) -> Option<Work> {
+        let has_started = record.kind == CommandKind::Action && record.state() != CommandState::Committed;
+        if self.feature_level < FeatureLevel::Four || self.site.resume_unattended || has_started {
+            return None;
+        }
+        let programs = self.outages.programs.keys().cloned().map(Work::Program);
+        let restores = self.restores.iter().filter(|restore| restore.is_active()).map(|restore| Work::Restore(restore.request.id));
+        let sender = programs.chain(restores).find(|work| self.has_sent(work, record))?;
+        let is_exempt = self.sets_safe_value(record) || matches!(&sender, Work::Program(device) if self.is_cleanup(device, record));
+        (!is_exempt).then_some(sender)
+    }
+
+    fn has_sent(&self, work: &Work, record: &TagCommand) -> bool {
+        match work {
             Work::Program(device) => {
                 self.outages.programs.get(device).is_some_and(|sent| sent.commands.get(&record.tag) == Some(&record.id))
             }
@@ -147,7 +166,7 @@ impl Machine {
                 row.is_some_and(|row| restore.request.command_id(row) == record.id)
             }),
             Work::Ramp(_) => false,
-        })
+        }
     }
 
     /// Returns the suspended restore or program of which a ramp is a part.

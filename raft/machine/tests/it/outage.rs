@@ -567,3 +567,43 @@ fn program_relies_on_a_preset_whose_rows_are_all_equal() {
     assert_eq!(lab.machine.tags_to_check(&program()), [path("cooling"), path("pump")]);
     assert_eq!(lab.machine.restores().len(), 1);
 }
+
+#[test]
+fn owner_pauses_the_sender_of_a_ramp_that_its_device_has_lost() {
+    let mut lab = Lab::new();
+    let work = lab.machine.sender_to_check(lab.machine.command(&lab.command_of("heater")).expect("a command")).expect("a sender");
+    assert_eq!(lab.machine.tags_needed_on(&work, &name("psu")), [path("cooling")]);
+    lab.report_checks(vec![OutageCheck { work, index: OutageCheck::REQUEST, problem: "it was 0".into() }]);
+    assert!(lab.machine.is_paused_by_outage(&RESTORE) && lab.has_alarm() && lab.is_blocked("heater") && !lab.is_blocked("field"));
+}
+
+#[test]
+fn cleanup_reaches_a_device_that_returns_in_time() {
+    for fault_s in [0, DAYS_S] {
+        let mut lab = Lab::new();
+        lab.now = lab.after(1);
+        lab.report_fault("psu", AlarmReport::Active { severity: 1, value: None });
+        lab.set("cooling", "program hall/anneal");
+        lab.now = lab.after(1);
+        let replay = r#"{"cleanup":true}"#.into();
+        let step = Some(RunStep { number: 1, kind: "once".into(), state: "running".into(), replay, ..RunStep::default() });
+        let run = RunAppend { device: name("anneal"), run: "1".into(), attempt: 1, writer: "a".into(), code: "v1".into(), step, end: None };
+        lab.request(Operation::AppendRun(run)).expect("a step");
+        lab.set("voltage", "program hall/anneal");
+        lab.now = lab.after(fault_s);
+        lab.report_fault("psu", AlarmReport::Clear { value: None });
+        lab.report_checks(lab.checks("the pump is off"));
+        assert!(lab.machine.is_paused_by_outage(&program()) && lab.is_blocked("cooling"));
+        assert_eq!(lab.is_blocked("voltage"), fault_s == DAYS_S);
+    }
+}
+
+#[test]
+fn loss_of_quorum_over_several_days_has_dates_at_level_four() {
+    for (level, end) in [(FeatureLevel::Four, "to 1970-01-04 00:16:40 UTC"), (FeatureLevel::Three, "to 00:16:40 UTC")] {
+        let mut lab = Lab::with(level, site(Takeover::Adopt));
+        lab.restart_after(DAYS_S);
+        let alarm = lab.machine.alarm(&Machine::no_quorum_alarm().expect("an id")).expect("an alarm");
+        assert!(alarm.text.ends_with(end), "{}", alarm.text);
+    }
+}

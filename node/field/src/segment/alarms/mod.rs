@@ -11,7 +11,6 @@
 //! flight, further reports accumulate for the next, so a burst of alarms needs few log entries.
 
 mod device_alarms;
-mod restarts;
 mod setpoint_lost;
 mod view;
 
@@ -28,7 +27,6 @@ use labkeeper_machine::{LogCommand, Reply};
 use labkeeper_model::{LogIndex, Name, TagPath};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
-use restarts::Restarts;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -106,7 +104,6 @@ struct AlarmTask {
     detectors: SegmentDetectors,
     inputs: DetectorInputs,
     device_alarms: DeviceAlarms,
-    restarts: Restarts,
     /// Keeps the inputs from other segments connected to the feed.
     remote_inputs: Vec<Arc<TagInput>>,
     /// At most one proposal is in flight.
@@ -132,7 +129,6 @@ impl AlarmTask {
             reports: JoinSet::new(),
             last_report_index: 0,
             device_alarms: DeviceAlarms::new(now().moment),
-            restarts: Restarts::default(),
             checked_at: Instant::now(),
             reconciled_at: Instant::now(),
         }
@@ -169,7 +165,7 @@ impl AlarmTask {
             }
         }
         self.detectors.handle_time(now, &self.inputs);
-        self.restarts.update(&self.segment, now);
+        self.segment.restarts.update(&self.segment);
         if self.checked_at.elapsed() >= RECONCILE_INTERVAL {
             self.checked_at = Instant::now();
             self.device_alarms.update(&self.segment, &self.segment.site, &self.detectors, now);
