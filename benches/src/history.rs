@@ -169,7 +169,8 @@ fn tag_name(tag: u32) -> String {
 /// Writes one day of values that change almost every second, as a recorder would: one file for every ten minutes.
 fn write_day(folder: &Path, day: i64, stats: &mut WriteStats) -> anyhow::Result<()> {
     let tag = |number| TagHeader { number, tag: tag_name(number), unit: "degC".into(), kind: "f32".into(), every_ms: 60_000 };
-    let chunk = ChunkHeader { node: "lab-a".into(), cause: "it was free".into(), tags: (0..TAGS).map(tag).collect() };
+    let chunk =
+        ChunkHeader { node: "lab-a".into(), cause: "it was free".into(), tags: (0..TAGS).map(tag).collect(), ..ChunkHeader::default() };
     let stream = StreamId { segment: "cryo".into(), epoch: Epoch(u64::try_from(day)?) };
     let mut state = u64::try_from(day)?;
     for (number, start_s) in (0..86_400).step_by(usize::try_from(CHUNK_S)?).enumerate() {

@@ -13,11 +13,10 @@ use labkeeper_history::import::base_segment;
 use labkeeper_history::placement::Segments;
 use labkeeper_history::query::SampleRun;
 use labkeeper_history::rows::Rows;
-use labkeeper_history::series::{Series, max_delay_ms};
+use labkeeper_history::series::Series;
 use labkeeper_history::{StreamId, wire};
 use labkeeper_model::{Epoch, ErrorCode};
 use labkeeper_proto::v1;
-use labkeeper_raft::Cluster;
 use labkeeper_recorder::{FollowBatch, Recorder, SeriesInfo, TimedValue};
 use std::collections::BTreeMap;
 use std::io;
@@ -43,7 +42,6 @@ pub(crate) type FollowPositions = BTreeMap<StreamId, (u64, i64)>;
 
 /// A client that follows the history.
 struct HistoryFollower {
-    cluster: Cluster,
     recorder: Arc<Recorder>,
     threads: Arc<Semaphore>,
     filter: SeriesFilter,
@@ -85,14 +83,7 @@ impl History {
         };
         let segments: Segments = request.segments.iter().cloned().collect();
         let (out, receiver) = mpsc::channel(1);
-        let follower = Arc::new(HistoryFollower {
-            cluster: self.tags.cluster.clone(),
-            recorder: self.recorder.clone(),
-            threads: self.threads.clone(),
-            filter,
-            segments,
-            out,
-        });
+        let follower = Arc::new(HistoryFollower { recorder: self.recorder.clone(), threads: self.threads.clone(), filter, segments, out });
         positions.retain(|stream, _| follower.follows(base_segment(&stream.segment)));
         tokio::spawn(async move {
             if let Err(error) = follower.run(positions).await
@@ -166,16 +157,14 @@ impl HistoryFollower {
         let runtime = Handle::current();
         let acquire_thread = || runtime.block_on(self.threads.acquire()).map_err(io::Error::other);
         // The client may already have the first part of a chunk that is read from a file.
-        let sent_until_ms = batch.positions.keys().filter_map(|stream| positions.get(stream)).map(|(_, until_ms)| *until_ms).max();
-        let sent_until_ms = sent_until_ms.filter(|_| batch.repeats_records() && !batch.is_imported());
-        let site = self.cluster.read(|machine| machine.site().clone());
+        let position_ms = batch.positions.keys().filter_map(|stream| positions.get(stream)).map(|(_, until_ms)| *until_ms).max();
         let mut thread_permit = Some(acquire_thread()?);
         let mut buffered = vec![];
         let mut count = 0;
         let is_wanted = |tag: &str| Series::parse(tag).is_ok_and(|series| self.filter.matches(&series));
         self.recorder.read_batch(batch, is_wanted, |series_info, samples| {
-            let after_ms = sent_until_ms.map_or(i64::MIN, |until_ms| until_ms.saturating_sub(max_delay_ms(&site, series_info.tag)));
-            let run = samples_after(&series_info, samples, after_ms);
+            let sent_until_ms = position_ms.and_then(|position_ms| batch.sent_until_ms(series_info.tag, position_ms)).unwrap_or(i64::MIN);
+            let run = samples_after(&series_info, samples, sent_until_ms);
             count += run.rows.len();
             buffered.push((series_info.tag.to_owned(), run));
             if count >= BUFFERED_MAX {

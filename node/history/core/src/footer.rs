@@ -8,6 +8,7 @@
 //!   table  lab-a  the owner's session ran out       the recording node, and why it became the owner
 //!   chunk  0  7  1200  1800  1797763977000  …       table, epoch, first record, record after the last, from, to
 //!   loss   1797763980000  …                         a loss in that chunk: from, to, reason, samples, and its tag if it has one
+//!   ends   adc/a,adc/b  1201:1797763977950,…        tags with blocks in that chunk; each record with the time of their last sample
 //!   tag    600  0  f32  chiller-1/outlet  degC  60000     rows, tables, type, name, unit, maximum sample interval in ms;
 //!                                                         tag lines are in row order
 //! ```
@@ -82,6 +83,12 @@ impl FileFooter {
         Self { tables, chunks, ..Self::default() }
     }
 
+    /// Returns a footer without tags for a file that is derived from this one, such as its rollups.
+    #[must_use]
+    pub fn derived(&self) -> Self {
+        Self::new(self.tables.clone(), self.chunks.iter().map(|(table, span)| (*table, span.without_block_ends())).collect())
+    }
+
     /// Appends a tag line. Its rows follow those of the previous tag.
     pub fn add_tag(&mut self, tag: &str, (unit, kind, every_ms): (&str, &str, u32), rows: usize, tables: impl IntoIterator<Item = usize>) {
         let tables: Vec<String> = tables.into_iter().map(|table| table.to_string()).collect();
@@ -122,12 +129,13 @@ impl FileFooter {
         for FooterTable { node, cause } in &self.tables {
             let _ = writeln!(text, "table\t{}\t{}", escape(node), escape(cause));
         }
-        for (table, ChunkSpan { epoch, first, next, from_ms, to_ms, losses }) in &self.chunks {
+        for (table, ChunkSpan { epoch, first, next, from_ms, to_ms, losses, block_ends }) in &self.chunks {
             let _ = writeln!(text, "chunk\t{table}\t{epoch}\t{first}\t{next}\t{from_ms}\t{to_ms}");
             for Loss { from_ms, to_ms, reason, samples, tag } in losses {
                 let tag = tag.as_ref().map_or_else(String::new, |tag| format!("\t{tag}"));
                 let _ = writeln!(text, "loss\t{from_ms}\t{to_ms}\t{}\t{samples}{tag}", reason.as_str());
             }
+            block_ends.write_lines(&mut text);
         }
         text + &self.tags
     }
@@ -153,7 +161,7 @@ impl FileFooter {
                         next: next.parse().ok()?,
                         from_ms: from_ms.parse().ok()?,
                         to_ms: to_ms.parse().ok()?,
-                        losses: vec![],
+                        ..ChunkSpan::default()
                     };
                     footer.chunks.push((table.parse().ok()?, span));
                 }
@@ -164,6 +172,7 @@ impl FileFooter {
                         Loss { from_ms: from_ms.parse().ok()?, to_ms: to_ms.parse().ok()?, reason, samples: samples.parse().ok()?, tag };
                     footer.chunks.last_mut()?.1.losses.push(loss);
                 }
+                ["ends", tags, ends, ..] => footer.chunks.last_mut()?.1.block_ends.read_line(tags, ends)?,
                 _ => {}
             }
         }
@@ -207,8 +216,10 @@ mod tests {
     fn footer_text_format_is_stable() {
         let losses = vec![Loss { from_ms: 5, to_ms: 6, reason: GapReason::Disk, samples: 9, tag: None }];
         let table = FooterTable { node: "lab-a".into(), cause: "the owner's session ran out".into() };
-        let mut footer =
-            FileFooter::new(vec![table], vec![(0, ChunkSpan { epoch: Epoch(7), first: 12, next: 18, from_ms: 1, to_ms: 9, losses })]);
+        let mut footer = FileFooter::new(
+            vec![table],
+            vec![(0, ChunkSpan { epoch: Epoch(7), first: 12, next: 18, from_ms: 1, to_ms: 9, losses, ..ChunkSpan::default() })],
+        );
         footer.add_tag("chiller-1/outlet", ("°C", "f32", 0), 600, [0]);
         footer.data = Some((48_213, 2_774_893_201));
         footer.rollups = Some((46_263, 1_950));
@@ -227,6 +238,9 @@ mod tests {
         assert_eq!(footer.tags().map(|tag| tag.every_ms).collect::<Vec<_>>(), [0, 60_000], "earlier versions wrote no sample interval");
         let of_one_tag = text.replace("disk\t9", "overload\t9\tchiller-1/outlet");
         assert_eq!(FileFooter::from_text(&of_one_tag).expect("a valid footer").to_text(), of_one_tag);
+        let with_blocks = text.replace("\ntag", "\nends\tadc/a,adc/b\t13:2,15:8\ntag");
+        let footer = FileFooter::from_text(&with_blocks).expect("a valid footer");
+        assert_eq!((footer.chunks[0].1.block_ends.last_before("adc/b", 15), footer.to_text()), (Some(2), with_blocks));
         let merged = text.replace("table", "origins\t45120\t1143\ntable");
         let footer = FileFooter::from_text(&merged).expect("a valid footer");
         assert_eq!((footer.origins, footer.to_text()), (Some((45_120, 1_143)), merged));

@@ -219,7 +219,14 @@ impl Head {
             });
             let chunk = Chunk {
                 table: table.unwrap_or_else(|| Arc::new(TagTable::new(header.clone()))),
-                span: ChunkSpan { epoch: stream.epoch, first: number, next: number, from_ms: until_ms, to_ms: until_ms, losses: vec![] },
+                span: ChunkSpan {
+                    epoch: stream.epoch,
+                    first: number,
+                    next: number,
+                    from_ms: until_ms,
+                    to_ms: until_ms,
+                    ..ChunkSpan::default()
+                },
                 locations: vec![],
                 columns: BTreeMap::new(),
                 weight: 0,
@@ -416,6 +423,7 @@ impl Chunk {
                         rows.push(sample.time_ms, &sample.value);
                     }
                 }
+                self.note_block_ends(record.number);
                 count + (self.columns.len() - before) * TAG_WEIGHT
             }
             RecordBody::Loss(loss) => {
@@ -425,6 +433,15 @@ impl Chunk {
         };
         self.weight += added + RECORD_WEIGHT;
         added + RECORD_WEIGHT
+    }
+
+    fn note_block_ends(&mut self, record: u64) {
+        let ChunkHeader { tags, block_tags, .. } = &self.table.header;
+        for tag in tags.iter().filter(|tag| block_tags.contains(&tag.number)).take(block_tags.len()) {
+            if let Some(rows) = self.columns.get(&tag.number) {
+                self.span.block_ends.add(&tag.tag, record, rows.last_ms());
+            }
+        }
     }
 }
 

@@ -293,7 +293,7 @@ impl ImportWriter {
 
     fn write(&mut self, batch: ImportBatch, arrived_ms: i64) -> Vec<Record> {
         let ImportBatch { node: (_, node), cause, tags, mut samples, hold_ms, coverage, .. } = batch;
-        let header = ChunkHeader { node, cause, tags: tags.into() };
+        let header = ChunkHeader { node, cause, tags: tags.into(), ..ChunkHeader::default() };
         // Column order is the fastest to compress and to append to the head.
         let order = |sample: &TagSample| (sample.tag, sample.time_ms);
         if !samples.is_sorted_by_key(order) {

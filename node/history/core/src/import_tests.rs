@@ -123,7 +123,11 @@ fn import_fills_gaps_and_the_last_write_wins() {
     let tags = batch(&[]).tags;
     let recorded = [(1_000, 1.0), (2_000, 2.0), (3_000, 3.0)].map(|(time, value)| sample_at(NOW_MS - HOUR_MS + time, value)).to_vec();
     for (number, until_ms, body) in [
-        (0, NOW_MS - HOUR_MS, RecordBody::Chunk(ChunkHeader { node: "lab-a".into(), cause: "started".into(), tags: tags.into() })),
+        (
+            0,
+            NOW_MS - HOUR_MS,
+            RecordBody::Chunk(ChunkHeader { node: "lab-a".into(), cause: "started".into(), tags: tags.into(), ..ChunkHeader::default() }),
+        ),
         (1, NOW_MS - 5_000, RecordBody::Samples(recorded)),
     ] {
         append_all(&mut head, vec![Record { stream: stream.clone(), number, until_ms, body }]);

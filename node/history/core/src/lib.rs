@@ -15,6 +15,7 @@
 //! A stream is divided into *chunks* of several minutes. Each chunk can be read without the earlier ones, and is evicted as a whole when
 //! space runs out.
 
+pub mod block_ends;
 pub mod clock;
 pub mod csv;
 pub mod exchange;

@@ -72,6 +72,10 @@ impl PackedRows {
         times_ms.range(from_ms..=to_ms).next().is_some() && self.unpack().time_ms.iter().any(|time_ms| times_ms.contains(time_ms))
     }
 
+    pub(crate) const fn last_ms(&self) -> i64 {
+        self.last_ms
+    }
+
     /// Releases spare capacity.
     pub(crate) fn shrink_to_fit(&mut self) {
         self.bytes.shrink_to_fit();

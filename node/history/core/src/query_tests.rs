@@ -21,7 +21,7 @@ impl TestHead {
 
     fn chunk(&mut self, epoch: Epoch, number: u64, from_ms: i64, unit: &str) -> &mut Self {
         let tag = TagHeader { number: 3, tag: "chiller/outlet".into(), unit: unit.into(), kind: "f32".into(), every_ms: 0 };
-        let header = ChunkHeader { node: "lab-a".into(), cause: format!("reason {epoch}"), tags: [tag].into() };
+        let header = ChunkHeader { node: "lab-a".into(), cause: format!("reason {epoch}"), tags: [tag].into(), ..ChunkHeader::default() };
         self.append(epoch, number, from_ms, RecordBody::Chunk(header))
     }
 

@@ -13,6 +13,7 @@ use labkeeper_model::Epoch;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_body::Kind;
 use prost::Message as _;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Size of the length and the checksum.
@@ -57,6 +58,8 @@ pub struct ChunkHeader {
     pub cause: String,
     /// The tags that may have samples in the chunk. The recorder and the head share the list.
     pub tags: Arc<[TagHeader]>,
+    /// The numbers of the tags that receive blocks.
+    pub block_tags: BTreeSet<u32>,
 }
 
 /// A tag's configuration at the time of recording.
@@ -235,14 +238,24 @@ impl From<&ChunkHeader> for v1::HistoryChunkRecord {
             let TagHeader { number, tag, unit, kind, every_ms } = tag.clone();
             v1::HistoryTagRecord { number, tag, unit, r#type: kind, every_ms }
         };
-        Self { node: header.node.clone(), why: header.cause.clone(), tags: header.tags.iter().map(tag).collect() }
+        Self {
+            node: header.node.clone(),
+            why: header.cause.clone(),
+            tags: header.tags.iter().map(tag).collect(),
+            block_tags: header.block_tags.iter().copied().collect(),
+        }
     }
 }
 
 impl From<v1::HistoryChunkRecord> for ChunkHeader {
     fn from(wire: v1::HistoryChunkRecord) -> Self {
         let tag = |v1::HistoryTagRecord { number, tag, unit, r#type, every_ms }| TagHeader { number, tag, unit, kind: r#type, every_ms };
-        Self { node: wire.node, cause: wire.why, tags: wire.tags.into_iter().map(tag).collect() }
+        Self {
+            node: wire.node,
+            cause: wire.why,
+            tags: wire.tags.into_iter().map(tag).collect(),
+            block_tags: wire.block_tags.into_iter().collect(),
+        }
     }
 }
 

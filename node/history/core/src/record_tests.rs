@@ -35,6 +35,7 @@ fn record_body() -> impl Strategy<Value = RecordBody> {
         node: "lab-a".into(),
         cause,
         tags: tags.into(),
+        block_tags: [1, 5].into(),
     });
     prop_oneof![
         header.prop_map(RecordBody::Chunk),

@@ -7,14 +7,12 @@
 //!
 //! Tag names cannot contain `@`. The two series therefore cannot be confused, and a glob over tags never matches setpoints by accident.
 
-use labkeeper_model::site::{SiteSpec, Source, TagSpec};
+use labkeeper_model::site::TagSpec;
 use labkeeper_model::{NameError, TagPath};
 use std::fmt;
 
 /// The suffix that selects a tag's setpoint series.
 const SETPOINT_SUFFIX: &str = "@setpoint";
-/// A block can be a minute old when it is pushed. This allows another minute in the queues.
-const BLOCK_AGE_MS_MAX: i64 = 120_000;
 
 /// The readings or the setpoints of a tag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,13 +31,6 @@ pub fn split_setpoint_suffix(text: &str) -> (&str, bool) {
 #[must_use]
 pub const fn has_setpoint(tag: &TagSpec) -> bool {
     tag.access.is_writable() && tag.action.is_none()
-}
-
-/// Returns how much older than a consumer's position the unsent samples of a series can be. Only a Python driver can push such samples.
-#[must_use]
-pub fn max_delay_ms(site: &SiteSpec, series: &str) -> i64 {
-    let is_pushed = |path: TagPath| site.tag(&path).is_some_and(|(_, tag)| matches!(tag.source, Source::Method { is_pushed: true }));
-    if TagPath::parse(series).is_ok_and(is_pushed) { BLOCK_AGE_MS_MAX } else { 0 }
 }
 
 impl Series {

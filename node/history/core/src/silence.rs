@@ -132,7 +132,15 @@ mod tests {
         let loss =
             |(from, to): &(i64, i64)| Loss { from_ms: from * 1_000, to_ms: to * 1_000, reason: GapReason::Disk, samples: 0, tag: None };
         let first = u64::try_from(from_s).expect("in range");
-        ChunkSpan { epoch, first, next: first + 1, from_ms: from_s * 1_000, to_ms: to_s * 1_000, losses: losses.iter().map(loss).collect() }
+        ChunkSpan {
+            epoch,
+            first,
+            next: first + 1,
+            from_ms: from_s * 1_000,
+            to_ms: to_s * 1_000,
+            losses: losses.iter().map(loss).collect(),
+            ..ChunkSpan::default()
+        }
     }
 
     /// Returns the silences, in seconds, of a tag whose maximum sample interval is one minute.

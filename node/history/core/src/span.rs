@@ -1,5 +1,6 @@
 //! The metadata of a chunk, and the choice between several copies of a chunk.
 
+use crate::block_ends::BlockEnds;
 use crate::files::day_of;
 use crate::record::Loss;
 use labkeeper_model::Epoch;
@@ -23,6 +24,7 @@ pub struct ChunkSpan {
     pub to_ms: i64,
     /// The periods in which samples are missing.
     pub losses: Vec<Loss>,
+    pub block_ends: BlockEnds,
 }
 
 impl ChunkSpan {
@@ -30,6 +32,12 @@ impl ChunkSpan {
     #[must_use]
     pub const fn key(&self) -> (Epoch, u64) {
         (self.epoch, self.first)
+    }
+
+    /// Returns a copy without the block ends, which are large and are needed only beside the samples.
+    #[must_use]
+    pub fn without_block_ends(&self) -> Self {
+        Self { losses: self.losses.clone(), block_ends: BlockEnds::default(), ..*self }
     }
 
     /// Adds a loss, or extends a recent loss of the same tag.

@@ -25,7 +25,7 @@ fn file_with_records(epoch: u64, first: u64, from_s: i64, records: &[i64], unit:
     let mut head = Head::default();
     let tag =
         |number: u32| TagHeader { number, tag: format!("chiller/t{number}"), unit: unit.into(), kind: "f64".into(), every_ms: EVERY_MS };
-    let chunk = ChunkHeader { node: "lab-a".into(), cause: "first".into(), tags: (0..3).map(tag).collect() };
+    let chunk = ChunkHeader { node: "lab-a".into(), cause: "first".into(), tags: (0..3).map(tag).collect(), ..ChunkHeader::default() };
     let value = |second: i64, tag: u32| match (second % 7, tag) {
         (0, 1) => StoredValue::new(Some(&Value::Text(format!("state {second}"))), Quality::Good),
         (1, 1) => StoredValue::new(None, Quality::Bad(BadReason::Timeout)),

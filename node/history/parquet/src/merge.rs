@@ -117,7 +117,7 @@ impl MergedFile {
     }
 
     fn finish(self, footer: FileFooter) -> io::Result<Vec<u8>> {
-        let embedded_footer = || FileFooter::new(footer.tables.clone(), footer.chunks.clone());
+        let embedded_footer = || footer.derived();
         let rollups =
             self.rollups.filter(|_| self.has_rollups).map(|rollups| rollups.finish(embedded_footer())).transpose().map_err(invalid_data)?;
         let origins = self.origins.map(|origins| origins.finish(embedded_footer())).transpose().map_err(invalid_data)?;

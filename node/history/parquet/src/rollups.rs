@@ -32,7 +32,7 @@ pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec
             .add(tag.tag, (&tag.unit, tag.kind, 0), &tables, roll_up_tag(footer, tag.tag, &tables, piece, HOUR_MS))
             .map_err(invalid_data)?;
     }
-    writer.finish(FileFooter::new(footer.tables.clone(), footer.chunks.clone())).map_err(invalid_data)
+    writer.finish(footer.derived()).map_err(invalid_data)
 }
 
 /// Encodes imported hourly rollups as a file. `footer` has one table and one chunk.

@@ -139,7 +139,7 @@ impl FileStore {
             return Ok(Some(spans.clone()));
         }
         let Some(file) = self.read(name)? else { return Ok(None) };
-        let spans = Arc::new(file.footer().chunks.iter().map(|(_, span)| span.clone()).collect::<Vec<_>>());
+        let spans = Arc::new(file.footer().chunks.iter().map(|(_, span)| span.without_block_ends()).collect::<Vec<_>>());
         self.spans.lock().insert(name.clone(), spans.clone());
         Ok(Some(spans))
     }

@@ -104,6 +104,13 @@ pub(crate) fn offer(recording: &Recording, second: u64, value: f64) {
     recording.input(&level().tag).expect("a tag input").offer(&sample, at(second).0);
 }
 
+/// Offers a reading of a block that was taken at `second`.
+pub(crate) fn offer_from_block(recording: &Recording, second: u32) {
+    let (moment, time) = at(second.into());
+    let sample = Sample { time, value: Some(Value::F64(second.into())), quality: Quality::Good };
+    recording.input(&level().tag).expect("a tag input").offer_from_block(&sample, moment);
+}
+
 /// Offers one value per second, equal to that second, and runs a write round one second after each.
 pub(crate) fn record_seconds(node: &mut TestNode, recording: &Recording, seconds: std::ops::Range<u64>) {
     for second in seconds {

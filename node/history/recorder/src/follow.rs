@@ -42,8 +42,17 @@ pub struct FollowBatch {
 }
 
 enum BatchSource {
-    Records { table: Arc<TagTable>, bytes: Bytes },
-    File { name: FileName, file: Arc<HistoryFile>, selected: Vec<bool>, repeats_records: bool },
+    Records {
+        table: Arc<TagTable>,
+        bytes: Bytes,
+    },
+    /// If the consumer has part of a chunk, `started` is that chunk's index in the file and the consumer's next record.
+    File {
+        name: FileName,
+        file: Arc<HistoryFile>,
+        selected: Vec<bool>,
+        started: Option<(usize, u64)>,
+    },
 }
 
 /// A timestamp in UTC milliseconds, and a value.
@@ -177,10 +186,14 @@ impl FollowBatch {
         base_segment(&self.segment) != self.segment
     }
 
-    /// Returns whether the batch starts before the consumer's position, because a file yields whole chunks.
+    /// Returns the time up to which the consumer already has this batch's samples of a series, because a file yields whole chunks.
+    /// `position_ms` is the time of the consumer's position. Returns `None` if the batch is not read from a file.
     #[must_use]
-    pub const fn repeats_records(&self) -> bool {
-        matches!(self.source, BatchSource::File { repeats_records: true, .. })
+    pub fn sent_until_ms(&self, series: &str, position_ms: i64) -> Option<i64> {
+        let BatchSource::File { file, started, .. } = &self.source else { return None };
+        let Some((chunk, next)) = *started else { return Some(i64::MIN) };
+        let tag = series.split_once('/').map_or(series, |(_, tag)| tag);
+        Some(file.footer().chunks[chunk].1.block_ends.last_before(tag, next).unwrap_or(position_ms))
     }
 
     fn read(

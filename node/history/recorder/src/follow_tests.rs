@@ -1,5 +1,5 @@
 use super::*;
-use crate::fixture::{TestNode, offer, record_seconds, stream};
+use crate::fixture::{TestNode, offer, offer_from_block, record_seconds, stream};
 use labkeeper_disk::simulated::SimulatedDisk;
 
 const DAY: u64 = 86_400;
@@ -61,10 +61,7 @@ fn consumer_receives_every_sample_once_from_memory_and_files() {
     assert_eq!(late_consumer, live_consumer);
     // A consumer that has part of an evicted chunk receives that whole chunk again, and nothing else.
     let mut partial_consumer = live_consumer.clone();
-    for (position, repeats) in [(0, false), (3, true)] {
-        partial_consumer.insert(stream(7), position);
-        assert_eq!(node.recorder.next_batches(&partial_consumer).expect("readable")[0].repeats_records(), repeats);
-    }
+    partial_consumer.insert(stream(7), 3);
     assert_eq!(follow(&node, &mut partial_consumer).0, (0..5).collect::<Vec<_>>());
 }
 
@@ -120,4 +117,37 @@ fn all_samples_of_one_millisecond_are_sent() {
     };
     node.recorder.read_batch(&batches[0], all_tags, consume).expect("readable");
     assert_eq!(sent, [1.0, 2.0]);
+}
+
+#[test]
+fn consumer_that_resumes_from_a_file_receives_late_blocks_exactly_once() {
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    let recording = node.record(7, 0);
+    // Each block is three seconds late, and a new chunk starts after 600 s.
+    let mut consumers = vec![];
+    for second in 590..605 {
+        offer_from_block(&recording, second);
+        node.round(u64::from(second) + 3);
+        consumers.push((i64::from(second), node.recorder.end_positions()[&stream(7)]));
+    }
+    drop(recording);
+    node.round(608);
+    let _successor = node.record(8, DAY);
+    node.round(DAY + 1);
+    node.compact(&disk, DAY + 4_000).expect("disk space");
+    node.recorder.head.write().evict(0);
+    for (last, (next, position_ms)) in consumers {
+        let (mut positions, mut seconds) = (Positions::from([(stream(7), next)]), Vec::<i64>::new());
+        while let Some(batch) = node.recorder.next_batches(&positions).expect("readable").pop() {
+            let consume = |info: SeriesInfo<'_>, samples: Vec<TimedValue>| {
+                let sent_ms = batch.sent_until_ms(info.tag, position_ms).expect("a batch from a file");
+                seconds.extend(samples.iter().filter(|(time, _)| *time > sent_ms).map(|(time, _)| time / 1_000));
+                Ok(())
+            };
+            node.recorder.read_batch(&batch, |tag| tag.ends_with("level"), consume).expect("readable");
+            positions.extend(batch.positions);
+        }
+        assert_eq!(seconds, (last + 1..605).collect::<Vec<_>>());
+    }
 }

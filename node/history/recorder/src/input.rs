@@ -87,14 +87,14 @@ impl Recording {
         opened: Moment,
         total_buffered: Arc<AtomicUsize>,
     ) -> Self {
-        let header = ChunkHeader { node: node.to_owned(), cause: cause.to_owned(), tags: Arc::default() };
+        let header = ChunkHeader { node: node.to_owned(), cause: cause.to_owned(), ..ChunkHeader::default() };
         Self::with_inputs(stream, header, site, opened, total_buffered, &|_| None)
     }
 
     /// Returns the recording that continues this one with the tags of `site`. The inputs of the remaining tags feed it from now on.
     pub(crate) fn successor(&self, site: &Arc<SiteSpec>, now: Moment) -> Self {
         self.update_filters(&self.site.lock(), site);
-        let header = self.buffer.header.lock().clone();
+        let header = ChunkHeader { block_tags: BTreeSet::new(), ..self.buffer.header.lock().clone() };
         let total_buffered = self.buffer.total_buffered.clone();
         Self::with_inputs(self.stream().clone(), header, site.clone(), now, total_buffered, &|path| self.input(path).cloned())
     }
@@ -238,7 +238,12 @@ impl TagInput {
         let mut filter = self.filter.lock();
         let Some(filter) = filter.as_mut() else { return };
         for reading in filter.push_from_block(Reading { at, value: sample.value.clone(), quality: sample.quality }) {
-            self.record(&reading);
+            let (buffer, number) = &*self.target.lock();
+            let is_first = buffer.header.lock().block_tags.insert(*number);
+            if is_first {
+                buffer.pending.lock().has_new_header = true;
+            }
+            buffer.push(*number, reading.at, stored_value(&reading));
         }
     }
 
@@ -276,8 +281,12 @@ impl TagInput {
 
     fn record(&self, reading: &Reading) {
         let (buffer, number) = &*self.target.lock();
-        buffer.push(*number, reading.at, StoredValue::new(reading.value.as_ref(), reading.quality).without_bad_value());
+        buffer.push(*number, reading.at, stored_value(reading));
     }
+}
+
+fn stored_value(reading: &Reading) -> StoredValue {
+    StoredValue::new(reading.value.as_ref(), reading.quality).without_bad_value()
 }
 
 impl StreamBuffer {

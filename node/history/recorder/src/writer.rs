@@ -361,7 +361,8 @@ impl LocalStream {
             self.add_record(stream, RecordBody::Loss(missed), until_ms, write_batch);
         }
         for loss in losses {
-            self.add_record(stream, RecordBody::Loss(loss), until_ms, write_batch);
+            // A consumer can stop after this record, and then lacks the samples of this round.
+            self.add_record(stream, RecordBody::Loss(loss), self.recorded_until_ms, write_batch);
         }
         self.chunk_samples += samples.len();
         let mut samples = setpoints.take_samples(chunk_start_ms, until_ms).into_iter().chain(samples).peekable();

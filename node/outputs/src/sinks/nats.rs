@@ -28,7 +28,6 @@ use async_nats::jetstream::{Context, ContextBuilder, Message as Received};
 use async_nats::{ConnectErrorKind, ConnectOptions, Event, ServerAddr, ServerError};
 use futures::StreamExt as _;
 use labkeeper_history::StreamId;
-use labkeeper_history::series::max_delay_ms;
 use labkeeper_history::sources::Positions;
 use labkeeper_model::Epoch;
 use labkeeper_recorder::FollowBatch;
@@ -246,11 +245,10 @@ impl<'s> JetStreamTarget<'s> {
     async fn send(&mut self, batch: FollowBatch) -> Result<(), String> {
         let Some(stream) = batch.positions.keys().next_back().cloned() else { return Ok(()) };
         let position = self.positions.get(&stream);
-        let overlap_until_ms = position.filter(|_| batch.repeats_records()).map(|position| position.until_unix_ms);
-        let site = self.sink.cluster.read(|machine| machine.site().clone());
+        let position_ms = position.map(|position| position.until_unix_ms);
         let mut origin = BatchOrigin {
             checkpoint_sequence: position.map_or(0, |position| position.sequence),
-            overlap_until_ms,
+            overlap_until_ms: None,
             is_imported: batch.is_imported(),
             stream,
         };
@@ -261,7 +259,7 @@ impl<'s> JetStreamTarget<'s> {
         let mut published = std::mem::take(&mut self.published);
         let reading = spawn_blocking(move || {
             reader.read(&batch, |tag, samples| {
-                origin.overlap_until_ms = overlap_until_ms.map(|until_ms| until_ms.saturating_sub(max_delay_ms(&site, tag)));
+                origin.overlap_until_ms = position_ms.and_then(|position_ms| batch.sent_until_ms(tag, position_ms));
                 let messages = published.build_messages(&origin, &subject(&prefix, tag), &samples, bytes_max).map_err(io::Error::other)?;
                 messages.into_iter().try_for_each(|message| sender.blocking_send(message)).map_err(|_| io::ErrorKind::BrokenPipe.into())
             })?;

@@ -161,6 +161,10 @@ impl Recorder {
         // timestamp. They are sent together, up to the next stream that the consumer has started.
         let next = later_import_positions(&backlog.stream(epoch), backlog.positions).next().map_or(Epoch::MAX, |(epoch, _)| epoch);
         taken.retain(|key, _| key.0 == epoch || (backlog.is_imported && key.0 < next));
+        // The rest of a started chunk is sent alone, so that skipping its first part skips no late sample of the next chunk.
+        let is_started = !backlog.is_imported && backlog.position(epoch) > first;
+        taken.retain(|key, _| !is_started || key.1 == first);
+        let started = spans().position(|span| is_started && span.key() == (epoch, first)).map(|index| (index, backlog.position(epoch)));
         let selected = spans().map(|span| taken.get(&span.key()) == Some(&span.next)).collect();
         let (from_ms, until_ms) =
             enclosing_range(spans().filter(|span| taken.contains_key(&span.key())).map(|span| (span.from_ms, span.to_ms)));
@@ -172,7 +176,7 @@ impl Recorder {
             positions,
             until_ms,
             to_ms,
-            source: BatchSource::File { name: name.clone(), file, selected, repeats_records: backlog.position(epoch) > first },
+            source: BatchSource::File { name: name.clone(), file, selected, started },
             corrections,
         }))
     }
