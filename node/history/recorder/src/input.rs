@@ -19,7 +19,7 @@ use std::time::Duration;
 /// longer than a slow disk sync.
 const BUFFERED_MAX: usize = 262_144;
 /// How long samples stay in the buffer for the changes that a poll has overtaken. A server usually delays its changes by 100 ms.
-const MONITOR_DELAY_MAX: Duration = Duration::from_millis(500);
+pub(crate) const MONITOR_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// Records one segment under one epoch. Recording ends when this is dropped.
 #[derive(Debug)]

@@ -130,4 +130,13 @@ mod tests {
         assert_eq!(values(&node), [0.2, 0.5]);
         assert!(overloads(&node, "cryo/bank/level").is_empty());
     }
+
+    #[test]
+    fn sample_that_waits_for_a_monitor_is_still_written_within_a_second() {
+        let node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
+        let recording = node.record(7, 0);
+        recording.buffer().has_monitors.store(true, std::sync::atomic::Ordering::Relaxed);
+        let next_round = at(1).0.saturating_add(crate::run::write_interval(&node.recorder));
+        assert_eq!(next_round.saturating_since(recording.buffer().hold_after(at(1).0).unwrap()).as_millis(), 1_000);
+    }
 }

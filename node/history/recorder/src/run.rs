@@ -2,6 +2,7 @@
 
 use crate::compactor::{Compactor, Retention};
 use crate::folder;
+use crate::input::MONITOR_DELAY_MAX;
 use crate::recorder::Recorder;
 use crate::retention::RetentionClock;
 use crate::stall;
@@ -73,7 +74,7 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
         let is_stopping = tokio::select! {
             biased;
             () = stop.cancelled() => true,
-            () = sleep_until(started + WRITE_INTERVAL) => false,
+            () = sleep_until(started + write_interval(&recorder)) => false,
             () = recorder.urgent.notified() => false,
             () = recorder.urgent_import.notified() => false,
         };
@@ -98,6 +99,12 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
             recorder.urgent_import.notify_one();
         }
     }
+}
+
+/// Returns the wait before the next round. The time for which monitors keep samples in the buffer counts towards [`WRITE_INTERVAL`].
+pub(crate) fn write_interval(recorder: &Recorder) -> Duration {
+    let has_monitors = recorder.buffers.lock().iter().any(|buffer| buffer.has_monitors.load(Ordering::Relaxed));
+    if has_monitors { WRITE_INTERVAL.saturating_sub(MONITOR_DELAY_MAX) } else { WRITE_INTERVAL }
 }
 
 async fn run_stall_detector(recorder: Arc<Recorder>) {
