@@ -291,7 +291,9 @@ impl SegmentManager {
     async fn disconnect(&mut self, name: &str) -> Result<(), CommandError> {
         if let Some(running) = self.controlled.remove(name) {
             self.stop_subtree(name).await?;
+            let recording = Arc::clone(&running.segment.recording);
             running.abort().await;
+            recording.stop(clock::boot());
             tracing::info!(segment = name, "stopped controlling a segment");
         }
         self.publish_controlling_session();

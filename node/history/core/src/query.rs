@@ -23,6 +23,8 @@ use std::collections::BTreeMap;
 /// How old the newest record may be before the time since then is a gap. An owner writes a record at least every ten seconds, even without
 /// new samples, and replication takes a second or two.
 const SILENCE_MS_MAX: i64 = 15_000;
+/// A block can be a minute old when it is pushed. This allows another minute in the queues.
+const BLOCK_AGE_MS_MAX: i64 = 120_000;
 
 /// Consecutive samples of a tag that have the same unit and type.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -147,7 +149,8 @@ fn assemble(mut parts: Vec<TagPart<'_>>, (from_ms, to_ms): (i64, i64), context: 
         let is_missing = |gap: &Gap| !is_setpoint || gap.reason != GapReason::NoOwner;
         // A partitioned owner keeps reporting gaps for periods that its successor has recorded.
         let clip = |gap: Gap| Gap { to_ms: gap.to_ms.min(successor_start_ms(chunk.span.epoch)), ..gap };
-        gaps.extend(gap_before(previous.map(|span| (span, end_ms(span))), chunk, context).filter(is_missing).map(clip));
+        let widen = |gap: Gap| Gap { from_ms: end_of_blocks(&chunks[..index], gap.from_ms), ..gap };
+        gaps.extend(gap_before(previous.map(|span| (span, end_ms(span))), chunk, context).filter(is_missing).map(widen).map(clip));
         if chunk.is_recorded {
             let losses = chunk.span.losses.iter().filter(|loss| loss.tag.as_deref().is_none_or(|tag| tag == chunk.tag));
             gaps.extend(losses.map(|loss| gap_from_loss(loss, chunk.cause)).map(clip));
@@ -194,6 +197,14 @@ fn assemble(mut parts: Vec<TagPart<'_>>, (from_ms, to_ms): (i64, i64), context: 
         runs.sort_by_key(|run| run.rows.time_ms.first().copied());
     }
     QueryResult { runs, gaps: normalize_gaps(gaps, from_ms, to_ms) }
+}
+
+/// Returns the time from which a tag lacks samples if its records end at `end_ms`. A block that was never written can be older than that.
+fn end_of_blocks(chunks: &[ChunkInfo<'_>], end_ms: i64) -> i64 {
+    let (epoch, since_ms) = (chunks.last().map(|last| last.span.epoch), end_ms.saturating_sub(BLOCK_AGE_MS_MAX));
+    let mut recent = chunks.iter().rev().take_while(|chunk| Some(chunk.span.epoch) == epoch && chunk.span.to_ms >= since_ms);
+    let last_ms = recent.find_map(|chunk| chunk.span.block_ends.last_before(chunk.tag, u64::MAX));
+    last_ms.map_or(end_ms, |last_ms| last_ms.saturating_add(1).clamp(since_ms, end_ms))
 }
 
 /// Converts a loss that a chunk recorded into a gap.

@@ -79,6 +79,14 @@ impl SampleSpacing {
         self.losses.entry(tag).and_modify(|known| *known = known.join(loss)).or_insert(loss);
     }
 
+    /// Counts the samples that have moved beyond the end of their stream as lost. The next owner's samples would hide them.
+    pub fn discard_after(&mut self, end_ms: i64) {
+        let tags: Vec<u32> = self.waiting.extract_if(.., |sample| sample.time_ms > end_ms).map(|sample| sample.tag).collect();
+        for tag in tags {
+            self.add_loss(tag, TagLoss { from_ms: end_ms.saturating_sub(SHIFT_MS_MAX), to_ms: end_ms, samples: 1 });
+        }
+    }
+
     /// Removes and returns the samples up to a time.
     pub fn take_samples(&mut self, until_ms: i64) -> Vec<TagSample> {
         let later = self.waiting.extract_if(.., |sample| sample.time_ms > until_ms).collect();

@@ -76,6 +76,8 @@ pub(crate) struct PendingSamples {
     pub(crate) has_new_header: bool,
     /// The recording has ended.
     pub(crate) has_ended: bool,
+    /// When this node stopped controlling the segment.
+    pub(crate) stopped_at: Option<Moment>,
 }
 
 impl Recording {
@@ -179,6 +181,12 @@ impl Recording {
             let readings = filter.as_mut().map(|filter| filter.mark_bad(now, BadReason::Quarantined));
             readings.into_iter().flatten().for_each(|reading| input.record(&reading));
         }
+    }
+
+    /// Ends the recording, because another owner can start at any time after `now`.
+    pub fn stop(&self, now: Moment) {
+        let mut pending = self.buffer.pending.lock();
+        (pending.has_ended, pending.stopped_at) = (true, Some(now));
     }
 
     /// Updates the list of recorded tags in the header. If it has changed, a new chunk starts.

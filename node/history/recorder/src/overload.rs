@@ -1,6 +1,7 @@
 //! Converts the lost samples of single tags to gaps, and remembers each device's latest loss for its alarm.
 
 use labkeeper_history::gap::GapReason;
+use labkeeper_history::head::Chunk;
 use labkeeper_history::record::{ChunkHeader, Loss, TagHeader};
 use labkeeper_history::spacing::TagLoss;
 use labkeeper_model::Moment;
@@ -9,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The most tags that get their own gap in one round, which takes about 10 kB. More tags share one gap of the whole segment.
 const TAG_GAPS_MAX: usize = 100;
+/// How long an owner needs to announce a loss: a round of the writer, a check of the alarms, and a commit.
+const ALARM_DELAY_MS: i64 = 3_000;
 
 /// The latest loss of each device that this node has recorded.
 #[derive(Debug, Default)]
@@ -26,9 +29,21 @@ impl LatestLosses {
             return;
         }
         for TagHeader { tag, .. } in header.tags.iter().filter(|tag| numbers.contains(&tag.number)) {
-            let device = tag.split('/').next().unwrap_or_default();
-            self.0.lock().insert(device.to_owned(), (at, tag.clone()));
+            self.record_tag(tag, at);
         }
+    }
+
+    /// Records the overloads at the end of a chunk. The first tag stands for a loss of the whole segment.
+    pub(crate) fn record_last_of(&self, chunk: &Chunk, at: Moment) {
+        let since_ms = chunk.span.to_ms.saturating_sub(ALARM_DELAY_MS);
+        let first = chunk.table.header.tags.first().map(|first| &first.tag);
+        let losses = chunk.span.losses.iter().filter(|loss| loss.reason == GapReason::Overload && loss.to_ms >= since_ms);
+        losses.filter_map(|loss| loss.tag.as_ref().or(first)).for_each(|tag| self.record_tag(tag, at));
+    }
+
+    fn record_tag(&self, tag: &str, at: Moment) {
+        let device = tag.split('/').next().unwrap_or_default();
+        self.0.lock().insert(device.to_owned(), (at, tag.to_owned()));
     }
 }
 
@@ -44,7 +59,7 @@ pub(crate) fn loss_records(header: &ChunkHeader, losses: &BTreeMap<u32, TagLoss>
 
 #[cfg(test)]
 mod tests {
-    use crate::fixture::{TestNode, at, level, offer, record_seconds};
+    use crate::fixture::{TestNode, at, level, offer, offer_from_block, record_seconds};
     use labkeeper_disk::simulated::SimulatedDisk;
     use labkeeper_history::series::Series;
     use labkeeper_model::{Quality, Sample, Value};
@@ -138,5 +153,36 @@ mod tests {
         recording.buffer().has_monitors.store(true, std::sync::atomic::Ordering::Relaxed);
         let next_round = at(1).0.saturating_add(crate::run::write_interval(&node.recorder));
         assert_eq!(next_round.saturating_since(recording.buffer().hold_after(at(1).0).unwrap()).as_millis(), 1_000);
+    }
+
+    #[test]
+    fn changes_that_have_moved_beyond_a_stop_are_counted_and_the_next_owner_announces_them_once() {
+        let disk = SimulatedDisk::default();
+        let mut node = TestNode::start(&disk, 0).unwrap();
+        let recording = node.record(7, 0);
+        (0..500).for_each(|value| offer(&recording, 1, f64::from(value)));
+        recording.stop(at(1).0);
+        node.round(1);
+        let mut next = TestNode::start(&disk, 1).unwrap();
+        let _recording = next.record(8, 2);
+        (3..6).for_each(|second| next.round(second));
+        assert_eq!(values(&next), [0.0]);
+        assert!(overloads(&next, "cryo/bank/level")[0].ends_with("499 samples of this tag"));
+        assert_eq!(next.recorder.losses.of_device("bank"), Some((at(3).0, "bank/level".to_owned())));
+    }
+
+    #[test]
+    fn gap_of_a_takeover_starts_after_the_last_written_block() {
+        let disk = SimulatedDisk::default();
+        let mut node = TestNode::start(&disk, 0).unwrap();
+        let recording = node.record(7, 0);
+        offer_from_block(&recording, 1);
+        node.round(5);
+        offer_from_block(&recording, 2);
+        let mut next = TestNode::start(&disk, 8).unwrap();
+        let _recording = next.record(8, 8);
+        next.round(9);
+        let (_, gaps) = next.history();
+        assert!(gaps[0].starts_with("1 to 8: no node"), "{gaps:?}");
     }
 }

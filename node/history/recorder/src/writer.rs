@@ -14,7 +14,7 @@ use labkeeper_history::head::{Head, RecordLocation, RecordOrder};
 use labkeeper_history::record::{ChunkHeader, Loss, Record, RecordBody, SAMPLES_MAX, TagSample};
 use labkeeper_history::spacing::{SampleSpacing, TagLoss};
 use labkeeper_history::stored_value::StoredValue;
-use labkeeper_model::{Moment, Timestamp};
+use labkeeper_model::{Epoch, Moment, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -69,6 +69,8 @@ struct LocalStream {
     /// A period without readings that has not been recorded yet.
     missed: Option<Loss>,
     spacing: SampleSpacing,
+    /// The previous owner's epoch and next record when its losses were last checked.
+    checked_previous: Option<(Epoch, u64)>,
 }
 
 /// Returns the part of a stall in which a stream has no readings.
@@ -178,6 +180,7 @@ impl JournalWriter {
                 }
             };
             let local = self.streams.entry(buffer.stream.clone()).or_insert(local);
+            local.check_previous_owner(&buffer.stream, &self.recorder, at);
             if pending.has_new_header {
                 let header = buffer.header.lock().clone();
                 local.spacing.renumber(&local.header, &header);
@@ -225,6 +228,7 @@ impl JournalWriter {
             lost_on_failure: None,
             missed: None,
             spacing: SampleSpacing::default(),
+            checked_previous: None,
         }
     }
 
@@ -307,6 +311,18 @@ fn pause_loss(from_ms: i64, to_ms: i64) -> Option<Loss> {
 }
 
 impl LocalStream {
+    /// Announces the previous owner's last losses, for which it had no time to raise an alarm. Its records can arrive much later.
+    fn check_previous_owner(&mut self, stream: &StreamId, recorder: &Recorder, now: Moment) {
+        let head = recorder.head.read();
+        let Some((_, chunk)) = head.chunks(&stream.segment).and_then(|chunks| chunks.range(..(stream.epoch, 0)).next_back()) else {
+            return;
+        };
+        let end = (chunk.span.epoch, chunk.span.next);
+        if self.checked_previous.replace(end) != Some(end) {
+            recorder.losses.record_last_of(chunk, now);
+        }
+    }
+
     /// Gives the samples of a round their times. Returns the overloads of the round, and notes them in `latest`.
     fn accept(
         &mut self,
@@ -315,11 +331,14 @@ impl LocalStream {
         (now, until_ms): (Moment, i64),
         latest: &LatestLosses,
     ) -> Vec<Loss> {
-        let PendingSamples { samples, dropped, mut dropped_tags, driver_losses, .. } = pending;
+        let PendingSamples { samples, dropped, mut dropped_tags, driver_losses, stopped_at, .. } = pending;
         let time_ms = |at: Moment| clock.time(at).as_millis();
         self.spacing.extend(samples.into_iter().map(|(tag, at, value)| TagSample { tag, time_ms: time_ms(at), value }));
         for (tag, (period, samples)) in driver_losses {
             self.spacing.add_loss(tag, TagLoss { from_ms: time_ms(period.start), to_ms: time_ms(period.end), samples });
+        }
+        if let Some(at) = stopped_at {
+            self.spacing.discard_after(time_ms(at));
         }
         let tag_losses = self.spacing.take_losses();
         dropped_tags.extend(tag_losses.keys());
