@@ -48,6 +48,10 @@ pub trait Driver: Send {
     /// ends.
     const RECEIVES_PUSHES: bool = false;
 
+    /// How many pushed samples the bus reads from the connection before a request. A driver that limits them must report the others as
+    /// [`Self::has_backlog`] describes.
+    const SAMPLES_BEFORE_REQUEST_MAX: usize = usize::MAX;
+
     /// Whether a write may wait for longer than the device's timeout. The bus drops such a write if it blocks a safe value or a stop.
     const HAS_SLOW_WRITES: bool = false;
 
@@ -163,8 +167,8 @@ pub trait Driver: Send {
         pending()
     }
 
-    /// Returns whether updates wait in a queue that can be long. A priority write overtakes them. The driver must then report them as a
-    /// [`Pushed::Block`], whose times show that they are older than the write.
+    /// Returns whether updates wait in a queue that can be long. A priority job overtakes them. After a write, the driver must report them
+    /// as [`Pushed::Overtaken`] or [`Pushed::Block`], whose times show that they are older than the write.
     fn has_backlog(&self) -> bool {
         false
     }
@@ -279,6 +283,8 @@ pub enum Pushed {
     Reading { device: usize, tag: usize, reading: Reading },
     /// Readings of pushed tags, oldest first, each with the time at which it was taken.
     Block(Vec<(Change, Instant)>),
+    /// A reading that was sent before the last write, with the time at which it was sent.
+    Overtaken(Change, Instant),
     /// Changes of polled tags between two polls, in the server's order. Unlike pushed readings, they are not repeated.
     Changes(Vec<Change>),
     /// The reason why the server does not report the changes of some monitored tags, or `None` if it reports all.

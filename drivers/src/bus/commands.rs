@@ -239,7 +239,10 @@ impl<D: Driver> BusLoop<D> {
 
     pub(super) async fn request_tag(&mut self, device: usize, tag: usize) -> Result<Sample, DriverError> {
         let started = self.line_free_at();
-        if let Some(request) = self.driver.plan(device, &[tag]).pop() {
+        let request = self.driver.plan(device, &[tag]).pop();
+        // A read that has overtaken a backlog does not have the newest pushed value.
+        let is_behind = request.is_none() && self.driver.has_backlog();
+        if let Some(request) = request {
             let (response, time) = self.read_confirmed(device, &request).await;
             self.command_done(device, response.as_ref().err(), started);
             let mut last_values = self.shared.last_values.lock();
@@ -250,7 +253,7 @@ impl<D: Driver> BusLoop<D> {
         } else {
             self.shared.last_values.lock().report_pushed(device, &[tag], started);
         }
-        Ok(self.shared.last_values.lock().read_back(device, tag, self.driver.is_settling(device, tag)))
+        Ok(self.shared.last_values.lock().read_back(device, tag, is_behind || self.driver.is_settling(device, tag)))
     }
 
     /// Performs one read request, and its confirmation if the driver needs one. Also returns when the response arrived.

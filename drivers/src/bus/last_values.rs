@@ -224,16 +224,17 @@ impl LastValues {
         tag.is_outdated = false;
     }
 
-    /// Stores and reports the readings of a block. One that was taken before a write cannot confirm that write.
-    pub(super) fn report_block(&mut self, block: Vec<(Change, Instant)>) {
+    /// Stores and reports readings with their times. One that was taken before a write cannot confirm that write. The history uses the
+    /// times only for a block.
+    pub(super) fn report_timed(&mut self, readings: impl IntoIterator<Item = (Change, Instant)>, is_block: bool) {
         let (at, boot, now) = (timer::now(), Moment(self.clock.boot_ns()), self.clock.now());
-        for (Change { device, tag, reading }, taken_at) in block {
+        for (Change { device, tag, reading }, taken_at) in readings {
             self.store_pushed(device, tag, reading.clone(), taken_at);
             let (device, age) = (&mut self.devices[device], at.saturating_duration_since(taken_at));
             if device.written_at.get(&tag).is_some_and(|written_at| taken_at < *written_at) {
                 (device.tags[tag].is_superseded, device.tags[tag].is_outdated) = (true, true);
             }
-            self.sink.block_reading = Some((tag, boot.saturating_sub(age)));
+            self.sink.block_reading = is_block.then(|| (tag, boot.saturating_sub(age)));
             device.report_reading(&*self.sink, tag, reading, age, now);
         }
         self.sink.block_reading = None;

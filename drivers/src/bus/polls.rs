@@ -183,25 +183,26 @@ impl<D: Driver> BusLoop<D> {
         has_backlog
     }
 
-    /// Processes the queued updates. Any of them may trip an interlock, so priority writes are served between the batches.
-    pub(super) async fn serve_backlog(&mut self, generation: u64) {
-        for _ in 0..PUSH_BATCHES_MAX {
-            if !self.shared.queues.is_newest(generation) || !self.serve_backlog_batch().await {
-                return;
-            }
-            if self.shared.priority.has_write() && self.shared.queues.is_newest(generation) {
-                self.serve_priority_job().await;
-            }
-        }
+    /// Processes the queued updates until a priority job waits. Any of them may trip an interlock, so other tasks run between the batches.
+    pub(super) async fn serve_backlog(&mut self) {
+        while self.serve_backlog_batch().await && !self.shared.priority.has_ready_job(&self.scheduler) {}
     }
 
-    /// Processes the pushed updates that have already arrived. A priority write does not wait for a backlog.
+    /// Processes the pushed updates that have already arrived. A backlog is left while a priority job runs or waits.
     pub(super) fn drain_pushed(&mut self) -> Result<(), DriverError> {
-        for _ in 0..PUSH_BATCHES_MAX {
-            if self.driver.has_backlog() && self.shared.priority.is_writing() {
+        let (mut batches, mut samples) = (0, 0);
+        while batches < PUSH_BATCHES_MAX && samples < D::SAMPLES_BEFORE_REQUEST_MAX {
+            let has_backlog = self.driver.has_backlog();
+            if has_backlog && (self.is_serving_priority_job || self.shared.priority.has_ready_job(&self.scheduler)) {
                 break;
             }
             let Some(pushed) = self.driver.next_pushed().now_or_never() else { break };
+            // A backlog does not grow meanwhile, so it needs no limit.
+            if !has_backlog {
+                let count = |update: &Pushed| if let Pushed::Block(block) = update { block.len() } else { 1 };
+                samples += pushed.iter().flatten().map(count).sum::<usize>();
+                batches += 1;
+            }
             self.handle_pushed(pushed)?;
         }
         Ok(())
@@ -223,7 +224,8 @@ impl<D: Driver> BusLoop<D> {
                         last_values.report_pushed(device, &[tag], at);
                     }
                 }
-                Pushed::Block(block) => self.shared.last_values.lock().report_block(block),
+                Pushed::Block(block) => self.shared.last_values.lock().report_timed(block, true),
+                Pushed::Overtaken(change, sent_at) => self.shared.last_values.lock().report_timed([(change, sent_at)], false),
                 Pushed::Changes(changes) => self.shared.last_values.lock().report_changes(changes),
                 Pushed::Unmonitored { device, reason } => self.shared.last_values.lock().set_unmonitored(device, reason),
                 Pushed::Dropped { device, tag, count } => self.shared.last_values.lock().record_dropped(device, tag, count, at),

@@ -5,7 +5,7 @@
 //! | the queue is full | refused | never: a caller has at most one job for each tag |
 //! | the device or the connection is in backoff | refused | attempted |
 //! | the device has not been read | refused | attempted |
-//! | pushed samples wait in a long queue | waits | a write overtakes them |
+//! | pushed samples wait in a long queue | waits | overtakes them |
 //! | a step of an action or a slow write blocks the bus | waits | a write interrupts it |
 //! | any request blocks the bus while the lease ends | waits | the caller interrupts it ([`BusHandle::interrupt`]) |
 //! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
@@ -109,11 +109,16 @@ impl PriorityLane {
         !self.jobs.lock().is_empty()
     }
 
-    pub(super) fn is_writing(&self) -> bool {
+    pub(super) fn has_ready_job(&self, scheduler: &Scheduler) -> bool {
+        let at = now();
+        self.jobs.lock().iter().any(|job| scheduler.priority_ready_at(job.device(), at) <= at)
+    }
+
+    fn is_writing(&self) -> bool {
         self.writing.try_lock().is_err()
     }
 
-    pub(super) fn has_write(&self) -> bool {
+    fn has_write(&self) -> bool {
         self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)))
     }
 
@@ -198,6 +203,7 @@ impl<D: Driver> BusLoop<D> {
         // A failure has already been reported for the device.
         drop(self.confirm_held().await);
         let (device, started) = (job.device(), now());
+        self.is_serving_priority_job = true;
         let ready = match self.prepare(device).await {
             Err(_) if matches!(job, PriorityJob::Write(_)) && self.driver.can_write_unconfirmed(device) && shared.may_connect().is_ok() => {
                 Ok(())
@@ -211,6 +217,7 @@ impl<D: Driver> BusLoop<D> {
             (PriorityJob::Read(job), Ok(())) => drop(job.reply.send(self.read_tag(device, job.tag).await)),
             (PriorityJob::Read(job), Err(error)) => drop(job.reply.send(Err(error))),
         }
+        self.is_serving_priority_job = false;
         self.scheduler.record_priority_attempt(device, started, now());
         true
     }
@@ -221,6 +228,7 @@ impl<D: Driver> BusLoop<D> {
         let until = now() + self.devices.iter().map(|device| device.timeout).max().unwrap_or_default();
         while timeout_at(until.into(), self.shared.priority.ready(&self.scheduler)).await.is_ok() {
             self.serve_priority_job().await;
+            self.serve_backlog().await;
         }
         "a request was interrupted, because it blocked a safe value".to_owned()
     }
@@ -231,6 +239,7 @@ impl<D: Driver> BusLoop<D> {
             if timeout(step_max, self.serve_priority_job()).await.is_err() {
                 return Some("the driver hung".to_owned());
             }
+            self.serve_backlog().await;
             if let Some(fault) = self.driver.take_fault() {
                 return Some(fault);
             }

@@ -59,6 +59,7 @@ pub(super) struct BusLoop<D: Driver> {
     /// The reason why a request was interrupted. It ends the run like a fault of the driver.
     pub(super) interruption: Option<String>,
     pub(super) address_check: AddressCheck,
+    pub(super) is_serving_priority_job: bool,
     is_fast: bool,
     priority_jobs_in_a_row: u32,
     commands_in_a_row: u32,
@@ -115,6 +116,7 @@ impl<D: Driver> BusLoop<D> {
             shared,
             interruption: None,
             address_check: AddressCheck::default(),
+            is_serving_priority_job: false,
             is_fast,
             priority_jobs_in_a_row: 0,
             commands_in_a_row: 0,
@@ -145,7 +147,7 @@ impl<D: Driver> BusLoop<D> {
             }
             if !self.shared.priority.has_job() {
                 self.serve_event().await;
-                self.serve_backlog(generation).await;
+                self.serve_backlog().await;
             }
             progress();
             let at = now();
@@ -175,10 +177,7 @@ impl<D: Driver> BusLoop<D> {
                 () = timer.until(due) => self.perform(action).await,
                 pushed = self.driver.next_pushed(), if awaits_pushes => self.serve_pushed(pushed).await,
             }
-            // An interrupted driver is still busy, so it must get no further write.
-            if self.interruption.is_none() {
-                self.serve_backlog(generation).await;
-            }
+            self.serve_backlog().await;
             self.report_undelivered();
             // Pushed updates and polls without requests never wait, so yield explicitly to avoid blocking the thread.
             tokio::task::consume_budget().await;
@@ -231,7 +230,7 @@ impl<D: Driver> BusLoop<D> {
         for _ in 0..requests {
             let action @ BusAction::Read { .. } = self.scheduler.next(at) else { break };
             self.perform(action).await;
-            while self.serve_priority_job().await {}
+            while self.serve_priority_job().await || self.serve_backlog_batch().await {}
         }
     }
 

@@ -285,7 +285,7 @@ impl TopicRouter {
             }
             Pushed::Offline { device, .. } => offline.insert(device),
             Pushed::Online { device } => online.insert(device),
-            Pushed::Block(_) | Pushed::Changes(_) | Pushed::Unmonitored { .. } => true,
+            Pushed::Block(_) | Pushed::Overtaken(..) | Pushed::Changes(_) | Pushed::Unmonitored { .. } => true,
         });
         self.updates.extend(dropped.into_iter().map(|((device, tag), count)| Pushed::Dropped { device, tag, count }));
         self.updates.reverse();

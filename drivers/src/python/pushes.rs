@@ -15,9 +15,8 @@ use std::time::{Duration, Instant};
 const CREDIT: u32 = 100_000;
 /// The credit beyond the 1,000 samples with which every process starts.
 pub(super) const EXTRA_CREDIT: u32 = CREDIT - 1_000;
-/// The bus takes messages until it has this many samples. That is a few milliseconds of work, and the 64 batches that the bus takes before
-/// a request still empty the queue.
-const BATCH_SAMPLES: usize = 2_000;
+/// The bus takes messages until it has this many samples. A safe value can wait for one batch, which is about a millisecond of work.
+pub(super) const BATCH_SAMPLES: usize = 1_000;
 /// How much slower than the node's clock the process's clock may run. NTP changes the rate of each by at most half of this.
 const DRIFT_MAX: f64 = 0.001;
 
@@ -29,8 +28,8 @@ pub(super) struct PushQueue {
     /// Each message, with the time at which it was sent.
     messages: VecDeque<(Push, Instant)>,
     samples: usize,
-    /// The number of messages at the front that a write has overtaken.
-    overtaken: usize,
+    /// When the last write was sent.
+    written_at: Option<Instant>,
     /// When the last message was sent, on the process's clock and on the node's.
     last_sent: Option<(f64, Instant)>,
 }
@@ -66,9 +65,9 @@ impl PushQueue {
         self.messages.is_empty()
     }
 
-    /// Notes that a write overtakes the waiting samples. They are then reported with their times, so that they cannot verify it.
-    pub(super) fn mark_overtaken(&mut self) {
-        self.overtaken = self.messages.len();
+    /// Notes that a write overtakes the samples in this queue and in the socket. They get their times, so that they cannot verify it.
+    pub(super) fn mark_overtaken(&mut self, written_at: Instant) {
+        self.written_at = Some(written_at);
     }
 
     /// Takes the oldest updates. Also returns their credit, which includes the samples of tags that are not configured.
@@ -82,13 +81,12 @@ impl PushQueue {
             for sample in push.samples {
                 let Some(tag) = position(tags, &sample.tag) else { continue };
                 let reading = wire::reading(sample.value.unwrap_or_default(), tags[tag].1.value_type);
-                updates.push(if self.overtaken > 0 {
-                    Pushed::Block(vec![(Change { device: 0, tag, reading }, sent_at)])
+                updates.push(if self.written_at.is_some_and(|written_at| sent_at <= written_at) {
+                    Pushed::Overtaken(Change { device: 0, tag, reading }, sent_at)
                 } else {
                     Pushed::Reading { device: 0, tag, reading }
                 });
             }
-            self.overtaken = self.overtaken.saturating_sub(1);
             for block in &push.blocks {
                 updates.push(Pushed::Block(readings(block, (push.sent_s, sent_at), tags)));
             }
@@ -203,11 +201,13 @@ mod tests {
 
     #[test]
     fn only_samples_from_before_a_write_get_their_times() {
-        let push = || Push { samples: vec![pb::to_driver::Write { tag: "a".into(), value: None }], ..Push::default() };
-        let mut queue = PushQueue::default();
-        queue.add(push(), Instant::now()).unwrap();
-        queue.mark_overtaken();
-        queue.add(push(), Instant::now()).unwrap();
-        assert!(matches!(queue.take(&tags()).0[..], [Pushed::Block(_), Pushed::Reading { .. }]));
+        let push = |sent_s: f64| Push { sent_s, samples: vec![pb::to_driver::Write { tag: "a".into(), value: None }], ..Push::default() };
+        let (mut queue, start) = (PushQueue::default(), Instant::now());
+        queue.add(push(100.0), start).unwrap();
+        queue.mark_overtaken(start + Duration::from_secs(2));
+        for sent_s in [101.0, 103.0] {
+            queue.add(push(sent_s), start + Duration::from_secs(3)).unwrap();
+        }
+        assert!(matches!(queue.take(&tags()).0[..], [Pushed::Overtaken(..), Pushed::Overtaken(..), Pushed::Reading { .. }]));
     }
 }

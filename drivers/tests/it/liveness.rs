@@ -106,3 +106,16 @@ async fn queued_samples_are_delivered_at_a_shutdown_and_counted_at_an_abort() {
         assert_eq!((rig.script.count("batch") == 5, rig.bus.missed_changes()[0].is_none()), (is_planned, is_planned));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn priority_read_overtakes_queued_samples_and_loses_none() {
+    let rig = rig(&[("d", 1)], 1_000, 100, BusOptions::default());
+    rig.run();
+    advance(500).await;
+    rig.script.set_backlog(200);
+    rig.bus.read_priority(&name("d"), &name("a")).await.unwrap();
+    advance(100).await;
+    let log = rig.script.since(500);
+    assert!(log.iter().take(3).any(|(_, operation)| operation.starts_with("read")), "{log:?}");
+    assert_eq!(rig.script.count("batch"), 200);
+}

@@ -14,7 +14,7 @@ use super::call::{GRACE, PendingCall};
 use super::failed_getters::FailedGetters;
 use super::permission::{Permissions, UNGUARDED};
 use super::port::{Port, PortLost};
-use super::pushes::EXTRA_CREDIT;
+use super::pushes::{BATCH_SAMPLES, EXTRA_CREDIT};
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
 use super::{ProgramCredentials, run_driver_process};
 use crate::bus::{BusOptions, BusSpec, Restriction};
@@ -345,6 +345,7 @@ fn not_running_error() -> DriverError {
 impl Driver for PythonDriver {
     type Query = usize;
     const RECEIVES_PUSHES: bool = true;
+    const SAMPLES_BEFORE_REQUEST_MAX: usize = BATCH_SAMPLES;
 
     fn plan(&self, _: usize, tags: &[usize]) -> Vec<ReadRequest<usize>> {
         tags.iter()
@@ -418,8 +419,9 @@ impl Driver for PythonDriver {
         if !permit.check() {
             return Err(refused());
         }
+        let written_at = tokio::time::Instant::now().into_std();
         port.send(message, begin_by);
-        self.port.iter_mut().for_each(|port| port.pushed.mark_overtaken());
+        self.port.iter_mut().for_each(|port| port.pushed.mark_overtaken(written_at));
         let is_stop =
             tag.stop_value().as_ref() == Some(&request.value) && self.tags.iter().any(|(_, tag)| tag.stop.as_ref() == Some(&name));
         self.permissions.making_safe = (is_stop || tag.is_safe(&request.value)).then(|| name.clone());
