@@ -419,7 +419,7 @@ impl Driver for PythonDriver {
         if !permit.check() {
             return Err(refused());
         }
-        let written_at = tokio::time::Instant::now().into_std();
+        let written_at = Instant::now().into_std();
         port.send(message, begin_by);
         self.port.iter_mut().for_each(|port| port.pushed.mark_overtaken(written_at));
         let is_stop =
@@ -468,10 +468,12 @@ impl Driver for PythonDriver {
                 self.dropped_warn_above = port.dropped.saturating_mul(2);
                 tracing::warn!(device = self.path, dropped = port.dropped, "a driver pushes samples too fast; older samples were dropped");
             }
+            // A backlog can consist of tags that are not configured. The bus must not wait for further samples then.
+            let had_backlog = !port.pushed.is_empty();
             let (mut updates, credit) = port.pushed.take(&self.tags);
             port.return_credit(credit);
             updates.append(&mut self.unsupported_pushed);
-            if !updates.is_empty() || port.has_event || !port.pushed.is_empty() {
+            if !updates.is_empty() || port.has_event || had_backlog {
                 return Ok(updates);
             }
             match timeout_at(port.last_received_at + SILENCE_MAX, port.next()).await {
