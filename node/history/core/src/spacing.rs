@@ -9,6 +9,7 @@
 
 use crate::record::{ChunkHeader, TagSample};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// How far a sample may move. It admits a signal of 1 kHz that arrives once a second.
 const SHIFT_MS_MAX: i64 = 1_000;
@@ -42,6 +43,8 @@ pub struct SampleSpacing {
     /// The time of each tag's latest sample, by tag number.
     last_ms: Vec<i64>,
     waiting: Vec<TagSample>,
+    /// The longest move since no sample was waiting.
+    shift_ms: u64,
     losses: BTreeMap<u32, TagLoss>,
 }
 
@@ -65,6 +68,7 @@ impl SampleSpacing {
                 continue;
             }
             let time_ms = sample.time_ms.max(last_ms.saturating_add(1));
+            self.shift_ms = self.shift_ms.max(time_ms.abs_diff(sample.time_ms));
             *position = Some(self.waiting.len());
             self.last_ms[sample.tag as usize] = time_ms;
             self.waiting.push(TagSample { time_ms, ..sample });
@@ -89,8 +93,17 @@ impl SampleSpacing {
 
     /// Removes and returns the samples up to a time.
     pub fn take_samples(&mut self, until_ms: i64) -> Vec<TagSample> {
-        let later = self.waiting.extract_if(.., |sample| sample.time_ms > until_ms).collect();
+        let later: Vec<TagSample> = self.waiting.extract_if(.., |sample| sample.time_ms > until_ms).collect();
+        if later.is_empty() {
+            self.shift_ms = 0;
+        }
         std::mem::replace(&mut self.waiting, later)
+    }
+
+    /// Returns an upper bound of how far the waiting samples have moved.
+    #[must_use]
+    pub const fn shift(&self) -> Duration {
+        Duration::from_millis(self.shift_ms)
     }
 
     /// Removes and returns the losses, by tag number.

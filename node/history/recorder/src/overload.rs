@@ -147,12 +147,15 @@ mod tests {
     }
 
     #[test]
-    fn sample_that_waits_for_a_monitor_is_still_written_within_a_second() {
-        let node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
+    fn samples_that_have_moved_or_wait_for_a_monitor_bring_the_next_round_forward() {
+        let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
         let recording = node.record(7, 0);
-        recording.buffer().has_monitors.store(true, std::sync::atomic::Ordering::Relaxed);
-        let next_round = at(1).0.saturating_add(crate::run::write_interval(&node.recorder));
-        assert_eq!(next_round.saturating_since(recording.buffer().hold_after(at(1).0).unwrap()).as_millis(), 1_000);
+        (0..=300).for_each(|value| offer(&recording, 1, f64::from(value)));
+        for (second, has_monitors, age_ms) in [(1, false, 300), (2, false, 0), (3, true, 500)] {
+            recording.buffer().has_monitors.store(has_monitors, std::sync::atomic::Ordering::Relaxed);
+            node.round(second);
+            assert_eq!(node.writer.unwritten_age().as_millis(), age_ms);
+        }
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use crate::compactor::{Compactor, Retention};
 use crate::folder;
-use crate::input::MONITOR_DELAY_MAX;
 use crate::recorder::Recorder;
 use crate::retention::RetentionClock;
 use crate::stall;
@@ -71,10 +70,11 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
     let mut was_full = false;
     loop {
         let started = Instant::now();
+        let interval = WRITE_INTERVAL.saturating_sub(writer.unwritten_age()).max(ROUND_PAUSE);
         let is_stopping = tokio::select! {
             biased;
             () = stop.cancelled() => true,
-            () = sleep_until(started + write_interval(&recorder)) => false,
+            () = sleep_until(started + interval) => false,
             () = recorder.urgent.notified() => false,
             () = recorder.urgent_import.notified() => false,
         };
@@ -99,12 +99,6 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
             recorder.urgent_import.notify_one();
         }
     }
-}
-
-/// Returns the wait before the next round. The time for which monitors keep samples in the buffer counts towards [`WRITE_INTERVAL`].
-pub(crate) fn write_interval(recorder: &Recorder) -> Duration {
-    let has_monitors = recorder.buffers.lock().iter().any(|buffer| buffer.has_monitors.load(Ordering::Relaxed));
-    if has_monitors { WRITE_INTERVAL.saturating_sub(MONITOR_DELAY_MAX) } else { WRITE_INTERVAL }
 }
 
 async fn run_stall_detector(recorder: Arc<Recorder>) {

@@ -1,7 +1,7 @@
 //! Writes the journal in rounds. Each round writes all pending records together, syncs them, and only then makes them visible.
 
 use crate::import::{ImportWriters, PendingImport};
-use crate::input::{PendingSamples, StreamBuffer};
+use crate::input::{MONITOR_DELAY_MAX, PendingSamples, StreamBuffer};
 use crate::journal::HistoryJournal;
 use crate::overload::{LatestLosses, loss_records};
 use crate::recorder::{Recorder, ReplicatedRecords};
@@ -20,6 +20,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The number of samples that are kept in memory (5 to 14 bytes each) and in the journal (about 5 bytes each). More are kept if segments
@@ -144,6 +145,19 @@ impl JournalWriter {
         }
     }
 
+    /// Returns the greatest possible age of the samples that the last round has left, because they have moved or wait for a monitor.
+    pub(crate) fn unwritten_age(&self) -> Duration {
+        let age = |buffer: &Arc<StreamBuffer>| {
+            let held_for = if buffer.has_monitors.load(Ordering::Relaxed) { MONITOR_DELAY_MAX } else { Duration::ZERO };
+            held_for + self.shift(&buffer.stream)
+        };
+        self.recorder.buffers.lock().iter().map(age).max().unwrap_or_default()
+    }
+
+    fn shift(&self, stream: &StreamId) -> Duration {
+        self.streams.get(stream).map_or(Duration::ZERO, |local| local.spacing.shift())
+    }
+
     fn write_local_streams(&mut self, at: Moment, wall: Timestamp, write_batch: &mut WriteBatch) {
         let clock = self.clock;
         let due_ms = clock.time(clock.synced_at()).as_millis() + ROUND_MS;
@@ -158,7 +172,9 @@ impl JournalWriter {
             buffer.check_overdue(at);
             let next = buffers.iter().find(|next| next.stream == buffer.stream && next.opened > buffer.opened);
             let recorded_ms = self.streams.get(&buffer.stream).map_or(i64::MIN, |local| local.recorded_until_ms);
-            let pending = buffer.drain(buffer.hold_after(at).filter(|_| step.is_none() && next.is_none()));
+            // Samples that have moved far cannot also wait for a monitor, because they must be written within a second.
+            let may_hold = step.is_none() && next.is_none() && self.shift(&buffer.stream) <= MONITOR_DELAY_MAX;
+            let pending = buffer.drain(buffer.hold_after(at).filter(|_| may_hold));
             // A chunk's setpoints are a millisecond after its start, and the record must cover them.
             let earliest_ms = recorded_ms.max(clock.time(buffer.opened).as_millis()) + 1;
             let until_ms = pending.held_after.map_or(until_ms, |after| clock.time(after).as_millis().max(earliest_ms));
