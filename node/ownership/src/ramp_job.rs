@@ -194,6 +194,12 @@ impl RampJob {
         self.is_dispatched
     }
 
+    /// Returns whether the ramp has followed a user's request to pause.
+    #[must_use]
+    pub const fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
     fn begin(&mut self, reading: f64, control: RampControl, now: Timestamp, at: Moment) -> Next {
         self.last_read_failed = false;
         if control != RampControl::Stop {

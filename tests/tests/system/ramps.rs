@@ -82,9 +82,8 @@ async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyho
     cluster.finish()
 }
 
-/// A user's pause keeps the steps away while the test changes the device.
-#[tokio::test]
-async fn ramp_takes_no_step_after_a_quick_restart_of_its_device() -> anyhow::Result<()> {
+/// Holds a slow ramp near 0, and then sets the device to 40.
+async fn start_with_changed_device() -> anyhow::Result<Cluster> {
     let cluster = Cluster::start(1).await?;
     let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
     let request = v1::SetSetpointRequest { ramp_per_s: Some(0.01), ..setpoint(TAG, Kind::Number(30.0)) };
@@ -93,6 +92,23 @@ async fn ramp_takes_no_step_after_a_quick_restart_of_its_device() -> anyhow::Res
     cli::run(&endpoints, &["ramp", "hold", TAG]).await?.with_code(0)?;
     wait_for_ramp(client, |ramp| ramp.at.is_some()).await?;
     write_directly(&address(client).await?, 40.0).await?;
+    Ok(cluster)
+}
+
+#[tokio::test]
+async fn held_ramp_resumes_from_the_reading() -> anyhow::Result<()> {
+    let cluster = start_with_changed_device().await?;
+    let before = steps(&cluster).await?.len();
+    cli::run(&cluster.endpoints(), &["ramp", "resume", TAG]).await?.with_code(0)?;
+    let first = wait::until("the next step", wait::SOON, || async { Ok(steps(&cluster).await?.get(before).context("a step")?.1) }).await?;
+    assert!((39.0..=40.0).contains(&first), "{first}");
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn ramp_takes_no_step_after_a_quick_restart_of_its_device() -> anyhow::Result<()> {
+    let cluster = start_with_changed_device().await?;
+    let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
     let connections = async || anyhow::Ok(cluster.plant.connections().await?.len());
     let (before, connections_before) = (steps(&cluster).await?, connections().await?);
     cluster.plant.fault("bank-cryo", "hang_up:20").await?;

@@ -63,7 +63,11 @@ impl Runner {
                 Next::Wait(pause) => {
                     sleep_unless_zero(pause).await;
                     let now = self.now_for(&mut ramp_job);
-                    ramp_job.tick(self.ramp_control(), now, clock::boot())
+                    match self.ramp_control() {
+                        // The device may have changed during a user's pause.
+                        RampControl::Run if ramp_job.is_paused() => ramp_job.start(RampControl::Run, now),
+                        control => ramp_job.tick(control, now, clock::boot()),
+                    }
                 }
                 Next::Read(pause) => {
                     sleep_unless_zero(pause).await;
