@@ -26,6 +26,8 @@ pub const BYTES_MAX: u64 = 8 << 20;
 pub(crate) const HEADER_BYTES_MAX: u64 = 4_096;
 /// The size of the filter of targets. With ten targets in a file, it lets 1 % of the other targets pass.
 const FILTER_BYTES: usize = 128;
+/// The field number of `entries` in `AuditFileBody`.
+const ENTRIES_FIELD: u32 = 1;
 
 pub(crate) fn invalid(cause: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
@@ -72,9 +74,13 @@ pub(crate) fn encode(block: &Block) -> io::Result<Vec<u8>> {
     bytes.extend(u32::try_from(header.len()).map_err(invalid)?.to_le_bytes());
     bytes.extend(crc32fast::hash(&header).to_le_bytes());
     bytes.extend(header);
-    let body = v1::AuditFileBody { entries: block.entries.iter().map(|entry| record::to_wire(entry)).collect() };
+    // Each record is freed before the next one is built, which is much cheaper for the allocator than a whole `AuditFileBody`.
+    let mut body = Vec::<u8>::new();
+    for entry in &block.entries {
+        prost::encoding::message::encode(ENTRIES_FIELD, &record::to_wire(entry), &mut body);
+    }
     let mut encoder = GzEncoder::new(bytes, Compression::fast());
-    encoder.write_all(&body.encode_to_vec())?;
+    encoder.write_all(&body)?;
     encoder.finish()
 }
 
