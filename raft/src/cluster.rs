@@ -289,7 +289,7 @@ impl Cluster {
         let replicated = || self.shared.replica.address_of(id);
         let joined = || {
             let server = self.shared.member.get()?.raft.server_metrics().borrow_watched().clone();
-            server.membership_config.membership().get_node(&id).map(|member| member.grpc.clone())
+            server.membership_config.membership().get_node(&id).map(|member| member.grpc.to_string())
         };
         self.shared.addresses.get(id).or_else(replicated).or_else(joined)
     }

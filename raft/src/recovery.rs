@@ -90,7 +90,7 @@ pub async fn initialize_recovered_site(
     recovery.node.instance = draft.instance();
     let (node_id, term) = (NodeId(machine.applied() + 1), machine.dump().term + 1);
     let identity = Identity { node_id, site_id: recovery.site_id };
-    let members = BTreeMap::from([(node_id, Member { grpc: recovery.node.grpc.clone() })]);
+    let members = BTreeMap::from([(node_id, Member { grpc: recovery.node.grpc.as_str().into() })]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], members).map_err(|e| OpenError::NotStarted(e.to_string()))?;
     let keyring = Keyring::open(draft.path(), Vec::new())?;
     if let Some(keys) = keys {

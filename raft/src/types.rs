@@ -13,6 +13,7 @@ use openraft_rt_tokio::TokioRuntime;
 use std::cmp::Ordering;
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The openraft type configuration for the runtime `Rt`.
@@ -103,8 +104,8 @@ pub struct Replies(pub Vec<Result<Reply, Rejection>>);
 /// A member's address in the Raft membership. If the state machine has a record of the node, the address there is newer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// gRPC address, `host:port`.
-    pub grpc: String,
+    /// gRPC address, `host:port`. It is shared, because a follower's Raft core clones the leader's address for each message.
+    pub grpc: Arc<str>,
 }
 
 /// The outcome of a committed command.

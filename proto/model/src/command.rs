@@ -32,13 +32,14 @@ impl CommandId {
 
 impl fmt::Display for CommandId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, byte) in self.0.iter().enumerate() {
-            if matches!(i, 4 | 6 | 8 | 10) {
-                f.write_str("-")?;
-            }
-            write!(f, "{byte:02x}")?;
+        const DIGITS: &[u8; 16] = b"0123456789abcdef";
+        // One write allocates a new string once. A write for each byte would enlarge it three times.
+        let mut text = *b"00000000-0000-0000-0000-000000000000";
+        let nibbles = self.0.into_iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+        for (digit, nibble) in text.iter_mut().filter(|digit| **digit != b'-').zip(nibbles) {
+            *digit = DIGITS[usize::from(nibble)];
         }
-        Ok(())
+        f.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn command_id_round_trips_through_text() {
         let id = CommandId::parse("018f3e1c-7a2b-7c3d-8e4f-0123456789ab").expect("a valid id");
-        assert_eq!(CommandId::parse(&id.to_string()), Some(id));
+        assert_eq!(id.to_string(), "018f3e1c-7a2b-7c3d-8e4f-0123456789ab");
         assert_eq!(CommandId::parse("018f3e1c"), None);
         assert_eq!(CommandId::parse("018f3e1c-7a2b-7c3d-8e4f-0123456789xy"), None);
     }

@@ -122,13 +122,14 @@ pub(super) fn meta_from_wire(meta: v1::SnapshotMeta) -> Result<SnapshotMeta, Con
 fn membership_to_wire(membership: &Membership) -> v1::Membership {
     v1::Membership {
         configs: membership.get_joint_config().iter().map(|ids| v1::VoterSet { ids: ids.iter().map(|id| id.0).collect() }).collect(),
-        nodes: membership.nodes().map(|(id, member)| (id.0, v1::Member { grpc: member.grpc.clone() })).collect(),
+        nodes: membership.nodes().map(|(id, member)| (id.0, v1::Member { grpc: member.grpc.to_string() })).collect(),
     }
 }
 
 fn membership_from_wire(membership: v1::Membership) -> Result<Membership, ConvertError> {
     let configs: Vec<BTreeSet<NodeId>> = membership.configs.into_iter().map(|set| set.ids.into_iter().map(NodeId).collect()).collect();
-    let nodes: BTreeMap<NodeId, Member> = membership.nodes.into_iter().map(|(id, m)| (NodeId(id), Member { grpc: m.grpc })).collect();
+    let nodes: BTreeMap<NodeId, Member> =
+        membership.nodes.into_iter().map(|(id, m)| (NodeId(id), Member { grpc: m.grpc.into() })).collect();
     Membership::new(configs, nodes).map_err(|e| ConvertError::new("membership", e.to_string()))
 }
 

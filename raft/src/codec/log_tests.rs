@@ -12,7 +12,7 @@ fn id(term: u64, node_id: u64, index: u64) -> LogId {
 
 fn membership() -> Membership {
     let configs = vec![BTreeSet::from([1, 2].map(NodeId)), BTreeSet::from([2, 3].map(NodeId))];
-    Membership::new(configs, (1..=4).map(|n| (NodeId(n), Member { grpc: format!("10.0.0.{n}:7400") })).collect::<BTreeMap<_, _>>())
+    Membership::new(configs, (1..=4).map(|n| (NodeId(n), Member { grpc: format!("10.0.0.{n}:7400").into() })).collect::<BTreeMap<_, _>>())
         .expect("valid")
 }
 

@@ -94,7 +94,7 @@ impl Cluster {
         let raft = &self.member()?.raft;
         let stopped = |_| ProposeError::Stopped(self.stop_reason());
         if !raft.is_initialized().await.map_err(stopped)? {
-            let members = BTreeMap::from([(FIRST_NODE_ID, types::Member { grpc: node.grpc.clone() })]);
+            let members = BTreeMap::from([(FIRST_NODE_ID, types::Member { grpc: node.grpc.as_str().into() })]);
             raft.initialize(members).await.map_err(|e| ProposeError::Stopped(e.to_string()))?;
         }
         timeout(STEP_TIMEOUT, self.wait_until_recovered()).await.map_err(|_| ClusterError::TimedOut("initializing the site"))?;

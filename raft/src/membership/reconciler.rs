@@ -142,7 +142,7 @@ impl Cluster {
     pub(super) async fn add_learner(&self, id: NodeId, grpc: &str) -> Result<(), ClusterError> {
         let member = self.require_leader()?;
         let _guard = self.shared.membership_lock.lock().await;
-        let nodes = BTreeMap::from([(id, types::Member { grpc: grpc.to_owned() })]);
+        let nodes = BTreeMap::from([(id, types::Member { grpc: grpc.into() })]);
         self.change_members(member, ChangeMembers::AddNodes(nodes)).await
     }
 

@@ -77,7 +77,7 @@ impl Dialer {
 impl Link {
     /// Returns a client for the target. The address is resolved on each call, because the node may have restarted with a new one.
     fn client(&self, lane: Lane) -> Result<Client, RpcError> {
-        let replicated = self.dialer.replica.address_of(self.target).unwrap_or_else(|| self.member.grpc.clone());
+        let replicated = self.dialer.replica.address_of(self.target).unwrap_or_else(|| self.member.grpc.to_string());
         let address = self.dialer.addresses.get(self.target).unwrap_or_else(|| replicated.clone());
         let channel = self.dialer.pool.channel(&address, lane).map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?;
         let expected_log = ExpectedLog { entry: self.dialer.replica.durable_index_of(self.target), address: replicated };

@@ -251,7 +251,7 @@ fn id(index: u64) -> LogId {
 
 fn membership() -> Membership {
     let nodes: BTreeMap<NodeId, Member> =
-        [1, 17, 30].into_iter().map(|n| (NodeId(n), Member { grpc: format!("10.0.0.{n}:7400") })).collect();
+        [1, 17, 30].into_iter().map(|n| (NodeId(n), Member { grpc: format!("10.0.0.{n}:7400").into() })).collect();
     Membership::new(vec![BTreeSet::from([NodeId(1)]), BTreeSet::from([NodeId(1), NodeId(17)])], nodes).expect("valid")
 }
 

@@ -73,8 +73,9 @@ impl Site {
             world.disks.lock().insert(id, SimDisk::new(false));
             world.start(id).await;
         }
-        let members =
-            |nodes: NodeSet| nodes.into_iter().map(|id| (id, Member { grpc: format!("node-{id}:7400") })).collect::<BTreeMap<_, _>>();
+        let members = |nodes: NodeSet| {
+            nodes.into_iter().map(|id| (id, Member { grpc: format!("node-{id}:7400").into() })).collect::<BTreeMap<_, _>>()
+        };
         world.raft(1).initialize(members(ids(1..=voters))).await.expect("an empty node");
         while world.propose(initialize_command()).await.is_none() {}
         while world.propose(apply_site_command(0)).await.is_none() {}

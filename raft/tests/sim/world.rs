@@ -107,7 +107,7 @@ impl World {
         for id in NODES {
             self.start(id).await;
         }
-        let members: BTreeMap<NodeId, Member> = NODES.map(|id| (NodeId(id), Member { grpc: format!("node-{id}:7400") })).into();
+        let members: BTreeMap<NodeId, Member> = NODES.map(|id| (NodeId(id), Member { grpc: format!("node-{id}:7400").into() })).into();
         let first = self.raft(1);
         first.initialize(members).await.expect("an empty node");
     }

@@ -174,7 +174,12 @@ impl CommandTable {
     }
 
     fn index_outstanding(&mut self, record: &TagCommand) {
-        self.outstanding.entry(record.tag.segment().to_owned()).or_default().insert((record.log_index, record.id));
+        let (segment, key) = (record.tag.segment(), (record.log_index, record.id));
+        if let Some(set) = self.outstanding.get_mut(segment) {
+            set.insert(key);
+        } else {
+            self.outstanding.insert(segment.to_owned(), BTreeSet::from([key]));
+        }
         if record.state() == CommandState::Committed {
             self.waiting.insert((record.deadline, record.id));
         }

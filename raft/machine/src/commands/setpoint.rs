@@ -177,7 +177,7 @@ impl Machine {
     fn describe_setpoint_change(&self, tag: &TagPath, previous: Option<&Setpoint>, accepted: &Value) -> String {
         let spec = self.site.tag(tag).map(|(_, spec)| spec);
         let unit = spec.map_or("", |spec| spec.unit.as_str());
-        let before = previous.map_or("unset".to_owned(), |previous| text::tag_value(spec, &previous.value));
+        let before = previous.map_or_else(|| "unset".to_owned(), |previous| text::tag_value(spec, &previous.value));
         text::with_unit(&format!("{before} -> {}", text::tag_value(spec, accepted)), unit)
     }
 }
