@@ -18,16 +18,22 @@ test.afterEach(async () => {
 
 test('a ramp whose device was off for too long is resumed or ended on the overview', async ({ lab }) => {
   test.slow();
-  const item = lab.page.getByRole('region', { name: 'Paused after an outage' }).getByRole('article');
+  const dialog = lab.page.getByRole('dialog', { name: 'Paused after an outage' });
+  const item = dialog.getByRole('article');
+  const cardsTop = async () => (await lab.page.locator('.cards').boundingBox())?.y;
   const decideAfterOutage = async (decision: 'Resume' | 'End') => {
+    const top = await cardsTop();
     await inject('silence', 'furnace-1');
+    await lab.page.getByRole('button', { name: 'Paused work' }).click();
     await expect(item).toContainText(`${FURNACE} is not readable`);
+    expect(await cardsTop()).toBe(top);
     await inject('wake', 'furnace-1');
     await expect(item).not.toContainText('not readable');
     await item.getByRole('button', { name: `${decision} …` }).click();
     expect(await violations(lab)).toEqual([]);
     await item.getByRole('button', { name: decision, exact: true }).click();
     await expect(item).toHaveCount(0);
+    await dialog.getByRole('button', { name: 'Close' }).click();
   };
   await withSite(
     (site) => (site.resumeWithinMs = '1'),

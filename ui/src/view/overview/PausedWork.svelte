@@ -10,7 +10,7 @@
   import QueryResult from '../parts/QueryResult.svelte';
   import Review from '../parts/Review.svelte';
 
-  let { page }: { page: AppState } = $props();
+  let { page, onclose }: { page: AppState; onclose: () => void } = $props();
 
   /** Refresh interval, in ms. A value that the user has set again leaves the list before the next click. */
   const EVERY_MS = 1_000;
@@ -19,10 +19,16 @@
   $effect(() => query.start());
 
   let review = $state<{ name: string; decision: 'resume' | 'end' }>();
+  let dialog = $state<HTMLDialogElement>();
+  $effect(() => dialog?.showModal());
 </script>
 
-<section class="card" aria-label="Paused after an outage">
-  <h2>Paused after an outage</h2>
+<!-- As a dialog, the list moves no control of the page. The shortcuts of that page must not act. -->
+<dialog aria-label="Paused after an outage" bind:this={dialog} {onclose} onkeydown={(event) => event.stopPropagation()}>
+  <div class="toolbar">
+    <h2>Paused after an outage</h2>
+    <button class="push" onclick={() => dialog?.close()}>Close</button>
+  </div>
   <QueryResult {query} subject="The list of paused work">
     {#snippet children({ work, total })}
       {#each work as { name, description, state: phase, cause, sinceUnixMs, differences, differenceCount } (name)}
@@ -67,9 +73,16 @@
       {#if total > work.length}<p>{total - work.length} more items are waiting.</p>{/if}
     {/snippet}
   </QueryResult>
-</section>
+</dialog>
 
 <style>
+  /* A centred dialog would move whenever its height changes. */
+  dialog {
+    width: min(720px, 100vw);
+    max-height: 80dvh;
+    margin-top: 10dvh;
+    padding: 16px;
+  }
   article {
     display: grid;
     gap: 6px;

@@ -1,11 +1,13 @@
 <!-- The site's status in one sentence, with the related actions at its right. -->
 <script lang="ts">
   import { untrack } from 'svelte';
+  import { isOutageAlarm } from '../../data/alarm-target';
   import type { AppState } from '../../state/page.svelte';
   import Acknowledge from '../parts/Acknowledge.svelte';
   import Link from '../parts/Link.svelte';
   import { canOperate } from '../parts/phone';
   import PriorityMark from '../parts/PriorityMark.svelte';
+  import PausedWork from './PausedWork.svelte';
   import { statusOf } from './status';
 
   let { page }: { page: AppState } = $props();
@@ -30,6 +32,8 @@
   });
   const alarm = $derived(page.isOperable && status.alarm?.acknowledged === false ? status.alarm : undefined);
   const target = $derived(status.target);
+  const hasPausedWork = $derived(page.alarms.all.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote);
+  let showsPausedWork = $state(false);
 
   /** Keeps a number on the same line as its unit. */
   const withNoBreakSpaces = (text: string) => text.replace(/(\d) (?=\S)/g, '$1\u00a0');
@@ -70,7 +74,7 @@
       <button onclick={() => (isExpanded = !isExpanded)}>{isExpanded ? 'Show less' : 'Show all'}</button>
     {/if}
   </div>
-  {#if alarm || target}
+  {#if alarm || target || hasPausedWork}
     <div class="actions">
       {#if alarm}
         <input aria-label="Action taken" placeholder="Action taken" autocomplete="off" maxlength="500" bind:value={comment} />
@@ -84,7 +88,9 @@
         {/if}
         <Acknowledge {page} {alarm} {comment} />
       {/if}
-      {#if target === 'cluster'}
+      {#if hasPausedWork}
+        <button class="primary paused" onclick={() => (showsPausedWork = true)}>Paused work …</button>
+      {:else if target === 'cluster'}
         <Link {page} to={{ page: 'cluster' }} class="button primary">Go to Cluster</Link>
       {:else if target}
         <Link {page} to={{ page: 'devices', subject: target.path }} class="button primary"
@@ -94,6 +100,7 @@
     </div>
   {/if}
 </section>
+{#if showsPausedWork}<PausedWork {page} onclose={() => (showsPausedWork = false)} />{/if}
 
 <style>
   section {
@@ -171,6 +178,9 @@
   }
   .actions :global(button) {
     width: 100%;
+  }
+  .actions .paused {
+    width: auto;
   }
   @media (max-width: 1199px) {
     .steady {

@@ -11,7 +11,7 @@
 
 <script lang="ts">
   import { worstFirst } from '../../data/alarms';
-  import { isOutageAlarm, tagToOperate } from '../../data/alarm-target';
+  import { tagToOperate } from '../../data/alarm-target';
   import { tagOfAlarm } from '../../format/alarm';
   import type { AppState } from '../../state/page.svelte';
   import { actionOf, ROWS } from '../keys';
@@ -24,7 +24,6 @@
   import ActiveAlarms from './ActiveAlarms.svelte';
   import { keyTagsOf, tagsPerCard } from './key-tags';
   import Missed from './Missed.svelte';
-  import PausedWork from './PausedWork.svelte';
   import StatusBanner from './StatusBanner.svelte';
   import Segment from './Segment.svelte';
 
@@ -85,7 +84,6 @@
 {:else}
   <StatusBanner {page} />
   <div class="above" class:phone={phone.current} {@attach isReviewing && steadyHeight}>
-    {#if alarms.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote}<PausedWork {page} />{/if}
     <Missed {page} />
     <!-- svelte-ignore a11y_no_static_element_interactions (keys bubble here from the links within) -->
     <div class="cards" bind:this={cards} onkeydown={onKey}>
