@@ -27,6 +27,9 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
     for variable in &mut catalog.variables {
         let name = variable.name.clone();
         variable.name.drain(..prefix);
+        if let unit @ ("C" | "F") = variable.tag.unit.as_str() {
+            catalog.warnings.push((name.clone(), format!("if this is a temperature, change its unit from {unit} to deg{unit}")));
+        }
         if variable.tag.value_type == STRING_TYPE && !name.ends_with('$') {
             texts.insert(format!("{name}{}$", if name.contains('.') { "" } else { "." }), variable);
         }
