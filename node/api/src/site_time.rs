@@ -3,7 +3,7 @@
 use crate::commit::{Proposals, commit_and_wait};
 use crate::error::ApiError;
 use labkeeper_host::clock;
-use labkeeper_machine::{Operation, RequestOrigin};
+use labkeeper_machine::{Machine, Operation, RequestOrigin};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -13,8 +13,12 @@ use labkeeper_raft::Cluster;
 const CONFIRMED_WITHIN_MS: u64 = 2_000;
 
 /// Returns the site's time for the cluster status.
-pub(crate) fn status(cluster: &Cluster) -> v1::SiteTimeStatus {
-    v1::SiteTimeStatus { unix_ms: clock::now().as_millis(), clocks_ahead_ms: cluster.site_clock().jump().map(|jump| jump.ahead_ms()) }
+pub(crate) fn status(cluster: &Cluster, machine: &Machine) -> v1::SiteTimeStatus {
+    v1::SiteTimeStatus {
+        unix_ms: clock::now().as_millis(),
+        clocks_ahead_ms: cluster.site_clock().jump().map(|jump| jump.ahead_ms()),
+        corrections: machine.time_corrections(),
+    }
 }
 
 /// Sets the site's time to the time of most voters' clocks. No other time can be set, because the nodes would report it as a clock jump.

@@ -147,7 +147,7 @@ impl StatusSource {
                 demonstration: self.demo_address.clone(),
                 rehearsal: self.cluster.is_rehearsal(),
                 other_site: self.cluster.other_site().unwrap_or_default(),
-                time: Some(crate::site_time::status(&self.cluster)),
+                time: Some(crate::site_time::status(&self.cluster, machine)),
                 keys: keys::status(machine, self.cluster.keyring()),
             }
         })

@@ -89,7 +89,7 @@ fn to_wire(tags: &Tags, work: &Work, outage: &Outage, samples: &Samples) -> v1::
 
 fn describe(machine: &Machine, work: &Work) -> Option<String> {
     Some(match work {
-        Work::Program(device) => match machine.program_run(device)?.steps.iter().rfind(|step| step.kind != "resume") {
+        Work::Program(device) => match machine.program_run(device)?.steps.iter().rfind(|step| !matches!(&*step.kind, "resume" | "hold")) {
             Some(step) => format!("Program {device}, at {} \"{}\"", step.kind, step.name),
             None => format!("Program {device}, before its first step"),
         },

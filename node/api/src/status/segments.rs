@@ -49,6 +49,7 @@ fn segment(machine: &Machine, name: &str, ownership: Ownership) -> v1::SegmentSt
         name: name.to_owned(),
         owner: ownership.owner.map(|id| machine.node_name(id)).unwrap_or_default(),
         epoch: ownership.epoch.0,
+        takeover_epoch: machine.takeover_epoch(name).map_or(0, |epoch| epoch.0),
         home: home.map(|home| home.to_string()).unwrap_or_default(),
         devices: u32::try_from(devices().count()).unwrap_or(u32::MAX),
         successor: ownership.successor.map(|id| machine.node_name(id)).unwrap_or_default(),

@@ -19,9 +19,9 @@ use crate::commands::{CommandPhase, CommandTable};
 use crate::ownership::OwnerExit;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
-use crate::{CommandKind, FeatureLevel, Machine, RequestOrigin, TakeoverCause};
+use crate::{CommandKind, FeatureLevel, Machine, RequestOrigin, TakeoverCause, TakeoverRecord};
 use labkeeper_alarm::{Ack, Alarm, Condition, Quality};
-use labkeeper_model::{CommandState, ErrorCode, TagPath, Timestamp};
+use labkeeper_model::{CommandState, Epoch, ErrorCode, TagPath, Timestamp};
 use std::sync::Arc;
 
 /// A correction of the site time from `from` to `to`.
@@ -90,6 +90,10 @@ impl TimeStep {
     }
 }
 
+fn keeps_owner(takeover: &TakeoverRecord) -> bool {
+    takeover.cause == TakeoverCause::Released && takeover.from == Some(takeover.to) && takeover.ended == Some(takeover.assigned)
+}
+
 impl Machine {
     /// Returns how often the site time has been corrected. A timestamp that a leader took before the latest correction is ignored.
     #[must_use]
@@ -100,9 +104,13 @@ impl Machine {
     /// Returns whether a segment's owner got its epoch directly from itself, as it does when the time is set back.
     #[must_use]
     pub fn has_kept_owner(&self, segment: &str) -> bool {
-        self.takeovers_of(segment).next().is_some_and(|takeover| {
-            takeover.cause == TakeoverCause::Released && takeover.from == Some(takeover.to) && takeover.ended == Some(takeover.assigned)
-        })
+        self.takeovers_of(segment).next().is_some_and(keeps_owner)
+    }
+
+    /// Returns the epoch of a segment's last recorded takeover. An epoch that the owner got directly from itself does not count.
+    #[must_use]
+    pub fn takeover_epoch(&self, segment: &str) -> Option<Epoch> {
+        self.takeovers_of(segment).find(|takeover| !keeps_owner(takeover)).map(|takeover| takeover.epoch)
     }
 
     /// Returns a running action that setting the time to `to` would interrupt with a new epoch. Such a correction must wait.

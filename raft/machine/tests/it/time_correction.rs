@@ -67,9 +67,11 @@ impl Site {
     }
 
     fn correct(&mut self, to: Timestamp) {
+        let takeover = self.machine.takeover_epoch("cryo").expect("the first grant");
         self.as_root(Operation::CorrectTime { to, corrections: self.machine.time_corrections() });
         self.now = to;
         assert_eq!((self.machine.time(), self.machine.violations()), (to, vec![]));
+        assert_eq!(self.machine.takeover_epoch("cryo"), Some(takeover), "a correction is no takeover");
     }
 
     fn is_valid(&self, token: &str, after: Duration) -> bool {
