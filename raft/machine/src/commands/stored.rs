@@ -5,6 +5,8 @@
 //!                      ^----------pack-----------'
 //! ```
 
+#![expect(clippy::disallowed_types, reason = "the `OnceLock` holds only a decoded copy of replicated bytes")]
+
 use super::packing::{pack, unpack};
 use crate::state::{CommandKind, TagCommand};
 use labkeeper_model::{CommandId, CommandState};
