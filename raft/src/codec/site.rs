@@ -3,16 +3,20 @@
 //! A `v1::Tag` takes far more memory than its encoding, so a whole `v1::Site` would be the largest object in a node. These functions cut
 //! the devices out of the encoded message, or splice them into it. The bytes are the same as those of the generated code.
 //!
-//! Devices whose tags have the same encoding, such as devices with one profile, share one [`TagMap`].
+//! Devices whose tags have the same encoding, such as devices with one profile, share one [`TagMap`]. So do the devices of
+//! configurations that are decoded one after the other (ADR 0073).
 //!
 //! A *path* is a list of field numbers that leads from a message to a repeated field of a nested message.
 
 use super::CodecError;
 use super::pieces::{field_header, split_first_field};
+use labkeeper_machine::chain::Hash;
 use labkeeper_model::Name;
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagMap};
 use labkeeper_proto::v1;
+use parking_lot::Mutex;
 use prost::Message as _;
+use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 
 /// The paths to `Site.devices` from a `CommandRecord`: through `apply_site.site`, and through `by.deed.apply_site.site`.
@@ -23,6 +27,13 @@ pub(super) const IN_SNAPSHOT: &[&[u32]] = &[&[5, 3]];
 const IN_SITE: &[&[u32]] = &[&[3]];
 /// The path to `Device.tags` from a `Site` with one device, through the value of the map entry.
 const TAGS_IN_SITE: &[u32] = &[3, 2, 9];
+
+/// The tags of devices, by the hash of their encoding. Comparing only decoded tags would confuse 0.0 with -0.0.
+type KnownTags = BTreeMap<Hash, TagMap>;
+
+/// The tags of the configuration that was decoded last. Its plan, its request, the leader's check, its log entry and each backup are decoded
+/// on different threads. The allocator would keep the memory of a whole copy for each of them.
+static LAST_TAGS: Mutex<KnownTags> = Mutex::new(BTreeMap::new());
 
 /// Encodes a message that contains `site`. `encode_message` encodes that message for any configuration, with the devices at one of `paths`.
 pub(super) fn encode(site: &SiteSpec, paths: &[&[u32]], encode_message: impl Fn(SiteSpec) -> Vec<u8>) -> Vec<u8> {
@@ -56,26 +67,32 @@ pub fn decode(bytes: &[u8]) -> Result<SiteSpec, CodecError> {
 /// which reports any error.
 pub(super) fn take_devices(message: &[u8], paths: &[&[u32]]) -> Option<(BTreeMap<Name, DeviceSpec>, Vec<u8>)> {
     let (rest, mut entries) = paths.iter().find_map(|path| replace_field(message, path, &[]))?;
-    let mut known_tags = BTreeMap::new();
+    let last_tags = LAST_TAGS.lock().clone();
+    let mut known_tags = KnownTags::new();
     let mut devices = vec![];
     while !entries.is_empty() {
         let (_, _, after) = split_first_field(entries)?;
-        devices.push(decode_sharing_tags(entries.get(..entries.len() - after.len())?, &mut known_tags)?);
+        devices.push(decode_sharing_tags(entries.get(..entries.len() - after.len())?, &mut known_tags, &last_tags)?);
         entries = after;
     }
+    *LAST_TAGS.lock() = known_tags;
     Some((devices.into_iter().collect(), rest))
 }
 
-/// Decodes a `v1::Site` with one device. `known_tags` holds the tags of earlier devices by their encoding. Comparing decoded tags instead
-/// would confuse 0.0 with -0.0.
-fn decode_sharing_tags<'m>(entry: &'m [u8], known_tags: &mut BTreeMap<&'m [u8], TagMap>) -> Option<(Name, DeviceSpec)> {
+/// Decodes a `v1::Site` with one device. `known_tags` holds the tags of earlier devices, and `last_tags` those of another configuration.
+fn decode_sharing_tags(entry: &[u8], known_tags: &mut KnownTags, last_tags: &KnownTags) -> Option<(Name, DeviceSpec)> {
     let Some((without_tags, encoded_tags)) = replace_field(entry, TAGS_IN_SITE, &[]) else { return decode_device(entry) };
-    if let Some(tags) = known_tags.get(encoded_tags) {
+    let hash: Hash = Sha256::digest(encoded_tags).into();
+    if let Some(tags) = known_tags.get(&hash) {
         let (name, device) = decode_device(&without_tags)?;
         return Some((name, DeviceSpec { tags: tags.clone(), ..device }));
     }
-    let (name, device) = decode_device(entry)?;
-    known_tags.insert(encoded_tags, device.tags.clone());
+    // Decode the tags in any case. `site apply` times this work for the other nodes, and a snapshot must replace tags that are corrupt.
+    let (name, mut device) = decode_device(entry)?;
+    if let Some(tags) = last_tags.get(&hash).filter(|tags| **tags == device.tags) {
+        device.tags = tags.clone();
+    }
+    known_tags.insert(hash, device.tags.clone());
     Some((name, device))
 }
 

@@ -58,6 +58,18 @@ fn snapshot_has_the_generated_encoding_and_shares_equal_tags() {
 }
 
 #[test]
+fn tags_of_the_last_configuration_are_shared_unless_they_differ() {
+    let device = example_site().devices["a"].clone();
+    let entry = v1::Site { devices: [("a".to_owned(), v1::Device::from(&device))].into(), ..Default::default() }.encode_to_vec();
+    let mut last_tags = KnownTags::new();
+    let (_, first) = decode_sharing_tags(&entry, &mut last_tags, &KnownTags::new()).expect("a device");
+    let (_, second) = decode_sharing_tags(&entry, &mut KnownTags::new(), &last_tags).expect("a device");
+    assert!(std::ptr::eq(&raw const first.tags["K"], &raw const second.tags["K"]));
+    last_tags.values_mut().for_each(|corrupt| corrupt.clear());
+    assert_eq!(decode_sharing_tags(&entry, &mut KnownTags::new(), &last_tags).expect("a device").1, device);
+}
+
+#[test]
 fn site_without_devices_round_trips() {
     let empty = Operation::ApplySite { site: SiteSpec::default(), expected_version: None }.into_command(RequestOrigin::new("ann", ""));
     assert_eq!(command::decode(&command::encode(&empty)), Ok(empty));
