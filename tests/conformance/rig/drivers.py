@@ -18,7 +18,6 @@ class Lacks(Enum):
     ADDRESS = "Only the driver knows how to reach the instrument, so a standby cannot check its path beforehand."
     SHARING = "A device of this driver never shares its connection."
     PUSHES = "The device is only polled."
-    FLOODS = "The device is only polled, or its server discards such updates before they reach a node."
 
 
 @dataclass(frozen=True)
@@ -42,15 +41,15 @@ def _python(title: str, link: str, *lacks: Lacks) -> Driver:
     return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, Lacks.SHARING, *lacks}, link=link)
 
 
-POLLED = {Lacks.CODE, Lacks.DISABLED, Lacks.PUSHES, Lacks.FLOODS}
+POLLED = {Lacks.CODE, Lacks.DISABLED, Lacks.PUSHES}
 DRIVERS = [
     Driver("Modbus TCP", "modbus-tcp", modbus.serve_tcp, modbus.source, POLLED),
     Driver("Modbus RTU", "modbus-rtu", modbus.serve_rtu, modbus.source, POLLED),
     Driver("SCPI", "scpi", text.serve_scpi, text.source, POLLED | {Lacks.BUSY}, text.SCPI_KEYS),
     Driver("Line", "line", text.serve_line, text.source, POLLED | {Lacks.BUSY}, text.LINE_KEYS),
     Driver("MQTT", "mqtt", mqtt.serve, mqtt.source, {Lacks.CODE, Lacks.BUSY}, mqtt.KEYS),
-    Driver("EPICS", "epics", epics.serve, epics.source, {Lacks.CODE, Lacks.BUSY, Lacks.FLOODS}),
-    Driver("OPC UA", "opcua", opcua.serve, opcua.source, {Lacks.CODE, Lacks.BUSY, Lacks.FLOODS}, opcua.KEYS),
+    Driver("EPICS", "epics", epics.serve, epics.source, {Lacks.CODE, Lacks.BUSY}),
+    Driver("OPC UA", "opcua", opcua.serve, opcua.source, {Lacks.CODE, Lacks.BUSY}, opcua.KEYS),
     Driver("SECoP", "secop", secop.serve, secop.source, {Lacks.CODE}, secop.KEYS),
     _python("Python, node's link", "tcp"),
     _python("Python, own link", "own", Lacks.ADDRESS),

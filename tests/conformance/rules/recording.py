@@ -9,7 +9,7 @@ from rig.waiting import expect
 
 from .check import ONE_NODE, SEPARATE_OWNERS, Steps, check
 
-# A burst fits into the queue of every server. A flood is five times what the history can take at once.
+# A flood is five times what the history can take at once. The queues of the servers hold all of it.
 BURST, FLOOD = 50, 5_000
 
 
@@ -26,7 +26,9 @@ def _recorded(device: Device, tag: str) -> Recorded:
 
 
 def _pushed_tag(device: Device, variable: str) -> str:
-    """Returns the tag that `_push` changes. For a Python driver, it is added to the draft."""
+    """Returns the tag that `_push` changes. The draft gets a monitor for it, or the tag itself for a Python driver."""
+    if "monitor" in device.keys["tags"]["sensor"]:
+        device.keys["tags"][variable]["monitor"] = True
     if not device.driver.link:
         return variable
     device.keys["tags"]["stream"] = {"type": "f64", "pushed": True}
@@ -63,7 +65,7 @@ def burst(device: Device) -> Steps:
     expect("no change is missing", lambda: sent - _recorded(device, tag).values, lambda missing: not missing)
 
 
-@check(ONE_NODE, unless=Lacks.FLOODS)
+@check(ONE_NODE, unless=Lacks.PUSHES)
 def flood(device: Device) -> Steps:
     """Changes that are too fast for the history are counted in a gap of their tag, and raise an alarm"""
     tag = _pushed_tag(device, "counter")

@@ -9,6 +9,8 @@ from typing import Any
 from ..instrument import Fault, Instrument
 
 Keys = dict[str, Any]
+# The updates of one variable that a server queues. A whole flood must reach the node.
+QUEUED_MAX = 10_000
 # The event loop keeps only weak references to its tasks.
 _running: list[object] = []
 

@@ -10,7 +10,7 @@ from caproto.asyncio.server import Context
 
 from ..instrument import ACTIONS, Fault, Instrument
 from ..network import FIELD_HOST
-from . import Keys, mirror, spawn
+from . import QUEUED_MAX, Keys, mirror, spawn
 
 ALARMS = {
     Fault.UNREADABLE: (AlarmStatus.READ, AlarmSeverity.INVALID_ALARM),
@@ -28,7 +28,7 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
             instrument.write(name, float(data[0]))
             await flush()
 
-        created = (ChannelInteger if isinstance(value, int) else ChannelDouble)(value=value)
+        created = (ChannelInteger if isinstance(value, int) else ChannelDouble)(value=value, max_subscription_backlog=QUEUED_MAX)
         created.write_from_dbr = put
         return created
 

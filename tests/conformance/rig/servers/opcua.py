@@ -9,7 +9,7 @@ from asyncua import Server, ua
 from asyncua.crypto.permission_rules import UserRole
 
 from ..instrument import ACTIONS, SETPOINTS, Fault, Instrument, Refused
-from . import Keys, mirror
+from . import QUEUED_MAX, Keys, mirror
 
 KEYS: Keys = {"security": "none"}
 STATUSES = {Fault.UNREADABLE: ua.StatusCodes.BadSensorFailure, Fault.DISABLED: ua.StatusCodes.UncertainLastUsableValue}
@@ -32,6 +32,14 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
     server.set_security_policy([ua.SecurityPolicyType.NoSecurity])
     index = await server.register_namespace("urn:model")
     service, write_own = server.iserver.attribute_service, server.iserver.attribute_service.write
+    subscriptions = server.iserver.subscription_service
+    monitor_own = subscriptions.create_monitored_items
+
+    async def monitor(parameters: Any) -> Any:
+        # asyncua does not report the overflow of a queue.
+        for item in parameters.ItemsToCreate:
+            item.RequestedParameters.QueueSize = QUEUED_MAX
+        return await monitor_own(parameters)
 
     async def execute(name: str, value: float) -> bool:
         try:
@@ -61,4 +69,5 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
     for name in ACTIONS:
         await model.add_method(ua.NodeId(name, index), f"{index}:{name}", partial(call, name), [], [ua.VariantType.Boolean])
     service.write, flush = write, mirror(instrument, update)
+    subscriptions.create_monitored_items = monitor
     await server.start()
