@@ -12,6 +12,8 @@ pub(super) struct CurrentSink {
     pub(super) retired: BTreeSet<Name>,
     /// While a reading of a block is reported: the index of its tag, and when it was taken.
     pub(super) block_reading: Option<(usize, Moment)>,
+    /// While a change is reported that the history already has: the index of its tag.
+    pub(super) recorded_tag: Option<usize>,
 }
 
 // A method with a default must be passed on too.
@@ -22,6 +24,9 @@ impl SampleSink for CurrentSink {
     }
 
     fn sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample) {
+        if self.recorded_tag == Some(index) {
+            return self.recorded_sample(device, tag, index, sample);
+        }
         if let Some((_, taken_at)) = self.block_reading.filter(|(block_index, _)| *block_index == index) {
             return self.block_sample(device, tag, index, sample, taken_at);
         }
@@ -36,9 +41,13 @@ impl SampleSink for CurrentSink {
         }
     }
 
-    fn overtaken(&self, device: &Name, tag: &Name, change: &Value, polled: &Value, current: &Sample) {
+    fn overtaken(&self, device: &Name, tag: &Name, change: &Sample, polled: Option<&Value>, is_reported: bool) -> bool {
+        !self.retired.contains(device) && self.sink.overtaken(device, tag, change, polled, is_reported)
+    }
+
+    fn recorded_sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample) {
         if !self.retired.contains(device) {
-            self.sink.overtaken(device, tag, change, polled, current);
+            self.sink.recorded_sample(device, tag, index, sample);
         }
     }
 

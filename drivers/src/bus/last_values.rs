@@ -11,7 +11,7 @@
 use super::current_sink::CurrentSink;
 use super::liveness::{Liveness, Unchanged, Verdict};
 use super::measure::Measured;
-use super::overtaken::RecentPolls;
+use super::overtaken::{Place, RecentPolls};
 use super::quality::{DeviceValues, STALE, TagState, ValueStatus, too_old};
 use super::timer;
 use super::{BusSpec, SampleSink, UnchangedDevices};
@@ -70,7 +70,7 @@ impl LastValues {
             written_at: BTreeMap::new(),
         };
         let devices = spec.devices.iter().map(device).collect();
-        Self { sink: Box::new(CurrentSink { sink, retired: BTreeSet::new(), block_reading: None }), clock, devices }
+        Self { sink: Box::new(CurrentSink { sink, retired: BTreeSet::new(), block_reading: None, recorded_tag: None }), clock, devices }
     }
 
     /// Stops passing a device's samples to the sink.
@@ -179,16 +179,13 @@ impl LastValues {
             if self.devices[device].tags[tag].recent_polls.is_some() {
                 self.count_if_retired(device, tag, &reading);
             }
-            let state = &mut self.devices[device].tags[tag];
-            if state.recent_polls.as_mut().is_none_or(|polls| polls.admit(&reading)) {
-                let age = state.unchanged_for(&reading);
+            let is_reported = self.devices[device].tags[tag].recent_polls.as_mut().is_none_or(|polls| polls.admit(&reading));
+            let is_recorded = self.record_overtaken(device, tag, &reading, is_reported);
+            if is_reported {
+                let age = self.devices[device].tags[tag].unchanged_for(&reading);
+                self.sink.recorded_tag = is_recorded.then_some(tag);
                 self.devices[device].report_reading(&*self.sink, tag, reading, age, self.clock.now());
-            } else if let Reading::Timestamped(value, time) = &reading {
-                let device = &self.devices[device];
-                let state = &device.tags[tag];
-                if let Some(polled) = state.recent_polls.as_ref().and_then(|polls| polls.first_poll_after(value, *time)) {
-                    self.sink.overtaken(&device.name, &state.name, value, polled, &state.last);
-                }
+                self.sink.recorded_tag = None;
             }
         }
         for (device, tag) in changed {
@@ -214,6 +211,21 @@ impl LastValues {
     pub(super) fn report_device_failure(&mut self, device: usize, error: &DriverError) {
         self.report_failure(device, 0..self.devices[device].tags.len(), error);
         self.devices[device].liveness.iter_mut().for_each(Liveness::handle_outage);
+    }
+
+    /// Passes a change to the history if its report would put it in the wrong place, or if it is not reported. Returns whether it is there.
+    fn record_overtaken(&mut self, device: usize, tag: usize, change: &Reading, is_reported: bool) -> bool {
+        let DeviceValues { name, tags, .. } = &mut self.devices[device];
+        let state = &mut tags[tag];
+        let (Reading::Timestamped(value, time), Some(polls)) = (change, state.recent_polls.as_mut()) else { return false };
+        let polled = match polls.place(value, *time) {
+            Place::Recorded => return true,
+            Place::Last if is_reported => return false,
+            Place::Last => None,
+            Place::Before(polled) => Some(polled),
+        };
+        let sample = Sample { value: Some(value.clone()), ..state.last.clone() };
+        self.sink.overtaken(name, &state.name, &sample, polled.as_ref(), is_reported)
     }
 
     /// Stores a pushed reading.

@@ -78,9 +78,16 @@ pub trait SampleSink: Send + Sync {
         self.sample(device, tag, index, sample);
     }
 
-    /// Receives a change that only the history needs, because the poll with the value `polled` has overtaken it. `current` is the tag's
-    /// last sample.
-    fn overtaken(&self, _device: &Name, _tag: &Name, _change: &Value, _polled: &Value, _current: &Sample) {}
+    /// Receives a change that a poll has overtaken, for the history alone. It belongs before the poll with the value `polled`, or else at
+    /// the end. `is_reported` says that it also follows as a sample. Returns whether it is recorded.
+    fn overtaken(&self, _device: &Name, _tag: &Name, _change: &Sample, _polled: Option<&Value>, _is_reported: bool) -> bool {
+        false
+    }
+
+    /// Like [`Self::sample`], for a change that the history already has.
+    fn recorded_sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample) {
+        self.sample(device, tag, index, sample);
+    }
 
     /// Called when changes of a tag were lost since its last sample. `count` is 0 if it is unknown.
     fn dropped(&self, _device: &Name, _tag: &Name, _count: u64) {}

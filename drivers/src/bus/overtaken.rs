@@ -1,7 +1,8 @@
 //! Merges the changes that a tag's monitor reports with the polls of that tag. Does no I/O.
 //!
 //! A server collects changes before it sends them, so a poll can overtake them. Such a change must still reach interlocks, alarms and the
-//! history, but must not stay the tag's value. The bus therefore reports it, and then repeats the polled value.
+//! history, but must not stay the tag's value. The bus therefore reports it, and then repeats the polled value. The history
+//! gets the change before that poll.
 
 use crate::driver::Reading;
 use labkeeper_model::{Timestamp, Value};
@@ -10,11 +11,24 @@ use std::collections::VecDeque;
 /// The number of different poll results that are remembered. It covers a server's usual delay of 100 ms at the fastest poll interval.
 const POLLS_MAX: usize = 16;
 
+/// The place of a change in its tag's history.
+#[derive(Debug, PartialEq)]
+pub(super) enum Place {
+    Last,
+    /// Before the row of the poll with this value.
+    Before(Value),
+    /// The row of a poll stands for the change.
+    Recorded,
+}
+
 /// The recent polls of one monitored tag. All times are the source's own.
 #[derive(Clone, Default)]
 pub(super) struct RecentPolls {
     /// Oldest first.
     polls: VecDeque<(Value, Timestamp)>,
+    /// The polls that have a row in the history before the monitor has reported their value, oldest first.
+    early_rows: VecDeque<(Value, Timestamp)>,
+    last_row: Option<Value>,
     last_change: Option<f64>,
     /// Whether a change was reported since the last call of `take_newer_poll`.
     has_reported: bool,
@@ -28,6 +42,7 @@ impl RecentPolls {
             self.polls.drain(..self.polls.len().saturating_sub(POLLS_MAX - 1));
             self.polls.push_back((value.clone(), *time));
         }
+        self.note_polled_row();
     }
 
     /// Returns whether to report a change. An overtaken one is left out in two cases, in which it would clear an alarm and raise it again:
@@ -49,14 +64,37 @@ impl RecentPolls {
         !is_redundant
     }
 
-    /// Returns the value of the first poll after a change, unless a poll has reported the change itself.
-    pub(super) fn first_poll_after(&self, value: &Value, time: Timestamp) -> Option<&Value> {
-        self.polls.iter().find(|(_, at)| *at >= time).map(|(polled, _)| polled).filter(|polled| *polled != value)
+    /// Returns where the history must put the change that was last passed to [`Self::admit`].
+    pub(super) fn place(&mut self, value: &Value, time: Timestamp) -> Place {
+        self.early_rows.retain(|(_, at)| *at >= time);
+        match self.early_rows.front().filter(|_| self.is_last_change_overtaken) {
+            Some((polled, _)) if polled != value => Place::Before(polled.clone()),
+            Some(_) => {
+                self.early_rows.pop_front();
+                Place::Recorded
+            }
+            None => {
+                self.last_row = Some(value.clone());
+                Place::Last
+            }
+        }
+    }
+
+    /// Notes that the history gets the newest poll. It has a row only if its value is new.
+    fn note_polled_row(&mut self) {
+        let Some((value, time)) = self.polls.back() else { return };
+        if self.last_row.replace(value.clone()).as_ref() != Some(value) {
+            self.early_rows.drain(..self.early_rows.len().saturating_sub(POLLS_MAX - 1));
+            self.early_rows.push_back((value.clone(), *time));
+        }
     }
 
     /// Returns the polled reading to repeat after a batch of changes, if they have replaced it with an older one.
     pub(super) fn take_newer_poll(&mut self) -> Option<Reading> {
         let is_replaced = std::mem::take(&mut self.has_reported) && self.is_last_change_overtaken;
+        if is_replaced {
+            self.note_polled_row();
+        }
         self.polls.back().filter(|_| is_replaced).map(|(value, time)| Reading::Timestamped(value.clone(), *time))
     }
 }
@@ -89,5 +127,20 @@ mod tests {
     fn polled_pulse_and_ramp_are_not_repeated_but_a_peak_is_reported() {
         assert_eq!(reported(&[(3, 7.0), (5, 0.0)], &[(3, 7.0), (5, 0.0)]), [0.0]);
         assert_eq!(reported(&[(1, 0.1), (5, 0.5)], &[(1, 0.1), (2, 0.2), (3, 0.9), (4, 0.6)]), [0.9, 0.5]);
+    }
+
+    #[test]
+    fn overtaken_change_precedes_only_a_poll_that_has_a_row() {
+        let mut polls = RecentPolls::default();
+        let mut places = vec![];
+        // A counter rises to 3. It then has a pulse, which the second poll does not show.
+        for (polled_at, changes) in [(4, [(2, 2), (3, 3)]), (7, [(9, 5), (3, 6)])] {
+            polls.record(&Reading::Timestamped(Value::U64(3), Timestamp(polled_at)));
+            for (value, time) in changes {
+                polls.admit(&Reading::Timestamped(Value::U64(value), Timestamp(time)));
+                places.push(polls.place(&Value::U64(value), Timestamp(time)));
+            }
+        }
+        assert_eq!(places, [Place::Before(Value::U64(3)), Place::Recorded, Place::Last, Place::Last]);
     }
 }

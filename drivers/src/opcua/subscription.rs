@@ -229,6 +229,10 @@ impl Subscription {
         }
         let changes = active.changes(notifications);
         self.dropped.extend(changes.iter().filter(|(_, value)| value.status().overflow()).map(|(position, _)| *position));
+        // Some servers do not mark an overflow, so a full queue counts as one.
+        let mut counts: BTreeMap<usize, u32> = BTreeMap::new();
+        changes.iter().for_each(|(position, _)| *counts.entry(*position).or_default() += 1);
+        self.dropped.extend(counts.into_iter().filter(|(_, count)| *count == SERVER_QUEUE_LEN).map(|(position, _)| position));
         Ok(changes)
     }
 

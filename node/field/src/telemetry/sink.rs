@@ -79,8 +79,8 @@ impl BusSink {
         tags.binary_search_by_key(&tag, |(name, _)| name).ok().map(|index| &tags[index].1)
     }
 
-    /// Passes a sample to its consumers. `taken_at` is set for a sample of a block, and only the history uses it.
-    fn deliver(&self, device: &Name, index: usize, sample: Sample, taken_at: Option<Moment>) {
+    /// Passes a sample to its consumers. `record` passes it to the history, and gets the time of its arrival.
+    fn deliver(&self, device: &Name, index: usize, sample: Sample, record: impl FnOnce(&labkeeper_recorder::TagInput, &Sample, Moment)) {
         self.readings_taken.fetch_add(1, Ordering::Relaxed);
         let Some((_, row)) = self.tags.get(device).and_then(|tags| tags.get(index)) else { return };
         let now = clock::boot();
@@ -90,10 +90,7 @@ impl BusSink {
             shared.monitors.iter().for_each(|monitor| monitor.put(&sample, now, now));
         }
         if let Some(recorded) = &row.recorded {
-            match taken_at {
-                Some(taken_at) => recorded.offer_from_block(&sample, taken_at),
-                None => recorded.offer(&sample, now),
-            }
+            record(recorded.as_ref(), &sample, now);
         }
         if let Some(alarms) = &row.alarms {
             alarms.offer(&sample);
@@ -137,17 +134,20 @@ impl SampleSink for BusSink {
     }
 
     fn sample(&self, device: &Name, _: &Name, index: usize, sample: Sample) {
-        self.deliver(device, index, sample, None);
+        self.deliver(device, index, sample, labkeeper_recorder::TagInput::offer);
     }
 
     fn block_sample(&self, device: &Name, _: &Name, index: usize, sample: Sample, taken_at: Moment) {
-        self.deliver(device, index, sample, Some(taken_at));
+        self.deliver(device, index, sample, |input, sample, _| input.offer_from_block(sample, taken_at));
     }
 
-    fn overtaken(&self, device: &Name, tag: &Name, change: &Value, polled: &Value, current: &Sample) {
-        if let Some(recorded) = self.find(device, tag).and_then(|row| row.recorded.as_ref()) {
-            recorded.offer_overtaken(change, polled, current, clock::boot());
-        }
+    fn overtaken(&self, device: &Name, tag: &Name, change: &Sample, polled: Option<&Value>, is_reported: bool) -> bool {
+        let recorded = self.find(device, tag).and_then(|row| row.recorded.as_ref());
+        recorded.is_some_and(|recorded| recorded.offer_overtaken(change, polled, is_reported, clock::boot()))
+    }
+
+    fn recorded_sample(&self, device: &Name, _: &Name, index: usize, sample: Sample) {
+        self.deliver(device, index, sample, |_, _, _| {});
     }
 
     fn dropped(&self, device: &Name, tag: &Name, count: u64) {

@@ -255,18 +255,25 @@ impl TagInput {
         }
     }
 
-    /// Processes a change that the poll with the value `polled` has overtaken. It is recorded before that poll, unless the poll is already
-    /// written. It is then counted as lost, because it would show a step backwards. `current` is the tag's last sample.
-    pub fn offer_overtaken(&self, change: &Value, polled: &Value, current: &Sample, now: Moment) {
-        // With a deadband, the polled value stands for the steps towards it.
-        if !self.filter.lock().as_ref().is_some_and(RecordingFilter::records_every_change) {
-            return;
+    /// Records an overtaken change before the poll with the value `polled`, or at the end. Returns whether that was possible. If the poll is
+    /// already written, the tag gets a gap. A change that `is_reported` as a sample too then follows its poll, and any other is lost.
+    pub fn offer_overtaken(&self, change: &Sample, polled: Option<&Value>, is_reported: bool, now: Moment) -> bool {
+        let Some(polled) = polled else {
+            self.offer(change, now);
+            return true;
+        };
+        let Some(records_all) = self.filter.lock().as_ref().map(RecordingFilter::records_every_change) else { return false };
+        // With a deadband, the polled value stands for the steps towards it, and the poll need not have a row.
+        if !records_all && !is_reported {
+            return false;
         }
         let (buffer, number) = self.target.lock().clone();
-        let [stored, later] = [change, polled].map(|value| StoredValue::new(Some(value), current.quality));
-        if !buffer.insert_before(number, &later, stored) {
-            self.report_dropped(1, now);
+        let [stored, later] = [change.value.as_ref(), Some(polled)].map(|value| StoredValue::new(value, change.quality));
+        let is_inserted = buffer.insert_before(number, &later, stored);
+        if records_all && !is_inserted {
+            self.report_dropped(u64::from(!is_reported), now);
         }
+        is_inserted
     }
 
     /// Records a gap since the last sample, because the driver has lost `count` changes. 0 means an unknown number.

@@ -122,10 +122,10 @@ mod tests {
     fn overtaken_change_precedes_its_poll_unless_that_is_written() {
         let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
         let recording = node.record(7, 0);
-        let current = Sample { time: at(0).1, value: Some(Value::F64(0.5)), quality: Quality::Good };
         offer(&recording, 0, 0.5);
         for (second, change) in [(0, 0.2), (1, 0.3)] {
-            recording.input(&level().tag).unwrap().offer_overtaken(&Value::F64(change), &Value::F64(0.5), &current, at(second).0);
+            let change = Sample { time: at(0).1, value: Some(Value::F64(change)), quality: Quality::Good };
+            recording.input(&level().tag).unwrap().offer_overtaken(&change, Some(&Value::F64(0.5)), false, at(second).0);
             node.round(second + 1);
         }
         assert_eq!(values(&node), [0.2, 0.5]);
@@ -137,10 +137,10 @@ mod tests {
         let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
         let recording = node.record(7, 0);
         recording.buffer().has_monitors.store(true, std::sync::atomic::Ordering::Relaxed);
-        let current = Sample { time: at(1).1, value: Some(Value::F64(0.5)), quality: Quality::Good };
+        let change = Sample { time: at(1).1, value: Some(Value::F64(0.2)), quality: Quality::Good };
         offer(&recording, 1, 0.5);
         node.round(1);
-        recording.input(&level().tag).unwrap().offer_overtaken(&Value::F64(0.2), &Value::F64(0.5), &current, at(1).0);
+        recording.input(&level().tag).unwrap().offer_overtaken(&change, Some(&Value::F64(0.5)), false, at(1).0);
         node.round(2);
         assert_eq!(values(&node), [0.2, 0.5]);
         assert!(overloads(&node, "cryo/bank/level").is_empty());
