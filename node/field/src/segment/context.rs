@@ -8,6 +8,7 @@ use crate::telemetry::latest::LatestSamples;
 use labkeeper_history::StreamId;
 use labkeeper_host::clock;
 use labkeeper_machine::log_command::CommandReport;
+use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Epoch, LeaseTerms, Name, NodeId};
 use labkeeper_ownership::effect;
@@ -67,6 +68,9 @@ impl OwnerContext {
     #[must_use]
     pub fn start_recording(&self, segment: &str, epoch: Epoch, reason: &str, site: &Arc<SiteSpec>) -> Recording {
         let stream = StreamId { segment: segment.to_owned(), epoch };
+        if reason == TakeoverCause::Restarted.describe() {
+            self.recorder.report_restart(segment, site, clock::boot());
+        }
         self.recorder.record(stream, self.name.as_str(), reason, site, clock::boot())
     }
 }

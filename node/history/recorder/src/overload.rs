@@ -1,10 +1,12 @@
 //! Converts the lost samples of single tags to gaps, and remembers each device's latest loss for its alarm.
 
+use crate::recorder::Recorder;
 use labkeeper_history::gap::GapReason;
 use labkeeper_history::head::Chunk;
 use labkeeper_history::record::{ChunkHeader, Loss, TagHeader};
 use labkeeper_history::spacing::TagLoss;
 use labkeeper_model::Moment;
+use labkeeper_model::site::{DriverKind, SiteSpec, Source, TagSpec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +46,25 @@ impl LatestLosses {
     fn record_tag(&self, tag: &str, at: Moment) {
         let device = tag.split('/').next().unwrap_or_default();
         self.0.lock().insert(device.to_owned(), (at, tag.to_owned()));
+    }
+}
+
+impl Recorder {
+    /// Announces the pushed changes that a crash of this node may have lost. A restart within the lease raises no other alarm. Does nothing
+    /// if this process has recorded the segment before, because only its session is new then.
+    pub fn report_restart(&self, segment: &str, site: &SiteSpec, now: Moment) {
+        if self.recorded.lock().contains(segment) {
+            return;
+        }
+        for (name, device) in site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment) {
+            let is_pushed = |tag: &TagSpec| match &tag.source {
+                Source::Variable(source) => source.monitor || matches!(device.driver, DriverKind::Secop),
+                source => matches!(source, Source::Mqtt(_) | Source::Method { is_pushed: true }),
+            };
+            if let Some((tag, _)) = device.tags.iter().find(|(_, tag)| tag.record.is_some() && tag.access.is_readable() && is_pushed(tag)) {
+                self.losses.record_tag(&format!("{name}/{tag}"), now);
+            }
+        }
     }
 }
 
@@ -187,5 +208,19 @@ mod tests {
         next.round(9);
         let (_, gaps) = next.history();
         assert!(gaps[0].starts_with("1 to 8: no node"), "{gaps:?}");
+    }
+
+    #[test]
+    fn restart_is_announced_only_for_pushed_tags_and_a_new_process() {
+        for (is_pushed, is_new) in [(true, true), (false, true), (true, false)] {
+            let node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
+            let _recording = (!is_new).then(|| node.record(7, 0));
+            let mut site = std::sync::Arc::unwrap_or_clone(crate::fixture::site());
+            for tag in site.devices.values_mut().flat_map(|device| device.tags.values_mut()) {
+                tag.source = super::Source::Method { is_pushed };
+            }
+            node.recorder.report_restart("cryo", &site, at(1).0);
+            assert_eq!(node.recorder.losses.of_device("bank").is_some(), is_pushed && is_new);
+        }
     }
 }

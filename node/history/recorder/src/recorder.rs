@@ -58,6 +58,8 @@ pub struct Recorder {
     pub(crate) placement: Mutex<Arc<Placement>>,
     /// The kept segments whose files this node has fetched since it began to keep them.
     pub(crate) fetched: Mutex<Segments>,
+    /// The segments that this process has recorded.
+    pub(crate) recorded: Mutex<Segments>,
     total_buffered: Arc<AtomicUsize>,
 }
 
@@ -73,6 +75,7 @@ impl Recorder {
     #[must_use]
     pub fn record(&self, stream: StreamId, node: &str, cause: &str, site: &Arc<SiteSpec>, now: Moment) -> Recording {
         self.node_name.get_or_init(|| node.to_owned());
+        self.recorded.lock().insert(stream.segment.clone());
         self.register(Recording::new(stream, node, cause, site.clone(), now, self.total_buffered.clone()))
     }
 
