@@ -10,7 +10,7 @@ fn device() -> DeviceSpec {
     let tags = [(Name::new("a").unwrap(), TagSpec { source, ..TagSpec::default() })].into();
     let online = ["own", "bridge"].map(|topic| MqttOnline { topic: topic.into(), is: "up".into() }).into();
     let request = Some(MqttRequest { topic: "get".into(), payload: "state".into() });
-    DeviceSpec { tags, mqtt: MqttOptions { online, request, ..MqttOptions::default() }, ..DeviceSpec::default() }
+    DeviceSpec { tags, mqtt: MqttOptions { online, request, ..MqttOptions::default() }.into(), ..DeviceSpec::default() }
 }
 
 fn router(device: DeviceSpec) -> TopicRouter {
@@ -119,7 +119,7 @@ fn state_is_requested_until_it_arrives_and_again_after_an_outage() {
     receive(&mut topics, "own", "down", 5);
     assert!(topics.take_due_requests(at(5)).is_empty());
     receive(&mut topics, "own", "up", 6);
-    assert_eq!(topics.take_due_requests(at(6)), [device().mqtt.request.unwrap()]);
+    assert_eq!(topics.take_due_requests(at(6)), [device().mqtt.request.clone().unwrap()]);
     receive(&mut topics, "t", "[7]", 6);
     assert!(topics.take_due_requests(at(9)).is_empty() && !topics.has_pending_requests());
 }

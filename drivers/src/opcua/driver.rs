@@ -51,7 +51,7 @@ struct OpenSession {
 
 impl OpcUaDriver {
     pub(crate) fn new(spec: &BusSpec, link: Link, protocols: ProtocolSettings) -> Self {
-        let (tags, options) = (BusTags::of(spec), spec.devices.values().next().map(|device| device.server.clone()).unwrap_or_default());
+        let (tags, options) = (BusTags::of(spec), spec.devices.values().next().map(|device| (*device.server).clone()).unwrap_or_default());
         Self { link, options, protocols, tags, session: None, undelivered: Undelivered::default() }
     }
 

@@ -43,7 +43,7 @@ fn supply(line: LineOptions, extra_tags: &[(&str, TagSpec)]) -> DeviceSpec {
     let limit = ("limit", float_tag(LineSource { write: some("VOLT {value:.3}"), ..query("VOLT?") }));
     let tags = extra_tags.iter().cloned().chain([limit]).map(|(tag, spec)| (name(tag), spec)).collect();
     let (poll, timeout) = (Duration::from_millis(20), Duration::from_millis(500));
-    DeviceSpec { driver: DriverKind::Scpi, address: "127.0.0.1:1".into(), poll, timeout, line, tags, ..DeviceSpec::default() }
+    DeviceSpec { driver: DriverKind::Scpi, address: "127.0.0.1:1".into(), poll, timeout, line: line.into(), tags, ..DeviceSpec::default() }
 }
 
 fn granted_permit() -> Arc<SendPermit> {
@@ -160,7 +160,7 @@ async fn tags_share_a_query_and_a_setpoint_reads_back() {
 async fn wrong_instrument_is_reported_and_never_written_to() {
     let line = |model| LineOptions { identify: exchange("*IDN?", model), start: vec!["SYST:REM".into()], ..scpi() };
     let (plant, mut spec) = plant(&[("psu", supply(line("^ACME,HV-9000"), &[]))], loopback()).await;
-    spec.devices.get_mut("psu").unwrap().line = line("^ACME,PS-3,");
+    spec.devices.get_mut("psu").unwrap().line = line("^ACME,PS-3,").into();
     let mut bus = Bus::start(spec, BusOptions::default());
     bus.readings.wait_bad("limit", BadReason::Configuration).await;
     let written = bus.bus.write(&name("psu"), &name("limit"), Value::F64(1.0), || Ok(())).await;

@@ -178,7 +178,7 @@ fn line_settings_that_version_0_2_rejects_require_level_3() {
     let level = |line: LineOptions, source: LineSource| {
         let name = || Name::new("a").expect("a name");
         let tags = [(name(), TagSpec { source: source.into(), ..TagSpec::default() })].into();
-        let device = DeviceSpec { driver: DriverKind::Line, line, tags, ..DeviceSpec::default() };
+        let device = DeviceSpec { driver: DriverKind::Line, line: line.into(), tags, ..DeviceSpec::default() };
         let site = SiteSpec { devices: [(name(), device)].into(), ..SiteSpec::default() };
         required_level(&encode(&Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("", ""))))
             .map(|requirement| requirement.level)

@@ -31,8 +31,8 @@ const TAGS_IN_SITE: &[u32] = &[3, 2, 9];
 /// The tags of devices, by the hash of their encoding. Comparing only decoded tags would confuse 0.0 with -0.0.
 type KnownTags = BTreeMap<Hash, TagMap>;
 
-/// The tags of the configuration that was decoded last. Its plan, its request, the leader's check, its log entry and each backup are decoded
-/// on different threads. The allocator would keep the memory of a whole copy for each of them.
+/// The tags of the configuration that was decoded last. Its plan, its request, the leader's check, its log entry and each backup are
+/// decoded on different threads. The allocator would keep the memory of a whole copy for each of them.
 static LAST_TAGS: Mutex<KnownTags> = Mutex::new(BTreeMap::new());
 
 /// Encodes a message that contains `site`. `encode_message` encodes that message for any configuration, with the devices at one of `paths`.

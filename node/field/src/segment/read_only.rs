@@ -60,7 +60,7 @@ fn pollable_devices(site: &SiteSpec, segment: &str) -> Vec<(Name, DeviceSpec)> {
         .collect();
     let without_claims = |device: &DeviceSpec| match device.fencing {
         Fencing::DeviceToken { .. } => DeviceSpec { fencing: Fencing::LeaseOnly, ..device.clone() },
-        _ => DeviceSpec { line: LineOptions { lock: None, ..device.line.clone() }, ..device.clone() },
+        _ => DeviceSpec { line: LineOptions { lock: None, ..(*device.line).clone() }.into(), ..device.clone() },
     };
     segment_devices()
         .filter(|(_, device)| !exclusive.contains(device.address.as_str()))

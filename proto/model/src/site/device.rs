@@ -1,6 +1,6 @@
 //! The configuration of one instrument or PLC.
 
-use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions, TagMap, TagSpec};
+use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions, Sparse, TagMap, TagSpec};
 use crate::{Name, Value};
 use std::time::Duration;
 
@@ -167,11 +167,11 @@ pub struct DeviceSpec {
     /// Options for Modbus drivers. Must be the default for other drivers.
     pub modbus: ModbusOptions,
     /// Options for line-based drivers. Must be the default for other drivers.
-    pub line: LineOptions,
+    pub line: Sparse<LineOptions>,
     /// Options for the MQTT driver. Must be the default for other drivers.
-    pub mqtt: MqttOptions,
+    pub mqtt: Sparse<MqttOptions>,
     /// Options for a server of named variables. Must be the default for other drivers.
-    pub server: ServerOptions,
+    pub server: Sparse<ServerOptions>,
     /// Options for a Python driver.
     pub python: Option<PythonOptions>,
     /// Misbehaviour that `labkeeper sim` simulates, such as `registers_max:32`. Nothing else uses this field.
@@ -202,9 +202,9 @@ impl Default for DeviceSpec {
             heartbeat: None,
             alive: None,
             modbus: ModbusOptions::default(),
-            line: LineOptions::default(),
-            mqtt: MqttOptions::default(),
-            server: ServerOptions::default(),
+            line: Sparse::default(),
+            mqtt: Sparse::default(),
+            server: Sparse::default(),
             python: None,
             quirks: vec![],
         }

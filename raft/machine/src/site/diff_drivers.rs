@@ -39,12 +39,12 @@ pub(super) fn device(device: &DeviceSpec) -> Vec<Field> {
         settle,
         start,
         select,
-    } = &device.line;
-    let MqttOptions { login, online, request, is_partial } = &device.mqtt;
+    } = &*device.line;
+    let MqttOptions { login, online, request, is_partial } = &*device.mqtt;
     let online: Vec<_> = online.iter().map(|online| format!("{} is {}", quoted(&online.topic), quoted(&online.is))).collect();
     let BrokerLogin { user, password, tls } = login;
     let ServerOptions { fingerprint, is_unencrypted, certificate, user: server_user, password: server_password, equipment_id } =
-        &device.server;
+        &*device.server;
     let alive = device.alive.as_ref();
     let python = device.python.as_ref();
     let settings = python.iter().flat_map(|python| &python.settings).map(|(key, given)| format!("{key}={}", value(given)));

@@ -65,7 +65,7 @@ impl VariableArgs {
         let (name, spec) = find_device(&site, driver, device)?;
         // A gate is bypassed, because a connection through it would displace the owner's. Browsing only reads.
         let link = Link { address: spec.address.clone(), source: None, write_timeout: self.wait, gate: None };
-        let login = login(spec.server.clone(), self.certificate.as_deref(), self.password_file.as_deref())?;
+        let login = login((*spec.server).clone(), self.certificate.as_deref(), self.password_file.as_deref())?;
         let catalog = browse(&BrowseRequest { driver, link, names, wait: self.wait, login, progress: progress() }).await?;
         let tags = catalog.variables.into_iter().filter_map(|Variable { name, tag, .. }| match tag.access {
             _ if self.writable => Some((name, tag)),

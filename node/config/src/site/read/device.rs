@@ -35,17 +35,17 @@ pub(crate) fn read(table: Table<'_>, name: &Name) -> Option<DeviceSpec> {
     }
     if driver.is_none_or(DriverKind::is_line) {
         let default = driver.unwrap_or(DriverKind::Line).line_default();
-        device.line = table.read_table("line", |options| Some(line(options, default.clone()))).unwrap_or(default);
+        device.line = table.read_table("line", |options| Some(line(options, default.clone()))).unwrap_or(default).into();
     }
     let is_mqtt = driver.is_none_or(|driver| driver == DriverKind::Mqtt);
     if is_mqtt || is_python || driver.is_some_and(DriverKind::has_variables) {
         device.max_age = table.get("max_age", values::duration);
     }
     if is_mqtt {
-        device.mqtt = mqtt(&table);
+        device.mqtt = mqtt(&table).into();
     }
     if driver.is_none_or(|driver| driver == DriverKind::OpcUa) {
-        device.server = opcua(&table);
+        device.server = opcua(&table).into();
     }
     if driver.is_none_or(|driver| driver == DriverKind::Secop) {
         device.server.equipment_id = table.get("equipment_id", values::text);

@@ -12,7 +12,7 @@ use toml_edit::{Array, InlineTable, Item, Table, Value, value};
 
 /// Adds a device's driver options to its table.
 pub(crate) fn set_options(table: &mut Table, device: &DeviceSpec) {
-    let MqttOptions { login, online, request, is_partial } = &device.mqtt;
+    let MqttOptions { login, online, request, is_partial } = &*device.mqtt;
     crate::site::read::python::write(table, device);
     if device.is_computed() {
         table.remove("address");

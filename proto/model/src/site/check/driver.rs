@@ -25,8 +25,8 @@ pub(super) fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name
     variable::check_device(findings, device);
     for (key, is_inapplicable) in [
         ("modbus", !driver.is_modbus() && device.modbus != ModbusOptions::default()),
-        ("line", !driver.is_line() && device.line != LineOptions::default()),
-        ("mqtt", driver != DriverKind::Mqtt && device.mqtt != MqttOptions::default()),
+        ("line", !driver.is_line() && *device.line != LineOptions::default()),
+        ("mqtt", driver != DriverKind::Mqtt && *device.mqtt != MqttOptions::default()),
         ("code", driver != DriverKind::Python && device.python.is_some()),
         ("max_age", !matches!(driver, DriverKind::Mqtt | DriverKind::Python) && !driver.has_variables() && device.max_age.is_some()),
     ] {

@@ -9,7 +9,7 @@ const PV_LEN_MAX: usize = 500;
 
 /// Validates the options of one device.
 pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
-    let ServerOptions { fingerprint, is_unencrypted, certificate, user, password, equipment_id } = &device.server;
+    let ServerOptions { fingerprint, is_unencrypted, certificate, user, password, equipment_id } = &*device.server;
     let (is_opcua, is_secop) = (device.driver == DriverKind::OpcUa, device.driver == DriverKind::Secop);
     let given = [
         ("fingerprint", fingerprint.is_some(), is_opcua),
