@@ -255,7 +255,7 @@ impl TagInput {
         }
     }
 
-    /// Records an overtaken change before the poll with the value `polled`, or at the end. Returns whether that was possible. If the poll is
+    /// Records an overtaken change before the poll with the value `polled`, or at the end. Returns whether it did. If the poll is
     /// already written, the tag gets a gap. A change that `is_reported` as a sample too then follows its poll, and any other is lost.
     pub fn offer_overtaken(&self, change: &Sample, polled: Option<&Value>, is_reported: bool, now: Moment) -> bool {
         let Some(polled) = polled else {
