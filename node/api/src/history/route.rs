@@ -7,7 +7,8 @@ use super::forward::{Responses, relay};
 use super::series_filter::SeriesFilter;
 use super::{History, QueryStream, ROWS_MAX, end_of_period, too_many_samples};
 use crate::error::ApiError;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use labkeeper_history::import::base_segment;
 use labkeeper_history::placement::{Segments, Source};
 use labkeeper_history::series::Series;
@@ -15,12 +16,14 @@ use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 /// The time for a connection and its TLS handshake. A node that takes longer also misses its status polls.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a waiting request checks that the other node still responds. It is a fifth of the interval of the status polls.
+const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Messages are planned for 4 MB, but long texts and many gaps can exceed that.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
@@ -114,7 +117,7 @@ impl History {
         for source in sources {
             let Source::Peer(id) = *source else { return Ok((*source, ReceiverStream::new(self.query_here(request).await?).boxed())) };
             let Some(mut peer) = self.connect(id).await else { continue };
-            if let Some(responses) = unless_unreachable(peer.query_history(request.clone()).await)? {
+            if let Some(responses) = self.unless_unreachable(id, peer.query_history(request.clone()).boxed()).await? {
                 return Ok((*source, responses));
             }
         }
@@ -144,7 +147,7 @@ impl History {
         for source in part.sources {
             let Source::Peer(id) = source else { return Ok(ReceiverStream::new(self.export_here(request).await?).boxed()) };
             let Some(mut peer) = self.connect(id).await else { continue };
-            if let Some(responses) = unless_unreachable(peer.export_history(request.clone()).await)? {
+            if let Some(responses) = self.unless_unreachable(id, peer.export_history(request.clone()).boxed()).await? {
                 return Ok(responses);
             }
         }
@@ -156,6 +159,29 @@ impl History {
         let address = self.tags.cluster.read(|machine| machine.nodes().get(&id).map(|node| node.grpc.clone()))?;
         let channel = timeout(CONNECT_TIMEOUT, self.tags.cluster.channel(&address)).await.ok()?.ok()?;
         Some(HistoryServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX))
+    }
+
+    /// Returns another node's responses, or `None` if it does not respond. A frozen node still accepts connections.
+    pub(super) async fn unless_unreachable<M: Send + 'static>(
+        &self,
+        id: NodeId,
+        call: BoxFuture<'_, Result<tonic::Response<tonic::Streaming<M>>, tonic::Status>>,
+    ) -> Result<Option<Responses<M>>, ApiError> {
+        let result = tokio::select! {
+            result = call => result.map_err(ApiError::from),
+            () = self.wait_for_silence(id) => return Ok(None),
+        };
+        match result {
+            Ok(response) => Ok(Some(response.into_inner().map_err(ApiError::from).boxed())),
+            Err(error) if error.code == ErrorCode::NodeUnreachable => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn wait_for_silence(&self, id: NodeId) {
+        while self.tags.peers.state(id).is_some() {
+            sleep(LIVENESS_CHECK_INTERVAL).await;
+        }
     }
 
     /// Checks that this node has the measurements that an import could replace, because their replacement must be audited.
@@ -174,17 +200,6 @@ impl History {
 async fn concatenate<M: Send + 'static>(mut parts: Responses<Responses<M>>) -> Result<Responses<M>, ApiError> {
     let Some(first) = parts.try_next().await? else { return Ok(stream::empty().boxed()) };
     Ok(first.chain(parts.try_flatten()).boxed())
-}
-
-/// Returns another node's responses, or `None` if the call has not reached it.
-pub(super) fn unless_unreachable<M: Send + 'static>(
-    result: Result<tonic::Response<tonic::Streaming<M>>, tonic::Status>,
-) -> Result<Option<Responses<M>>, ApiError> {
-    match result.map_err(ApiError::from) {
-        Ok(response) => Ok(Some(response.into_inner().map_err(ApiError::from).boxed())),
-        Err(error) if error.code == ErrorCode::NodeUnreachable => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 pub(super) fn no_copy(segment: &str) -> ApiError {

@@ -4,12 +4,12 @@
 
 use super::follow::FollowStream;
 use super::forward::Responses;
-use super::route::{no_copy, unless_unreachable};
+use super::route::no_copy;
 use super::series_filter::SeriesFilter;
 use super::{History, SEND_TIMEOUT};
 use crate::error::ApiError;
-use futures::StreamExt as _;
 use futures::future::{pending, select_all};
+use futures::{FutureExt as _, StreamExt as _};
 use labkeeper_history::placement::Source;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -63,7 +63,7 @@ impl History {
         let Source::Peer(id) = source else { return Ok(ReceiverStream::new(self.follow_here(&request)?).boxed()) };
         let segments = request.segments.join(", ");
         let mut peer = self.connect(id).await.ok_or_else(|| no_copy(&segments))?;
-        unless_unreachable(peer.follow_history(request).await)?.ok_or_else(|| no_copy(&segments))
+        self.unless_unreachable(id, peer.follow_history(request).boxed()).await?.ok_or_else(|| no_copy(&segments))
     }
 }
 
