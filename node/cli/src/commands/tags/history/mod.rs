@@ -18,7 +18,7 @@ use crate::client::failure::Failure;
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
-use crate::output::{JsonLayout, Output};
+use crate::output::{JsonLayout, Output, note};
 use jiff::tz::TimeZone;
 use labkeeper_history::csv;
 use labkeeper_history::series::{Series, split_setpoint_suffix};
@@ -203,7 +203,15 @@ async fn query(
             service.query_history(request.clone()).await.map(tonic::Response::into_inner)
         })
         .await?;
+    let mut incomplete = BTreeSet::new();
     while let Some(message) = messages.message().await.map_err(stream_error)? {
+        // CSV has no place for the reason of a gap.
+        for tag in message.tags.iter().filter(|tag| tag.gaps.iter().any(|gap| gap.reason() == v1::HistoryGapReason::NotHere)) {
+            let segment = tag.tag.split('/').next().unwrap_or_default();
+            if incomplete.insert(segment.to_owned()) {
+                note(format!("warning: samples of {segment} may be missing; query again when all nodes have caught up"));
+            }
+        }
         on_message(message)?;
     }
     Ok(())
