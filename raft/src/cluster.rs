@@ -121,10 +121,9 @@ impl Shared {
     }
 
     pub(crate) fn status_of(&self, raft: &Raft) -> RaftStatus {
-        // Clone immediately, because a held borrow blocks the Raft core.
+        // Each borrow ends with its statement, because a held borrow blocks the Raft core.
         let server = raft.server_metrics().borrow_watched().clone();
-        let metrics = raft.metrics().borrow_watched().clone();
-        let status = RaftStatus::from_metrics(&server, &metrics);
+        let status = RaftStatus::from_metrics(&server, &raft.metrics().borrow_watched());
         if let Some((term, leader)) = self.findings.lock().leader.filter(|(term, _)| *term > status.term) {
             let role = if status.role == Role::Learner { Role::Learner } else { Role::Follower };
             return RaftStatus { role, term, leader: Some(leader), ..status };

@@ -75,12 +75,17 @@ impl RaftStatus {
     /// from `server`, because only that message signals when they change.
     pub(crate) fn from_metrics<Rt: AsyncRuntime>(server: &ServerMetrics<Rt>, metrics: &Metrics<Rt>) -> Self {
         let membership = server.membership_config.membership();
+        // `voter_ids` builds a set, and the status is read several times for each log entry.
+        let voters: Vec<NodeId> = match membership.get_joint_config().as_slice() {
+            [only] => only.iter().copied().collect(),
+            _ => membership.voter_ids().collect(),
+        };
         Self {
             node_id: Some(server.id),
             role: role(server.state),
             term: server.vote.leader_id.term,
             leader: server.current_leader,
-            voters: membership.voter_ids().collect(),
+            voters,
             learners: membership.non_write_voter_ids().collect(),
             is_membership_changing: membership.get_joint_config().len() > 1
                 || server.committed_membership_config != server.membership_config,
