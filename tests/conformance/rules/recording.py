@@ -1,6 +1,7 @@
 """Every change is recorded, or counted in a gap."""
 
 import json
+import threading
 from typing import NamedTuple
 
 from rig.device import Device, new_value
@@ -9,8 +10,10 @@ from rig.waiting import expect
 
 from .check import ONE_NODE, SEPARATE_OWNERS, Steps, check
 
-# A flood is five times what the history can take at once. The queues of the servers hold all of it.
-BURST, FLOOD = 50, 5_000
+# A flood is three times what the history can take at once. The queues of the servers hold all of it.
+BURST, FLOOD = 50, 3_000
+# All servers share one thread, so simultaneous floods would make their requests time out.
+_flooding = threading.Lock()
 
 
 class Recorded(NamedTuple):
@@ -37,7 +40,6 @@ def _pushed_tag(device: Device, variable: str) -> str:
 
 def _push(device: Device, tag: str, count: int) -> set[float]:
     """Pushes values without a pause, and returns them. They are negative, so they trip no interlock."""
-    device.expect_ready()
     values = [-float(count + step) for step in range(count)]
     if device.driver.link:
         device.send("trim", count).expect("verified")
@@ -61,6 +63,7 @@ def burst(device: Device) -> Steps:
     """Changes that arrive together are all in the history"""
     tag = _pushed_tag(device, "sensor")
     yield device.site.apply
+    device.expect_ready()
     sent = _push(device, tag, BURST)
     expect("no change is missing", lambda: sent - _recorded(device, tag).values, lambda missing: not missing)
 
@@ -69,8 +72,13 @@ def burst(device: Device) -> Steps:
 def flood(device: Device) -> Steps:
     """Changes that are too fast for the history are counted in a gap of their tag, and raise an alarm"""
     tag = _pushed_tag(device, "counter")
+    # A response can wait behind the whole flood.
+    device.keys["timeout"] = "10s"
     yield device.site.apply
-    sent = _push(device, tag, FLOOD)
+    device.expect_ready()
+    with _flooding:
+        sent = _push(device, tag, FLOOD)
+        device.await_polls(1)
     recorded = expect("each change is recorded or counted", lambda: _recorded(device, tag), lambda now: len(sent - now.values) <= now.lost)
     # On a busy host, a server can be so slow that the history keeps everything.
     if recorded.lost:

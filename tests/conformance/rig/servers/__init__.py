@@ -39,6 +39,9 @@ def mirror(instrument: Instrument, update: Callable[[str, float, Fault | None], 
         async with lock:
             while changes:
                 await update(*changes.popleft())
+                # A flood must not block the other servers.
+                if len(changes) % 100 == 99:
+                    await asyncio.sleep(0)
 
     def enqueue(name: str, value: float, fault: Fault | None) -> None:
         changes.append((name, value, fault))
