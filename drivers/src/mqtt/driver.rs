@@ -224,16 +224,28 @@ impl Driver for MqttDriver {
 
     async fn shut_down(&mut self, _: &Arc<SendPermit>) {
         if let Some(mut connection) = self.connection.take() {
+            connection.route_buffered();
             connection.session.shut_down().await;
         }
     }
 
     fn close(&mut self) {
-        self.connection = None;
+        if let Some(mut connection) = self.connection.take() {
+            connection.route_buffered();
+        }
     }
 }
 
 impl Connection {
+    /// Passes the messages that were read but not processed to the router, which counts them as lost when it is dropped.
+    fn route_buffered(&mut self) {
+        while let Some(packet) = self.session.take_buffered() {
+            if let Packet::Publish(packet) = packet {
+                self.topics.handle_message(&message(&packet), self.clock.now());
+            }
+        }
+    }
+
     /// Tells the router the site time, and returns it.
     fn follow_clock(&mut self) -> labkeeper_model::Timestamp {
         self.topics.follow_clock(self.clock.now(), self.clock.boot_ns())

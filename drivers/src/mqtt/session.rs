@@ -171,6 +171,11 @@ impl BrokerSession {
         }
     }
 
+    /// Takes the next packet that has already been read from the socket.
+    pub(super) fn take_buffered(&mut self) -> Option<Packet> {
+        packet::take(&mut self.incoming).ok().flatten()
+    }
+
     /// Waits for more bytes, at most until the next ping is due.
     async fn receive(&mut self) -> Result<(), DriverError> {
         if Instant::now() >= self.ping_at {
