@@ -126,9 +126,11 @@ def test_set_and_measure_reads_the_device_after_all_setpoints(site, lab):
 
 
 def test_set_and_measure_says_what_a_failed_call_has_written(lab):
-    with pytest.raises(labkeeper.Rejected, match=f"{LEVEL} was (committed|written|verified)") as refused:
+    with pytest.raises(labkeeper.PartlyWritten, match=f"{LEVEL} was (committed|written|verified)") as refused:
         lab.set_and_measure({LEVEL: 43, "hall/psu/blind": -1}, MONITOR)
     assert refused.value.command.tag == "hall/psu/blind"
+    with pytest.raises(labkeeper.Rejected):
+        lab.set_and_measure({"hall/psu/blind": -1}, MONITOR)
     with pytest.raises(labkeeper.Rejected, match="hall/psu/nothing is not a tag"):
         lab.set_and_measure({LEVEL: 44}, "hall/psu/nothing")
     assert lab.read(LEVEL).setpoint.value == 43
@@ -141,6 +143,8 @@ def test_set_and_measure_shows_each_write_to_a_programs_run(site, lab):
     with ProgramLab(site.endpoints, timeout=60) as program_lab:
         program_lab.on_request = calls.append
         assert good_value(program_lab.set_and_measure({LEVEL: 45}, MONITOR)) == 45
+        with pytest.raises(labkeeper.PartlyWritten):
+            program_lab.set_and_measure({LEVEL: 46, "hall/psu/blind": -1}, MONITOR)
     assert "CommandService/SetSetpoint" in [call.method for call in calls]
 
 
@@ -162,7 +166,7 @@ def test_set_and_measure_follows_a_slow_setpoint_before_it_measures():
 
 def test_set_and_measure_does_not_hide_its_writes_behind_a_failure():
     fake = FakeSite(point_response("VERIFIED", measure_error={"code": "LAB4009", "message": "no owner"}), [])
-    with pytest.raises(labkeeper.Unreachable, match="no owner; all setpoints have taken effect"):
+    with pytest.raises(labkeeper.PartlyWritten, match="no owner; all setpoints have taken effect"):
         fake.run(set_and_measure(fake.session, {TAG: 20}, TAG))
     fake = FakeSite(FROZEN)
     with pytest.raises(labkeeper.InDoubt):

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, TypeVar, cast
 
 from ._core import Call, Plan
+from ._set_and_measure import raise_after_write
 from ._sync import Lab
 from ._time import Duration
 from ._until import HoldTimer
@@ -57,9 +58,16 @@ class ProgramLab(Lab):
         self, setpoints: Mapping[Any, Any], tags: Iterable[str], *, reason: str = "", timeout: Duration | None = None
     ) -> Any:
         """Sets one tag after another, and measures. A run must check each write against its journal, and follow its outcome."""
-        for tag, value in setpoints.items():
-            self.set(str(tag), value, wait="verified", reason=reason, timeout=timeout)
-        return self.measure(tags, timeout=timeout)
+        has_written = False
+        try:
+            for tag, value in setpoints.items():
+                self.set(str(tag), value, wait="verified", reason=reason, timeout=timeout)
+                has_written = True
+            return self.measure(tags, timeout=timeout)
+        except LabError as error:
+            if has_written:
+                raise_after_write(error)
+            raise
 
     set_and_measure = cast("SetAndMeasure", _set_each_and_measure)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NoReturn
 
 from . import _control, _tags, _wire
 from ._commands import GRACE_S, WAIT_MS, _explain_interrupt, _follow, _magnitude, _outcome
@@ -13,7 +13,7 @@ from ._session import Session, make_id
 from ._time import Duration, seconds
 from ._web import Refusal, TransportError
 from ._wire import Message
-from .errors import InDoubt, LabError, Unreachable
+from .errors import Expired, InDoubt, LabError, PartlyWritten, Rejected, Unreachable
 from .types import Outcome
 
 _METHOD = "TagService/SetAndMeasure"
@@ -25,7 +25,8 @@ def set_and_measure(
     """Sets up to 100 tags, waits until all are verified, and returns what `measure(tags)` returns.
 
     `setpoints` maps tags to values. They are separate commands, and are written in any order. If one fails, nothing is measured, and its
-    error is raised as by `set`. The others can still take effect, even after `Rejected`. The error's message gives their states.
+    error is raised as by `set`. The others can still take effect, and the error's message gives their states. In that case,
+    `PartlyWritten` replaces an error that would mean that nothing was written.
 
     `timeout` limits the wait for the setpoints as in `set`, and then the measurement as in `measure`.
     """
@@ -52,7 +53,16 @@ def set_and_measure(
         return (yield from _readings(session, tags if isinstance(tags, str) else globs, response, measure_s))
     except LabError as error:
         error.message += "; all setpoints have taken effect"
-        raise
+        raise_after_write(error)
+
+
+def raise_after_write(error: LabError) -> NoReturn:
+    """Raises the error, or `PartlyWritten` if its class would promise that nothing was written."""
+    if not isinstance(error, (Rejected, Expired, Unreachable)):
+        raise error
+    partial = PartlyWritten(error.message, error.code, error.remedy)
+    partial.command = error.command
+    raise partial from error
 
 
 def _setpoint(session: Session, tag: str, value: Any, reason: str, until: float) -> Plan[dict[str, Any]]:
@@ -102,7 +112,9 @@ def _raise_if_failed(outcomes: list[Outcome]) -> None:
     for outcome in outcomes:
         if outcome.error is not None:
             outcome.error.message += "".join(f"; {other.tag} was {other.state}" for other in outcomes if other is not outcome)
-            raise outcome.error
+            if all(isinstance(other.error, (Rejected, Expired)) for other in outcomes):
+                raise outcome.error
+            raise_after_write(outcome.error)
 
 
 def _readings(session: Session, tags: _tags.Tags, response: Message, measure_s: float) -> Plan[Any]:

@@ -72,6 +72,10 @@ class OutcomeUnknown(LabError):
     command: Outcome
 
 
+class PartlyWritten(LabError):
+    """A part of `set_and_measure` was not executed, but its other setpoints can take effect. `__cause__` is the error of that part."""
+
+
 class StillGoing(LabError):
     """The command is committed, but the wait timed out. Call `error.command.wait(60)` to keep waiting."""
 
