@@ -55,9 +55,10 @@ pub(crate) async fn start(dir: &Path, nodes: usize, auth: bool) -> anyhow::Resul
 pub(crate) async fn start_site(setup: Setup) -> anyhow::Result<Cluster> {
     let mut cluster = setup.uninitialised().await?;
     cluster.initialize().await?;
-    // The harness ends a command after 20 s.
-    let apply = ["site", "apply", &cluster.site_file().display().to_string(), "--yes", "--timeout", "18s"];
-    cli::run(&cluster.endpoints(), &apply).await?.with_code(0)?;
+    // `cli::run` would end the command after 20 s, which is too short for the largest site on a slow host.
+    let apply = ["site", "apply", &cluster.site_file().display().to_string(), "--yes", "--timeout", "90s"];
+    let output = cli::Program::under_test()?.command(&cluster.endpoints(), &apply).output().await?;
+    ensure!(output.status.success(), "site apply failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok(cluster)
 }
 

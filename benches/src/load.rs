@@ -152,7 +152,8 @@ async fn run_client(mut client: Client, numbers: impl Iterator<Item = u64>, from
         let finished = Instant::now();
         if result.is_err() {
             failed += 1;
-        } else if sent >= from && finished <= until {
+        } else if (from..=until).contains(&finished) {
+            // This includes requests from the warm-up. Without them, the rate would lack one request for each client.
             times.push(finished - sent);
         }
     }
