@@ -35,11 +35,11 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
     subscriptions = server.iserver.subscription_service
     monitor_own = subscriptions.create_monitored_items
 
-    async def monitor(parameters: Any) -> Any:
+    async def monitor(parameters: Any, *arguments: Any, **keywords: Any) -> Any:
         # asyncua does not report the overflow of a queue.
         for item in parameters.ItemsToCreate:
             item.RequestedParameters.QueueSize = QUEUED_MAX
-        return await monitor_own(parameters)
+        return await monitor_own(parameters, *arguments, **keywords)
 
     async def execute(name: str, value: float) -> bool:
         try:
