@@ -12,6 +12,11 @@ use labkeeper_model::site::Recording;
 use labkeeper_model::{BadReason, Moment, Quality, UncertainReason, Value};
 use std::time::Duration;
 
+/// How old a block may be when it is pushed. Only after this time is it known that a tag with blocks has kept its value.
+pub const BLOCK_AGE_MAX: Duration = Duration::from_secs(60);
+/// How far a reading of a block may move to follow an earlier row. It is the limit for changes that arrive together.
+const BLOCK_SHIFT_MAX: Duration = Duration::from_secs(1);
+
 /// One reading of a tag.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
@@ -46,6 +51,8 @@ pub struct RecordingFilter {
     read_at: Moment,
     /// The time of the latest reading from a block.
     block_reading_at: Moment,
+    /// The latest reading, once the tag has received a block.
+    latest_with_blocks: Option<Box<Reading>>,
 }
 
 impl RecordingFilter {
@@ -62,6 +69,7 @@ impl RecordingFilter {
             after_loss: false,
             read_at: Moment(0),
             block_reading_at: Moment(0),
+            latest_with_blocks: None,
         }
     }
 
@@ -72,8 +80,19 @@ impl RecordingFilter {
     }
 
     /// Processes a reading. Returns the readings to record, in time order.
-    pub fn push(&mut self, reading: Reading) -> impl Iterator<Item = Reading> + use<> {
+    pub fn push(&mut self, mut reading: Reading) -> impl Iterator<Item = Reading> + use<> {
         self.read_at = self.read_at.max(reading.at);
+        let previous = self.latest_with_blocks.as_deref_mut().map(|latest| std::mem::replace(latest, reading.clone()));
+        // A row that repeats the value at the present time would be in the way of the next block.
+        let is_repetition = previous.is_some_and(|previous| !differs(&previous, &reading, 0.0));
+        if is_repetition {
+            reading.at = reading.at.saturating_sub(BLOCK_AGE_MAX);
+        }
+        let is_new = !is_repetition || reading.at > self.recorded_at().unwrap_or_default().max(self.block_reading_at);
+        is_new.then(|| self.select(reading)).into_iter().flatten()
+    }
+
+    fn select(&mut self, reading: Reading) -> impl Iterator<Item = Reading> + use<> {
         let has_changed =
             self.after_loss || self.last_recorded.as_ref().is_none_or(|recorded| differs(recorded, &reading, self.config.deadband));
         let is_due = self.last_recorded.as_ref().is_some_and(|recorded| reading.at.saturating_since(recorded.at) >= self.config.every);
@@ -87,15 +106,31 @@ impl RecordingFilter {
         before_step.into_iter().chain(current)
     }
 
-    /// Like [`Self::push`], for a reading that was taken before it arrived. It is never recorded before an earlier row.
-    pub fn push_from_block(&mut self, reading: Reading) -> impl Iterator<Item = Reading> + use<> {
+    /// Like [`Self::push`], for a reading that was taken before it arrived. It is never recorded before an earlier row. Returns
+    /// `None` if the reading is lost, because it would have to move too far.
+    pub fn push_from_block(&mut self, reading: Reading) -> Option<impl Iterator<Item = Reading> + use<>> {
+        match self.latest_with_blocks.as_deref_mut() {
+            Some(latest) => latest.clone_from(&reading),
+            None => self.latest_with_blocks = Some(Box::new(reading.clone())),
+        }
+        self.read_at = self.read_at.max(reading.at);
         let recorded_at = self.recorded_at().unwrap_or_default();
+        if recorded_at.saturating_since(reading.at) > BLOCK_SHIFT_MAX {
+            self.mark_lost();
+            return None;
+        }
         let at = reading.at.max(recorded_at);
         // A poll repeats the last value between two blocks. That does not show how long the value has held.
         let held_until = std::mem::replace(&mut self.block_reading_at, at).min(at);
         self.last_skipped =
             self.last_skipped.take().filter(|_| held_until > recorded_at).map(|skipped| Reading { at: held_until, ..skipped });
-        self.push(Reading { at, ..reading })
+        Some(self.select(Reading { at, ..reading }))
+    }
+
+    /// Returns whether the tag has received a block.
+    #[must_use]
+    pub const fn has_blocks(&self) -> bool {
+        self.latest_with_blocks.is_some()
     }
 
     /// Returns the time of the last recorded reading.
@@ -113,6 +148,7 @@ impl RecordingFilter {
     /// Returns a reading to record if nothing was recorded for too long. This is the latest reading if it is recent, and otherwise a marker
     /// that the tag has not been read. A slow device can delay its next poll.
     pub fn check_overdue(&mut self, at: Moment) -> Option<Reading> {
+        let at = if self.has_blocks() { at.saturating_sub(BLOCK_AGE_MAX) } else { at };
         let since = self.last_recorded.as_ref().map_or_else(|| *self.first_check.get_or_insert(at), |recorded| recorded.at);
         if at.saturating_since(since) < max_sample_interval(&self.config, self.poll) {
             return None;
@@ -261,7 +297,7 @@ mod tests {
         let good = |at, value| Reading { at: Moment(at), value: Some(Value::F64(value)), quality: Quality::Good };
         let mut recorded: Vec<Reading> = vec![];
         for (at, value) in [(1, 1.0), (2, 2.0), (3, 2.0), (4, 2.0), (5, 3.0)] {
-            recorded.extend(filter.push_from_block(good(at, value)));
+            recorded.extend(filter.push_from_block(good(at, value)).unwrap());
             recorded.extend(filter.push(good(at + 100, value)));
         }
         assert_eq!(recorded, [good(1, 1.0), good(2, 2.0), good(4, 2.0), good(5, 3.0)]);
@@ -273,5 +309,19 @@ mod tests {
         let mut push = |at, quality| filter.push(Reading { at: Moment(at), value: Some(Value::Bool(true)), quality }).count();
         let bad = Quality::Bad(BadReason::Timeout);
         assert_eq!([push(0, Quality::Good), push(1, Quality::Good), push(2, bad), push(3, bad), push(4, Quality::Good)], [1, 0, 2, 0, 2]);
+    }
+
+    #[test]
+    fn repeated_rows_leave_room_for_a_late_block_and_an_older_one_is_refused() {
+        let mut filter = RecordingFilter::new(Recording::default(), POLL);
+        let good = |second: u64, value| Reading { at: Moment(second * SECOND), value: Some(Value::F64(value)), quality: Quality::Good };
+        let mut recorded: Vec<Reading> = filter.push_from_block(good(100, 1.0)).unwrap().collect();
+        for second in 101..230 {
+            recorded.extend(filter.push(good(second, 1.0)));
+            recorded.extend(filter.check_overdue(Moment(second * SECOND)));
+        }
+        recorded.extend(filter.push_from_block(good(180, 2.0)).unwrap());
+        assert_eq!(recorded, [good(100, 1.0), good(160, 1.0), good(180, 2.0)]);
+        assert!(filter.push_from_block(good(178, 3.0)).is_none());
     }
 }

@@ -1,7 +1,7 @@
 //! The entry point for readings: one filter per tag, and one buffer per stream that the writer drains. It never waits for the disk.
 
 use labkeeper_history::StreamId;
-use labkeeper_history::filter::{Reading, RecordingFilter, max_sample_interval};
+use labkeeper_history::filter::{BLOCK_AGE_MAX, Reading, RecordingFilter, max_sample_interval};
 use labkeeper_history::record::{ChunkHeader, TagHeader};
 use labkeeper_history::series::{Series, has_setpoint};
 use labkeeper_history::setpoints::SetpointBuffer;
@@ -130,6 +130,9 @@ impl Recording {
                 return (path, Arc::new(TagInput { filter: Mutex::new(new_filter(device, tag)), target: Mutex::new(target) }));
             };
             *input.target.lock() = target;
+            if input.filter.lock().as_ref().is_some_and(RecordingFilter::has_blocks) {
+                buffer.header.lock().block_tags.insert(number);
+            }
             (path, input)
         };
         let inputs = Arc::new(numbers.by_ref().zip(segment_tags().filter(|(.., tag)| tag.access.is_readable())).map(input).collect());
@@ -245,13 +248,14 @@ impl TagInput {
     pub fn offer_from_block(&self, sample: &Sample, at: Moment) {
         let mut filter = self.filter.lock();
         let Some(filter) = filter.as_mut() else { return };
-        for reading in filter.push_from_block(Reading { at, value: sample.value.clone(), quality: sample.quality }) {
+        if !filter.has_blocks() {
             let (buffer, number) = &*self.target.lock();
-            let is_first = buffer.header.lock().block_tags.insert(*number);
-            if is_first {
-                buffer.pending.lock().has_new_header = true;
-            }
-            buffer.push(*number, reading.at, stored_value(&reading));
+            buffer.header.lock().block_tags.insert(*number);
+            buffer.pending.lock().has_new_header = true;
+        }
+        match filter.push_from_block(Reading { at, value: sample.value.clone(), quality: sample.quality }) {
+            Some(readings) => readings.for_each(|reading| self.record(&reading)),
+            None => self.add_loss(at..filter.recorded_at().unwrap_or(at), 1),
         }
     }
 
@@ -281,10 +285,14 @@ impl TagInput {
         let mut filter = self.filter.lock();
         let Some(filter) = filter.as_mut() else { return };
         filter.mark_lost();
+        self.add_loss(filter.recorded_at().unwrap_or(now)..now, count);
+    }
+
+    fn add_loss(&self, lost: Range<Moment>, count: u64) {
         let (buffer, number) = &*self.target.lock();
         let mut pending = buffer.pending.lock();
-        let (period, total) = pending.driver_losses.entry(*number).or_insert((filter.recorded_at().unwrap_or(now)..now, 0));
-        period.end = now;
+        let (period, total) = pending.driver_losses.entry(*number).or_insert((lost.clone(), 0));
+        *period = period.start.min(lost.start)..period.end.max(lost.end);
         *total = total.saturating_add(count);
     }
 
@@ -296,15 +304,25 @@ impl TagInput {
 
     fn record(&self, reading: &Reading) {
         let (buffer, number) = &*self.target.lock();
-        buffer.push(*number, reading.at, stored_value(reading));
+        buffer.push(*number, reading.at, StoredValue::new(reading.value.as_ref(), reading.quality).without_bad_value());
     }
 }
 
-fn stored_value(reading: &Reading) -> StoredValue {
-    StoredValue::new(reading.value.as_ref(), reading.quality).without_bad_value()
-}
-
 impl StreamBuffer {
+    /// Returns the header for the next chunk. The repeated rows of a tag with blocks are late, which extends its sample interval.
+    pub(crate) fn chunk_header(&self) -> ChunkHeader {
+        let mut header = self.header.lock().clone();
+        if !header.block_tags.is_empty() {
+            let delay_ms = u32::try_from(BLOCK_AGE_MAX.as_millis()).unwrap_or(u32::MAX);
+            let mut tags = header.tags.to_vec();
+            for tag in tags.iter_mut().filter(|tag| tag.every_ms > 0 && header.block_tags.contains(&tag.number)) {
+                tag.every_ms = tag.every_ms.saturating_add(delay_ms);
+            }
+            header.tags = tags.into();
+        }
+        header
+    }
+
     pub(crate) fn push(&self, tag: u32, at: Moment, stored: StoredValue) {
         let mut pending = self.pending.lock();
         if pending.has_ended {

@@ -198,7 +198,7 @@ impl JournalWriter {
             let local = self.streams.entry(buffer.stream.clone()).or_insert(local);
             local.check_previous_owner(&buffer.stream, &self.recorder, at);
             if pending.has_new_header {
-                let header = buffer.header.lock().clone();
+                let header = buffer.chunk_header();
                 local.spacing.renumber(&local.header, &header);
                 (local.header, local.chunk_start_ms) = (header, None);
             }
@@ -232,7 +232,7 @@ impl JournalWriter {
     fn open_stream(&self, buffer: &StreamBuffer, clock: &RecorderClock) -> LocalStream {
         let existing = self.recorder.head.read().expected().get(&buffer.stream).copied();
         let (next, start) = existing.map_or((0, buffer.opened), |next| (next.saturating_add(NUMBERS_SKIPPED), clock.synced_at()));
-        let header = buffer.header.lock().clone();
+        let header = buffer.chunk_header();
         LocalStream {
             next,
             header,
