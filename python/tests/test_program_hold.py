@@ -1,4 +1,4 @@
-"""The hold of `until` keeps its observed time when the site time is corrected, and after no other gap. Needs no node."""
+"""The hold of `until` ends on time when the site time is corrected, and after no other gap. Needs no node."""
 
 import pytest
 from test_programs import HOUR, TARGET, TEMPERATURE, program, trial
@@ -9,9 +9,6 @@ from labkeeper.driver._program_bench import _SimulatedLab
 from labkeeper.driver._simulation import DEVICE
 
 PROGRAM_SEGMENT, TAG_SEGMENT = DEVICE.partition("/")[0], TEMPERATURE.partition("/")[0]
-# The start of 2021, as a time and as the lowest epoch of a grant.
-NOW_MS, MIN_EPOCH = 1_609_459_200_000, 366 * 24 * 60
-RECOVERY_OFFSET = 5_259_600
 
 
 def settle(self, lab):
@@ -20,13 +17,12 @@ def settle(self, lab):
     self.until(TEMPERATURE, above=1, lasting=60)
 
 
-def cluster_status(causes, segments=2, epoch=MIN_EPOCH + 60, min_epoch=MIN_EPOCH, moved=None):
+def cluster_status(causes, corrections, moved=None):
     """Returns the status after one grant of every segment for each cause. The segment `moved` has also left its owner and returned."""
-    status = pb.GetClusterStatusResponse(initialised=True, nodes=[{"name": "n1", "session": {"id": 1 + causes.count("RESTARTED")}}])
-    for _ in causes:
-        epoch = max(epoch + 1, min_epoch)
-    for name in [*(f"a{number}" for number in range(segments - 2)), TAG_SEGMENT, PROGRAM_SEGMENT]:
-        status.segments.add(name=name, owner="n1", epoch=epoch + (2 if causes and name == moved else 0), since_unix_ms=NOW_MS)
+    nodes, epoch = [{"name": "n1", "session": {"id": 1 + causes.count("RESTARTED")}}], 7 + 100 * len(causes)
+    status = pb.GetClusterStatusResponse(initialised=True, nodes=nodes, time={"corrections": corrections})
+    for name in ("other", TAG_SEGMENT, PROGRAM_SEGMENT):
+        status.segments.add(name=name, owner="n1", epoch=epoch, takeover_epoch=8 if causes and name == moved else 7)
     return status
 
 
@@ -55,7 +51,7 @@ def interrupt(
     append = site.AppendRun
     site.AppendRun = lambda request: pb.AppendRunResponse(time_unix_ns=append(request).time_unix_ns, full=site.run.full)
     site._reading = reading
-    site.GetClusterStatus = lambda _: cluster_status(grants, **status)
+    site.GetClusterStatus = lambda _: cluster_status(grants, int(back != 0 and simulation.time >= 40), **status)
     monkeypatch.setattr(_SimulatedLab, "_pause_between_polls", pause)
     monkeypatch.setattr(_SimulatedLab, "_read_grants", ProgramLab._read_grants)
     monkeypatch.setattr("labkeeper._run.Run._are_commands_retained", lambda _: True)
@@ -64,18 +60,19 @@ def interrupt(
 
 FORWARD = {"causes": [], "back": -HOUR, "downtime": 0, "quality": "UNCERTAIN_STALE", "bad": range(40, 43)}
 CASES = {
-    "forward": (FORWARD, 43 + 21),
+    "forward": (FORWARD, 60),
     "forward, then false": (FORWARD | {"false": [43]}, 44 + 60),
     "forward, and stale for long": (FORWARD | {"bad": range(40, 100)}, 100 + 60),
     "stale long after forward": (FORWARD | {"bad": [50]}, 51 + 60),
     "stale without a correction": (FORWARD | {"back": 0}, 43 + 60),
-    "correction": ({}, 52 + 21),
-    "30 segments": ({"segments": 30}, 52 + 21),
-    "old epoch": ({"epoch": 7}, 52 + 21),
-    "old epoch of a recovered site": ({"epoch": RECOVERY_OFFSET + 7, "min_epoch": RECOVERY_OFFSET + MIN_EPOCH}, 52 + 21),
-    "unrelated segment moves": ({"segments": 30, "moved": "a0"}, 52 + 21),
-    "device reconnects": ({"bad": range(40, 55)}, 55 + 21),
-    "earlier excursion": ({"false": [19]}, 52 + 41),
+    "forward, and stale at the end": (FORWARD | {"bad": range(40, 65)}, 65),
+    "forward and crash": (FORWARD | {"downtime": 10}, 52 + 60),
+    "correction": ({}, 60),
+    "two corrections": ({"causes": ["RELEASED"] * 2}, 60),
+    "unrelated segment moves": ({"moved": "other"}, 60),
+    "device reconnects": ({"bad": range(40, 55)}, 60),
+    "earlier excursion": ({"false": [19]}, 20 + 60),
+    "hold has just begun": ({"false": [38]}, 39 + 60),
     "false at the last reading": ({"false": [41]}, 52 + 60),
     "false at the first reading": ({"false": [52]}, 53 + 60),
     "sensor fails": ({"bad": [52], "quality": "BAD_NO_VALUE"}, 53 + 60),
@@ -87,8 +84,8 @@ CASES = {
     "takeover and correction": ({"causes": ["RELEASED", "RESTARTED"]}, 52 + 60),
     "takeover among many grants": ({"causes": ["RELEASED"] * 20 + ["RESTARTED"]}, 52 + 60),
     "node restarts": ({"causes": ["RESTARTED"]}, 52 + 60),
-    "program's segment moves": ({"segments": 30, "moved": PROGRAM_SEGMENT}, 52 + 60),
-    "tag's segment moves": ({"epoch": 7, "moved": TAG_SEGMENT}, 52 + 60),
+    "program's segment moves": ({"moved": PROGRAM_SEGMENT}, 52 + 60),
+    "tag's segment moves": ({"moved": TAG_SEGMENT}, 52 + 60),
     "full journal": ({"is_full": True}, 52 + 60),
 }
 
@@ -98,6 +95,13 @@ def test_hold_continues_only_after_a_correction(monkeypatch, case):
     options, settled_at = CASES[case]
     report = interrupt(monkeypatch, **options).run()
     assert (report.state, report.writes[0].time, report.duration) == ("done", settled_at, settled_at + 60)
+
+
+def test_hold_with_progress_in_another_format_starts_again(monkeypatch):
+    run = interrupt(monkeypatch)
+    run_process = run._run_process
+    run._run_process = lambda: run_process() or setattr(run.site.run.steps[1], "replay", '{"0":[39,39,0,[["n1",1,7,0]]]}')
+    assert run.run().writes[0].time == 52 + 60
 
 
 def test_noisy_holds_share_one_step(monkeypatch):

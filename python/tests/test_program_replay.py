@@ -71,7 +71,23 @@ def test_replay_counts_once_in_a_kept_tag():
     assert values(run_program(program(run, count=Kept(5)), kill_at="each step")) == [7]
 
 
+class Recipe:
+    def __init__(self, lab, level):
+        self.lab, self.levels = lab, {"top": [level]}
+
+    @property
+    def top(self):
+        return self.levels["top"][0]
+
+    def heat(self, key, check):
+        self.lab.set(PUMP, 1, key=f"{key} pump", wait="verified")
+        self.lab.set(TARGET, self.top, key=key, check=check)
+
+
 DIVERGENCES = {
+    "tag in a closure": lambda self, lab, live: self.once("heat", lambda **more: lab.set(PUMP if live else TARGET, 5, **more)),
+    "value in a closure": lambda self, lab, live: self.once("heat", lambda **more: lab.set(TARGET, 5 + live, **more)),
+    "value in an object": lambda self, lab, live: self.once("heat", Recipe(lab, 5 + live).heat),
     "name": lambda self, lab, live: self.once(f"heat {live}", lab.set, TARGET, 5),
     "tag": lambda self, lab, live: self.once("heat", lab.set, PUMP if live else TARGET, 5),
     "value": lambda self, lab, live: self.once("heat", lab.set, TARGET, value=5 + live),
@@ -101,20 +117,98 @@ def test_divergence_fails_the_run_before_it_writes_and_runs_its_cleanup(kind):
         run_program(with_cleanup(body), kill_at="each step", tags=LIVE)
 
 
+@pytest.mark.parametrize("kind", ["tag in a closure", "value in a closure", "value in an object"])
+def test_function_of_an_unfinished_once_is_compared_with_its_command(kind):
+    report = resumed(with_cleanup(lambda self, lab: DIVERGENCES[kind](self, lab, lab.get(TEMPERATURE).value)), "end of*'heat'", tags=LIVE)
+    assert (report.state, values(report)[-2:], _run_journaling.DIVERGED in report.message) == ("failed", [5, 0], True)
+
+
+def test_function_may_read_a_device_or_use_a_changed_variable_in_its_reason():
+    finished = []
+
+    def body(self, lab):
+        def heat(**more):
+            lab.set(TARGET, 7, reason=f"since {began}", **more)
+            finished.append(began)
+
+        began = lab.now()
+        self.once("raise", lambda **more: lab.set(TARGET, lab.get(TARGET).value + self.top, **more))
+        self.once("heat", heat)
+        self.sleep("2d")
+        self.sleep("1h")
+
+    cls = with_cleanup(body, top=Kept(5))
+    report = resumed(cls, "middle*'1h'", during_downtime=enter_next_sample)
+    assert (report.state, values(report), len(finished)) == ("done", [5, 7, 0], 1)
+    run_program(cls, kill_at="each step")
+
+
+def dose(self, lab, live=0):
+    self.once("heat", lab.set, TARGET, 5)
+    lab.run(PUMP, 1 + live)
+
+
+@pytest.mark.parametrize("run", [dose, lambda self, lab: ThreadPoolExecutor(1).submit(dose, self, lab).result()])
+def test_last_command_outside_once_is_sent_once(run):
+    report = resumed(program(lambda self, lab: (run(self, lab), self.sleep(5))), "before*sleep", "before*sleep")
+    assert (report.state, values(report)) == ("done", [5, 1])
+    assert values(run_program(program(run), kill_at="each step")) == [5, 1]
+
+
+@pytest.mark.parametrize(
+    ("body", "writes"),
+    [
+        (dose, [5, 1]),
+        (lambda self, lab, live: live or lab.run(PUMP, 1), [1]),
+        (lambda self, lab, live: [lab.set(PUMP, speed) for speed in (1, 2)], [1, 2]),
+    ],
+    ids=["changed", "missing", "sequence"],
+)
+def test_last_commands_outside_once_are_compared(body, writes):
+    cls = with_cleanup(lambda self, lab: (body(self, lab, lab.get(TEMPERATURE).value), self.sleep(5)))
+    report = resumed(cls, "before*sleep", tags=LIVE)
+    assert (report.state, values(report)) == ("failed", [*writes, 0])
+
+
+@pytest.mark.parametrize(("state", "writes"), [("VERIFIED", [0]), ("EXPIRED", [0, 0])])
+def test_cleanup_outside_once_is_sent_again_only_if_it_has_expired(state, writes):
+    def run(self, lab):
+        try:
+            self.sleep("1h")
+        finally:
+            lab.set(TARGET, 0)
+
+    def end_command(run):
+        run.site.setpoints[TARGET].state = f"COMMAND_STATE_{state}"
+
+    report = resumed(program(run), "after*outside", during_downtime=end_command, stop_after=60)
+    assert (report.state, values(report)) == ("stopped", writes)
+
+
 def test_bench_names_the_divergence_of_a_replay_that_ends_early():
     with pytest.raises(ReplayMismatch, match="the end of the run instead of once 'heat'"):
         run_program(program(lambda self, lab: lab.get(TEMPERATURE).value or self.once("heat", lab.set, TARGET, 5)), kill_at="each step")
 
 
-def test_divergence_in_an_earlier_iteration_still_switches_off():
+def set_once(self, lab, name, value):
+    self.once(name, lab.set, TARGET, value)
+
+
+def set_in_closure(self, lab, name, value):
+    self.once(name, lambda **more: lab.set(TARGET, value, **more) and None)
+
+
+@pytest.mark.parametrize("switch_on", [set_once, set_in_closure, lambda self, lab, _, value: lab.set(TARGET, value)])
+@pytest.mark.parametrize("switch_off", [set_once, set_in_closure])
+def test_divergence_in_an_earlier_iteration_still_switches_off(switch_on, switch_off):
     def run(self, lab):
         level = 5 + lab.get(TEMPERATURE).value
         for hours in (1, 2):
             try:
-                self.once(f"on {hours}", lab.set, TARGET, level)
+                switch_on(self, lab, f"on {hours}", level)
                 self.sleep(f"{hours}h")
             finally:
-                self.once(f"off {hours}", lab.set, TARGET, 0)
+                switch_off(self, lab, f"off {hours}", 0)
 
     for second_kill in ([], ["before*repeated"], ["after*repeated"]):
         report = resumed(program(run), "middle*'2h'", *second_kill, tags=LIVE)
@@ -269,7 +363,7 @@ def test_failed_command_is_not_lost_in_a_future(caught, state):
 def as_version_0_3(run):
     """Removes the data that version 0.3 did not write. The numbers of the steps stay the same."""
     for step in run.site.run.steps:
-        step.kind = "resume" if step.kind == "parameter" else step.kind
+        step.kind = "resume" if step.kind in ("parameter", "command") else step.kind
         step.replay = json.dumps({key: value for key, value in json.loads(step.replay).items() if key in ("at", "next", "outcome")})
 
 

@@ -517,11 +517,11 @@ def test_commands_outside_once_are_repeated_only_inside_a_step_and_the_bench_rep
             self.until(TEMPERATURE, lambda x, level=level: x == level)
             self.sleep("1h")
 
-    report = resumed(program(run), "middle of step 3", downtime=0)
+    report = resumed(program(run), "middle of step 4", downtime=0)
     assert (report.state, values(report)) == ("failed", [1, 2])
     report = resumed(program(lambda self, lab: self.step("loop", run, self, lab)), "middle of step 4", downtime=0)
     assert timeline(report) == [(0, 1), (HOUR, 2), (5_400, 1), (9_000, 2), (12_600, 3)]
-    with pytest.raises(ReplayMismatch, match=r"killed before step 0 \(until .*write 2 is furnace/oven/target = 1 instead of .* = 2"):
+    with pytest.raises(ReplayMismatch, match=r"at the start of step 1 \(until .*write 2 is furnace/oven/target = 1 instead of .* = 2"):
         run_program(program(run), kill_at="each step")
 
 

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 from harness import DEADLINE_S, until
-from test_core import FROZEN, REVOKED, TAG, FakeSite, command_status
+from test_core import FROZEN, NOW, REVOKED, TAG, FakeSite, command_status
 
 import labkeeper
 import labkeeper.aio
@@ -69,6 +69,41 @@ def test_lasting_restarts_after_any_interruption(interruption):
 
 def test_until_ignores_a_watched_value_from_before_a_verified_setpoint():
     assert wait(sample(0, time_s=1), sample(5, time_s=2), sample(-1, time_s=3), initial=sample(5, time_s=2), below=1)[0] == -1
+
+
+@pytest.mark.parametrize(
+    ("corrections", "takeover_epoch", "quality", "gap_s", "poll_s", "ends_at"),
+    [
+        (1, 1, STALE, 3, 1, 60),
+        (1, 1, "QUALITY_BAD_NOT_YET_READ", 3, 1, 60),
+        (1, 1, STALE, 40, 45, 60),
+        (1, 1, STALE, 40, 1, 110),
+        (1, 1, TIMEOUT, 3, 1, 73),
+        (1, 2, STALE, 3, 1, 73),
+        (0, 1, STALE, 3, 1, 73),
+    ],
+)
+def test_lasting_continues_only_through_the_gap_of_a_time_correction(corrections, takeover_epoch, quality, gap_s, poll_s, ends_at):
+    def update(_):
+        if site.time >= 10:
+            segment.update(epoch=2, takeover_epoch=takeover_epoch)
+            site.statuses["a"]["time"] = {"corrections": corrections}
+        return sample(5, quality if 10 <= site.time < 10 + gap_s else GOOD)
+
+    initial, segment = polled(sample(5)), {"name": TAG.partition("/")[0], "owner": "a", "epoch": 1, "takeover_epoch": 1}
+    initial.tags[0].poll_ms = poll_s * 1_000
+    site = FakeSite(initial, update)
+    site.statuses["a"] = {"segments": [segment]}
+    site.run(_until.until(site.session, TAG, above=1, lasting=60))
+    assert site.time == pytest.approx(ends_at, abs=0.5)
+
+
+@pytest.mark.parametrize("is_first_update", [False, True])
+def test_until_sees_new_values_after_the_time_was_set_back(is_first_update):
+    initial = sample(5, time_s=int(NOW) + 3_600 * is_first_update)
+    script = [*([] if is_first_update else [initial]), sample(0, time_s=int(NOW) - 5), HEARTBEAT]
+    with pytest.raises(TimeoutError, match="= 0"):
+        wait(*script, initial=initial, above=1, lasting=2, timeout=5)
 
 
 def test_lasting_restarts_after_the_client_was_stalled():

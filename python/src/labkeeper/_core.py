@@ -125,6 +125,8 @@ class Nodes:
         self.order = self._configured = tuple(dict.fromkeys(endpoints))
         self.clock, self._find_token = clock, find_token
         self._site = ""
+        self.status: Message = None
+        """The latest cluster status. A watch renews it about once a second."""
         self._status_times: dict[str, float] = {}
         self._next_quorum_check: dict[str, float] = {}
 
@@ -237,7 +239,7 @@ class Nodes:
         members = [node.grpc for node in status.nodes if node.grpc]
         retained = [known for known in self.order if known in members or known in self._configured or not status.leader]
         self.order = tuple(dict.fromkeys((*retained, *members)))
-        self._status_times[endpoint] = self.clock.monotonic()
+        self.status, self._status_times[endpoint] = status, self.clock.monotonic()
         return bool(status.leader)
 
     def _request(self, endpoint: str, method: str, request: bytes, timeout: float) -> Plan[Message]:

@@ -10,13 +10,14 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 
-from ._core import Call, Plan
+from ._core import Call, OpenStream, Plan
+from ._hold_timer import Grant, HoldTimer, grants_of
 from ._set_and_measure import raise_after_write
-from ._sync import Lab
+from ._sync import Lab, _Connection
+from ._tags import read_with_poll
 from ._time import Duration
-from ._until import HoldTimer
 from ._wire import Message
 from .errors import InDoubt, LabError, Rejected, StillGoing, Unreachable
 from .types import Outcome
@@ -39,18 +40,11 @@ _WAIT_MS_MAX = 100 * 365 * 86_400_000
 _TIME_STEP_MIN_S = 2.0
 
 
-class Grant(NamedTuple):
-    owner: str
-    session: int
-    epoch: int
-    since_unix_ms: int
-
-
 class ProgramLab(Lab):
     """A program's client. It also provides the program's clock, so that the bench can replace both."""
 
-    on_request: Callable[[Call], None] | None = None
-    """Called before each request."""
+    on_request: Callable[[Call], Call | bytes | None] | None = None
+    """Called before each request. Except for a stream, it may return another request to send, or the response."""
     on_outcome: Callable[[Outcome], None] | None = None
     """Called with each outcome that a method returns or raises."""
 
@@ -81,15 +75,11 @@ class ProgramLab(Lab):
     def _pause_between_polls(self, seconds_max: float) -> None:
         self._pause(seconds_max)
 
-    def _hold_timer(self, lasting_s: float) -> HoldTimer:
-        return HoldTimer(lasting_s)
+    def _hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
+        return HoldTimer(lasting_s, lasting_s and retry(lambda: self._execute(read_with_poll(self._session, tag)))[1])
 
-    def _read_grants(self, segments: list[str]) -> list[Grant]:
-        """Returns the current grants of these segments, in the same order. Skips a name that is not a segment of the site."""
-        status = retry(lambda: self._execute(self._session.call("ClusterService/GetClusterStatus")))
-        sessions = {node.name: node.session.id for node in status.nodes}
-        found = [segment for name in segments for segment in status.segments if segment.name == name]
-        return [Grant(segment.owner, sessions.get(segment.owner, 0), segment.epoch, segment.since_unix_ms) for segment in found]
+    def _read_grants(self, paths: list[str]) -> list[Grant]:
+        return grants_of(retry(lambda: self._execute(self._session.call("ClusterService/GetClusterStatus"))), paths)
 
     def _execute(self, plan: Plan[T]) -> T:
         outcome: object = None
@@ -107,9 +97,13 @@ class ProgramLab(Lab):
         return super()._execute(plan)
 
     def _request(self, step: Call) -> tuple[list[bytes], float | None]:
-        if self.on_request:
+        replacement = self.on_request(step) if self.on_request else None
+        return ([replacement], None) if isinstance(replacement, bytes) else self._exchange(replacement or step)
+
+    def _connection(self, step: Call) -> _Connection:
+        if self.on_request and isinstance(step, OpenStream):
             self.on_request(step)
-        return self._exchange(step)
+        return super()._connection(step)
 
     def _exchange(self, step: Call) -> tuple[list[bytes], float | None]:
         return super()._request(step)
@@ -180,8 +174,6 @@ class Journal:
         """The final state and message, if an earlier process has ended the run."""
         self.holds = Step("hold", "progress of lasting", "done")
         """The one step that stores the progress of all holds, by the numbers of their waits."""
-        self.clock_offset = 0.0
-        """The monotonic time minus the site time, at the last write."""
         self.is_stored = self.is_full = self.is_suspended = False
         self.written_at = lab._monotonic()
         try:
@@ -277,7 +269,7 @@ class Journal:
         fields |= self._identity | {"actor": session.actor}
         response = retry(lambda: self._lab._execute(session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)))
         self.is_full, self.written_at = response.full, self._lab._monotonic()
-        self.is_suspended, self.clock_offset = response.suspended, self._clock_offset(response)
+        self.is_suspended = response.suspended
         return response
 
     def _read(self, **fields: Any) -> Message:

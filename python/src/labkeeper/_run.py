@@ -92,6 +92,7 @@ class Run(RunCommands, RunSteps):
     def _check_all_replayed(self) -> None:
         if expected := self._tasks.expected():
             self._diverge("the end of the run", expected)
+        self._check_commands_replayed(self._tasks.main, "the end of the run")
 
     def _on_thread_error(self, fallback: Callable[[threading.ExceptHookArgs], object], arguments: threading.ExceptHookArgs) -> None:
         """Fails the run if an exception ends a thread that has steps. A new process would only replay that exception."""

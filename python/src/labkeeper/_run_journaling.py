@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import math
 import sys
 import time
@@ -28,7 +29,7 @@ _STEP_ATTRIBUTE = "_labkeeper_step"
 
 
 def _label(step: Step) -> str:
-    return f"{step.kind} {step.name!r}"
+    return str(json.loads(step.result)) if step.kind == "command" else f"{step.kind} {step.name!r}"
 
 
 class JournaledRun(RunState):
@@ -54,11 +55,12 @@ class JournaledRun(RunState):
         if self._tasks.is_in_run() and not task.replay.allows(step):
             self._diverge(_label(step), task.replay.expected() or "the end of its thread's steps")
         if step is new:
+            self._check_commands_replayed(task, _label(step))
             self._leave_journal(task)
         else:
             task.replay.pass_named(step)
         self._names.add(name)
-        task.has_repeated_a_command, task.polls_until = False, None
+        task.has_repeated_a_command, task.polls_until, task.command_count = False, None, 0
         return step
 
     def _wait(self, kind: str, name: str, wait: float | None) -> Step:
@@ -67,16 +69,19 @@ class JournaledRun(RunState):
         place = _call_stack.place(self._outermost, name if kind == "until" else "")
         is_polling = kind == "sleep" and _call_stack.is_polling(self._outermost)
         task = self._tasks.at_wait(f"{place} {name}", is_polling=is_polling)
+        task.command_count = 0
         if task is self._tasks.main or (self._tasks.is_in_run() and not self._tasks.legacy):
             if not task.has_repeated_a_command and (match := task.replay.wait(place)):
                 stored, is_last_repetition = match
                 return stored if is_last_repetition else Step(kind, name, "done")
+            expected = task.replay.expected() if task.replay.compares_waits else None
+            if (expected or task.commands_to_replay) and is_polling and self._poll_again(task):
+                return Step(kind, name, "done")
             if task.replay.compares_waits:
-                if (expected := task.replay.expected()) and is_polling and self._poll_again(task):
-                    return Step(kind, name, "done")
                 if expected:
                     self._diverge(_label(step), expected)
                 self._leave_journal(task)
+            self._check_commands_replayed(task, _label(step))
             step.replay["at"] = place
             if is_polling or task.has_repeated_a_command:
                 step.replay["optional"] = "repeated" if task.has_repeated_a_command else "polling"
@@ -85,6 +90,10 @@ class JournaledRun(RunState):
                 step.number, step.repeats, task.last = last.number, last.repeats + 1, step
         step.deadline = None if wait is None else self._lab._monotonic() + wait
         return step
+
+    def _check_commands_replayed(self, task: Task, found: str) -> None:
+        if task.commands_to_replay and task.last_command:
+            self._diverge(found, task.last_command)
 
     def _poll_again(self, task: Task) -> bool:
         """Pauses in a polling loop that an earlier process has left, until the readings must be good again after a takeover."""

@@ -46,10 +46,10 @@ class RunSteps(JournaledRun):
             self._raise_if_failed(step)
             return json.loads(step.result)
         first_reading_deadline = self._lab._monotonic() + _FIRST_READING_S if step.number >= 0 else -math.inf
-        segments, is_same_code = [path.partition("/")[0] for path in (self._program._hello.device, tag)], self.journal.code == self._code
+        device, is_same_code = self._program._hello.device, self.journal.code == self._code
         with (
             self._executing(step),
-            contextlib.closing(JournaledHold(self._lab, self.journal, step, lasting_s, segments, is_same_code=is_same_code)) as hold,
+            contextlib.closing(JournaledHold(self._lab, self.journal, step, lasting_s, device, tag, is_same_code=is_same_code)) as hold,
         ):
             while True:
                 reading = retry(partial(self._lab.read, tag), self._pause)

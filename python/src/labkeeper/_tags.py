@@ -38,10 +38,17 @@ def get(session: Session, tags: Tags) -> Plan[Any]:
 
 def read(session: Session, tag: str) -> Plan[Reading]:
     """Returns the latest sample of "segment/device/tag"."""
-    readings = yield from read_all(session, tag)
+    return (yield from read_with_poll(session, tag))[0]
+
+
+def read_with_poll(session: Session, tag: str) -> Plan[tuple[Reading, float]]:
+    """Also returns the tag's polling interval in seconds."""
+    response = yield from session.read_local("TagService/GetTags", selectors=selectors(tag))
+    found = {reading.tag: reading for reading in response.tags}
+    readings = to_readings(selectors(tag), found)
     if tag not in readings:
         raise _unknown_tag_error(tag)
-    return readings[tag]
+    return readings[tag], found[tag].poll_ms / 1e3
 
 
 def read_all(session: Session, tags: Tags) -> Plan[Readings]:

@@ -17,6 +17,8 @@ from types import CodeType, FrameType
 from . import _call_stack
 from ._journal import Step
 from ._replay import NAMED, WAITS, LegacyReplay, Replay
+from ._step_calls import DryRun
+from ._wire import Message
 from .types import Value
 
 MAIN = ""
@@ -44,6 +46,17 @@ class Task:
     """Whether it has sent a repeatable command since its last named step. Its waits then belong to the new command."""
     command: str = ""
     """The id of the command that it is sending without `once`."""
+    request: str = ""
+    """The id that the client has given that command. A replay replaces it with the journal's."""
+    last_command: Step | None = None
+    """The step that stores its last command outside `once` and `step`."""
+    command_count: int = 0
+    """The number of such commands since it reached its last step."""
+    commands_to_replay: int = 0
+    """The number of such commands that follow the journal's last step, and that the replay has not reached."""
+    sent: dict[str, tuple[str, Message]] = field(default_factory=dict)
+    """The methods and requests of its current `once`, by id."""
+    dry_run: DryRun | None = None
     is_cleanup: bool = False
     is_stop_raised: bool = False
     interruptible_from: float = math.inf
@@ -83,6 +96,8 @@ class Tasks:
         by_task.pop(_DRIVER, None)
         self._replays = {key: Replay(own, kept, compares_waits=is_same_code) for key, own in by_task.items()}
         self.main = Task(self.legacy or self._replays.get(MAIN) or _empty(), MAIN, is_key_final=True)
+        self._last_commands = {step.replay["task"]: step for step in steps if step.kind == "command"}
+        self._load_last_command(self.main)
         self._driver_task = Task(_empty(), _DRIVER, is_key_final=True)
         self._awaited = [self.main.replay, *([] if self.legacy else self._threads_to_replay())]
 
@@ -91,6 +106,16 @@ class Tasks:
         covered = {number for step in self.by_name.values() for number in range(step.number + 1, step.replay.get("next", 0))}
         threads = [replay for key, replay in self._replays.items() if key != MAIN]
         return [each for each in threads if not all(step.number in covered and step.state != "running" for step in each.steps)]
+
+    def _load_last_command(self, task: Task) -> None:
+        step = task.last_command = self._last_commands.get(task.key)
+        # Steps are overwritten, so only the versions of their open commands show the order of the writes.
+        versions = (each.replay["open"][0] for each in task.replay.steps if each.kind != "keep")
+        task.commands_to_replay = step.replay["count"] if step and step.replay["open"][0] > max(versions, default=0) else 0
+
+    def dry_run(self) -> DryRun | None:
+        task = self.main if threading.get_ident() == self.main.thread else getattr(self._local, "task", None)
+        return task.dry_run if task else None
 
     def is_in_run(self) -> bool:
         return threading.get_ident() == self.main.thread or threading.current_thread() is not self._driver
@@ -150,6 +175,7 @@ class Tasks:
             with self._lock:
                 self._started.append(task)
         task.key, task.is_key_final, task.replay = key, is_final, self.legacy or self._replays.get(key) or _empty()
+        self._load_last_command(task)
 
     def running(self) -> list[Task]:
         """Returns the tasks of other threads that have steps and have not ended. Forgets the others."""

@@ -9,7 +9,8 @@ from contextlib import closing
 from typing import Any
 
 from . import _tags
-from ._core import Emit, OpenStream, Plan, ReadStream
+from ._core import ATTEMPT_TIMEOUT_S, SKEW_MIN_S, Emit, OpenStream, Plan, ReadStream
+from ._hold_timer import HoldTimer, grants_of
 from ._session import Session
 from ._time import Duration, seconds
 from ._web import Refusal, TransportError
@@ -35,19 +36,21 @@ def until(
     """Waits until a tag's value has met all given conditions for the duration `lasting`, and returns the reading at that time.
 
     The conditions are `holds(value)`, `near` with `within` (inclusive), `above` and `below` (exclusive). Without any, the value must be
-    true. Only readings of good quality count. Any other quality, and any interruption of the connection, restarts `lasting`.
+    true. Only readings of good quality count. Any other quality, and any interruption of the connection, restarts `lasting`. A
+    correction of the site time does not.
 
     Raises `TimeoutError` after `timeout`, and waits without a limit by default. `progress` is called with each new reading.
     """
     if not isinstance(tag, str) or _tags.is_glob(tag):
         raise ValueError(f"until waits for one tag, not for {tag!r}")
     condition, clock = Condition(holds, near, within, above, below), session.nodes.clock.monotonic
-    hold = HoldTimer(hold_seconds(lasting, timeout))
+    lasting_s = hold_seconds(lasting, timeout)
     deadline = math.inf if timeout is None else session.until(timeout)
     reading: Reading | None = None
     is_met = False
     # Unlike the first update of a watch, this reading is never older than a verified setpoint.
-    initial = yield from _tags.read(session, tag)
+    initial, poll_s = yield from _tags.read_with_poll(session, tag)
+    hold, newest, endpoint = HoldTimer(lasting_s, poll_s), _NewestReading(initial), ""
     with closing(_tags.watch(session, tag, hz=_HZ, idle=True)) as watch:
         step = next(watch)
         # The first reading is always evaluated, even with a timeout of zero.
@@ -55,16 +58,18 @@ def until(
             if isinstance(step, Emit):
                 if tag in step.item.removed:
                     raise _tags._unknown_tag_error(tag)
-                if tag in step.item:
-                    reading = initial if _precedes(step.item[tag], initial) else step.item[tag]
+                current = newest.update(step.item.get(tag), session.nodes.clock.now())
+                if current is not None and (tag in step.item or current is not reading):
+                    reading = current
                     is_met = condition.is_met_by(reading)
                     if progress:
                         progress(reading)
-                if reading is not None and hold.update(is_met, clock()):
+                if reading is not None and (yield from _has_lasted(session, endpoint, hold, reading, is_met)):
                     return reading
                 step = next(watch)
                 continue
             if isinstance(step, OpenStream):
+                endpoint = step.endpoint
                 hold.restart()
             is_last_read = isinstance(step, ReadStream) and reading is not None and deadline - clock() < step.timeout
             try:
@@ -80,6 +85,17 @@ def until(
     raise TimeoutError(f"waited {seconds(timeout or 0):g} s for a value {condition}{duration}; the last reading is {reading}")
 
 
+def _has_lasted(session: Session, endpoint: str, hold: HoldTimer, reading: Reading, is_met: bool) -> Plan[bool]:
+    nodes, now = session.nodes, session.nodes.clock.monotonic()
+    if hold.needs_grants(reading.quality):
+        try:
+            yield from nodes.check_node(endpoint, ATTEMPT_TIMEOUT_S)
+        except (TransportError, Refusal):
+            hold.restart()
+    hold.observe(grants_of(nodes.status, [reading.tag]), now)
+    return hold.update(is_met, now, reading.quality)
+
+
 def hold_seconds(lasting: Duration, timeout: Duration | None) -> float:
     """Returns `lasting` in seconds, and checks that it fits into the timeout."""
     if timeout is not None and seconds(lasting) > seconds(timeout):
@@ -90,6 +106,23 @@ def hold_seconds(lasting: Duration, timeout: Duration | None) -> float:
 def _precedes(reading: Reading, other: Reading) -> bool:
     """Whether a good reading is older than another one. The times of different owners are not comparable."""
     return reading.is_good and reading.owner == other.owner and bool(reading.time and other.time and reading.time < other.time)
+
+
+class _NewestReading:
+    """Prefers the initial reading to older ones from the watch. Once the site time is set back, new readings have older dates too."""
+
+    def __init__(self, initial: Reading) -> None:
+        self._initial, self._is_replaced = initial, False
+        self._watched: Reading | None = None
+
+    def update(self, watched: Reading | None, site_time: float) -> Reading | None:
+        self._watched = self._watched if watched is None else watched
+        if self._watched is None:
+            return None
+        is_older = _precedes(self._watched, self._initial)
+        is_set_back = self._initial.time is not None and self._initial.time.timestamp() > site_time + 2 * SKEW_MIN_S
+        self._is_replaced |= is_set_back or (self._watched.is_good and not is_older)
+        return self._initial if is_older and not self._is_replaced else self._watched
 
 
 class Condition:
@@ -131,32 +164,3 @@ class Condition:
     def __str__(self) -> str:
         parts = [f"{name} {limit}" for name, limit in self._limits.items()] + ["that meets the condition"] * (self._holds is not None)
         return ", ".join(parts) or "that is true"
-
-
-class HoldTimer:
-    """Measures for how long a condition has been observed without an interruption."""
-
-    def __init__(self, lasting_s: float, gap_max_s: float = _tags.READ_TIMEOUT_S) -> None:
-        self._lasting_s, self._gap_max_s = lasting_s, gap_max_s
-        self._since: float | None = None
-        self._last_update = -math.inf
-
-    def restart(self) -> None:
-        self._since = None
-
-    def resume(self, held_s: float, now: float) -> None:
-        self._since, self._last_update = now - held_s, now
-
-    @property
-    def held_s(self) -> float:
-        return 0 if self._since is None else self._last_update - self._since
-
-    def update(self, is_met: bool, now: float) -> bool:
-        """Records an update from the node, and returns whether the condition has lasted long enough."""
-        # After a longer pause, the client itself was stalled. The watch then delivers only the newest value, which can hide an excursion.
-        if not is_met or now - self._last_update > self._gap_max_s:
-            self.restart()
-        self._last_update = now
-        if is_met and self._since is None:
-            self._since = now
-        return self._since is not None and now - self._since >= self._lasting_s

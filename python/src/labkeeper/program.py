@@ -177,7 +177,7 @@ class Program(Computed):
         """Waits for a good reading that meets the conditions, as in `Lab.until`, and returns its value.
 
         A replay keeps that value, and the first deadline. If the wait has not finished, a restart or takeover starts `lasting` again.
-        If the site time is set back, `lasting` keeps the time that was observed.
+        A correction of the site time does not.
         """
         return self._current_run().until(tag, Condition(holds, near, within, above, below), lasting, timeout)
 
@@ -205,9 +205,9 @@ class Program(Computed):
             raise RuntimeError("once, step, until and sleep can be called only during a run")
         return self._active_run
 
-    def _on_request(self, request: Call) -> None:
-        if run := self._active_run:
-            run.before_request(request)
+    def _on_request(self, request: Call) -> Call | bytes:
+        run = self._active_run
+        return run.before_request(request) if run else request
 
     def _on_outcome(self, outcome: Outcome) -> None:
         if run := self._active_run:

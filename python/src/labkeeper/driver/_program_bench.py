@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 import math
 import threading
 from collections.abc import Callable, Mapping
@@ -11,10 +12,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from .._core import Call, OpenStream, Plan, ReadStream, Sleep
-from .._journal import Grant, ProgramLab
+from .._hold_timer import Grant, HoldTimer
+from .._journal import ProgramLab
 from .._run_journaling import DIVERGED
 from .._time import Duration, seconds
-from .._until import HoldTimer
 from .._wire import _types, from_value, pb
 from ._class import Kept, Tag, Value, members
 from ._port import ConfigError
@@ -29,6 +30,8 @@ T = TypeVar("T")
 _POLL_MIN_S, _POLL_GROWTH = 1.0, 1.01
 # A resumed run may repeat one sleep of less than a second, and wait a second to assign a kept tag.
 _SLACK_S = 2.0
+# A control loop may send millions of commands outside `once`. Its replay already fails after the first few.
+_KILLED_COMMANDS_MAX = 100
 
 
 class ReplayMismatch(AssertionError):
@@ -161,7 +164,7 @@ class _SimulatedLab(ProgramLab):
 
     def __init__(self, trial: _Trial) -> None:
         super().__init__("bench:1", actor="bench", token="")
-        self._trial, self._is_dead, self._sleep = trial, False, ""
+        self._trial, self._is_dead, self._sleep, self._command = trial, False, "", ""
         simulation, clock = trial.site.simulation, self._session.nodes.clock
         clock.monotonic, clock.wall = lambda: simulation.time, lambda: START_UNIX_S + simulation.time
 
@@ -185,13 +188,13 @@ class _SimulatedLab(ProgramLab):
         intervals[len(simulation.writes)] = max(interval, intervals.get(len(simulation.writes), 0))
         self._pause(interval)
 
-    def _hold_timer(self, lasting_s: float) -> HoldTimer:
+    def _hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
         holds, write = self._trial.holds, len(self._trial.site.simulation.writes)
         holds[write] = max(lasting_s, holds.get(write, 0))
         # The simulated polls are far apart, which must not count as a stalled process.
-        return HoldTimer(lasting_s, gap_max_s=math.inf)
+        return HoldTimer(lasting_s, stall_max_s=math.inf)
 
-    def _read_grants(self, segments: list[str]) -> list[Grant]:
+    def _read_grants(self, paths: list[str]) -> list[Grant]:
         return []
 
     def _drive(self, plan: Plan[T]) -> T:
@@ -224,13 +227,18 @@ class _SimulatedLab(ProgramLab):
         if (
             method == "AppendRun"
             and request.HasField("step")
-            and request.step.kind not in ("resume", "parameter")
+            and request.step.kind not in ("resume", "parameter", "command")
             and not request.step.repeats
         ):
             name = f"step {request.step.number} ({request.step.kind} {request.step.name!r})"
             is_start = request.step.state == "running"
             before, after = (f"before {name}", f"at the start of {name}") if is_start else (f"at the end of {name}", f"after {name}")
             self._sleep = name if is_start and request.step.kind == "sleep" else ""
+        if method == "AppendRun":
+            is_command = request.step.kind == "command" and request.step.repeats < _KILLED_COMMANDS_MAX
+            self._command = f"{json.loads(request.step.result)} outside once()" if is_command else ""
+        elif method in ("SetSetpoint", "RunAction") and self._command:
+            before, after, self._command = f"before {self._command}", f"after {self._command}", ""
         self._check_alive(before)
         response = getattr(self._trial.site, method)(request)
         if method == "SetSetpoint" and request.tag.startswith(f"{DEVICE}/"):
