@@ -1,6 +1,7 @@
 """The modules of a SECoP node of frappy."""
 
 import time
+from pathlib import Path
 
 from frappy.core import BUSY, DISABLED, ERROR, IDLE, Command, Drivable, Parameter, Readable
 from frappy.datatypes import ArrayOf, BoolType, EnumType, FloatRange, IntRange, ScaledInteger, StatusType, StringType
@@ -88,3 +89,14 @@ class Stage(Drivable):
         """Fails, and switches the drive off"""
         self.status = DISABLED, "no reference mark"
         return False
+
+
+class Gauge(Readable):
+    """Each reading differs from the last. Its poller hangs while the file `path` exists."""
+
+    path = Parameter("", StringType())
+
+    def read_value(self) -> float:
+        while Path(self.path).exists():
+            time.sleep(0.05)
+        return self.value + 1

@@ -1,0 +1,69 @@
+"""The SECoP driver with a node that hangs in part, and still answers pings."""
+
+import contextlib
+import json
+import socketserver
+import threading
+from pathlib import Path
+
+import peers
+import pytest
+from harness import until
+from support import HEAD, reading, running_site
+
+pytestmark = pytest.mark.quick
+
+
+def site_toml(port: int, tags: dict[str, str], keys: str = "") -> str:
+    lines = (f'tags.{name} = {{ parameter = "{parameter}", type = "f64"{keys} }}\n' for name, parameter in tags.items())
+    return f'{HEAD}[devices.dev]\nsegment = "hall"\ndriver = "secop"\naddress = "127.0.0.1:{port}"\nequipment_id = "cryo.lab"\n' + "".join(
+        lines
+    )
+
+
+def test_value_is_stale_while_its_poller_hangs(tmp_path: Path) -> None:
+    peer, hang, gauge = peers.Frappy(tmp_path / "peer"), tmp_path / "hang", "hall/dev/gauge"
+    with (tmp_path / "peer/cfg.py").open("a") as config:
+        config.write(f"Mod('gauge', 'frappy_modules.Gauge', 'A gauge', pollinterval=0.1, path='{hang}')\n")
+    text = site_toml(peer.port, {"gauge": "gauge:value", "constant": "magnet:value"})
+    text += 'tags.own = { parameter = "gauge:value", type = "f64", max_age = "1h" }\ntimeout = "10s"\n'
+    with peer, running_site(tmp_path, text) as site:
+        first = reading(site.lab, gauge).value
+        until(lambda: site.lab.get(gauge).value > first + 20, "the updates are regular")
+        hang.touch()
+        until(lambda: "stopped updating" in (site.lab.get(gauge).why or ""), "the hang is detected")
+        reading(site.lab, gauge, "uncertain:stale")
+        reading(site.lab, "hall/dev/constant")
+        reading(site.lab, "hall/dev/own")
+        hang.unlink()
+        reading(site.lab, gauge)
+
+
+def test_unanswered_safe_value_gives_way_to_the_next(tmp_path: Path) -> None:
+    changed = set()
+    accessibles = {name: {"datainfo": {"type": "double"}, "readonly": False} for name in ("a", "b", "door")}
+    replies = {
+        "*IDN?": "ISSE,SECoP,,v2.0",
+        "describe": "describing . "
+        + json.dumps({"equipment_id": "cryo.lab", "timeout": 30, "modules": {"m": {"accessibles": accessibles}}}),
+        "activate": "".join(f"update m:{name} [5]\n" for name in accessibles) + "active",
+        "ping": "pong 1 [null]",
+    }
+
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self) -> None:
+            with contextlib.suppress(OSError):
+                for action, *arguments in (line.decode().split() for line in self.rfile):
+                    if action == "change":
+                        changed.add(arguments[0])
+                    else:
+                        self.wfile.write(f"{replies[action]}\n".encode())
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server, contextlib.ExitStack() as cleanup:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        cleanup.callback(server.shutdown)
+        text = site_toml(server.server_address[1], {name: f"m:{name}" for name in accessibles}, ', access = "rw", safe = 0')
+        text += '[interlocks.door]\nstage = "interlock"\nrequire = "hall/dev/door < 1"\ntags = ["hall/dev/a", "hall/dev/b"]\n'
+        with running_site(tmp_path, text) as site:
+            until(lambda: changed == {"m:a", "m:b"}, "both safe values have arrived")
+            until(lambda: "before a safe value or a stop was due" in site.cli("alarms", "--json") + site.cli("audit"), "one has given way")
