@@ -33,6 +33,8 @@ class Model(Drivable):
     heater, trim = (Parameter("", FloatRange(), default=0, readonly=False) for _ in range(2))
     power, sensor, counter = (Parameter("", FloatRange(), default=0) for _ in range(3))
     done, running = (Parameter("", IntRange(), default=0) for _ in range(2))
+    # The model pushes its changes, and has no poller.
+    pollinterval = Parameter(export=False)
     instrument: Instrument
 
     def write_heater(self, value: float) -> float | None:
