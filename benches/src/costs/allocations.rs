@@ -1,7 +1,7 @@
 //! Counts the allocations of one commit on three nodes, compared with an etcd put. A preloaded library counts them, so the measured
 //! program needs no special build.
 
-use super::{cost_per_request, row, start};
+use super::{PERIOD, cost_per_request, row, start};
 use crate::etcd::Etcd;
 use crate::labkeeper::{self, COMMITTED_ONLY};
 use crate::load;
@@ -33,6 +33,8 @@ async fn of_commit(dir: &Path, files: &Path) -> anyhow::Result<f64> {
     let nodes = labkeeper::process_ids(&mut cluster)?;
     let mut client = load::Client::Labkeeper(leader.commands(), COMMITTED_ONLY);
     load::send_many(&client, load::TAGS).await?;
+    // The nodes archive the audit entries of these commands afterwards, which must not count as idle work.
+    tokio::time::sleep(PERIOD).await;
     let count = cost_per_request(async || read_counts(files, &nodes), async |n| client.send(n).await).await?;
     cluster.finish()?;
     ensure!(count >= nodes.len() as f64, "only {count:.1} allocations were counted: the program must use glibc's allocator");
