@@ -109,14 +109,9 @@ async fn held_ramp_resumes_from_the_reading() -> anyhow::Result<()> {
 async fn ramp_takes_no_step_after_a_quick_restart_of_its_device() -> anyhow::Result<()> {
     let cluster = start_with_changed_device().await?;
     let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
-    let connections = async || anyhow::Ok(cluster.plant.connections().await?.len());
-    let (before, connections_before) = (steps(&cluster).await?, connections().await?);
+    let before = steps(&cluster).await?;
     cluster.plant.fault("bank-cryo", "hang_up:20").await?;
-    wait::until("a new connection", wait::SOON, || async {
-        ensure!(connections().await? > connections_before);
-        Ok(())
-    })
-    .await?;
+    cluster.nodes[0].wait_for_log("closed the connection").await?;
     cluster.plant.clear_fault("bank-cryo").await?;
 
     cli::run(&endpoints, &["ramp", "resume", TAG]).await?.with_code(0)?;
