@@ -326,6 +326,26 @@ fn pause_loss(from_ms: i64, to_ms: i64) -> Option<Loss> {
     (to_ms - from_ms >= PAUSE_MS_MIN).then_some(Loss { from_ms, to_ms, reason: GapReason::NoOwner, samples: 0, tag: None })
 }
 
+/// Divides a round into records, each with the time up to which it completes the round. A consumer that stops between two records
+/// resumes from that time.
+fn split_by_time(mut samples: Vec<TagSample>, samples_max: usize) -> Vec<(Vec<TagSample>, i64)> {
+    if samples.len() <= samples_max {
+        return vec![(samples, i64::MAX)];
+    }
+    samples.sort_by_key(|sample| sample.time_ms);
+    let (mut parts, mut rest) = (vec![], samples.as_slice());
+    while !rest.is_empty() {
+        let complete_ms = rest.get(samples_max).map_or(i64::MAX, |next| next.time_ms - 1);
+        let count = rest.partition_point(|sample| sample.time_ms <= complete_ms);
+        let (part, later) = rest.split_at(if count == 0 { samples_max } else { count });
+        let mut part = part.to_vec();
+        part.sort_by_key(|sample| sample.tag);
+        parts.push((part, complete_ms));
+        rest = later;
+    }
+    parts
+}
+
 impl LocalStream {
     /// Announces the previous owner's last losses, for which it had no time to raise an alarm. Its records can arrive much later.
     fn check_previous_owner(&mut self, stream: &StreamId, recorder: &Recorder, now: Moment) {
@@ -400,13 +420,9 @@ impl LocalStream {
             self.add_record(stream, RecordBody::Loss(loss), self.recorded_until_ms, write_batch);
         }
         self.chunk_samples += samples.len();
-        let mut samples = setpoints.take_samples(chunk_start_ms, until_ms).into_iter().chain(samples).peekable();
-        loop {
-            let part = samples.by_ref().take(SAMPLES_MAX).collect();
-            self.add_record(stream, RecordBody::Samples(part), until_ms, write_batch);
-            if samples.peek().is_none() {
-                return;
-            }
+        let samples = setpoints.take_samples(chunk_start_ms, until_ms).into_iter().chain(samples).collect();
+        for (part, complete_ms) in split_by_time(samples, SAMPLES_MAX) {
+            self.add_record(stream, RecordBody::Samples(part), complete_ms.max(self.recorded_until_ms).min(until_ms), write_batch);
         }
     }
 

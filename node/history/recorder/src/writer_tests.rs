@@ -302,3 +302,18 @@ fn unflushed_chunks_stay_when_open_chunks_exceed_the_usual_limit() {
     }
     assert_eq!(head.chunks_to_flush(0).count(), segments);
 }
+
+#[test]
+fn large_round_is_divided_by_time() {
+    let value = labkeeper_history::stored_value::StoredValue { number: 0.0, quality_byte: 0, text: None };
+    let split = |samples: &[(u32, i64)]| -> Vec<(Vec<(u32, i64)>, i64)> {
+        let samples = samples.iter().map(|&(tag, time_ms)| TagSample { tag, time_ms, value: value.clone() }).collect();
+        let pairs = |part: Vec<TagSample>| part.iter().map(|sample| (sample.tag, sample.time_ms)).collect();
+        split_by_time(samples, 3).into_iter().map(|(part, complete_ms)| (pairs(part), complete_ms)).collect()
+    };
+    let parts = split(&[(1, 10), (1, 20), (1, 30), (2, 10), (2, 20)]);
+    assert_eq!(parts, [(vec![(1, 10), (2, 10)], 19), (vec![(1, 20), (1, 30), (2, 20)], i64::MAX)]);
+    // A millisecond that exceeds one record is complete only with its last record.
+    assert_eq!(split(&[(1, 5), (2, 5), (3, 5), (4, 5)]), [(vec![(1, 5), (2, 5), (3, 5)], 4), (vec![(4, 5)], i64::MAX)]);
+    assert_eq!(split(&[]), [(vec![], i64::MAX)]);
+}
