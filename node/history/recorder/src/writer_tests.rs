@@ -305,7 +305,7 @@ fn unflushed_chunks_stay_when_open_chunks_exceed_the_usual_limit() {
 
 #[test]
 fn large_round_is_divided_by_time() {
-    let value = labkeeper_history::stored_value::StoredValue { number: 0.0, quality_byte: 0, text: None };
+    let value = labkeeper_history::stored_value::StoredValue::from_columns(Some(0.0), None, 1);
     let split = |samples: &[(u32, i64)]| -> Vec<(Vec<(u32, i64)>, i64)> {
         let samples = samples.iter().map(|&(tag, time_ms)| TagSample { tag, time_ms, value: value.clone() }).collect();
         let pairs = |part: Vec<TagSample>| part.iter().map(|sample| (sample.tag, sample.time_ms)).collect();
