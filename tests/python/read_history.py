@@ -1,4 +1,4 @@
-"""Prints the good values of a tag in files of the history as JSON, read as docs/history.md shows it.
+"""Prints the good values of a tag in files of the history as JSON, read as docs/guides/history.md shows it.
 
 Usage: read_history.py duckdb|pandas|polars PATTERN TAG
 """

@@ -123,12 +123,12 @@ fn failing_test_example_in_contributing_guide_still_applies() -> anyhow::Result<
 
 #[test]
 fn every_system_test_file_is_listed_in_the_docs() -> anyhow::Result<()> {
-    let page = std::fs::read_to_string(repo::root().join("docs/internals/testing.md"))?;
+    let page = std::fs::read_to_string(repo::root().join("docs/internals/testing/system.md"))?;
     let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| ")).collect();
     let files =
         repo::files_ending(&[".rs"])?.into_iter().filter_map(|file| Some(file.path.strip_prefix("tests/tests/system/")?.to_owned()));
     let missing: Vec<_> = files.filter(|name| name != "main.rs" && !rows.iter().any(|row| row.contains(&format!("{name}`")))).collect();
-    assert_no_violations("Add a row to docs/internals/testing.md that says which guarantees the file tests.", &missing);
+    assert_no_violations("Add a row to docs/internals/testing/system.md that says which guarantees the file tests.", &missing);
     Ok(())
 }
 
