@@ -315,7 +315,7 @@ chaos-liveness: build ## check liveness in random scenarios with long faults: ma
 # One simulated clock device per segment, because five nodes, a browser and all clients share two cores.
 endurance: RATE = 1800
 endurance: MINUTES = 60
-endurance: setup build ## run every driver, client and fault, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=docs/reference/benchmarks.md
+endurance: setup build ## run clients and the Modbus, line, SCPI, MQTT and Python drivers under faults, on three nodes and on five (needs root): make endurance MINUTES=60 WRITE=docs/reference/benchmarks.md
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "endurance, $(MINUTES) minutes" env $(NEW_SEED) LABKEEPER_BIN=$(OPTIMISED) LABKEEPER_RATE=$(RATE) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(TEST) --test system -- --ignored endurance:: --nocapture
 

@@ -1,4 +1,4 @@
-//! Provides one device for every driver. Each is named after its driver and has a tag `level` that is set to increasing values.
+//! Provides one device for each of `writable_drivers`. It is named after its driver and has a tag `level` that is set to increasing values.
 //!
 //! All devices except the MQTT one are simulated by the plant, so the write checker sees which node wrote to them. For that reason the
 //! Python driver class talks to a device that the plant simulates as a `line` instrument.

@@ -1,5 +1,6 @@
-//! The endurance test. It runs the scenarios and checkers of `chaos.rs` for an hour, on five nodes and then on three. It adds a device for
-//! every driver, the web UI, slow subscribers and Python clients. It also adds full disks, rolling restarts, and nodes that leave and join.
+//! The endurance test. It runs the scenarios and checkers of `chaos.rs` for an hour, on five nodes and then on three. It adds the devices
+//! of `instruments.rs`, the web UI, slow subscribers and Python clients. It also adds full disks, rolling restarts, and nodes that leave
+//! and join.
 //!
 //! ```text
 //!   clients work during the faults ── clients pause ── checkers run ── a new value must reach every watcher ── next scenario
