@@ -65,7 +65,7 @@ pub const MISSING_UI_WARNING: Option<&str> = if labkeeper_ui::UI_PRESENT {
 /// # Errors
 /// Fails if the node cannot start, if its store fails, or if its supervision tree gives up.
 ///
-/// The future is boxed for the same reason as that of [`labkeeper_api::grpc::serve`].
+/// The future is boxed for the same reason as that of [`labkeeper_server::grpc::serve`].
 pub fn run(config: NodeConfig) -> Pin<Box<dyn Future<Output = Result<(), StartError>> + Send>> {
     Box::pin(run_tree(config))
 }

@@ -35,7 +35,7 @@ static QUERIES: Semaphore = Semaphore::const_new(2);
 ///
 /// # Errors
 /// Fails if the archive cannot be read.
-pub(crate) async fn list(cluster: &Cluster, request: v1::ListAuditRequest) -> Result<v1::ListAuditResponse, ApiError> {
+pub async fn list(cluster: &Cluster, request: v1::ListAuditRequest) -> Result<v1::ListAuditResponse, ApiError> {
     let permit = QUERIES.acquire().await.ok();
     let (state, site) = cluster.read(|machine| (Block::of_state(machine), Arc::clone(machine.site())));
     let (archive, reader) = (cluster.audit_archive(), caller());
@@ -181,7 +181,7 @@ fn any_of(allowed: &[String]) -> impl Fn(&str) -> bool {
 ///
 /// If `from` is 0, returns no entries and gives the number of the newest one in `last_number`.
 #[must_use]
-pub(crate) fn since(machine: &Machine, from: u64, reader: &Caller) -> Option<v1::ListAuditResponse> {
+pub fn since(machine: &Machine, from: u64, reader: &Caller) -> Option<v1::ListAuditResponse> {
     let last_number = last_entry_number(machine);
     if from == 0 {
         return Some(v1::ListAuditResponse { last_number, partial: !reader.has_permission(Permission::Configure), ..Default::default() });

@@ -22,7 +22,7 @@ const LIST_DEFAULT: usize = 100;
 
 /// Applies the default and the maximum to a requested number of commands.
 #[must_use]
-pub(crate) fn list_limit(requested: u32) -> usize {
+pub fn list_limit(requested: u32) -> usize {
     if requested == 0 { LIST_DEFAULT } else { (requested as usize).min(LIST_MAX) }
 }
 

@@ -153,7 +153,7 @@ impl History {
     }
 
     /// Reserves one of the limited slots for concurrent queries.
-    pub(crate) fn acquire_query_slot(&self) -> Result<OwnedSemaphorePermit, ApiError> {
+    pub fn acquire_query_slot(&self) -> Result<OwnedSemaphorePermit, ApiError> {
         let limit_error = |_| ApiError::new(ErrorCode::Overloaded, format!("too many concurrent history queries (limit {QUERIES_MAX})"));
         self.queries.clone().try_acquire_owned().map_err(limit_error)
     }

@@ -157,7 +157,7 @@ impl Services {
 }
 
 /// Returns the details of the connection on which a request arrived.
-pub(crate) fn arrival<T>(request: &Request<T>) -> Result<&ConnectionInfo, ApiError> {
+pub fn arrival<T>(request: &Request<T>) -> Result<&ConnectionInfo, ApiError> {
     request.extensions().get().ok_or_else(|| ApiError::new(ErrorCode::Internal, "the request has no connection information"))
 }
 

@@ -51,7 +51,7 @@ impl Tags {
     }
 
     /// Like [`Tags::measure`], for a client's request. It also fails if the caller may not measure one of the tags.
-    pub(crate) async fn measure_for_caller(
+    pub async fn measure_for_caller(
         &self,
         proposals: &Proposals,
         request: &v1::MeasureTagsRequest,
@@ -231,7 +231,7 @@ impl Tags {
     }
 
     /// Serves `PeerService.ReadOwned`.
-    pub(crate) async fn serve_read_owned(&self, request: &v1::ReadOwnedRequest) -> Result<v1::ReadOwnedResponse, ApiError> {
+    pub async fn serve_read_owned(&self, request: &v1::ReadOwnedRequest) -> Result<v1::ReadOwnedResponse, ApiError> {
         let site = self.cluster.read(|machine| Arc::clone(machine.site()));
         let until = Instant::now() + Duration::from_millis(request.wait_ms_max.into());
         if request.fresh {

@@ -23,7 +23,7 @@ fn bad_request(error: &ConvertError) -> ApiError {
 ///
 /// # Errors
 /// Fails if the device is not configured, or if a linearizable read finds no leader.
-pub(crate) async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Result<v1::GetRunResponse, ApiError> {
+pub async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Result<v1::GetRunResponse, ApiError> {
     let device = device_from_wire(&request.device).map_err(|error| bad_request(&error))?;
     if request.linearizable {
         cluster.auth().catch_up().await?;
@@ -51,7 +51,7 @@ fn page(run: &Run, from: Option<u32>, limit: u32) -> Run {
 ///
 /// # Errors
 /// Fails if the request is malformed, another process is the journal's writer, or no quorum commits the change in time.
-pub(crate) async fn append(cluster: &Proposals, request: v1::AppendRunRequest) -> Result<v1::AppendRunResponse, ApiError> {
+pub async fn append(cluster: &Proposals, request: v1::AppendRunRequest) -> Result<v1::AppendRunResponse, ApiError> {
     let (change, actor) = append_from_wire(request).map_err(|error| bad_request(&error))?;
     change.check()?;
     let device = change.device.clone();

@@ -32,7 +32,7 @@ struct Prepared<'a> {
 /// # Errors
 /// Fails without a write if the request is malformed, or the caller may not set one of the tags. Also fails if too many requests are
 /// pending, or no quorum commits a setpoint in time. The client then retries with the same ids.
-pub(crate) async fn serve(services: &Services, request: v1::SetAndMeasureRequest) -> Result<v1::SetAndMeasureResponse, ApiError> {
+pub async fn serve(services: &Services, request: v1::SetAndMeasureRequest) -> Result<v1::SetAndMeasureResponse, ApiError> {
     let until = request::wait_until(request.wait_ms_max)?;
     check_setpoints(&request.setpoints)?;
     // A retry must return its commands, even if an edit has removed a measured tag since.

@@ -9,6 +9,7 @@ use crate::commit::Proposals;
 use crate::error::ApiError;
 use crate::formula_preview;
 use crate::interruptions::SiteEdit;
+use crate::site_request::SiteRequest;
 use crate::tags::Tags;
 use crate::trip_warnings::SiteChange;
 use labkeeper_machine::reply::Reply;
@@ -42,20 +43,6 @@ static PLAN_LOCK: Mutex<()> = Mutex::const_new(());
 /// Configurations are applied one at a time, so that renewals are committed between them.
 static APPLY_LOCK: Mutex<()> = Mutex::const_new(());
 
-/// A request whose configuration may still be encoded. A whole `v1::Site` takes far more memory than its encoding (ADR 0073).
-#[derive(Debug, Default)]
-pub struct SiteRequest<R> {
-    pub(crate) request: R,
-    /// An encoded `v1::Site`, which takes the place of the request's own.
-    pub(crate) encoded_site: Option<Vec<u8>>,
-}
-
-impl<R> SiteRequest<R> {
-    pub(crate) const fn decoded(request: R) -> Self {
-        Self { request, encoded_site: None }
-    }
-}
-
 /// Returns the current site configuration, or a page of it. Notification secrets are redacted unless the caller has the configure
 /// permission.
 ///
@@ -78,7 +65,7 @@ pub fn get(cluster: &Cluster, request: &v1::GetSiteRequest) -> Result<v1::GetSit
 }
 
 /// Returns the capabilities of the devices that are not ordinary instruments.
-pub(crate) fn capabilities(site: &SiteSpec) -> impl Iterator<Item = (String, v1::DeviceCapabilities)> {
+pub fn capabilities(site: &SiteSpec) -> impl Iterator<Item = (String, v1::DeviceCapabilities)> {
     site.devices.iter().filter_map(|(name, device)| {
         let all = labkeeper_field::capabilities(device);
         let shown = v1::DeviceCapabilities { is_virtual: !all.has_instrument, is_program: all.is_program };

@@ -25,7 +25,7 @@ pub(crate) fn status(cluster: &Cluster, machine: &Machine) -> v1::SiteTimeStatus
 ///
 /// # Errors
 /// Fails if the clocks have changed since the client read them, the caller is not an admin, or the site's feature level is below 3.
-pub(crate) async fn correct(proposals: &Proposals, request: v1::CorrectSiteTimeRequest) -> Result<v1::CorrectSiteTimeResponse, ApiError> {
+pub async fn correct(proposals: &Proposals, request: v1::CorrectSiteTimeRequest) -> Result<v1::CorrectSiteTimeResponse, ApiError> {
     let Some(jump) = proposals.site_clock().jump() else { return Ok(v1::CorrectSiteTimeResponse { moved_ms: 0 }) };
     let moved_ms = jump.ahead_ms();
     if moved_ms.abs_diff(request.clocks_ahead_ms) > CONFIRMED_WITHIN_MS {

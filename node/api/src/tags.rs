@@ -89,7 +89,7 @@ impl Tags {
     }
 
     /// Like [`Self::get`], but returns this node's own samples. It calls no owner and causes no device read.
-    pub(crate) async fn get_local(&self, request: &v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
+    pub async fn get_local(&self, request: &v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
         let globs = selectors(&request.selectors)?;
         if request.linearizable {
             self.cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + BARRIER_TIMEOUT).await.map_err(wire::propose_error)?;

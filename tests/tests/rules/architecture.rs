@@ -134,7 +134,23 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "labkeeper-recorder",
             "labkeeper-supervision",
         ],
-        "one crate defines the client API, on top of all crates that provide its data",
+        "the services build on all crates that provide their data, and are independent of the transports",
+    ),
+    (
+        "labkeeper-server",
+        &[
+            "labkeeper-api",
+            "labkeeper-config",
+            "labkeeper-field",
+            "labkeeper-history",
+            "labkeeper-host",
+            "labkeeper-keys",
+            "labkeeper-machine",
+            "labkeeper-model",
+            "labkeeper-proto",
+            "labkeeper-raft",
+        ],
+        "the transports only connect clients to the services",
     ),
     (
         "labkeeper-outputs",
@@ -153,7 +169,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "labkeeper-recorder",
             "labkeeper-supervision",
         ],
-        "outputs read the node's state, and only the binary depends on them",
+        "outputs use the node's state and services, but not the transports",
     ),
     (
         "labkeeper",
@@ -175,6 +191,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "labkeeper-proto",
             "labkeeper-raft",
             "labkeeper-recorder",
+            "labkeeper-server",
             "labkeeper-supervision",
             "labkeeper-ui",
         ],
@@ -242,7 +259,7 @@ const RESTRICTED_EXTERNAL_CRATES: &[(&str, &[&str], &str)] = &[
     ("tokio-modbus", &["labkeeper-drivers"], "the node works with tags, not registers"),
     (
         "axum",
-        &["labkeeper-outputs", "labkeeper-api", "labkeeper-cli", "labkeeper-tests"],
+        &["labkeeper-outputs", "labkeeper-api", "labkeeper-server", "labkeeper-cli", "labkeeper-tests"],
         "drivers and consensus serve no HTTP; tests use it to receive notifications",
     ),
     ("lettre", &["labkeeper-outputs"], "only the leader sends notifications"),
@@ -315,10 +332,10 @@ fn refers_to_module(code: &str, module: &str) -> bool {
 
 /// Unit tests are exempt, because one of them compares the permission table with the HTTP routes.
 #[test]
-fn api_modules_do_not_depend_on_a_transport() -> anyhow::Result<()> {
+fn transports_do_not_use_each_other() -> anyhow::Result<()> {
     let mut violations = Vec::new();
     for file in repo::files_ending(&[".rs"])? {
-        let Some(path) = file.path.strip_prefix("node/api/src/").filter(|path| !path.ends_with("tests.rs")) else { continue };
+        let Some(path) = file.path.strip_prefix("node/server/src/").filter(|path| !path.ends_with("tests.rs")) else { continue };
         let code = text::rust_code(&file.text);
         for transport in ["grpc", "http"] {
             if path.split('/').next() != Some(transport) && refers_to_module(&code, transport) {
@@ -326,7 +343,7 @@ fn api_modules_do_not_depend_on_a_transport() -> anyhow::Result<()> {
             }
         }
     }
-    assert!(violations.is_empty(), "`auth` and the services lie below both transports, which do not use each other: {violations:?}");
+    assert!(violations.is_empty(), "code that both transports need belongs to `labkeeper-api`: {violations:?}");
     Ok(())
 }
 

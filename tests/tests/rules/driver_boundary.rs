@@ -3,7 +3,7 @@
 use crate::tidy::assert_no_violations;
 use labkeeper_tests::repo::{self, text};
 
-const SHARED_FOLDERS: [&str; 4] = ["node/field/src/", "node/ownership/src/", "node/api/src/", "ui/src/"];
+const SHARED_FOLDERS: [&str; 5] = ["node/field/src/", "node/ownership/src/", "node/api/src/", "node/server/src/", "ui/src/"];
 /// Fragments of code, without whitespace, that tell drivers apart.
 const KIND_TESTS: [&str; 18] = [
     "DriverKind",

@@ -15,7 +15,7 @@ impl Services {
     ///
     /// # Errors
     /// Fails if the credential has expired or was revoked.
-    pub(crate) fn describe_identity(&self, credential: Option<Authentication>) -> Result<v1::WhoAmIResponse, ApiError> {
+    pub fn describe_identity(&self, credential: Option<Authentication>) -> Result<v1::WhoAmIResponse, ApiError> {
         let now = clock::now();
         let ca = self.cluster.keyring().ca();
         let mut response = v1::WhoAmIResponse {

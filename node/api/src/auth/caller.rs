@@ -18,12 +18,12 @@ tokio::task_local! {
 }
 
 /// Returns the caller whose request the current task serves.
-pub(crate) fn caller() -> Arc<Caller> {
+pub fn caller() -> Arc<Caller> {
     CALLER.try_with(Arc::clone).unwrap_or_else(|_| Arc::new(Caller::ANONYMOUS))
 }
 
 /// The identity and the permissions of a client.
-pub(crate) struct Caller {
+pub struct Caller {
     /// The client's address, or `None` on admin.sock.
     pub(crate) address: Option<IpAddr>,
     /// Whether the connection is safe from eavesdropping: it uses TLS or does not leave the host.
@@ -64,7 +64,7 @@ impl Caller {
         Self { is_restricted: false, ..Self::ANONYMOUS }
     }
 
-    pub(crate) fn unauthenticated(credentials: &RequestCredentials) -> Self {
+    pub fn unauthenticated(credentials: &RequestCredentials) -> Self {
         Self { address: credentials.address, is_private: credentials.is_private, ..Self::ANONYMOUS }
     }
 
@@ -93,16 +93,16 @@ impl Caller {
     }
 
     /// Runs `future` with this caller as the current caller.
-    pub(crate) fn scope<F: Future>(self: &Arc<Self>, future: F) -> impl Future<Output = F::Output> + use<F> {
+    pub fn scope<F: Future>(self: &Arc<Self>, future: F) -> impl Future<Output = F::Output> + use<F> {
         CALLER.scope(self.clone(), future)
     }
 
-    pub(crate) const fn is_authenticated(&self) -> bool {
+    pub const fn is_authenticated(&self) -> bool {
         self.identity.is_some()
     }
 
     /// Returns the authenticated name, or `claimed` if the caller is not authenticated.
-    pub(crate) fn name(&self, claimed: &str) -> String {
+    pub fn name(&self, claimed: &str) -> String {
         self.identity.as_ref().map_or(claimed, |identity| &identity.name).to_owned()
     }
 
@@ -111,7 +111,7 @@ impl Caller {
         self.identity.as_ref()?.user.as_ref()
     }
 
-    pub(crate) fn credential_id(&self) -> Option<CredentialId> {
+    pub fn credential_id(&self) -> Option<CredentialId> {
         match self.identity.as_ref()?.credential {
             Authentication::Credential(id) => Some(id),
             Authentication::Local(_) => None,
@@ -119,7 +119,7 @@ impl Caller {
     }
 
     /// Returns the identity that is attached to the caller's log commands.
-    pub(crate) fn log_identity(&self) -> Option<AuthenticatedCaller> {
+    pub fn log_identity(&self) -> Option<AuthenticatedCaller> {
         Some(AuthenticatedCaller { authentication: self.identity.as_ref()?.credential.clone(), from: self.audit_address() })
     }
 
@@ -129,7 +129,7 @@ impl Caller {
     }
 
     /// Checks a permission on the whole site. On a site without authentication, every caller has every permission.
-    pub(crate) fn has_permission(&self, permission: Permission) -> bool {
+    pub fn has_permission(&self, permission: Permission) -> bool {
         self.has_permission_at(permission, &AccessTarget::Site)
     }
 
@@ -138,7 +138,7 @@ impl Caller {
     }
 
     /// Checks that the caller is authenticated and was granted the permission at `target`, whether or not the site requires authentication.
-    pub(crate) fn is_granted(&self, permission: Permission, target: &AccessTarget) -> bool {
+    pub fn is_granted(&self, permission: Permission, target: &AccessTarget) -> bool {
         self.identity.as_ref().is_some_and(|identity| allows(&identity.grants, permission, target, &identity.site))
     }
 
@@ -162,7 +162,7 @@ impl Caller {
     }
 
     /// Builds the audit record of one denied call.
-    pub(crate) fn denial(&self, call: &str, code: ErrorCode) -> RefusedRequest {
+    pub fn denial(&self, call: &str, code: ErrorCode) -> RefusedRequest {
         let auth_method = self.identity.as_ref().map(|identity| identity.audit_credential.clone()).unwrap_or_default();
         RefusedRequest { actor: self.name(""), auth_method, from: self.audit_address(), call: call.to_owned(), code, count: 1 }
     }

@@ -20,15 +20,15 @@ use tonic::transport::server::Connected;
 const UNAUTHENTICATED_PER_ADDRESS_MAX: usize = 32;
 /// How long an unauthenticated connection may take to send the headers of its next request. A live socket (WebSocket) has the same time to
 /// send its token. It allows for a few lost packets on a high-latency link.
-pub(crate) const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
+pub const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection stays open if a busy node reads its request only after [`AUTH_TIMEOUT`]. The handler starts within milliseconds.
 /// A connection gets this time once, so a client cannot stay by sending single bytes.
 const LATE_READ_GRACE: Duration = Duration::from_secs(1);
 
 /// The state of a connection, shared by all its requests.
 #[derive(Clone)]
-pub(crate) struct ConnectionState {
-    pub(crate) arrival: ConnectionInfo,
+pub struct ConnectionState {
+    pub arrival: ConnectionInfo,
     limits: Arc<Mutex<ConnectionLimits>>,
 }
 
@@ -43,7 +43,7 @@ impl ConnectionState {
     ///
     /// # Errors
     /// Fails if the port has too many busy connections.
-    pub(crate) fn begin_request(&self) -> Result<ActiveRequest, ApiError> {
+    pub fn begin_request(&self) -> Result<ActiveRequest, ApiError> {
         self.arrival.begin_request().map_err(|problem| ApiError::new(ErrorCode::Overloaded, problem))
     }
 
@@ -60,7 +60,7 @@ impl ConnectionState {
 
     /// Disables the idle timeout, for a long-running request that needs no credential. The connection still counts towards its address's
     /// limit.
-    pub(crate) fn disable_idle_timeout(&self) {
+    pub fn disable_idle_timeout(&self) {
         self.limits.lock().idle_deadline = None;
     }
 
@@ -71,7 +71,7 @@ impl ConnectionState {
 }
 
 /// A connection that reads as EOF once its idle timeout has expired.
-pub(crate) struct LimitedConnection {
+pub struct LimitedConnection {
     connection: Connection,
     state: ConnectionState,
     timer: Option<Pin<Box<Sleep>>>,
@@ -81,7 +81,7 @@ pub(crate) struct LimitedConnection {
 impl Authenticator {
     /// Accepts a connection, unless its address has too many unauthenticated ones. On the read-only port (`is_viewer_port`), the limits
     /// also apply to a site without authentication.
-    pub(crate) fn accept_connection(&self, connection: Connection, is_viewer_port: bool) -> Option<LimitedConnection> {
+    pub fn accept_connection(&self, connection: Connection, is_viewer_port: bool) -> Option<LimitedConnection> {
         let arrival = connection.info().clone();
         let mut limits = ConnectionLimits::default();
         if matches!(arrival.transport, Transport::Plaintext | Transport::Tls) && (is_viewer_port || self.requires_auth()) {

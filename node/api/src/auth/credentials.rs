@@ -7,19 +7,19 @@ use labkeeper_machine::access::{Digest, digest};
 use std::net::{IpAddr, SocketAddr};
 
 #[derive(Clone)]
-pub(crate) struct RequestCredentials {
-    pub(crate) connection: ConnectionState,
-    pub(crate) token: Option<Digest>,
+pub struct RequestCredentials {
+    pub connection: ConnectionState,
+    pub token: Option<Digest>,
     /// The client's address. Behind a trusted proxy, it is the address that the proxy reports. `None` on admin.sock.
     pub(super) address: Option<IpAddr>,
     /// Whether every hop between two hosts used TLS.
-    pub(crate) is_private: bool,
+    pub is_private: bool,
     pub(super) user_agent: Option<HeaderValue>,
 }
 
 impl Authenticator {
     /// Extracts the credentials from the headers of a request.
-    pub(crate) fn read_credentials(&self, connection: ConnectionState, headers: &HeaderMap) -> RequestCredentials {
+    pub fn read_credentials(&self, connection: ConnectionState, headers: &HeaderMap) -> RequestCredentials {
         connection.restart_idle_timeout();
         let peer = connection.arrival.address.map(|address| address.ip().to_canonical());
         let is_proxy = peer.is_some_and(|peer| self.settings.trusted_proxies.contains(&peer));
@@ -51,7 +51,7 @@ pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Finds a token in a URL.
-pub(crate) fn find_token(url: &str) -> Option<&str> {
+pub fn find_token(url: &str) -> Option<&str> {
     url.match_indices("lk_").find_map(|(at, _)| secret::leading_token(&url[at..]))
 }
 

@@ -7,13 +7,13 @@ use axum::http::header;
 use std::net::IpAddr;
 
 /// Returns the host and port that a request was sent to.
-pub(crate) fn request_authority(request: &Request) -> Option<&str> {
+pub fn request_authority(request: &Request) -> Option<&str> {
     let from_header = || request.headers().get(header::HOST).map(|host| host.to_str().unwrap_or_default());
     request.uri().authority().map(|authority| authority.as_str()).or_else(from_header)
 }
 
 /// Extracts the host name or IP address from a URL or from `host:port`.
-pub(crate) fn host_of(url: &str) -> &str {
+pub fn host_of(url: &str) -> &str {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let host = rest.strip_prefix('[').map_or_else(|| rest.split([':', '/']).next(), |rest| rest.split(']').next());
     host.unwrap_or_default().trim_end_matches('.')
@@ -26,7 +26,7 @@ pub(super) fn origin_of(url: &str) -> &str {
 }
 
 /// Checks that a host name is one that an attacker outside the lab cannot have pointed at this node.
-pub(crate) fn is_allowed_host(auth: &Authenticator, host: &str) -> bool {
+pub fn is_allowed_host(auth: &Authenticator, host: &str) -> bool {
     let is_host = |name: &str| name.eq_ignore_ascii_case(host);
     host.parse::<IpAddr>().is_ok()
         || is_host("localhost")
@@ -35,13 +35,13 @@ pub(crate) fn is_allowed_host(auth: &Authenticator, host: &str) -> bool {
         || auth.cluster().read(|machine| machine.nodes().values().any(|node| is_host(host_of(&node.http)) || is_host(host_of(&node.grpc))))
 }
 
-pub(crate) fn is_loopback(url: &str) -> bool {
+pub fn is_loopback(url: &str) -> bool {
     let host = host_of(url);
     host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 /// Returns the HTTPS URL for the same port.
-pub(crate) fn to_https(url: &str) -> String {
+pub fn to_https(url: &str) -> String {
     let origin = origin_of(url);
     let Some(host) = origin.strip_prefix("http://") else { return url.to_owned() };
     format!("https://{host}{}{}", if port_of(host).is_empty() { ":80" } else { "" }, &url[origin.len()..])
@@ -54,7 +54,7 @@ fn port_of(host: &str) -> &str {
 
 /// Returns the `connect-src` entries for a node, for HTTP and WebSocket. CSP cannot express IPv6 addresses or names with underscores, so
 /// those are restricted only by port.
-pub(crate) fn csp_sources(url: &str) -> String {
+pub fn csp_sources(url: &str) -> String {
     let tls_suffix = if url.starts_with("https") { "s" } else { "" };
     let host = host_of(url);
     let port = port_of(origin_of(url));

@@ -6,10 +6,10 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 #[derive(Clone)]
-pub(crate) struct ConcurrencyLimiter<K>(Arc<Mutex<BTreeMap<K, usize>>>);
+pub struct ConcurrencyLimiter<K>(Arc<Mutex<BTreeMap<K, usize>>>);
 
 /// Occupies one slot of its key until it is dropped.
-pub(crate) struct LimiterSlot<K: Ord + Copy> {
+pub struct LimiterSlot<K: Ord + Copy> {
     limiter: ConcurrencyLimiter<K>,
     key: K,
 }
@@ -22,7 +22,7 @@ impl<K> Default for ConcurrencyLimiter<K> {
 
 impl<K: Ord + Copy> ConcurrencyLimiter<K> {
     /// Takes a slot for `key`. Returns `None` if the key already has `max` slots.
-    pub(crate) fn try_acquire(&self, key: K, max: usize) -> Option<LimiterSlot<K>> {
+    pub fn try_acquire(&self, key: K, max: usize) -> Option<LimiterSlot<K>> {
         let mut counts = self.0.lock();
         if counts.get(&key).copied().unwrap_or(0) >= max {
             return None;

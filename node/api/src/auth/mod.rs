@@ -18,7 +18,7 @@ mod caller;
 mod connection;
 mod credentials;
 mod delegated;
-pub(crate) mod host_names;
+pub mod host_names;
 mod limiter;
 pub(crate) mod login;
 mod origin;
@@ -27,14 +27,15 @@ mod reauthorize;
 pub(crate) mod secret;
 mod throttle;
 
-pub(crate) use caller::{Caller, caller};
-pub(crate) use connection::{AUTH_TIMEOUT, ConnectionState, LimitedConnection};
-pub(crate) use credentials::{RequestCredentials, bearer_token, find_token};
+pub use caller::{Caller, caller};
+pub use connection::{AUTH_TIMEOUT, ConnectionState, LimitedConnection};
+pub(crate) use credentials::bearer_token;
+pub use credentials::{RequestCredentials, find_token};
 pub use delegated::DelegatedCaller;
-pub(crate) use limiter::{ConcurrencyLimiter, LimiterSlot};
-pub(crate) use origin::check_origin;
-pub(crate) use permissions::{AccessRequirement, CallPolicy};
-pub(crate) use reauthorize::ReauthorizingBody;
+pub use limiter::{ConcurrencyLimiter, LimiterSlot};
+pub use origin::check_origin;
+pub use permissions::{AccessRequirement, CallPolicy};
+pub use reauthorize::ReauthorizingBody;
 
 use crate::auth::host_names::host_of;
 use crate::auth::login::Logins;
@@ -101,8 +102,8 @@ pub struct Authenticator {
 }
 
 /// An authorized call. It counts towards its token's concurrency limit until it is dropped.
-pub(crate) struct AuthorizedCall {
-    pub(crate) caller: Arc<Caller>,
+pub struct AuthorizedCall {
+    pub caller: Arc<Caller>,
     auth: Arc<Authenticator>,
     credentials: RequestCredentials,
     policy: CallPolicy,
@@ -116,7 +117,7 @@ impl Authenticator {
         Arc::new(Self { cluster, settings, unauthenticated_connections, calls_per_token, events, caught_up, logins })
     }
 
-    pub(crate) const fn cluster(&self) -> &Cluster {
+    pub const fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
@@ -125,12 +126,12 @@ impl Authenticator {
     }
 
     /// Checks whether clients must authenticate. Also returns true if this node cannot rule that out.
-    pub(crate) fn requires_auth(&self) -> bool {
+    pub fn requires_auth(&self) -> bool {
         self.cluster.read(Machine::requires_auth) || self.cluster.keyring().forces_authentication() || self.has_stale_state()
     }
 
     /// Checks whether the site listens beyond loopback without authentication.
-    pub(crate) fn is_exposed(&self) -> bool {
+    pub fn is_exposed(&self) -> bool {
         (self.settings.beyond_loopback || self.cluster.read(Machine::is_exposed)) && !self.requires_auth()
     }
 
@@ -146,11 +147,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// Fails if the caller is not authenticated, lacks the permission, or has too many calls in progress.
-    pub(crate) async fn authorize_call(
-        self: &Arc<Self>,
-        credentials: RequestCredentials,
-        policy: CallPolicy,
-    ) -> Result<AuthorizedCall, ApiError> {
+    pub async fn authorize_call(self: &Arc<Self>, credentials: RequestCredentials, policy: CallPolicy) -> Result<AuthorizedCall, ApiError> {
         self.record_insecure_access(&credentials, &policy);
         let caller = self.recheck_after_catch_up(|| self.authenticate_and_authorize(&credentials, &policy)).await.inspect_err(|error| {
             let anonymous = |_| Caller::unauthenticated(&credentials);
@@ -311,13 +308,13 @@ impl Authenticator {
     ///
     /// # Errors
     /// Fails if the caller lacks the permission. The denial is recorded.
-    pub(crate) fn require_permission(&self, permission: Permission, target: &AccessTarget) -> Result<(), ApiError> {
+    pub fn require_permission(&self, permission: Permission, target: &AccessTarget) -> Result<(), ApiError> {
         let caller = caller();
         caller.require_permission(permission, target).inspect_err(|error| self.record_denial(caller.denial(caller.call, error.code)))
     }
 
     /// Records a denied request for the audit log.
-    pub(crate) fn record_denial(&self, denial: RefusedRequest) {
+    pub fn record_denial(&self, denial: RefusedRequest) {
         let is_about_node = matches!(denial.code, ErrorCode::NoLeader | ErrorCode::NodeRemoved);
         if !is_about_node && self.cluster.read(|machine| machine.keys().is_secured()) {
             self.events.lock().record_denial(denial);
@@ -325,7 +322,7 @@ impl Authenticator {
     }
 
     /// Records that a token may have been read by others.
-    pub(crate) fn record_exposed_token(&self, token: &Digest, credentials: &RequestCredentials) {
+    pub fn record_exposed_token(&self, token: &Digest, credentials: &RequestCredentials) {
         let id = CredentialId::from_digest(token);
         if self.cluster.read(|machine| {
             machine.access().credentials.get(&id).is_some_and(|credential| credential.digest == *token && !credential.exposed)
@@ -361,7 +358,7 @@ impl AuthorizedCall {
     ///
     /// # Errors
     /// Fails if the call would now be denied.
-    pub(crate) fn reauthorize(&self) -> Result<Caller, ApiError> {
+    pub fn reauthorize(&self) -> Result<Caller, ApiError> {
         self.auth.authenticate_and_authorize(&self.credentials, &self.policy)
     }
 
@@ -377,7 +374,7 @@ impl AuthorizedCall {
     }
 
     /// Returns the size limit of the request, if it is stricter than on a site without authentication.
-    pub(crate) fn request_bytes_max(&self) -> Option<usize> {
+    pub fn request_bytes_max(&self) -> Option<usize> {
         self.policy.bytes_max(self.caller.is_authenticated()).filter(|_| self.caller.is_restricted)
     }
 }

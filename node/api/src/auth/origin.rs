@@ -10,7 +10,7 @@ use labkeeper_raft::Cluster;
 ///
 /// # Errors
 /// Fails unless the origin is the advertised address of one of the site's nodes, with or without TLS.
-pub(crate) fn check_origin(cluster: &Cluster, origin: &str) -> Result<(), ApiError> {
+pub fn check_origin(cluster: &Cluster, origin: &str) -> Result<(), ApiError> {
     let has_origin = |url: &str| origin_of(url) == origin || origin_of(&to_https(url)) == origin;
     if cluster.read(|machine| machine.nodes().values().any(|node| has_origin(&node.http))) {
         return Ok(());

@@ -15,7 +15,7 @@ const UNAUTHENTICATED_BYTES_MAX: usize = 16 << 10;
 const AUTHENTICATED_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum AccessRequirement {
+pub enum AccessRequirement {
     /// Any client may call. The service may make its own checks.
     Public,
     /// Any authenticated client may call. The call concerns the caller's own account.
@@ -27,23 +27,22 @@ pub(crate) enum AccessRequirement {
 
 /// The access rules of one call.
 #[derive(Clone, Debug)]
-pub(crate) struct CallPolicy {
+pub struct CallPolicy {
     /// The call's name, for error messages and the audit log.
-    pub(crate) name: &'static str,
-    pub(crate) requirement: AccessRequirement,
+    pub name: &'static str,
+    pub requirement: AccessRequirement,
     /// Whether the requirement also applies on a site without authentication.
-    pub(crate) is_always_enforced: bool,
+    pub is_always_enforced: bool,
     /// Whether the call counts as activity, which keeps a login session from expiring as idle.
-    pub(crate) is_activity: bool,
+    pub is_activity: bool,
     /// Whether the service has its own, larger limit on the request size.
-    pub(crate) is_large: bool,
+    pub is_large: bool,
 }
 
 impl CallPolicy {
-    pub(crate) const HEALTH: Self = Self::without_call("health", AccessRequirement::Public);
+    pub const HEALTH: Self = Self::without_call("health", AccessRequirement::Public);
     /// Also applies to unknown paths, so that only callers with the view permission learn that a path does not exist.
-    pub(crate) const REFLECTION: Self =
-        Self::without_call("reflection", AccessRequirement::Permission(Permission::View, AccessTarget::Anywhere));
+    pub const REFLECTION: Self = Self::without_call("reflection", AccessRequirement::Permission(Permission::View, AccessTarget::Anywhere));
 
     /// Creates the policy of a request that is not a `Call` of this API.
     const fn without_call(name: &'static str, requirement: AccessRequirement) -> Self {
@@ -122,44 +121,5 @@ const fn access_requirement(call: Call) -> (AccessRequirement, Enforcement) {
         | Propose | ReadIndex | Admit | Promote | Remove | TransferTo | PrepareLevel | RaiseLevelTo | Compare | GetNodeState
         | ReadOwned | PullAudit
         | CompareSites | FetchKeys | WatchOwned | PullHistory | CompareHistory | PullHistoryFile => (AccessRequirement::Node, Always),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use labkeeper_model::access::Role;
-    use serde_json::{Value, json};
-
-    #[test]
-    fn rights_json_matches_the_permission_table() {
-        let table: Value = serde_json::from_str(include_str!("../../../../proto/rights.json")).expect("JSON");
-        for role in Role::ALL {
-            let permissions: Vec<_> =
-                Permission::ALL.iter().filter(|permission| role.has(**permission)).map(|permission| permission.as_str()).collect();
-            assert_eq!(table["roles"][role.as_str()], json!(permissions), "{role}");
-        }
-        let routes = crate::http::route_list();
-        for &call in Call::ALL {
-            let requirement = access_requirement(call).0;
-            let is_peer_call =
-                ["/labkeeper.v1.RaftService/", "/labkeeper.v1.PeerService/"].iter().any(|service| call.path().starts_with(service));
-            assert_eq!(requirement == AccessRequirement::Node, is_peer_call, "{call:?}");
-            let mut row = match requirement {
-                AccessRequirement::Public => json!({ "needs": "nothing" }),
-                AccessRequirement::Authenticated => json!({ "needs": "name" }),
-                AccessRequirement::Node => json!({ "needs": "node" }),
-                AccessRequirement::Permission(Permission::View, _) => json!({ "needs": "view", "on": "anywhere" }),
-                AccessRequirement::Permission(permission, target) => {
-                    json!({ "needs": permission.as_str(), "on": if target == AccessTarget::Site { "site" } else { "target" } })
-                }
-            };
-            let routes: Vec<_> = routes.iter().filter(|(route_call, _)| *route_call == call).map(|(_, route)| route).collect();
-            if !routes.is_empty() {
-                row["routes"] = json!(routes);
-            }
-            assert_eq!(table["calls"][call.name()], row, "{call:?} in proto/rights.json");
-        }
-        assert_eq!(table["calls"].as_object().expect("calls").len(), Call::ALL.len(), "proto/rights.json has a call that no service has");
     }
 }

@@ -11,14 +11,14 @@ use std::task::{Context, Poll};
 /// Produces the transport's final frame or error for an aborted response.
 type AbortFn<E> = fn(ApiError) -> Result<Frame<Bytes>, E>;
 
-pub(crate) struct ReauthorizingBody<B: Body> {
+pub struct ReauthorizingBody<B: Body> {
     /// `None` once the body was aborted.
     open: Option<(B, BoxFuture<'static, ApiError>)>,
     abort: AbortFn<B::Error>,
 }
 
 impl<B: Body> ReauthorizingBody<B> {
-    pub(crate) fn new(body: B, authorized: AuthorizedCall, abort: AbortFn<B::Error>) -> Self {
+    pub fn new(body: B, authorized: AuthorizedCall, abort: AbortFn<B::Error>) -> Self {
         Self { open: Some((body, Box::pin(async move { authorized.wait_until_denied().await }))), abort }
     }
 }

@@ -4,7 +4,7 @@
 
 mod references;
 pub(crate) mod renames;
-pub(crate) mod screens;
+pub mod screens;
 
 pub(crate) use references::broken_by;
 
@@ -23,12 +23,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum size of a request that saves a document. It fits the text and eight images of the largest size in base64.
-pub(crate) const REQUEST_BYTES_MAX: usize = 6 << 20;
+pub const REQUEST_BYTES_MAX: usize = 6 << 20;
 /// Maximum number of a document's errors in one message. More would not fit into a gRPC status.
 const ERRORS_MAX: usize = 10;
 
 /// Returns this node's copy of the store.
-pub(crate) fn local(cluster: &Proposals) -> Arc<Documents> {
+pub fn local(cluster: &Proposals) -> Arc<Documents> {
     cluster.read(|machine| Arc::clone(machine.documents()))
 }
 
@@ -140,7 +140,7 @@ fn image_type(file: &str, bytes: &[u8]) -> Result<ImageType, ApiError> {
 ///
 /// # Errors
 /// Fails if the kind is unknown, or if a linearizable read finds no leader.
-pub(crate) async fn list(cluster: &Proposals, request: v1::ListDocumentsRequest) -> Result<v1::ListDocumentsResponse, ApiError> {
+pub async fn list(cluster: &Proposals, request: v1::ListDocumentsRequest) -> Result<v1::ListDocumentsResponse, ApiError> {
     let kind = parse_kind(&request.kind)?;
     let store = read(cluster, request.linearizable).await?;
     let documents = store.list(kind).map(|(name, revision, _)| (name.to_owned(), revision_to_wire(revision))).collect();
@@ -151,7 +151,7 @@ pub(crate) async fn list(cluster: &Proposals, request: v1::ListDocumentsRequest)
 ///
 /// # Errors
 /// Fails if the document or the revision is not stored, or if a linearizable read finds no leader.
-pub(crate) async fn get(cluster: &Proposals, request: v1::GetDocumentRequest) -> Result<v1::GetDocumentResponse, ApiError> {
+pub async fn get(cluster: &Proposals, request: v1::GetDocumentRequest) -> Result<v1::GetDocumentResponse, ApiError> {
     let kind = parse_kind(&request.kind)?;
     let store = read(cluster, request.linearizable).await?;
     let revision = find(&store, kind, &request.name, request.revision)?;
@@ -164,7 +164,7 @@ pub(crate) async fn get(cluster: &Proposals, request: v1::GetDocumentRequest) ->
 ///
 /// # Errors
 /// Fails if the text or an image is invalid. See also [`commit_change`].
-pub(crate) async fn save(cluster: &Proposals, request: v1::SaveDocumentRequest) -> Result<v1::SaveDocumentResponse, ApiError> {
+pub async fn save(cluster: &Proposals, request: v1::SaveDocumentRequest) -> Result<v1::SaveDocumentResponse, ApiError> {
     let v1::SaveDocumentRequest { kind, name, text, images, expected_revision, id, actor, reason } = request;
     let kind = parse_kind(&kind)?;
     check_name(kind, &name)?;
@@ -208,7 +208,7 @@ fn attach_images<'a>(
 ///
 /// # Errors
 /// Fails if the document does not exist. See also [`commit_change`].
-pub(crate) async fn delete(cluster: &Proposals, request: v1::DeleteDocumentRequest) -> Result<v1::DeleteDocumentResponse, ApiError> {
+pub async fn delete(cluster: &Proposals, request: v1::DeleteDocumentRequest) -> Result<v1::DeleteDocumentResponse, ApiError> {
     let v1::DeleteDocumentRequest { kind, name, expected_revision, id, actor, reason } = request;
     let change = DocumentChange { kind: parse_kind(&kind)?, name, expected_revision, content: None, new_images: Images::new() };
     let store = commit_change(cluster, change, &id, RequestOrigin::new(actor, reason)).await?;

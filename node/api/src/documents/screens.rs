@@ -19,7 +19,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Fails if this node is behind and finds no leader.
-pub(crate) async fn read_at_least(cluster: &Proposals, min_version: u64) -> Result<Arc<Documents>, ApiError> {
+pub async fn read_at_least(cluster: &Proposals, min_version: u64) -> Result<Arc<Documents>, ApiError> {
     let is_behind = local(cluster).version < min_version;
     read(cluster, is_behind).await
 }
@@ -28,13 +28,13 @@ pub(crate) async fn read_at_least(cluster: &Proposals, min_version: u64) -> Resu
 ///
 /// # Errors
 /// Fails if this node lacks the image and finds no leader.
-pub(crate) async fn read_with_image(cluster: &Proposals, image_hash: &str) -> Result<Arc<Documents>, ApiError> {
+pub async fn read_with_image(cluster: &Proposals, image_hash: &str) -> Result<Arc<Documents>, ApiError> {
     let is_missing = !local(cluster).images.contains_key(image_hash);
     read(cluster, is_missing).await
 }
 
 /// Lists the screens. If several have the start flag, the one that was saved last is the start page.
-pub(crate) fn list(store: &Documents, unless_version: Option<u64>) -> v1::ListScreensResponse {
+pub fn list(store: &Documents, unless_version: Option<u64>) -> v1::ListScreensResponse {
     if unless_version == Some(store.version) {
         return v1::ListScreensResponse { screens: vec![], version: store.version, unchanged: true };
     }
@@ -54,7 +54,7 @@ pub(crate) fn list(store: &Documents, unless_version: Option<u64>) -> v1::ListSc
 ///
 /// # Errors
 /// Fails if the screen or the revision is not stored, or is a deletion.
-pub(crate) fn get(cluster: &Proposals, store: &Documents, name: &str, number: u64) -> Result<v1::GetScreenResponse, ApiError> {
+pub fn get(cluster: &Proposals, store: &Documents, name: &str, number: u64) -> Result<v1::GetScreenResponse, ApiError> {
     let revision = find(store, Screen, name, number)?;
     let deleted = || ApiError::new(ErrorCode::UnknownDocument, format!("screen {name} was deleted"));
     let content = revision.content.as_ref().ok_or_else(deleted)?;
@@ -71,7 +71,7 @@ pub(crate) fn get(cluster: &Proposals, store: &Documents, name: &str, number: u6
 ///
 /// # Errors
 /// Fails if no stored revision uses the image.
-pub(crate) fn image(store: &Documents, image_hash: &str) -> Result<v1::GetImageResponse, ApiError> {
+pub fn image(store: &Documents, image_hash: &str) -> Result<v1::GetImageResponse, ApiError> {
     let data = store.images.get(image_hash).ok_or_else(|| ApiError::new(ErrorCode::UnknownDocument, "no image has this hash"))?;
     Ok(v1::GetImageResponse { media_type: image_type(image_hash, data)?.media_type().to_owned(), data: data.to_vec() })
 }
@@ -80,7 +80,7 @@ pub(crate) fn image(store: &Documents, image_hash: &str) -> Result<v1::GetImageR
 ///
 /// # Errors
 /// Fails if the screen or an image is invalid. See also [`commit_change`].
-pub(crate) async fn save(cluster: &Proposals, request: v1::SaveScreenRequest) -> Result<v1::SaveScreenResponse, ApiError> {
+pub async fn save(cluster: &Proposals, request: v1::SaveScreenRequest) -> Result<v1::SaveScreenResponse, ApiError> {
     let v1::SaveScreenRequest { name, screen, expected_revision, id, actor, reason } = request;
     let screen = screen.ok_or_else(|| ApiError::new(ErrorCode::BadRequest, "screen: missing"))?;
     let (content, new_images) = run_blocking(|| to_content(screen))?;

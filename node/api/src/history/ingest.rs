@@ -24,21 +24,21 @@ use tokio::task::spawn_blocking;
 /// Maximum samples per message. At 17 bytes or more each, they take 4.5 MB.
 const SAMPLES_MAX: usize = 262_144;
 /// Maximum message size. It allows for the samples, and nearly as much again for names and texts.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 8 << 20;
+pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// How long a value stays valid if the request does not specify a time. Data loggers write at least once an hour.
 const DEFAULT_HOLD_MS: i64 = HOUR_MS;
 /// How far the clock of the data source may be ahead.
 const AHEAD_MS_MAX: i64 = 10_000;
 
 /// One import by one caller. It can span many messages.
-pub(crate) struct Import {
+pub struct Import {
     history: History,
     proposals: Proposals,
     is_audited: bool,
 }
 
 impl Import {
-    pub(crate) fn new(history: History, proposals: Proposals) -> Self {
+    pub fn new(history: History, proposals: Proposals) -> Self {
         Self { history, proposals, is_audited: false }
     }
 
@@ -47,7 +47,7 @@ impl Import {
     ///
     /// # Errors
     /// Fails if the caller is not authorized. See also [`History::prepare`] and [`History::store`].
-    pub(crate) async fn import_message(&mut self, request: v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, ApiError> {
+    pub async fn import_message(&mut self, request: v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, ApiError> {
         let site = self.proposals.read(|machine| machine.site().clone());
         let device = |tag: &str| Name::new(Series::parse(tag).ok().filter(|series| site.tag(&series.tag).is_some())?.tag.device()).ok();
         let access_target = |tag: &str| device(tag).map_or(AccessTarget::Site, |device| AccessTarget::Scope(Scope::Device(device)));

@@ -26,7 +26,7 @@ static SCANS: Semaphore = Semaphore::const_new(2);
 ///
 /// # Errors
 /// Fails if the request is malformed or exceeds a limit, or if the audit archive cannot be read.
-pub(crate) async fn list(cluster: &Proposals, request: v1::ListLogbookRequest) -> Result<v1::ListLogbookResponse, ApiError> {
+pub async fn list(cluster: &Proposals, request: v1::ListLogbookRequest) -> Result<v1::ListLogbookResponse, ApiError> {
     let mut query = Query::new(request)?;
     // Setpoint reviews must not wait behind searches. Their scan is short, because it skips each note that is not pinned.
     let permit = if query.is_pinned_only() { None } else { SCANS.acquire().await.ok() };
@@ -61,7 +61,7 @@ pub(crate) async fn list(cluster: &Proposals, request: v1::ListLogbookRequest) -
 ///
 /// # Errors
 /// Fails if the note is invalid, the logbook is full, or no quorum commits the note in time.
-pub(crate) async fn add(cluster: &Proposals, mut request: v1::AddNoteRequest) -> Result<v1::NoteResponse, ApiError> {
+pub async fn add(cluster: &Proposals, mut request: v1::AddNoteRequest) -> Result<v1::NoteResponse, ApiError> {
     if request.id.is_empty() {
         request.id = uuid::Uuid::now_v7().to_string();
     }
@@ -77,7 +77,7 @@ pub(crate) async fn add(cluster: &Proposals, mut request: v1::AddNoteRequest) ->
 ///
 /// # Errors
 /// Fails if the note is unknown or has a newer revision, the change is invalid, or no quorum commits it in time.
-pub(crate) async fn edit(cluster: &Proposals, request: v1::EditNoteRequest) -> Result<v1::NoteResponse, ApiError> {
+pub async fn edit(cluster: &Proposals, request: v1::EditNoteRequest) -> Result<v1::NoteResponse, ApiError> {
     let id = request.id.clone();
     let number = request.number;
     let logbook = commit_change(cluster, with_request_id(&id, edit_from_wire(request))?).await?;
@@ -88,7 +88,7 @@ pub(crate) async fn edit(cluster: &Proposals, request: v1::EditNoteRequest) -> R
 ///
 /// # Errors
 /// Fails if no quorum commits the change in time.
-pub(crate) async fn prune(cluster: &Proposals, request: v1::PruneLogbookRequest) -> Result<v1::PruneLogbookResponse, ApiError> {
+pub async fn prune(cluster: &Proposals, request: v1::PruneLogbookRequest) -> Result<v1::PruneLogbookResponse, ApiError> {
     let id = request.id.clone();
     let logbook = commit_change(cluster, with_request_id(&id, prune_from_wire(request))?).await?;
     Ok(v1::PruneLogbookResponse { remaining: logbook.count() as u64, used_bytes: logbook.bytes() as u64 })

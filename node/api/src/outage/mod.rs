@@ -28,7 +28,7 @@ const DIFFERENCES_MAX: usize = 50;
 ///
 /// # Errors
 /// Fails without a quorum. Work is suspended only when control returns, so the list would be incomplete.
-pub(crate) async fn list(tags: &Tags) -> Result<v1::ListSuspendedWorkResponse, ApiError> {
+pub async fn list(tags: &Tags) -> Result<v1::ListSuspendedWorkResponse, ApiError> {
     try_catch_up(&tags.cluster).await?;
     let mut items: Vec<(Work, Outage)> = tags.cluster.read(|machine| {
         let listed = machine.suspended_work().filter(|(work, _)| machine.suspended_parent(work).is_none());
@@ -47,11 +47,7 @@ pub(crate) async fn list(tags: &Tags) -> Result<v1::ListSuspendedWorkResponse, A
 ///
 /// # Errors
 /// Fails if the item is not suspended, the decision is refused, or no quorum commits it in time.
-pub(crate) async fn resolve(
-    services: &Services,
-    request: v1::ResolveWorkRequest,
-    resume: bool,
-) -> Result<v1::ResolveWorkResponse, ApiError> {
+pub async fn resolve(services: &Services, request: v1::ResolveWorkRequest, resume: bool) -> Result<v1::ResolveWorkResponse, ApiError> {
     let v1::ResolveWorkRequest { name, id, actor, reason } = request;
     let message = "name: expected program/DEVICE, restore/ID or ramp/TAG, as `labkeeper outage` lists them";
     let work = Work::parse(&name).ok_or_else(|| ApiError::new(ErrorCode::BadRequest, message))?;

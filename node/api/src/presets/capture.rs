@@ -24,7 +24,7 @@ type LabValues = BTreeMap<TagPath, LabValue>;
 
 /// # Errors
 /// Fails if a glob is malformed or selects no writable tag, if there are too many tags, or if the history cannot be queried.
-pub(crate) async fn capture(services: &Services, request: v1::CapturePresetRequest) -> Result<v1::CapturePresetResponse, ApiError> {
+pub async fn capture(services: &Services, request: v1::CapturePresetRequest) -> Result<v1::CapturePresetResponse, ApiError> {
     let _ = try_catch_up(&services.cluster).await;
     let (previous, revision) = match load(&services.cluster, &request.name) {
         Ok((preset, revision)) => (preset, revision.revision),

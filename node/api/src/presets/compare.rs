@@ -39,7 +39,7 @@ impl From<PresetRow> for Row {
 
 /// # Errors
 /// Fails if a preset or the restore does not exist.
-pub(crate) async fn compare(services: &Services, request: v1::ComparePresetRequest) -> Result<v1::ComparePresetResponse, ApiError> {
+pub async fn compare(services: &Services, request: v1::ComparePresetRequest) -> Result<v1::ComparePresetResponse, ApiError> {
     let (name, rows): (String, Vec<Row>) = if request.undo.is_empty() {
         let _ = try_catch_up(&services.cluster).await;
         (request.name.clone(), load(&services.cluster, &request.name)?.0.rows.into_iter().map(Row::from).collect())

@@ -3,12 +3,12 @@
 //! `lab` determines the present values, `capture` turns them into a preset, `compare` makes the review, and `restores` starts the writes.
 //! `order` and `programs` have the rules for the order of rows and for programs.
 
-pub(crate) mod capture;
-pub(crate) mod compare;
+pub mod capture;
+pub mod compare;
 pub(crate) mod lab;
 mod order;
 mod programs;
-pub(crate) mod restores;
+pub mod restores;
 
 use crate::commit::Proposals;
 use crate::error::ApiError;
@@ -31,7 +31,7 @@ pub(crate) async fn try_catch_up(cluster: &Cluster) -> Result<(), ApiError> {
 }
 
 /// Lists the presets.
-pub(crate) async fn list(cluster: &Proposals) -> v1::ListPresetsResponse {
+pub async fn list(cluster: &Proposals) -> v1::ListPresetsResponse {
     let _ = try_catch_up(cluster).await;
     let store = documents::local(cluster);
     let mut presets = Vec::new();
@@ -45,7 +45,7 @@ pub(crate) async fn list(cluster: &Proposals) -> v1::ListPresetsResponse {
 
 /// # Errors
 /// Fails if the preset does not exist.
-pub(crate) async fn get(cluster: &Proposals, request: v1::GetPresetRequest) -> Result<v1::GetPresetResponse, ApiError> {
+pub async fn get(cluster: &Proposals, request: v1::GetPresetRequest) -> Result<v1::GetPresetResponse, ApiError> {
     let _ = try_catch_up(cluster).await;
     let (preset, revision) = load(cluster, &request.name)?;
     Ok(v1::GetPresetResponse { preset: Some(preset_to_wire(&preset)), revision: Some(revision) })
@@ -53,7 +53,7 @@ pub(crate) async fn get(cluster: &Proposals, request: v1::GetPresetRequest) -> R
 
 /// # Errors
 /// Fails if the preset is invalid, exceeds a limit or was changed in the meantime, or if no quorum commits it in time.
-pub(crate) async fn save(cluster: &Proposals, request: v1::SavePresetRequest) -> Result<v1::SavePresetResponse, ApiError> {
+pub async fn save(cluster: &Proposals, request: v1::SavePresetRequest) -> Result<v1::SavePresetResponse, ApiError> {
     let v1::SavePresetRequest { name, preset, expected_revision, id, actor, reason } = request;
     let v1::Preset { description, rows } = preset.unwrap_or_default();
     let preset = Preset { description, rows: rows.into_iter().map(row_from_wire).collect::<Result<_, _>>()? };

@@ -33,7 +33,7 @@ const STOP_WAIT: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// Fails if the request is malformed, a row is refused, or no quorum commits the request in time.
-pub(crate) async fn start(services: &Services, request: v1::StartRestoreRequest) -> Result<v1::StartRestoreResponse, ApiError> {
+pub async fn start(services: &Services, request: v1::StartRestoreRequest) -> Result<v1::StartRestoreResponse, ApiError> {
     let cluster = &services.cluster;
     let id = request::id(&request.id)?;
     let preset = Name::new(&request.name).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("name: {error}")))?;
@@ -97,7 +97,7 @@ fn earlier_values(machine: &Machine, id: &CommandId) -> Vec<PresetRow> {
 ///
 /// # Errors
 /// Fails if the restore is unknown, a stop is refused, or no quorum commits the request in time.
-pub(crate) async fn cancel(services: &Services, request: v1::CancelRestoreRequest) -> Result<v1::CancelRestoreResponse, ApiError> {
+pub async fn cancel(services: &Services, request: v1::CancelRestoreRequest) -> Result<v1::CancelRestoreResponse, ApiError> {
     let (cluster, id) = (&services.cluster, request::id(&request.id)?);
     let v1::CancelRestoreRequest { actor, reason, .. } = request;
     commit_and_wait(cluster, Operation::CancelRestore { id }.into_command(RequestOrigin::new(actor.clone(), reason.clone()))).await?;
@@ -139,7 +139,7 @@ async fn stop_move(services: &Services, request: v1::SteerRampRequest) -> Result
 
 /// # Errors
 /// Fails if the request names an unknown restore.
-pub(crate) async fn list(cluster: &Proposals, request: v1::ListRestoresRequest) -> Result<v1::ListRestoresResponse, ApiError> {
+pub async fn list(cluster: &Proposals, request: v1::ListRestoresRequest) -> Result<v1::ListRestoresResponse, ApiError> {
     let mut ids: Vec<CommandId> = Vec::new();
     if request.id.is_empty() {
         let _ = try_catch_up(cluster).await;

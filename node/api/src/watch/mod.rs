@@ -10,7 +10,7 @@
 mod columns;
 mod packed;
 mod pages;
-pub(crate) mod parts;
+pub mod parts;
 mod sample;
 mod state;
 
@@ -68,7 +68,7 @@ struct GroupState {
 
 /// Identifies the snapshot and the metadata that a live socket's client has received. A tag's index in the snapshot is its id in later
 /// frames.
-pub(crate) struct SnapshotPosition {
+pub struct SnapshotPosition {
     layout: u64,
     /// The step up to which the client has received metadata changes.
     metadata_step: u64,
@@ -126,26 +126,26 @@ impl Watcher {
     }
 
     /// Waits for the next step. Never returns if the group has stopped.
-    pub(crate) async fn wait_for_step(&mut self) {
+    pub async fn wait_for_step(&mut self) {
         if self.steps.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
     /// Checks whether the group has stopped.
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.steps.has_changed().is_err()
     }
 
     /// Returns all tags with their samples and metadata. Later frames refer to tags by their index in this snapshot.
-    pub(crate) fn snapshot(&mut self) -> (SnapshotPosition, Vec<v1::TagReading>) {
+    pub fn snapshot(&mut self) -> (SnapshotPosition, Vec<v1::TagReading>) {
         let watch_state = &self.group.state.lock().watch_state;
         let (layout, tags) = watch_state.snapshot(&mut self.position);
         (SnapshotPosition { layout, metadata_step: watch_state.step() }, tags)
     }
 
     /// Returns the metadata changes since the last call, or `None` if a new snapshot is needed first.
-    pub(crate) fn metadata_changes(&self, position: &mut SnapshotPosition) -> Option<Vec<(u32, v1::TagReading)>> {
+    pub fn metadata_changes(&self, position: &mut SnapshotPosition) -> Option<Vec<(u32, v1::TagReading)>> {
         let watch_state = &self.group.state.lock().watch_state;
         let changes = watch_state.metadata_changes(position.metadata_step, position.layout);
         position.metadata_step = watch_state.step();
@@ -154,7 +154,7 @@ impl Watcher {
 
     /// Returns the new samples as `LiveFrame`s without the per-client fields. Returns `None` if there are none, or if a new snapshot is
     /// needed first.
-    pub(crate) fn columns(&mut self, position: &SnapshotPosition) -> Option<WatchUpdate> {
+    pub fn columns(&mut self, position: &SnapshotPosition) -> Option<WatchUpdate> {
         self.group.state.lock().watch_state.next_update(&mut self.position, UpdateFormat::Columns(position.layout))
     }
 }

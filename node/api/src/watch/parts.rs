@@ -9,12 +9,12 @@ use prost::Message as _;
 use std::ops::Range;
 
 /// Maximum size of a part, unless a single tag is larger. Sending a full part takes 260 ms at 1 Mbit/s.
-pub(crate) const PART_BYTES_MAX: usize = 32 * 1024;
+pub const PART_BYTES_MAX: usize = 32 * 1024;
 /// Maximum bytes of a non-text sample in a frame: its id, value, time and quality.
 const SAMPLE_BYTES_MAX: usize = 5 + 8 + 5 + 1;
 
 /// Builds a snapshot, split into parts if the client can reassemble them. `header` has all fields except the tags.
-pub(crate) fn snapshot(header: &v1::LiveSnapshot, mut tags: Vec<v1::TagReading>, in_parts: bool) -> Vec<Kind> {
+pub fn snapshot(header: &v1::LiveSnapshot, mut tags: Vec<v1::TagReading>, in_parts: bool) -> Vec<Kind> {
     let ranges = if in_parts { ranges(tags.iter().map(v1::TagReading::encoded_len)) } else { vec![] };
     if ranges.len() < 2 {
         return vec![Kind::Snapshot(v1::LiveSnapshot { tags, ..header.clone() })];
@@ -28,7 +28,7 @@ pub(crate) fn snapshot(header: &v1::LiveSnapshot, mut tags: Vec<v1::TagReading>,
 }
 
 /// Splits metadata changes into parts.
-pub(crate) fn changes(term: u64, generation: u32, changed: &[(u32, v1::TagReading)]) -> Vec<Kind> {
+pub fn changes(term: u64, generation: u32, changed: &[(u32, v1::TagReading)]) -> Vec<Kind> {
     let make_part = |range: Range<usize>| {
         let (ids, tags) = changed[range].iter().cloned().unzip();
         Kind::Changes(v1::LiveChanges { term, generation, ids, tags })

@@ -1,0 +1,125 @@
+//! Probes a configured device. The query is sent on the owner's connection, between two polls.
+//!
+//! ```text
+//!   client ──► any node ──no device has the address─────► empty response; no connection is opened
+//!                  ├──────this node has the bus─────────► the driver, which allows only read-only queries
+//!                  └──────another node owns the segment─► forwarded to that node, at most once
+//! ```
+
+use crate::Handlers;
+use labkeeper_api::commit::authorize_via_log_at;
+use labkeeper_api::error::ApiError;
+use labkeeper_api::tree;
+use labkeeper_field::segment::bus_registry::BusKey;
+use labkeeper_model::access::{AccessTarget, Permission};
+use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
+use labkeeper_model::{ErrorCode, Name, Scope};
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::device_service_client::DeviceServiceClient;
+use labkeeper_proto::v1::device_service_server::DeviceService;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+use tonic::{Request, Response, Status};
+
+/// Limits probes to ten per second for all clients together. At 20 ms per probe, that uses a fifth of a serial line's capacity.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a probe may wait in the queue. It allows for twenty probes ahead of it.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum length of a query. Instruments with the smallest input buffers still accept it.
+const QUERY_BYTES_MAX: usize = 256;
+
+/// Held by the probe that this node sends next.
+static PROBE_LOCK: Mutex<()> = Mutex::const_new(());
+
+#[tonic::async_trait]
+impl DeviceService for Handlers {
+    async fn probe_device(&self, request: Request<v1::ProbeDeviceRequest>) -> Result<Response<v1::ProbeDeviceResponse>, Status> {
+        let request = request.into_inner();
+        let site = self.cluster.read(|machine| machine.site().clone());
+        let Some((name, device)) = find_device_at(&site, &request.address).await else { return Ok(Response::new(Default::default())) };
+        self.authorize_probe(&site, name, device, &request).await?;
+        let owner = self.cluster.read(|machine| {
+            let (_, ownership) = machine.ownerships().find(|(segment, _)| *segment == device.segment.as_str())?;
+            machine.nodes().get(&ownership.owner?).map(|node| (node.name.to_string(), node.grpc.clone()))
+        });
+        let answers = match &owner {
+            _ if request.question.is_empty() => vec![],
+            Some((node, address)) if node != self.status.me.name.as_str() && !request.passed_on => {
+                let unreachable = |error| ApiError::new(ErrorCode::NodeUnreachable, format!("{node} at {address}: {error}"));
+                let mut owner = DeviceServiceClient::new(self.cluster.channel(address).await.map_err(unreachable)?);
+                return tree::await_forwarded(node, owner.probe_device(v1::ProbeDeviceRequest { passed_on: true, ..request })).await;
+            }
+            _ => self.send_probe(name, device, &request).await?,
+        };
+        let (owner, _) = owner.unwrap_or_default();
+        Ok(Response::new(v1::ProbeDeviceResponse { device: name.to_string(), driver: device.driver.as_str().into(), owner, answers }))
+    }
+}
+
+impl Handlers {
+    /// Authorizes a probe. A different unit id at the same address is a different device. Probing a unit that is not configured requires
+    /// the permission on the whole site.
+    async fn authorize_probe(
+        &self,
+        site: &SiteSpec,
+        name: &Name,
+        device: &DeviceSpec,
+        request: &v1::ProbeDeviceRequest,
+    ) -> Result<(), ApiError> {
+        let unit = request.unit.unwrap_or(device.unit_id.into());
+        let mut on_bus = site.devices.iter().filter(|(_, other)| (&other.segment, &other.address) == (&device.segment, &device.address));
+        let scope = on_bus.find(|(_, other)| u32::from(other.unit_id) == unit).map(|(name, _)| Scope::Device(name.clone()));
+        let target = scope.as_ref().map_or_else(|| format!("unit {unit} beside {name}"), Scope::to_string);
+        let access_target = scope.map_or(AccessTarget::Site, AccessTarget::Scope);
+        if request.question.is_empty() {
+            return self.cluster.auth().require_permission(Permission::Configure, &access_target);
+        }
+        if request.question.len() > QUERY_BYTES_MAX {
+            return Err(ApiError::new(ErrorCode::BadRequest, format!("question: more than {QUERY_BYTES_MAX} bytes")));
+        }
+        authorize_via_log_at(&self.cluster, Permission::Configure, access_target, "ProbeDevice", &target, &request.question).await
+    }
+
+    async fn send_probe(&self, name: &Name, device: &DeviceSpec, request: &v1::ProbeDeviceRequest) -> Result<Vec<String>, ApiError> {
+        let unit = request.unit.map_or(Ok(device.unit_id), u8::try_from);
+        let unit = unit.map_err(|_| ApiError::new(ErrorCode::BadRequest, "unit: more than 255"))?;
+        let bus = self.status.buses.lock().get(&BusKey { segment: device.segment.to_string(), address: device.address.clone() }).cloned();
+        let bus = bus.ok_or_else(|| ApiError::new(ErrorCode::NotOwner, format!("no node is connected to {name} at the moment")))?;
+        let guard = timeout(QUEUE_TIMEOUT, PROBE_LOCK.lock())
+            .await
+            .map_err(|_| ApiError::new(ErrorCode::Overloaded, "too many concurrent probes"))?;
+        sleep(PROBE_INTERVAL).await;
+        drop(guard);
+        let response = bus.probe(unit, &request.question).await.map_err(|error| ApiError::new(error.code(), format!("{name}: {error}")))?;
+        Ok(labkeeper_field::descriptor(device).probe_answers(response))
+    }
+}
+
+/// Finds the first configured device that has the address, or whose fencing gate has it. Two addresses match if their text is equal or if
+/// they resolve to the same host and port.
+async fn find_device_at<'a>(site: &'a SiteSpec, address: &str) -> Option<(&'a Name, &'a DeviceSpec)> {
+    let (_, port) = address.rsplit_once(':')?;
+    let mut same_port = vec![];
+    for (name, device) in &site.devices {
+        let gate = if let Fencing::Gate { address } = &device.fencing { Some(address) } else { None };
+        for configured in gate.into_iter().chain([&device.address]).filter(|configured| configured.ends_with(port)) {
+            if configured == address {
+                return Some((name, device));
+            }
+            same_port.push((configured, name, device));
+        }
+    }
+    let requested = if same_port.is_empty() { vec![] } else { resolve(address).await };
+    for (configured, name, device) in same_port {
+        if resolve(configured).await.iter().any(|host| requested.contains(host)) {
+            return Some((name, device));
+        }
+    }
+    None
+}
+
+async fn resolve(address: &str) -> Vec<SocketAddr> {
+    tokio::net::lookup_host(address).await.map(Iterator::collect).unwrap_or_default()
+}
