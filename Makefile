@@ -69,7 +69,7 @@ ui-shots: ui ## take screenshots of every page at 360, 800 and 1280 px, light an
 	@$(STEP) "browser" tests/browser/setup.sh
 	@$(STEP) "screenshots" npm --prefix tests/browser run shots
 
-pictures: ui ## retake the README's pictures from the demo, into docs/images
+pictures: ui ## retake the pictures of the README and the manual from the demo, into docs/images
 	@$(STEP) "build the node" cargo build --profile demo --features require-ui -p labkeeper
 	@$(STEP) "browser" tests/browser/setup.sh
 	@$(STEP) "pictures" node tests/browser/pictures.mjs target/demo/labkeeper

@@ -1,5 +1,4 @@
-// Retakes the README's two pictures from a new `labkeeper demo`: its start screen, and the same screen during a failover. Run it with
-// `make pictures`.
+// Retakes the pictures of the README and the manual from a new `labkeeper demo`. Run it with `make pictures`, and look at the results.
 
 import { chromium } from '@playwright/test';
 import { spawn } from 'node:child_process';
@@ -16,7 +15,20 @@ const [BINARY = 'labkeeper'] = process.argv.slice(2);
 const BASE_PORT = '9600';
 /** Time for the plots to load their history, after the first values have arrived. */
 const SETTLE_MS = 5_000;
-const pathOf = (name) => fileURLToPath(new URL(`../../docs/images/${name}.png`, import.meta.url));
+/** The chiller needs about a minute to warm its water to the alarm's limit. */
+const WARM_UP_MS_MAX = 180_000;
+const USER = 'ann';
+const CHILLER = 'cryo/chiller-1';
+const SETPOINT = `${CHILLER}/temperature_setpoint`;
+const ALARM = `${CHILLER}/outlet_temperature/warm`;
+
+const button = (page, name) => page.getByRole('button', { name, exact: true });
+
+/** Saves the page as WebP, which takes a third of the space of PNG. */
+async function save(page, name) {
+  const path = fileURLToPath(new URL(`../../docs/images/${name}.webp`, import.meta.url));
+  await page.screenshot({ path, type: 'webp', quality: 75 });
+}
 
 /** Waits until the demo prints the address of its first node. */
 async function addressOf(demo) {
@@ -28,26 +40,130 @@ async function addressOf(demo) {
   throw new Error('the demo did not start');
 }
 
-async function takePictures(browser, address) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 884 }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
-  await page.goto(address);
-  await page.getByRole('button', { name: 'Gate: open' }).waitFor();
-  await page.getByRole('button', { name: 'Door: closed' }).waitFor();
-  await page.waitForTimeout(SETTLE_MS);
-  await page.screenshot({ path: pathOf('demo') });
+/** The demo's web UI and HTTP API. */
+class Lab {
+  constructor(browser, address) {
+    this.browser = browser;
+    this.address = address;
+  }
 
+  async post(path, request) {
+    const body = JSON.stringify(request);
+    const response = await fetch(`${this.address}/api/v1/${path}`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body,
+    });
+    if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
+  }
+
+  /** Opens a page in a new browser profile, so that it has no draft from an earlier picture. */
+  async open(path, height) {
+    const page = await this.browser.newPage({ viewport: { width: 1280, height }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
+    await page.goto(`${this.address}/${path}`);
+    await page.getByTestId('link').getByText('leads').waitFor();
+    await page.getByRole('button', { name: 'Your name?' }).click();
+    await page.locator('#your-name').fill(USER);
+    await page.keyboard.press('Enter');
+    await page.locator('#your-name').waitFor({ state: 'hidden' });
+    await page.evaluate(() => document.activeElement.blur());
+    return page;
+  }
+
+  /** Takes a picture of a page, after `prepare` has operated it or waited for its contents. */
+  async picture(name, path, height, prepare) {
+    const page = await this.open(path, height);
+    await prepare(page);
+    await page.mouse.move(0, 0);
+    await page.waitForTimeout(SETTLE_MS);
+    await save(page, name);
+    await page.close();
+  }
+}
+
+async function showNormalOperation(lab) {
+  await lab.picture('demo', '', 912, async (page) => {
+    await page.getByRole('button', { name: 'Gate: open' }).waitFor();
+    await page.getByRole('button', { name: 'Door: closed' }).waitFor();
+  });
+  await lab.picture('screen-editor', 'screens/furnace', 960, async (page) => {
+    await button(page, 'Edit').click();
+    await page.getByTestId('slot').nth(1).click();
+  });
+  await lab.picture('setpoint', `tags?of=${SETPOINT}`, 900, async (page) => {
+    const panel = page.getByRole('region', { name: 'Setpoint', exact: true });
+    await page.getByLabel('Filter').fill(CHILLER);
+    await panel.getByRole('button', { name: /^Set/ }).click();
+    await panel.getByLabel('New value').fill('12.5');
+    await button(panel, 'Review').click();
+    await panel.getByTestId('review').waitFor();
+  });
+  await lab.picture('presets', 'presets?of=standby', 640, async (page) => {
+    await button(page, 'Restore …').click();
+    await page.getByRole('button', { name: /^Restore \d+ rows/ }).waitFor();
+  });
+  await lab.post('logbook/add', {
+    actor: USER,
+    content: { text: 'Sample 7 mounted, pump-down started', atUnixMs: Date.now() - 56 * 60_000 },
+  });
+  const traces = [
+    'vacuum/chamber/pressure:lane1:log',
+    'furnace/furnace-1/zone1_temperature:lane2',
+    'furnace/furnace-1/zone1_output:lane2:right',
+  ];
+  await lab.picture('trends', `trends?of=${traces.join()}&window=1h`, 800, (page) => page.locator('canvas').first().waitFor());
+}
+
+/** Runs in the page. Replaces it with a static copy once the pumps are hatched, because a screenshot can take longer than the takeover. */
+function freezeIfHatched() {
+  if (!document.querySelector('[data-symbol=pump] pattern')) return false;
+  const copy = document.body.cloneNode(true);
+  const plots = document.querySelectorAll('canvas');
+  copy.querySelectorAll('canvas').forEach((canvas, index) => canvas.getContext('2d').drawImage(plots[index], 0, 0));
+  document.body.replaceWith(copy);
+  return true;
+}
+
+async function showFailover(lab) {
   // lab-c owns the vacuum stand. As the leader, its death shows both an election and a takeover.
-  await page.request.post(`${address}/api/v1/cluster/transfer-leader`, { data: { node: 'lab-c' }, failOnStatusCode: true });
+  await lab.post('cluster/transfer-leader', { node: 'lab-c' });
+  const page = await lab.open('', 912);
   await page.getByTestId('link').getByText('lab-c leads').waitFor();
   await page.reload();
-  await page.getByRole('button', { name: 'Gate: open', exact: true }).waitFor();
+  await button(page, 'Gate: open').waitFor();
   await page.waitForTimeout(SETTLE_MS);
   // The button "Kill the leader" sends the same request.
-  const { demonstration } = await (await page.request.get(`${address}/api/v1/cluster`)).json();
-  const outage = page.request.post(`${demonstration}/kill-leader`, { headers: { origin: address }, timeout: 0, failOnStatusCode: true });
-  await page.waitForFunction(() => document.querySelector('[data-symbol=pump] pattern'));
-  await page.screenshot({ path: pathOf('failover') });
+  const { demonstration } = await (await fetch(`${lab.address}/api/v1/cluster`)).json();
+  const outage = page.request.post(`${demonstration}/kill-leader`, {
+    headers: { origin: lab.address },
+    timeout: 0,
+    failOnStatusCode: true,
+  });
+  await page.waitForFunction(freezeIfHatched, undefined, { polling: 20 });
+  await save(page, 'failover');
   await outage;
+  await page.close();
+  await lab.picture('cluster', 'cluster', 780, (page) => page.getByText('lab-c').first().waitFor());
+}
+
+async function showAlarm(lab) {
+  await lab.post('commands', {
+    actor: USER,
+    id: crypto.randomUUID(),
+    tag: SETPOINT,
+    value: { number: 33 },
+    reason: 'warm the shield before venting',
+  });
+  await lab.picture('alarms', `alarms?of=${ALARM}`, 620, (page) =>
+    page.locator(`tr[data-alarm="${ALARM}"]`).waitFor({ timeout: WARM_UP_MS_MAX }),
+  );
+  await lab.picture('overview', 'overview', 720, (page) => page.getByText('Look whether the chiller runs').first().waitFor());
+  await lab.post('alarms/comment', { actor: USER, alarm: ALARM, reason: 'expected while the shield warms up' });
+  await lab.post('logbook/add', {
+    actor: USER,
+    content: { text: 'Leak test in progress. Do not open the vent valve.', about: ['vacuum/stand-1'] },
+  });
+  await lab.picture('logbook', 'logbook', 660, (page) => page.getByText('Leak test').first().waitFor());
 }
 
 const dir = await mkdtemp(join(tmpdir(), 'labkeeper-pictures-'));
@@ -55,7 +171,10 @@ const browser = await chromium.launch(launchOptions);
 const demo = spawn(BINARY, ['demo', '--dir', dir, '--base-port', BASE_PORT], { stdio: ['ignore', 'ignore', 'pipe'] });
 const exited = once(demo, 'exit');
 try {
-  await takePictures(browser, await addressOf(demo));
+  const lab = new Lab(browser, await addressOf(demo));
+  await showNormalOperation(lab);
+  await showFailover(lab);
+  await showAlarm(lab);
 } finally {
   await browser.close();
   demo.kill();
