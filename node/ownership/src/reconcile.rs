@@ -1,14 +1,14 @@
 //! Applies the takeover policy: compares each earlier setpoint with the new owner's first reading, and chooses an action. The module does
 //! no I/O.
 //!
-//! The device's value stands unless a policy or a user decides otherwise. Without a reading nothing is written. With a reading, the tag's
-//! policy decides.
+//! The device's value stands unless a policy or a user decides otherwise. Without a reading only a safe value is written. With a reading,
+//! the tag's policy decides.
 //!
 //! | policy | the device has the setpoint | it has another value | it cannot be read |
 //! |---|---|---|---|
 //! | adopt | matches | adopted: the device keeps it | unreadable |
 //! | reassert | matches | reasserted: the setpoint is written | unreadable |
-//! | safe | set to the safe value, unless that is the setpoint | the same | unreadable |
+//! | safe | set to the safe value, unless that is the setpoint | the same | unreadable, and set to the safe value |
 //! | hold | held until an operator confirms | the same | unreadable |
 //!
 //! A tag that an interlock has forced to its safe value, or may have forced, stays there regardless of the policy. Neither the end of the
@@ -106,8 +106,9 @@ pub fn reconcile(
     let Some(actual) =
         reading.filter(|sample| sample.quality == Quality::Good || is_protected_while_stopped).and_then(|sample| sample.value.clone())
     else {
+        let write = spec.safe.clone().filter(|_| spec.takeover == Takeover::Safe && policy_override == PolicyOverride::Free);
         // Report nothing for a forced tag, so that the replicated state keeps its record of the forcing.
-        return (policy_override != PolicyOverride::Forced).then_some(Decision { outcome: ReconcileOutcome::Unreadable, write: None });
+        return (policy_override != PolicyOverride::Forced).then_some(Decision { outcome: ReconcileOutcome::Unreadable, write });
     };
     let matches = |wanted: &Value| !is_protected_while_stopped && actual.within(wanted, tolerance);
     let report_only = |outcome| Some(Decision { outcome, write: None });

@@ -89,13 +89,14 @@ fn safe_and_hold_act_even_where_the_device_has_the_setpoint() {
 }
 
 #[test]
-fn without_a_good_reading_nothing_is_written() {
+fn without_a_good_reading_only_a_safe_value_is_written() {
     let bad = Sample { quality: Quality::Bad(BadReason::Timeout), ..readings(12.0)[&name()].clone() };
     let empty = Sample { value: None, ..readings(12.0)[&name()].clone() };
     for policy in [Takeover::Adopt, Takeover::Reassert, Takeover::Safe, Takeover::Hold] {
         for unusable_readings in [BTreeMap::new(), [(name(), bad.clone())].into(), [(name(), empty.clone())].into()] {
             let decision = reconcile(&name(), &tag(policy), &setpoint(CommandState::Verified), PolicyOverride::Free, &unusable_readings);
-            assert_eq!(decision, Some(Decision { outcome: ReconcileOutcome::Unreadable, write: None }), "{policy:?}");
+            let write = (policy == Takeover::Safe).then(|| tag(policy).safe.expect("a safe value"));
+            assert_eq!(decision, Some(Decision { outcome: ReconcileOutcome::Unreadable, write }), "{policy:?}");
         }
     }
 }
@@ -134,10 +135,16 @@ fn only_setpoints_that_may_have_reached_the_device_are_reconciled() {
 }
 
 #[test]
-fn a_tag_that_cannot_be_read_is_never_written_by_a_policy() {
-    let write_only = TagSpec { access: Access::Write, ..tag(Takeover::Safe) };
-    let decision = reconcile(&name(), &write_only, &setpoint(CommandState::Written), PolicyOverride::Free, &readings(12.0));
-    assert_eq!(decision, Some(Decision { outcome: ReconcileOutcome::Unreadable, write: None }));
+fn write_only_tag_gets_its_safe_value_unless_it_is_held() {
+    for (policy, policy_override, write) in [
+        (Takeover::Safe, PolicyOverride::Free, tag(Takeover::Safe).safe),
+        (Takeover::Safe, PolicyOverride::Held, None),
+        (Takeover::Reassert, PolicyOverride::Free, None),
+    ] {
+        let write_only = TagSpec { access: Access::Write, ..tag(policy) };
+        let decision = reconcile(&name(), &write_only, &setpoint(CommandState::Written), policy_override, &readings(12.0));
+        assert_eq!(decision, Some(Decision { outcome: ReconcileOutcome::Unreadable, write }));
+    }
 }
 
 #[test]

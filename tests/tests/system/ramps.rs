@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 const TAG: &str = "cryo/bank-cryo/gain";
+const NOT_SAFE: &str = "system/not-safe/bank-cryo";
 /// The tag's register address.
 const REGISTER: u16 = 1000;
 /// The ramp rate in mV/s.
@@ -141,6 +142,90 @@ async fn value_changed_at_the_device_is_reasserted_at_the_ramp_rate() -> anyhow:
     let steps = steps(&cluster).await?;
     check_ramp_rate(2.0, &steps[steps_before + 1..])?;
     assert!(steps.len() >= steps_before + 1 + 8, "8 mV at 5 mV/s and ten steps a second: {steps:?}");
+    cluster.finish()
+}
+
+/// Restarts one node whose tag has `takeover = "safe"` and the safe value 0. The device has the value `found` by then.
+async fn take_over_with_safe_policy(ramp_per_s: Option<f64>, found: f32) -> anyhow::Result<(Cluster, String)> {
+    let mut cluster = Cluster::start(1).await?;
+    reconfigure(&cluster.nodes[0].client, |site| {
+        let gain = tag(site, "bank-cryo", "gain")?;
+        (gain.ramp_per_s, gain.safe) = (ramp_per_s, Some(v1::Value { kind: Some(Kind::Integer(0)) }));
+        gain.set_takeover(v1::Takeover::Safe);
+        Ok(())
+    })
+    .await?;
+    cluster.wait_settled().await?;
+    let id = cluster.set(0, setpoint(TAG, Kind::Number(0.001))).await?.id;
+    wait_for_state(&cluster.clients(), &id, CommandState::Verified).await?;
+    let address = address(&cluster.nodes[0].client).await?;
+    cluster.nodes[0].stop().await?;
+    write_directly(&address, found).await?;
+    cluster.nodes[0].start().await?;
+    Ok((cluster, address))
+}
+
+/// Waits until the last write to the device meets a condition.
+async fn wait_for_last_step(cluster: &Cluster, condition: impl Fn(f64) -> bool) -> anyhow::Result<f64> {
+    wait::until("the expected write", wait::SOON, || async {
+        let last = steps(cluster).await?.pop().context("a step")?.1;
+        ensure!(condition(last), "{last}");
+        Ok(last)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn takeover_writes_the_safe_value_of_an_unreadable_tag() -> anyhow::Result<()> {
+    let (cluster, _) = take_over_with_safe_policy(None, f32::NAN).await?;
+    wait_for_last_step(&cluster, |value| value == 0.0).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn takeover_ramp_to_the_safe_value_survives_refusals_with_an_alarm() -> anyhow::Result<()> {
+    let (cluster, _) = take_over_with_safe_policy(Some(0.01), 30.5).await?;
+    let client = &cluster.nodes[0].client;
+    let first = wait_for_last_step(&cluster, |value| value < 30.5).await?;
+    assert!(first > 30.1, "the steps must keep their fractions: {first}");
+    cluster.plant.fault("bank-cryo", "exception:4").await?;
+    crate::backups::wait_for_transition(client, NOT_SAFE, "RAISED").await?;
+    let before = wait_for_last_step(&cluster, |_| true).await?;
+    cluster.plant.clear_fault("bank-cryo").await?;
+    wait_for_last_step(&cluster, |value| value < before).await?;
+
+    // An operator's setpoint replaces the policy.
+    cluster.set(0, setpoint(TAG, Kind::Number(30.0))).await?;
+    wait::until("the alarm to clear", wait::SOON, || async {
+        ensure!(!alarms::alarm(client, NOT_SAFE).await?.active);
+        Ok(())
+    })
+    .await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn takeover_ramp_takes_no_step_while_its_restarted_device_is_unreadable() -> anyhow::Result<()> {
+    let (cluster, address) = take_over_with_safe_policy(Some(0.01), 30.5).await?;
+    wait_for_last_step(&cluster, |value| value < 30.5).await?;
+    cluster.plant.fault("bank-cryo", "hang_up:50").await?;
+    // A step that is already on its way can replace the value, which is then written again.
+    wait::until("an alarm while the value is not a number", wait::SOON, || async {
+        if !wait_for_last_step(&cluster, |_| true).await?.is_nan() {
+            write_directly(&address, f32::NAN).await?;
+        }
+        ensure!(alarms::alarm(&cluster.nodes[0].client, NOT_SAFE).await?.active);
+        ensure!(wait_for_last_step(&cluster, |_| true).await?.is_nan());
+        Ok(())
+    })
+    .await?;
+    cluster.plant.clear_fault("bank-cryo").await?;
+
+    let count = steps(&cluster).await?.len();
+    write_directly(&address, 0.005).await?;
+    wait_for_last_step(&cluster, |value| value == 0.0).await?;
+    let after = &steps(&cluster).await?[count..];
+    assert!(after.len() > 2 && after.iter().all(|(_, value)| *value < 0.0051), "the ramp must start from the reading: {after:?}");
     cluster.finish()
 }
 

@@ -4,7 +4,7 @@
 mod action_call;
 pub mod action_runner;
 mod pending_reports;
-pub mod policy_ramp;
+pub mod policy_write;
 pub mod ramp_runner;
 pub mod reporter;
 mod restart_check;

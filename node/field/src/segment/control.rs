@@ -12,7 +12,7 @@
 use super::Segment;
 use super::overrides::Override;
 use crate::execute::Execution;
-use crate::execute::policy_ramp::PolicyRamp;
+use crate::execute::policy_write::PolicyWrite;
 use crate::execute::runner::Runner;
 use crate::start_clock::StartClock;
 use futures::StreamExt as _;
@@ -74,7 +74,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
                 control.update_takeover();
             }
             Some(()) = milestones.next() => control.update_takeover(),
-            Some(_) = control.policy_ramps.join_next() => {}
+            Some(_) = control.long_writes.join_next() => {}
             Some(written) = control.writes.join_next() => control.handle_write_result(written.ok()),
             Some(ended) = control.jobs.join_next_with_id() => control.mark_job_finished(ended.map_or_else(|error| error.id(), |(id, ())| id)),
             changed = applied.changed() => if changed.is_err() { return Ok(()) },
@@ -125,10 +125,10 @@ struct Control {
     cursor: LogIndex,
     /// The commands in `started` whose device has restarted. Each gets a new job when its old one has ended.
     interrupted: BTreeSet<CommandId>,
-    /// The writes for takeover policies: at most one per tag.
-    writes: JoinSet<(Name, TagPath, bool)>,
-    /// The ramps for takeover policies: at most one per tag.
-    policy_ramps: JoinSet<()>,
+    /// The immediate writes for takeover policies: at most one per tag.
+    writes: JoinSet<(PolicyWrite, bool)>,
+    /// The ramps and repeated writes for takeover policies: at most one per tag.
+    long_writes: JoinSet<()>,
 }
 
 impl Control {
@@ -137,7 +137,7 @@ impl Control {
         let takeover =
             Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
         let earlier_trips = segment.context.cluster.read(|machine| EarlierTrips::new(machine, &segment.name, segment.epoch));
-        let (jobs, writes, policy_ramps) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
+        let (jobs, writes, long_writes) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
         Self {
             segment,
             inherited_until,
@@ -148,7 +148,7 @@ impl Control {
             interrupted: BTreeSet::new(),
             cursor: 0,
             writes,
-            policy_ramps,
+            long_writes,
         }
     }
 
@@ -233,7 +233,7 @@ impl Control {
         let segment = Arc::clone(&self.segment);
         while let Some(event) = self.takeover.poll_event() {
             match event {
-                Event::Write { device, tag, value } => self.apply_policy(device, tag, value),
+                Event::Write { device, tag, value } => self.apply_policy(&device, &tag, value),
                 Event::Enabled { device } => tracing::info!(segment = segment.name, %device, epoch = segment.epoch.0, "control enabled"),
                 Event::Reconciled(outcomes) => {
                     let (node, epoch) = (segment.context.me, segment.epoch);
@@ -258,49 +258,51 @@ impl Control {
         }
     }
 
-    /// Starts the write that a takeover policy requires. If the tag is ramped, the device's commands do not wait for the ramp. A ramp that
-    /// ends before its target is reported.
-    fn apply_policy(&mut self, device: Name, tag: TagPath, value: Value) {
-        let segment = Arc::clone(&self.segment);
-        let Some(ramp) = PolicyRamp::new(&segment, &device, &tag, &value) else { return self.write(device, tag, value) };
-        self.takeover.handle_written(&device, &tag, true, clock::now());
-        let job = segment.register_job(&device);
-        self.policy_ramps.spawn(async move {
-            let _job = job;
-            // A device that has restarted is reconciled again.
-            if let Err(error) = ramp.run().await
-                && segment.current().continues(&segment, &device)
-            {
-                tracing::warn!(%tag, %error, "a takeover ramp ended before reaching its target");
-                let actual = Name::new(tag.tag()).ok().and_then(|name| segment.readings(&device).remove(&name)?.value);
-                let outcome = actual.map_or(ReconcileOutcome::Unreadable, |actual| ReconcileOutcome::Adopted { actual });
-                let node = segment.context.me;
-                let epoch = segment.epoch;
-                let outcomes = vec![(tag, outcome)];
-                segment.report(LogCommand::ReportReconciled { node, segment: segment.name.clone(), epoch, outcomes });
-            }
-        });
-    }
-
-    /// Starts a single fenced write. Its result is only whether it succeeded.
-    fn write(&mut self, device: Name, tag: TagPath, value: Value) {
-        let Some(handle) = self.segment.bus_of(&device).cloned() else { return };
-        let job = self.segment.register_job(&device);
+    /// Starts the write that a takeover policy requires. The device's commands wait only for a single, immediate write.
+    fn apply_policy(&mut self, device: &Name, tag: &TagPath, value: Value) {
+        let Some(policy) = PolicyWrite::new(&self.segment, device, tag, value) else {
+            return self.takeover.handle_written(device, tag, false, clock::now());
+        };
+        if !policy.is_immediate() {
+            self.takeover.handle_written(device, tag, true, clock::now());
+            return self.continue_policy(policy, false);
+        }
+        let job = self.segment.register_job(device);
         self.writes.spawn(async move {
             let _job = job;
-            let Ok(name) = Name::new(tag.tag()) else { return (device, tag, false) };
-            let written = handle.write(&device, &name, value, || Ok(())).await;
-            if let Err(error) = &written {
-                tracing::warn!(%tag, %error, "a takeover write failed");
-            }
-            (device, tag, written.is_ok())
+            let written = policy.attempt().await.inspect_err(|error| tracing::warn!(tag = %policy.tag, %error, "a takeover write failed"));
+            (policy, written.is_ok())
         });
     }
 
-    fn handle_write_result(&mut self, written: Option<(Name, TagPath, bool)>) {
-        if let Some((device, tag, is_written)) = written {
-            self.takeover.handle_written(&device, &tag, is_written, clock::now());
+    fn handle_write_result(&mut self, written: Option<(PolicyWrite, bool)>) {
+        let Some((policy, is_written)) = written else { return };
+        self.takeover.handle_written(&policy.device, &policy.tag, is_written, clock::now());
+        if !is_written && policy.is_safe_value {
+            self.continue_policy(policy, true);
         }
+    }
+
+    /// Runs a policy's write beside the device's commands. Its result is reported if the takeover has reported the other one.
+    fn continue_policy(&mut self, policy: PolicyWrite, is_reported_as_failed: bool) {
+        let segment = Arc::clone(&self.segment);
+        let job = segment.register_job(&policy.device);
+        self.long_writes.spawn(async move {
+            let _job = job;
+            let reading = || segment.readings(&policy.device).remove(policy.tag.tag())?.value;
+            let before = reading();
+            let outcome = match (policy.run().await, before) {
+                (Ok(()), Some(actual)) if is_reported_as_failed => ReconcileOutcome::DrivenSafe { actual },
+                // A device that has restarted is reconciled again.
+                (Err(error), _) if !is_reported_as_failed && segment.current().continues(&segment, &policy.device) => {
+                    tracing::warn!(tag = %policy.tag, %error, "a takeover ramp ended before reaching its target");
+                    reading().map_or(ReconcileOutcome::Unreadable, |actual| ReconcileOutcome::Adopted { actual })
+                }
+                _ => return,
+            };
+            let (node, epoch, outcomes) = (segment.context.me, segment.epoch, vec![(policy.tag.clone(), outcome)]);
+            segment.report(LogCommand::ReportReconciled { node, segment: segment.name.clone(), epoch, outcomes });
+        });
     }
 
     /// Removes the entries of finished jobs whose outcome is in the replicated state, and has all open commands examined again.

@@ -116,6 +116,7 @@ impl InterlockTask {
         let mut outputs = self.safe_outputs.update(&self.segment, &evaluation);
         outputs.extend(self.forced_stops.update(&self.segment, &evaluation.tripped, &mut self.safe_outputs.unreported));
         outputs.extend(evaluation.undecided.into_iter().map(|tag| (tag, Safety::Pending)));
+        outputs.extend(self.segment.policy_doubts.lock().clone());
         update_alarms(&self.segment, &outputs);
         if self.reports.is_empty() && !(evaluation.changes.is_empty() && self.safe_outputs.unreported.is_empty()) {
             let (node, segment, epoch) = (self.segment.context.me, self.segment.name.clone(), self.segment.epoch);

@@ -44,7 +44,9 @@ use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::{DeviceSpec, SiteSpec};
 use labkeeper_model::{Epoch, Name, Sample, SessionId, TagPath};
 use labkeeper_ownership::effect;
+use labkeeper_ownership::safe_check::Safety;
 use labkeeper_recorder::Recording;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -75,6 +77,8 @@ pub struct Segment {
     pub interlocks: Arc<InterlockEvaluator>,
     /// Keeps earlier work from undoing a safe value.
     pub overrides: Arc<overrides::Overrides>,
+    /// The tags whose takeover policy has failed to write their safe value so far.
+    pub(crate) policy_doubts: Arc<Mutex<BTreeMap<TagPath, Safety>>>,
     /// The system alarms about the segment's devices.
     pub owner_alarms: Arc<owner_alarms::OwnerAlarms>,
     /// Records the readings in the history.
@@ -127,6 +131,7 @@ impl Segment {
             interlocks: Arc::new(InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs)),
             owner_alarms: Arc::default(),
             overrides: Arc::default(),
+            policy_doubts: Arc::default(),
             restarts: Arc::default(),
             recording: Arc::new(context.start_recording(&name, epoch, describe_grant(&context, &name, epoch), &site)),
             alarm_feed: Arc::new(AlarmFeed::new(raw_readings.tags().into_iter())),
