@@ -32,7 +32,7 @@ MODE, OUTPUT, VENT = "furnace/rack/mode", "furnace/psu-1/output_enabled", "vacuu
 @pytest.fixture(scope="session")
 def app():
     assert os.environ["QT_API"] == qtpy.API_NAME.lower(), "the binding named in QT_API is missing"
-    return QApplication([])
+    return QApplication.instance() or QApplication([])
 
 
 @pytest.fixture

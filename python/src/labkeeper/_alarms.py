@@ -10,7 +10,14 @@ from .types import Alarm, AlarmTable
 
 
 def alarms(session: Session, *, all: bool = False) -> Plan[list[Alarm]]:
-    """Returns the alarms that are not normal, most urgent first. With `all`, it includes normal alarms."""
+    """Returns the alarms that are not normal, most urgent first.
+
+    Args:
+        all: Includes the normal alarms.
+
+    Examples:
+        >>> urgent = [alarm.name for alarm in lab.alarms() if alarm.priority == "critical"]
+    """
     response = yield from session.read_local("AlarmService/ListAlarms", all=all)
     return AlarmTable(_alarm(session, status) for status in response.alarms)
 

@@ -39,6 +39,14 @@ def array(session: Session, tag: str, *, timeout: Duration | None = None) -> Pla
     """Returns the latest array of an array tag, without reading the device. The reading's `value` is a NumPy array.
 
     If the owner has no array, the quality is bad and `value` is None. A new owner has none until it has read the tag.
+
+    Args:
+        tag: The array tag.
+        timeout: How long nodes are tried. The default is the lab's timeout.
+
+    Examples:
+        >>> lab.array("hall/spec/wavelengths").value
+        array([400., 500., 600.])
     """
     reading, value = yield from _fetch(session, tag, session.until(timeout))
     readings = _tags.to_readings([tag], {tag: reading})

@@ -57,14 +57,27 @@ def set(
     timeout: Duration | None = None,
     check: bool = True,
 ) -> Plan[Outcome]:
-    """Sets a tag's desired value, and waits until it is "committed", "written" or "verified".
+    """Sets a tag's desired value, and returns the command's `Outcome`.
 
-    The node rejects a `unit` that differs from the tag's. A pint quantity is converted. With `if_revision`, the command is rejected unless
-    the setpoint has that revision. `key` is an idempotency key: all calls with the same key, from any process, take effect once.
+    Args:
+        tag: The setpoint.
+        value: The desired value. A pint quantity is converted to the tag's unit.
+        unit: The unit of the value. The node rejects a unit that differs from the tag's.
+        wait: The state to wait for: "committed" in the log, "written" to the device, or "verified" by reading it back.
+        reason: The reason for the audit log.
+        ramp_per_s: Approaches the value at this rate, in the tag's unit per second.
+        if_revision: The command is rejected unless the setpoint has this revision.
+        key: An idempotency key. All calls with the same key, from any process, take effect once.
+        expires: The command never starts after this time. The default is the lab's timeout.
+        timeout: The longest wait. By default, the call waits until 7 s after `expires` or after the expected end of a ramp, whichever is
+            later.
+        check: If false, an error is returned in the `Outcome` instead of being raised.
 
-    The command never starts after `expires` (default: the lab's timeout). The call waits for at most `timeout`. By default, it
-    waits until 7 s after `expires` or after the expected end of a ramp, whichever is later. With `check=False`, an error is returned in the
-    `Outcome` instead of being raised.
+    Examples:
+        >>> lab.set("cryo/chiller-1/temperature_setpoint", 12.5, unit="degC", wait="verified").state
+        'verified'
+        >>> lab.set("cryo/chiller-1/temperature_setpoint", 99, check=False).error.code
+        'LAB3005'
     """
     fields = {"tag": tag, "unit": unit, "reason": reason, "ramp_per_s": ramp_per_s, "expected_revision": if_revision}
     if value is None:
@@ -86,10 +99,24 @@ def run(
     timeout: Duration | None = None,
     check: bool = True,
 ) -> Plan[Outcome]:
-    """Runs an action at most once. The keywords are the same as for `set`.
+    """Runs an action at most once, and returns the command's `Outcome`.
 
-    An action of a Python driver takes named `arguments`, up to 4,096 bytes as JSON, and its return value is the outcome's `result`. The
-    same `key` gives the same result. By default, the call also waits for the action's own timeout.
+    Args:
+        tag: The action.
+        value: The value to write, if the action takes one.
+        arguments: The named arguments for an action of a Python driver, up to 4,096 bytes as JSON. Its return value is the outcome's
+            `result`.
+        wait: The state to wait for: "committed", "written" or "verified".
+        reason: The reason for the audit log.
+        key: An idempotency key. All calls with the same key run the action once, and give the same result.
+        expires: The action never starts after this time. The default is the lab's timeout.
+        timeout: The longest wait. By default, the call waits as `set` does, and also for the action's own timeout.
+        check: If false, an error is returned in the `Outcome` instead of being raised.
+
+    Examples:
+        >>> first = lab.run("vacuum/wheel-1/step", key="sample 7")
+        >>> lab.run("vacuum/wheel-1/step", key="sample 7").replayed
+        True
     """
     fields = {"tag": tag, "reason": reason}
     if arguments is not None:
@@ -101,7 +128,16 @@ def run(
 
 
 def select(session: Session, tag: str, value: Value | None = None) -> Plan[str]:
-    """Selects a value for a tag that is configured with `select`. Returns the `key` to pass to the `set` or `run` that must follow."""
+    """Selects a value for a tag that is configured with `select`. Returns the `key` to pass to the `set` or `run` that must follow.
+
+    Args:
+        tag: The setpoint or action.
+        value: The value that the command must have. An action may have none.
+
+    Examples:
+        >>> key = lab.select("vacuum/stand-1/vent_valve", False)
+        >>> outcome = lab.set("vacuum/stand-1/vent_valve", False, key=key)
+    """
     key = make_id(None)
     wire_value = None if value is None else to_value(value)
     yield from session.mutate("CommandService/SelectTag", id=make_id(key), tag=tag, value=wire_value, client=session.client)
@@ -117,7 +153,20 @@ def command(
     timeout: Duration | None = None,
     check: bool = False,
 ) -> Plan[Outcome]:
-    """Returns the outcome of the command with this id or key. Raises `Rejected` (LAB3014) if the site does not know the command."""
+    """Returns the outcome of an earlier command. Raises `Rejected` (LAB3014) if the site does not know the command.
+
+    Args:
+        id: The `id` of its outcome. Pass either this or `key`.
+        key: The idempotency key with which it was sent.
+        wait: The state to wait for: "committed", "written" or "verified".
+        timeout: The longest wait. The default is the lab's timeout, extended to the expected end of a ramp.
+        check: If true, the command's error is raised.
+
+    Examples:
+        >>> outcome = lab.set("furnace/psu-1/voltage_setpoint", 6)
+        >>> lab.command(outcome.id, wait="verified").state
+        'verified'
+    """
     if bool(id) == (key is not None):
         raise TypeError("pass either the command's id or its key")
     until, level = session.until(timeout), _level(wait)
@@ -153,7 +202,20 @@ def wait_on(session: Session, known: Outcome, wait: Wait, timeout: Duration | No
 
 
 def cancel(session: Session, id: str, *, reason: str = "") -> Plan[Outcome]:
-    """Cancels a command that has not started. A running action with its own timeout is asked to stop; wait for its outcome."""
+    """Cancels a command that has not started. A running action with its own timeout is asked to stop; wait for its outcome.
+
+    Args:
+        id: The `id` of its outcome.
+        reason: The reason for the audit log.
+
+    Examples:
+        >>> outcome = lab.set("furnace/psu-1/voltage_setpoint", 6, wait="written")
+        >>> try:
+        ...     lab.cancel(outcome.id, reason="wrong sample")
+        ... except labkeeper.Rejected:
+        ...     print("too late")
+        too late
+    """
     return _outcome(session, (yield from session.mutate("CommandService/CancelCommand", id=id, reason=reason)).command)
 
 
@@ -166,10 +228,18 @@ def steer(session: Session, tag: str, how: str, reason: str) -> Plan[Outcome]:
 def stop(session: Session, tag: str, *, reason: str = "", timeout: Duration | None = None) -> Plan[bool]:
     """Stops a tag's move, ramp or long action, and waits until the device is at rest. No control lock, hold or interlock blocks it.
 
-    Raises `NotStopped` if the device cannot be stopped, or is not at rest within `timeout` (default: the lab's timeout).
-
     Returns whether readings show the device at rest. That is false for a tag without `done` or a separate readback. The device has then
     accepted its stop action, or Labkeeper's own ramp or action has ended.
+
+    Raises `NotStopped` if the device cannot be stopped, or is not at rest in time.
+
+    Args:
+        tag: The setpoint or action.
+        reason: The reason for the audit log.
+        timeout: The longest wait for the device to come to rest. The default is the lab's timeout.
+
+    Examples:
+        >>> is_at_rest = lab.stop(ramp.tag, reason="the helium is low")
     """
     try:
         return bool((yield from _steer(session, tag, "HALT", reason, timeout)).at_rest)

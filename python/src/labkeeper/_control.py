@@ -98,11 +98,26 @@ def check_lock(session: Session, tag: str) -> Plan[None]:
 
 
 def holders(session: Session) -> Plan[list[Holder]]:
-    """Returns the current holders of control locks."""
+    """Returns the current holders of control locks.
+
+    Examples:
+        >>> with lab.control("furnace/psu-1", reason="IV curve"):
+        ...     [(holder.scope, holder.reason) for holder in lab.holders()]
+        [('device/psu-1', 'IV curve')]
+    """
     response = yield from session.read_local("ControlService/ListControl")
     return [Holder(held.scope, held.holder, held.reason, from_ms(held.since_unix_ms), held.asked.actor) for held in response.held]
 
 
 def ask_for_control(session: Session, scope: str, *, reason: str = "") -> Plan[None]:
-    """Asks the holder of a control lock to release it. After a grace period, the lock may be taken."""
+    """Asks the holder of a control lock to release it. After a grace period, the lock may be taken.
+
+    Args:
+        scope: "SEGMENT/DEVICE", "segment/NAME" or "group/NAME".
+        reason: The reason for the request.
+
+    Examples:
+        >>> with labkeeper.connect(actor="bob") as bob, bob.control("vacuum/gas-1"):
+        ...     lab.ask_for_control("vacuum/gas-1", reason="my shift begins")
+    """
     yield from session.mutate("ControlService/AskForControl", scope=scope_of(scope), reason=reason)

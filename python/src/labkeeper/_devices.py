@@ -97,11 +97,24 @@ class Tag(TagName):
     history = _blocking(_history.history)
 
     def get(self) -> Reading:
-        """Returns the latest sample."""
+        """Returns the latest sample.
+
+        Examples:
+            >>> lab["furnace/psu-1"].voltage.get().unit
+            'V'
+        """
         return cast(Reading, self._lab.read(str(self)))
 
     def measure(self, *, timeout: Duration | None = None) -> Reading:
-        """Has the device read now, and returns that sample."""
+        """Has the device read now, and returns that sample.
+
+        Args:
+            timeout: The longest wait through a takeover. The default is the lab's timeout.
+
+        Examples:
+            >>> lab["furnace/psu-1"].voltage.measure().quality
+            'good'
+        """
         return cast(Reading, self._lab.measure(str(self), timeout=timeout))
 
     if TYPE_CHECKING:
@@ -120,11 +133,23 @@ class AsyncTag(TagName):
     history = _awaitable(_history.history)
 
     async def get(self) -> Reading:
-        """Returns the latest sample."""
+        """Returns the latest sample.
+
+        Examples:
+            >>> psu = await lab["furnace/psu-1"]
+            >>> (await psu.voltage.get()).unit
+            'V'
+        """
         return cast(Reading, await self._lab.read(str(self)))
 
     async def measure(self, *, timeout: Duration | None = None) -> Reading:
-        """Has the device read now, and returns that sample."""
+        """Has the device read now, and returns that sample. It has the parameters of `labkeeper.Tag.measure`.
+
+        Examples:
+            >>> psu = await lab["furnace/psu-1"]
+            >>> (await psu.voltage.measure()).quality
+            'good'
+        """
         return cast(Reading, await self._lab.measure(str(self), timeout=timeout))
 
     if TYPE_CHECKING:

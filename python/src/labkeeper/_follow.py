@@ -55,7 +55,12 @@ class Sample(NamedTuple):
     quality: str
 
     def to_json(self) -> str:
-        """Returns a JSON object with the five fields. The time is in ISO 8601, and a value that is not finite is null."""
+        """Returns a JSON object with the five fields. The time is in ISO 8601, and a value that is not finite is null.
+
+        Examples:
+            >>> print(Sample("cryo/chiller-1/flow", lab.now(), 12.5, "L/min", "good").to_json())
+            {"tag": "cryo/chiller-1/flow", "time": "...", "value": 12.5, "unit": "L/min", "quality": "good"}
+        """
         value = None if isinstance(self.value, float) and not math.isfinite(self.value) else self.value
         return json.dumps(self._asdict() | {"time": self.time.isoformat(timespec="milliseconds"), "value": value})
 
@@ -192,8 +197,18 @@ class Position:
 def follow(session: Session, tags: Tags, position: str | bytes | None = None, *, everything: bool = False) -> Plan[None]:
     """Yields every recorded sample of tags and globs, in `Batch`es. The first batch is empty, and has the starting position.
 
-    It starts after `position`, which is that of an earlier batch. Without a position, it starts now, or with `everything` at the oldest
-    stored sample. If its node fails, it continues at another node. It raises `Unreachable` if none responds within the lab's timeout.
+    If its node fails, it continues at another node. It raises `Unreachable` if none responds within the lab's timeout.
+
+    Args:
+        tags: A tag, a glob, or a list of them.
+        position: The `position` of an earlier batch, after which it continues. Without a position, it starts now.
+        everything: Without a position, starts at the oldest stored sample.
+
+    Examples:
+        >>> for batch in lab.follow("cryo/**"):
+        ...     samples, position = list(batch), batch.position
+        ...     if samples:
+        ...         break
     """
     globs, nodes = selectors(tags), session.nodes
     at = None if position is None else Position.parse(position)

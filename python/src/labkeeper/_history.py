@@ -36,10 +36,19 @@ def history(
     points: int = 0,
     progress: Callable[[int], object] | None = None,
 ) -> Plan[History]:
-    """Returns the recorded history of tags and globs. The suffix "@setpoint" on a name selects the commanded values.
+    """Returns the recorded history of tags.
 
-    With `points`, a tag has at most that many rows, each with the mean, minimum and maximum of an interval. `progress` is called with the
-    number of rows so far.
+    Args:
+        tags: A tag, a glob, or a list of them. The suffix "@setpoint" on a name selects the commanded values.
+        start: The start of the period.
+        end: The end of the period.
+        points: The most rows per tag, each with the mean, minimum and maximum of an interval. 0 returns every sample.
+        progress: Is called with the number of rows so far.
+
+    Examples:
+        >>> history = lab.history("cryo/*/flow", "-8h", points=500)
+        >>> history.tags
+        ('cryo/chiller-1/flow', 'cryo/chiller-2/flow')
     """
     if points < 0:
         raise ValueError(f"points={points}: pass the maximum number of rows per tag, or 0 for every sample")
@@ -74,7 +83,16 @@ def export(
 ) -> Plan[list[Path]]:
     """Downloads the recorded history as Parquet files, at least one per segment and day. The files appear when all are complete.
 
-    Raises `FileExistsError` instead of replacing a file, unless `overwrite` is set. `progress` is called with the number of bytes so far.
+    Args:
+        tags: A tag, a glob, or a list of them.
+        start: The start of the period.
+        folder: The folder for the files. It is created if it is missing.
+        end: The end of the period.
+        overwrite: Replaces existing files, instead of raising `FileExistsError`.
+        progress: Is called with the number of bytes so far.
+
+    Examples:
+        >>> paths = lab.export("cryo/**", "-1d", "cooldown")
     """
     from pathlib import Path
     from tempfile import TemporaryDirectory

@@ -66,9 +66,18 @@ def note(
 ) -> Plan[Note]:
     """Writes a note in the logbook, about the whole site or about tags and devices.
 
-    `at` is the time of the event, such as "-20min"; the default is now. `until` makes it a span. With `pin`, the note appears on its
-    devices and in their setpoint reviews. `trend` is a URL of the trends page. A repeated call with the same `key` and the same arguments
-    adds no second note; its times must then be absolute.
+    Args:
+        text: The text of the note.
+        about: One or more tags or devices. By default, the note is about the whole site.
+        at: The time of the event, such as "-20min". The default is now.
+        until: The end of the event, which makes it a span.
+        pin: Shows the note on its devices and in their setpoint reviews.
+        trend: A URL of the trends page.
+        key: An idempotency key. A repeated call with the same key and arguments adds no second note. Its times must then be absolute.
+
+    Examples:
+        >>> lab.note("refilled the reservoir", about="cryo/chiller-1", at="-20min").text
+        'refilled the reservoir'
     """
     times = yield from _times(session, at_unix_ms=at, end_unix_ms=until)
     content = {"text": text, "about": _names(about), "trend": _query(trend), **times}
@@ -87,9 +96,21 @@ def edit_note(
     pin: bool | None = None,
     trend: str | None = None,
 ) -> Plan[Note]:
-    """Changes the given parts of a note, and keeps its earlier versions. `pin=False` unpins it.
+    """Changes the given parts of a note, and keeps its earlier versions.
 
-    If `note` is a `Note` and another user has edited it since, the call raises `Rejected`.
+    Args:
+        note: The note or its number. If another user has edited a `Note` since it was read, the call raises `Rejected`.
+        text: The new text.
+        about: The new tags and devices.
+        at: The new time of the event.
+        until: The new end of the event.
+        pin: True pins the note, and false unpins it.
+        trend: The new URL of the trends page.
+
+    Examples:
+        >>> note = lab.note("changed the fliter")
+        >>> lab.edit_note(note, "changed the filter").earlier[0].text
+        'changed the fliter'
     """
     if isinstance(note, Note) and note.kind != "note":
         raise ValueError(f"only notes can be edited, and this entry is of the kind {note.kind!r}")
@@ -123,8 +144,18 @@ def notes(
 ) -> Plan[list[Note]]:
     """Returns the notes that meet every given condition, oldest first.
 
-    `about` names tags, devices or segments. `search` has words that must all occur. With `all`, the result also has the reasons of
-    commands and the comments on alarms that the audit log still holds.
+    Args:
+        about: One or more tags, devices or segments.
+        search: Words that must all occur.
+        start: The start of the period.
+        end: The end of the period.
+        pinned: Returns only pinned notes.
+        all: Also returns the reasons of commands and the comments on alarms that the audit log still holds.
+
+    Examples:
+        >>> note = lab.note("new argon bottle", about="vacuum/gas-1")
+        >>> [note.text for note in lab.notes("vacuum/gas-1", search="bottle", start="-7d")]
+        ['new argon bottle']
     """
     times = yield from _times(session, from_unix_ms=start, to_unix_ms=end)
     request = {"about": _names(about), "search": search, "pinned": pinned, "kinds": [] if all else ["note"], "limit": _PAGE_SIZE, **times}

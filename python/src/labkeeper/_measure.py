@@ -23,8 +23,16 @@ def measure(session: Session, tags: _tags.Tags, *, timeout: Duration | None = No
     """Has the devices read now. Returns a `Reading` for one tag, or `Readings` for a list or a glob.
 
     Every value is from a read that began after this call, except that a tag which its device pushes has the last pushed value. If a device
-    fails, its readings have a bad quality and no value. The call waits through a takeover for at most `timeout` (default: the lab's
-    timeout), and then raises `Unreachable`. The value of an array tag is a NumPy array.
+    fails, its readings have a bad quality and no value. The value of an array tag is a NumPy array.
+
+    Args:
+        tags: A tag, a glob, or a list of them.
+        timeout: The longest wait through a takeover, after which it raises `Unreachable`. The default is the lab's timeout.
+
+    Examples:
+        >>> outcome = lab.set("furnace/psu-1/voltage_setpoint", 3, wait="verified")
+        >>> float(lab.measure("furnace/psu-1/voltage"))
+        3.0
     """
     return (yield from complete(session, tags, session.until(timeout), []))
 

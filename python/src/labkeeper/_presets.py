@@ -111,7 +111,12 @@ class RestoreStopped(LabError):
 
 
 def presets(session: Session) -> Plan[list[PresetSummary]]:
-    """Returns the presets, ordered by name."""
+    """Returns the presets, ordered by name.
+
+    Examples:
+        >>> "standby" in [preset.name for preset in lab.presets()]
+        True
+    """
     response = yield from session.read_local("PresetService/ListPresets")
     return [
         PresetSummary(p.name, p.revision.revision, p.description, p.row_count, p.revision.author, from_ns(p.revision.time_unix_ns))
@@ -120,7 +125,15 @@ def presets(session: Session) -> Plan[list[PresetSummary]]:
 
 
 def preset(session: Session, name: str) -> Plan[Preset]:
-    """Returns a preset. Raises `Rejected` if it does not exist."""
+    """Returns a preset. Raises `Rejected` if it does not exist.
+
+    Args:
+        name: The preset's name.
+
+    Examples:
+        >>> lab.preset("standby").rows[0].tag
+        'furnace/furnace-1/zone1_setpoint'
+    """
     response = yield from session.read_local("PresetService/GetPreset", name=name)
     return Preset(name, response.revision.revision, response.preset.description, _rows(response.preset))
 
@@ -134,11 +147,21 @@ def save_preset(
     description: str | None = None,
     reason: str = "",
 ) -> Plan[Preset]:
-    """Saves the current values of the tags that the globs select. Without a glob, these are the tags of the existing preset.
+    """Saves the current values of some setpoints as a preset. An existing preset is replaced.
 
-    `at` takes the values from the history, such as "-8h". `rows` gives the values and their order directly, as `PresetRow` objects or
-    as a dict of tags and values. A row with an unknown tag issues a `NoMatchWarning`. An existing preset is replaced.
-    A device whose value differs from its setpoint issues a `PresetWarning`.
+    A row with an unknown tag issues a `NoMatchWarning`. A device whose value differs from its setpoint issues a `PresetWarning`.
+
+    Args:
+        name: The preset's name.
+        *globs: The tags to save. Without any, these are the tags of the existing preset.
+        at: Takes the values from the history at this time, such as "-8h".
+        rows: Gives the values and their order directly, as `PresetRow` objects or as a dict of tags and values.
+        description: A description for users.
+        reason: The reason for the audit log.
+
+    Examples:
+        >>> preset = lab.save_preset("gas", "vacuum/gas-1/*")
+        >>> preset = lab.save_preset("night", rows={"furnace/psu-1/voltage_setpoint": 0})
     """
     omitted: dict[str, str] = {}
     differences: dict[str, str] = {}
@@ -167,12 +190,29 @@ def save_preset(
 
 
 def delete_preset(session: Session, name: str, *, reason: str = "") -> Plan[None]:
-    """Deletes a preset. A running restore continues."""
+    """Deletes a preset. A running restore continues.
+
+    Args:
+        name: The preset's name.
+        reason: The reason for the audit log.
+
+    Examples:
+        >>> preset = lab.save_preset("trial", rows={"furnace/psu-1/voltage_setpoint": 0})
+        >>> lab.delete_preset("trial")
+    """
     yield from session.mutate("DocumentService/DeleteDocument", kind="preset", name=name, reason=reason)
 
 
 def compare_preset(session: Session, name: str, other: str = "") -> Plan[list[ComparedRow]]:
-    """Compares each row of a preset with the lab, or with the preset `other`. It writes nothing."""
+    """Compares each row of a preset with the lab. It writes nothing.
+
+    Args:
+        name: The preset's name.
+        other: Another preset, to compare with instead of the lab.
+
+    Examples:
+        >>> changes = {row.tag: (row.current, row.saved) for row in lab.compare_preset("standby") if not row.equal}
+    """
     response = yield from session.read_local("PresetService/ComparePreset", name=name, other=other, actor=session.actor)
     return [
         ComparedRow(
@@ -195,9 +235,20 @@ def restore_preset(
 ) -> Plan[Restore]:
     """Writes the rows of a preset that differ from the lab, in their order. The site runs the restore, even if this program ends.
 
-    `skip` names tags to leave out, and `all` also writes the equal rows. If a row would be refused, the call raises `Rejected` and nothing
-    is written. With `wait`, it returns when the restore is done, however long its ramps take, or raises `RestoreStopped`. A repeated call
-    with the same `key` returns the earlier restore. Each warning of the review issues a `PresetWarning` before anything is written.
+    If a row would be refused, the call raises `Rejected` and nothing is written. Each warning of the review issues a `PresetWarning` before
+    anything is written.
+
+    Args:
+        name: The preset's name.
+        skip: The tags to leave out.
+        all: Also writes the rows that are already equal.
+        wait: Returns when the restore is done, however long its ramps take, or raises `RestoreStopped`.
+        reason: The reason for the audit log.
+        key: An idempotency key. A repeated call with the same key returns the earlier restore.
+
+    Examples:
+        >>> lab.restore_preset("standby", skip=["vacuum/gas-1/argon_setpoint"]).state
+        'done'
     """
     if not isinstance(name, str):
         raise TypeError(f"restore_preset takes the name of a preset, not a {type(name).__name__}; pass preset.name")
@@ -207,14 +258,37 @@ def restore_preset(
 def undo_restore(
     session: Session, restore: Restore | str, *, skip: Iterable[str] = (), wait: bool = True, reason: str = "", key: str | None = None
 ) -> Plan[Restore]:
-    """Writes back the values from before a restore, for the rows that it has started and in reverse order. See `restore_preset`."""
+    """Writes back the values from before a restore, for the rows that it has started and in reverse order. See `restore_preset`.
+
+    Args:
+        restore: The restore or its id.
+        skip: The tags to leave out.
+        wait: Returns when the values are written back, or raises `RestoreStopped`.
+        reason: The reason for the audit log.
+        key: An idempotency key.
+
+    Examples:
+        >>> restore = lab.restore_preset("standby")
+        >>> lab.undo_restore(restore).state
+        'done'
+    """
     if isinstance(restore, Restore) and not restore.rows:
         return restore
     return (yield from _start(session, {"undo": _id(restore)}, skip, False, wait, reason, key))
 
 
 def wait_for_restore(session: Session, restore: Restore | str, timeout: Duration | None = None) -> Plan[Restore]:
-    """Waits until a restore is done, by default without a time limit. Raises `RestoreStopped`, or `TimeoutError` while it is running."""
+    """Waits until a restore is done. Raises `RestoreStopped` if it has failed or was cancelled.
+
+    Args:
+        restore: The restore or its id.
+        timeout: Raises `TimeoutError` if it is still running after this time. By default, there is no limit.
+
+    Examples:
+        >>> restore = lab.restore_preset("standby", wait=False)
+        >>> lab.wait_for_restore(restore, "10min").state
+        'done'
+    """
     if isinstance(restore, Restore) and not restore.rows:
         return restore
     until = None if timeout is None else session.nodes.clock.monotonic() + seconds(timeout)
@@ -234,14 +308,31 @@ def wait_for_restore(session: Session, restore: Restore | str, timeout: Duration
 
 
 def cancel_restore(session: Session, restore: Restore | str, *, reason: str = "") -> Plan[Restore]:
-    """Cancels a restore: no further row is started, its ramps stop at their current values, and its moves get their stop actions."""
+    """Cancels a restore: no further row is started, its ramps stop at their current values, and its moves get their stop actions.
+
+    Args:
+        restore: The restore or its id.
+        reason: The reason for the audit log.
+
+    Examples:
+        >>> preset = lab.save_preset("field", rows={"cryo/magnet-1/current_setpoint": 100})
+        >>> restore = lab.restore_preset("field", wait=False)
+        >>> restore = lab.cancel_restore(restore, reason="wrong sample")
+    """
     if isinstance(restore, Restore) and not restore.rows:
         return restore
     return _restore((yield from session.mutate("PresetService/CancelRestore", id=_id(restore), reason=reason)).restore)
 
 
 def restores(session: Session, name: str = "") -> Plan[list[Restore]]:
-    """Returns the running and the latest restores of one preset or of all, newest first."""
+    """Returns the running and the latest restores, newest first.
+
+    Args:
+        name: Returns only the restores of this preset.
+
+    Examples:
+        >>> running = [restore for restore in lab.restores("standby") if restore.state == "running"]
+    """
     return [_restore(message) for message in (yield from session.read_local("PresetService/ListRestores", name=name)).restores]
 
 

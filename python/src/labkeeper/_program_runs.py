@@ -45,7 +45,16 @@ class ProgramRun:
 
 
 def program_run(session: Session, program: str) -> Plan[ProgramRun | None]:
-    """Returns the current or last run of the program "SEGMENT/DEVICE" with all its steps, or None if no run is recorded."""
+    """Returns the current or last run of a program with all its steps, or None if no run is recorded.
+
+    Args:
+        program: "SEGMENT/DEVICE".
+
+    Examples:
+        >>> def finished_steps() -> list[str]:
+        ...     run = lab.program_run("furnace/anneal")
+        ...     return [step.name for step in run.steps if step.state == "done"] if run else []
+    """
     run: Message = None
     steps: list[ProgramStep] = []
     while True:

@@ -41,7 +41,12 @@ class SavedScreen:
 
 
 def screens(session: Session) -> Plan[dict[str, ScreenRevision]]:
-    """Returns the current revision of each screen, by name."""
+    """Returns the current revision of each screen, by name.
+
+    Examples:
+        >>> lab.screens()["pumpdown"].revision
+        1
+    """
     response = yield from session.call("DocumentService/ListDocuments", kind="screen", linearizable=True)
     return {name: _revision(response.documents[name]) for name in sorted(response.documents)}
 
@@ -50,6 +55,14 @@ def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[
     """Returns the current or an earlier revision of a screen with its images.
 
     Raises `Rejected` if the site has no such screen or revision, and `LookupError` if that revision deleted the screen.
+
+    Args:
+        name: The screen's name.
+        revision: An earlier revision. The default is the current one.
+
+    Examples:
+        >>> "Pump-down" in lab.screen("pumpdown").text
+        True
     """
     response = yield from session.call("DocumentService/GetDocument", kind="screen", name=name, revision=revision, linearizable=True)
     if response.revision.deleted:
@@ -61,7 +74,15 @@ def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[
 
 
 def screen_revisions(session: Session, name: str) -> Plan[list[ScreenRevision]]:
-    """Returns the stored revisions of a screen, newest first."""
+    """Returns the stored revisions of a screen, newest first.
+
+    Args:
+        name: The screen's name.
+
+    Examples:
+        >>> [revision.revision for revision in lab.screen_revisions("pumpdown")]
+        [1]
+    """
     response = yield from session.call("DocumentService/GetDocument", kind="screen", name=name, linearizable=True)
     return [_revision(revision) for revision in response.revisions]
 
@@ -76,10 +97,21 @@ def save_screen(
     reason: str = "",
     key: str | None = None,
 ) -> Plan[SavedScreen]:
-    """Saves a screen from its TOML text. An SVG image can be a string. An image that is not in `images` is taken from the current revision.
+    """Saves a screen.
 
-    `expected_revision` is the revision that was edited: 0 for a new screen, or None to replace any revision. If another revision is
-    current, the call raises `Rejected` with its author.
+    Args:
+        name: The screen's name.
+        text: The screen as TOML.
+        images: The images by file name. An SVG image can be a string. A missing image is taken from the current revision.
+        expected_revision: The revision that was edited: 0 for a new screen, or None to replace any revision. If another revision is
+            current, the call raises `Rejected` with its author.
+        reason: The reason for the audit log.
+        key: An idempotency key.
+
+    Examples:
+        >>> text = 'cards = [{ type = "trend", traces = [{ tag = "cryo/chiller-1/flow" }] }]'
+        >>> lab.save_screen("water", text).revision
+        1
     """
     files = {file: data.encode() if isinstance(data, str) else data for file, data in (images or {}).items()}
     fields = {"name": name, "text": text, "images": files, "expected_revision": expected_revision, "reason": reason}
@@ -92,7 +124,18 @@ def save_screen(
 def delete_screen(
     session: Session, name: str, *, expected_revision: int | None = None, reason: str = "", key: str | None = None
 ) -> Plan[None]:
-    """Deletes a screen. Its earlier revisions stay available."""
+    """Deletes a screen. Its earlier revisions stay available.
+
+    Args:
+        name: The screen's name.
+        expected_revision: The call is rejected unless this revision is current.
+        reason: The reason for the audit log.
+        key: An idempotency key.
+
+    Examples:
+        >>> saved = lab.save_screen("trial", lab.screen("pumpdown").text)
+        >>> lab.delete_screen("trial", expected_revision=saved.revision)
+    """
     yield from session.mutate(
         "DocumentService/DeleteDocument", id=make_id(key), kind="screen", name=name, expected_revision=expected_revision, reason=reason
     )

@@ -24,11 +24,21 @@ def set_and_measure(
 ) -> Plan[Any]:
     """Sets up to 100 tags, waits until all are verified, and returns what `measure(tags)` returns.
 
-    `setpoints` maps tags to values. They are separate commands, and are written in any order. If one fails, nothing is measured, and its
-    error is raised as by `set`. The others can still take effect, and the error's message gives their states. In that case,
-    `PartlyWritten` replaces an error that would mean that nothing was written.
+    The setpoints are separate commands, and are written in any order. If one fails, nothing is measured, and its error is raised as by
+    `set`. The others can still take effect, and the error's message gives their states. In that case, `PartlyWritten` replaces an error
+    that would mean that nothing was written.
 
-    `timeout` limits the wait for the setpoints as in `set`, and then the measurement as in `measure`.
+    Args:
+        setpoints: The value for each tag.
+        tags: The tag, glob or list to measure.
+        reason: The reason for the audit log.
+        timeout: Limits the wait for the setpoints as in `set`, and then the measurement as in `measure`.
+
+    Examples:
+        >>> for volts in (1, 2):
+        ...     print(lab.set_and_measure({"furnace/psu-1/voltage_setpoint": volts}, "furnace/psu-1/voltage"))
+        furnace/psu-1/voltage = 1 V
+        furnace/psu-1/voltage = 2 V
     """
     globs = _tags.selectors(tags)
     measure_s = session.timeout if timeout is None else seconds(timeout)

@@ -59,15 +59,31 @@ class Shell(Generic[C]):
         return self._session.nodes.order
 
     def now(self) -> datetime:
-        """Returns the site time. It is accurate to two seconds, even if the local clock is wrong."""
+        """Returns the site time. It is accurate to two seconds, even if the local clock is wrong.
+
+        Examples:
+            >>> lab.now().tzname()
+            'UTC'
+        """
         return from_ns(round(self._session.nodes.clock.now() * 1e9))
 
     def ramp(self, tag: str) -> Ramp:
-        """Returns an object that can pause, resume or stop a tag's ramp."""
+        """Returns an object that can pause, resume or stop a tag's ramp.
+
+        Args:
+            tag: The ramped setpoint.
+
+        Examples:
+            >>> ramp = lab.ramp("cryo/magnet-1/current_setpoint")
+        """
         return Ramp(tag, self._session.via)
 
     def close(self) -> None:
-        """Cancels the subscriptions of `on`, and closes the idle connections. A later call opens a new connection."""
+        """Cancels the subscriptions of `on`, and closes the idle connections. A later call opens a new connection.
+
+        Examples:
+            >>> lab.close()
+        """
         for subscription in self._subscriptions.copy():
             subscription.cancel()
         _close_all(self._idle)

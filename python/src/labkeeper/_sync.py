@@ -125,7 +125,15 @@ def _batches(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Co
 
 
 class Lab(Shell[_Connection]):
-    """A client for a site. It is thread-safe. `Lab(...)` is like `connect(...)`, but does not contact a node until the first call."""
+    """A client for a site. It is thread-safe.
+
+    It has the parameters of `labkeeper.connect`, but does not contact a node until the first call.
+
+    Examples:
+        >>> lab = labkeeper.Lab("lab-a:7600,lab-b:7600")
+        >>> sorted(lab.endpoints)
+        ['lab-a:7600', 'lab-b:7600']
+    """
 
     get = cast("_typing.Get", _call(_tags.get))
     measure = cast("_typing.Measure", _call(_measure.measure))
@@ -171,16 +179,34 @@ class Lab(Shell[_Connection]):
     _handle = _call(_alarms.handle)
 
     def control(self, scope: str, *, reason: str = "", hold: Duration = 30) -> Control:
-        """Returns a context manager that holds the control lock of "SEGMENT/DEVICE", "segment/NAME" or "group/NAME".
+        """Returns a context manager that holds a control lock.
 
-        If this program dies, the lock expires after `hold`.
+        Args:
+            scope: "SEGMENT/DEVICE", "segment/NAME" or "group/NAME".
+            reason: The reason, which other users see.
+            hold: If this program dies, the lock expires after this time.
+
+        Examples:
+            >>> with lab.control("furnace/psu-1", reason="IV curve"):
+            ...     outcome = lab.set("furnace/psu-1/voltage_setpoint", 2, wait="verified")
         """
         return Control(self._session, scope, reason, hold)
 
     def on(self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10) -> Subscription:
-        """Calls `callback(reading)` in a background thread: once for each tag, and then whenever a value or a quality changes.
+        """Calls a function in a background thread: once for each tag, and then whenever a value or a quality changes.
 
-        An exception in the callback is logged, and the subscription continues. `hz` limits the calls per tag and second, as for `watch`.
+        An exception in the callback is logged, and the subscription continues.
+
+        Args:
+            tags: A tag, a glob, or a list of them.
+            callback: A plain function that takes a `Reading`.
+            hz: The most calls per tag and second, from 1 to 50.
+
+        Examples:
+            >>> readings = []
+            >>> subscription = lab.on("cryo/*/outlet_temperature", readings.append)
+            >>> subscription.is_active
+            True
         """
         if not callable(callback) or inspect.iscoroutinefunction(callback):
             raise TypeError(f"the callback must be a plain function, not {callback!r}; for an async function, use labkeeper.aio")
@@ -189,7 +215,16 @@ class Lab(Shell[_Connection]):
         return Subscription(self, globs, callback, next(updates), updates)
 
     def __getitem__(self, device: str) -> _devices.Device:
-        """Returns the device "SEGMENT/DEVICE", whose attributes are its tags."""
+        """Returns a device, whose attributes are its tags.
+
+        Args:
+            device: "SEGMENT/DEVICE". "SEGMENT/DEVICE/TAG" returns that `Tag`.
+
+        Examples:
+            >>> psu = lab["furnace/psu-1"]
+            >>> psu.voltage_setpoint.set(5, wait="verified").state
+            'verified'
+        """
         return cast(_devices.Device, self._execute(with_suggestion(self._session, _devices.find(self._session, device, is_async=False))))
 
     def _ipython_key_completions_(self) -> list[str]:
@@ -282,12 +317,28 @@ class Subscription(SubscriptionState):
         threading.Thread(target=self._run, args=(first, updates), name=f"subscription to {tags[0]}", daemon=True).start()
 
     def cancel(self) -> None:
-        """Ends the subscription. A call of the callback that has begun is not interrupted."""
+        """Ends the subscription. A call of the callback that has begun is not interrupted.
+
+        Examples:
+            >>> subscription = lab.on("cryo/chiller-1/flow", lambda reading: None)
+            >>> subscription.cancel()
+            >>> subscription.is_active
+            False
+        """
         super().cancel()
         self._ended.set()
 
     def wait(self, timeout: Duration | None = None) -> bool:
-        """Waits until the subscription is cancelled, and returns false after `timeout`. If an error has ended it, raises that error."""
+        """Waits until the subscription is cancelled, and returns whether it is. If an error has ended it, raises that error.
+
+        Args:
+            timeout: The longest wait. By default, there is no limit.
+
+        Examples:
+            >>> with lab.on("cryo/chiller-1/flow", lambda reading: None) as subscription:
+            ...     subscription.wait("100ms")
+            False
+        """
         self._ended.wait(None if timeout is None else seconds(timeout))
         return self._check_end()
 
@@ -325,10 +376,19 @@ def connect(
     ca: File | None = None,
     timeout: Duration = TIMEOUT_DEFAULT_S,
 ) -> Lab:
-    """Connects to any node in "HOST:PORT,HOST:PORT" (default: $LABKEEPER_ENDPOINTS), and discovers the other nodes from it.
+    """Connects to any node of a site, and discovers the other nodes from it.
 
-    `actor` is the name in the audit log of a site without authentication. `token` and `ca` (a file) are for a site with authentication, and
-    default to the credentials of the CLI. A call tries one node after another until `timeout` expires.
+    Args:
+        endpoints: The nodes, as "HOST:PORT,HOST:PORT" or as a list. The default is $LABKEEPER_ENDPOINTS, or else this host.
+        actor: The name in the audit log of a site without authentication. The default is USER@HOST.
+        token: The token for a site with authentication. It defaults to the credentials of the CLI.
+        ca: The file with the site's CA certificate. It defaults to the credentials of the CLI.
+        timeout: The lab's timeout. A call tries one node after another until it expires.
+
+    Examples:
+        >>> with labkeeper.connect(timeout="30s") as lab:
+        ...     print(lab.get("cryo/chiller-1/outlet_temperature").unit)
+        degC
     """
     lab = Lab(endpoints, actor=actor, token=token, ca=ca, timeout=timeout)
     lab._execute(lab._session.nodes.site_time(lab._session.until()))

@@ -32,12 +32,30 @@ _WATCH = "TagService/WatchTags"
 
 
 def get(session: Session, tags: Tags) -> Plan[Any]:
-    """Returns a `Reading` for one tag, or `Readings` for a list or a glob like "cryo/**". `read` and `read_all` have fixed types."""
+    """Returns a `Reading` for one tag, or `Readings` for a list or a glob. `read` and `read_all` have fixed types.
+
+    Args:
+        tags: A tag, a glob such as "cryo/**", or a list of them.
+
+    Examples:
+        >>> lab.get("cryo/chiller-1/flow").unit
+        'L/min'
+        >>> list(lab.get("cryo/*/flow"))
+        ['cryo/chiller-1/flow', 'cryo/chiller-2/flow']
+    """
     return read(session, tags) if isinstance(tags, str) and not is_glob(tags) else read_all(session, tags)
 
 
 def read(session: Session, tag: str) -> Plan[Reading]:
-    """Returns the latest sample of "segment/device/tag"."""
+    """Returns the latest sample of one tag.
+
+    Args:
+        tag: "SEGMENT/DEVICE/TAG".
+
+    Examples:
+        >>> lab.read("furnace/furnace-1/door_closed").label
+        'closed'
+    """
     return (yield from read_with_poll(session, tag))[0]
 
 
@@ -52,7 +70,17 @@ def read_with_poll(session: Session, tag: str) -> Plan[tuple[Reading, float]]:
 
 
 def read_all(session: Session, tags: Tags) -> Plan[Readings]:
-    """Returns the latest samples of tags and globs, ordered by name."""
+    """Returns the latest samples of tags and globs, ordered by name.
+
+    Args:
+        tags: A tag, a glob, or a list of them.
+
+    Examples:
+        >>> for tag, reading in lab.read_all("cryo/*/flow").items():
+        ...     print(tag, reading.quality)
+        cryo/chiller-1/flow good
+        cryo/chiller-2/flow good
+    """
     globs = selectors(tags)
     found: dict[str, Message] = {}
     for first in range(0, len(globs), SELECTORS_MAX):
@@ -71,11 +99,22 @@ def to_readings(globs: list[str], found: dict[str, Message]) -> Readings:
 
 
 def watch(session: Session, tags: Tags, *, hz: int = 10, idle: bool = False, must_exist: bool = True) -> Plan[None]:
-    """Yields an `Update` with all tags, and then at most `hz` updates per second with the changes.
+    """Yields an `Update` with all tags, and then updates with the changes.
 
     If its node fails, the watch continues at another node, and waits until one is available. A slow reader gets the newest sample of each
-    tag, never a backlog. With `idle`, it also yields an empty update about once per second, so that a loop can do other work. With
-    `must_exist=False`, a named tag may be configured later.
+    tag, never a backlog.
+
+    Args:
+        tags: A tag, a glob, or a list of them.
+        hz: The most updates per second, from 1 to 50.
+        idle: Also yields an empty update about once per second, so that a loop can do other work.
+        must_exist: If false, a named tag may be configured later.
+
+    Examples:
+        >>> for update in lab.watch("cryo/*/flow", hz=2):
+        ...     print(sorted(update))
+        ...     break
+        ['cryo/chiller-1/flow', 'cryo/chiller-2/flow']
     """
     if not 1 <= hz <= 50 or hz != int(hz):
         raise ValueError(f"hz={hz!r}: expected a whole number of updates per second, from 1 to 50")

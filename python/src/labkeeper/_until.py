@@ -33,13 +33,26 @@ def until(
     timeout: Duration | None = None,
     progress: Callable[[Reading], object] | None = None,
 ) -> Plan[Reading]:
-    """Waits until a tag's value has met all given conditions for the duration `lasting`, and returns the reading at that time.
+    """Waits until a tag's value meets all given conditions, and returns the reading at that time. Without any, the value must be true.
 
-    The conditions are `holds(value)`, `near` with `within` (inclusive), `above` and `below` (exclusive). Without any, the value must be
-    true. Only readings of good quality count. Any other quality, and any interruption of the connection, restarts `lasting`. A
-    correction of the site time does not.
+    Only readings of good quality count. Any other quality, and any interruption of the connection, restarts `lasting`. A correction of the
+    site time does not.
 
-    Raises `TimeoutError` after `timeout`, and waits without a limit by default. `progress` is called with each new reading.
+    Args:
+        tag: One tag, not a glob.
+        holds: A function of the value that must return true.
+        near: The value must be this number, give or take `within`.
+        within: The largest allowed distance from `near`, inclusive.
+        above: The value must be greater than this.
+        below: The value must be less than this.
+        lasting: How long the conditions must be met without interruption.
+        timeout: Raises `TimeoutError` after this time. By default, there is no limit.
+        progress: Is called with each new reading.
+
+    Examples:
+        >>> outcome = lab.set("furnace/psu-1/voltage_setpoint", 4)
+        >>> print(lab.until("furnace/psu-1/voltage", near=4, within=0.1, timeout="1min"))
+        furnace/psu-1/voltage = 4 V
     """
     if not isinstance(tag, str) or _tags.is_glob(tag):
         raise ValueError(f"until waits for one tag, not for {tag!r}")

@@ -1,8 +1,4 @@
-"""The asyncio client. It runs the same plans as `labkeeper.Lab`, in the caller's event loop.
-
-async with labkeeper.aio.connect() as lab:
-    await lab.get("cryo/chiller-1/outlet_temperature")
-"""
+"""The asyncio client. It runs the same plans as `labkeeper.Lab`, in the caller's event loop. `connect` is another name for `Lab`."""
 
 from __future__ import annotations
 
@@ -135,7 +131,15 @@ def _batches(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Co
 
 
 class Lab(Shell[_Connection]):
-    """An asyncio client with the arguments of `labkeeper.connect`. It contacts a node at `async with`, `await` or the first call."""
+    """An asyncio client. It contacts a node at `async with`, `await` or the first call.
+
+    It has the parameters of `labkeeper.connect`. The examples of its methods show the blocking client: add `await`, or use `async for`.
+
+    Examples:
+        >>> async with labkeeper.aio.connect() as lab:
+        ...     print((await lab.get("cryo/chiller-1/outlet_temperature")).unit)
+        degC
+    """
 
     get = cast("_typing.AsyncGet", _call(_tags.get))
     measure = cast("_typing.AsyncMeasure", _call(_measure.measure))
@@ -182,11 +186,25 @@ class Lab(Shell[_Connection]):
     _handle = _call(_alarms.handle)
 
     def control(self, scope: str, *, reason: str = "", hold: Duration = 30) -> Control:
-        """Like `labkeeper.Lab.control`, but for `async with`."""
+        """Returns a context manager for `async with` that holds a control lock. It has the parameters of `labkeeper.Lab.control`.
+
+        Examples:
+            >>> async with lab.control("furnace/psu-1", reason="IV curve"):
+            ...     outcome = await lab.set("furnace/psu-1/voltage_setpoint", 2, wait="verified")
+        """
         return Control(self._session, scope, reason, hold)
 
     async def on(self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10) -> Subscription:
-        """Like `labkeeper.Lab.on`, but a task calls the callback, which may be an async function."""
+        """Calls a function in a task: once for each tag, and then whenever a value or a quality changes.
+
+        It has the parameters of `labkeeper.Lab.on`, but the callback may be an async function.
+
+        Examples:
+            >>> readings = asyncio.Queue()
+            >>> with await lab.on("cryo/chiller-1/flow", readings.put):
+            ...     print((await readings.get()).unit)
+            L/min
+        """
         if not callable(callback):
             raise TypeError(f"the callback must be a function, not {callback!r}")
         globs = _tags.selectors(tags)
@@ -194,7 +212,13 @@ class Lab(Shell[_Connection]):
         return Subscription(self, globs, callback, await anext(updates), updates)
 
     async def __getitem__(self, device: str) -> Device:
-        """Returns the device "SEGMENT/DEVICE", whose attributes are its tags: `psu = await lab["furnace/psu-1"]`."""
+        """Returns a device, whose attributes are its tags. It has the parameters of `labkeeper.Lab.__getitem__`.
+
+        Examples:
+            >>> psu = await lab["furnace/psu-1"]
+            >>> (await psu.voltage_setpoint.set(5, wait="verified")).state
+            'verified'
+        """
         return cast(Device, await self._execute(with_suggestion(self._session, _devices.find(self._session, device, is_async=True))))
 
     def _ipython_key_completions_(self) -> list[str]:
@@ -301,13 +325,28 @@ class Subscription(SubscriptionState):
         self._task.add_done_callback(lambda _: self.cancel())
 
     def cancel(self) -> None:
-        """Ends the subscription. A call of the callback that has begun is not interrupted."""
+        """Ends the subscription. A call of the callback that has begun is not interrupted.
+
+        Examples:
+            >>> subscription = await lab.on("cryo/chiller-1/flow", lambda reading: None)
+            >>> subscription.cancel()
+            >>> subscription.is_active
+            False
+        """
         super().cancel()
         if not self._is_calling_back:
             self._task.cancel()
 
     async def wait(self, timeout: Duration | None = None) -> bool:
-        """Waits until the subscription is cancelled, and returns false after `timeout`. If an error has ended it, raises that error."""
+        """Waits until the subscription is cancelled, and returns whether it is. If an error has ended it, raises that error.
+
+        It has the parameters of `labkeeper.Subscription.wait`.
+
+        Examples:
+            >>> with await lab.on("cryo/chiller-1/flow", lambda reading: None) as subscription:
+            ...     await subscription.wait("100ms")
+            False
+        """
         await asyncio.wait([self._task], timeout=None if timeout is None else seconds(timeout))
         return self._check_end()
 

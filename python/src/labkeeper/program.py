@@ -52,7 +52,14 @@ class Computed(Driver):
     _hello: Any
 
     def open(self) -> None:
-        """Connects to the node, and restores the kept tags from their setpoints. A subclass's `open` must call this."""
+        """Connects to the node, and restores the kept tags from their setpoints. A subclass's `open` must call this.
+
+        Examples:
+            >>> class Heat(Computed):
+            ...     def open(self) -> None:
+            ...         super().open()
+            ...         self.chiller = self.lab["cryo/chiller-1"]
+        """
         self.lab = self._connect(timeout=self._hello.timeout_ms / 1000)
         try:
             own_tags = self.lab.read_all(self._tag_path("*"))
@@ -88,19 +95,34 @@ class _StepMethod(Protocol):
 
 
 class _StepTag(Tag[str]):
-    """The tag `step`. Without arguments it is a getter like any other. With a name and a function, it executes a step."""
+    """Calls a function once per run, and stores its JSON result. A replay returns the stored result.
+
+    Without arguments, it is the getter of the tag `step`, which describes the current step.
+
+    Args:
+        *arguments: The function's arguments. They follow the step's name, which is unique in the run, and the function.
+        **keywords: The function's keyword arguments.
+
+    Examples:
+        >>> class Adjust(Program):
+        ...     def run(self, lab):
+        ...         volts = self.step("measure", lambda: float(lab.measure("furnace/psu-1/voltage")))
+        ...         self.once("double", lab.set, "furnace/psu-1/voltage_setpoint", 2 * volts)
+        >>> run_program(Adjust, tags={"furnace/psu-1/voltage": 3.0}).writes[0].value
+        6.0
+    """
 
     def __get__(self, program: Any, owner: type) -> _StepMethod:
         getter = super().__get__(program, owner)
 
         def step(*arguments: Any, **keywords: Any) -> Any:
-            """Calls `function` and stores its JSON result: `self.step(name, function, ...)`. A replay returns the stored result."""
             if not arguments and not keywords:
                 return getter()
             if len(arguments) < 2 or not callable(arguments[1]):
                 raise TypeError('step() takes a name and a function, such as self.step("R", lambda: float(lab.measure(tag)))')
             return program._current_run().step(str(arguments[0]), partial(arguments[1], *arguments[2:], **keywords))
 
+        step.__doc__ = _StepTag.__doc__
         return cast(_StepMethod, step)
 
 
@@ -123,7 +145,22 @@ class Program(Computed):
     _worker: threading.Thread | None = None
 
     def run(self, lab: Lab) -> None:
-        """The procedure. It must send commands through `once`, measure through `step`, and wait through `until` and `sleep`."""
+        """The procedure. It must send commands through `once`, measure through `step`, and wait through `until` and `sleep`.
+
+        Args:
+            lab: The client for this run.
+
+        Examples:
+            >>> class Anneal(Program):
+            ...     def run(self, lab):
+            ...         try:
+            ...             self.once("heat", lab.set, "furnace/furnace-1/zone1_setpoint", 600)
+            ...             self.sleep("2h")
+            ...         finally:
+            ...             self.once("cool", lab.set, "furnace/furnace-1/zone1_setpoint", 20)
+            >>> [write.value for write in run_program(Anneal, stop_after="1h").writes]
+            [600, 20]
+        """
         raise NotImplementedError(f"{type(self).__name__} has no run(self, lab); for computed tags only, derive from Computed")
 
     @tag
@@ -154,7 +191,21 @@ class Program(Computed):
         return run is not None and run.journal.is_full
 
     def once(self, name: str, deed: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T:
-        """Calls `lab.set` or `lab.run` once per run, even across restarts. A replay returns the outcome of the first call."""
+        """Calls `lab.set` or `lab.run` once per run, even across restarts. A replay returns the outcome of the first call.
+
+        Args:
+            name: The step's name, which is unique in the run.
+            deed: `lab.set`, `lab.run`, or another function that takes `key` and `check`.
+            *arguments: Its arguments.
+            **keywords: Its keyword arguments.
+
+        Examples:
+            >>> class NextSample(Program):
+            ...     def run(self, lab):
+            ...         self.once("step", lab.run, "vacuum/wheel-1/step", wait="verified")
+            >>> len(run_program(NextSample, kill_at="each step").writes)
+            1
+        """
         try:
             inspect.signature(deed).bind_partial(key="", check=True)
         except TypeError:
@@ -174,15 +225,35 @@ class Program(Computed):
         lasting: Duration = 0,
         timeout: Duration | None = None,
     ) -> Any:
-        """Waits for a good reading that meets the conditions, as in `Lab.until`, and returns its value.
+        """Waits for a good reading that meets the conditions, and returns its value.
 
-        A replay keeps that value, and the first deadline. If the wait has not finished, a restart or takeover starts `lasting` again.
-        A correction of the site time does not.
+        It has the parameters of `labkeeper.Lab.until`, except `progress`.
+
+        A replay keeps that value, and the first deadline. If the wait has not finished, a restart or takeover starts `lasting` again. A
+        correction of the site time does not.
+
+        Examples:
+            >>> class PumpDown(Program):
+            ...     def run(self, lab):
+            ...         self.until("vacuum/stand-1/gauge_low", below=0.01, lasting="1min", timeout="1h")
+            >>> run_program(PumpDown, tags={"vacuum/stand-1/gauge_low": 0.005}).state
+            'done'
         """
         return self._current_run().until(tag, Condition(holds, near, within, above, below), lasting, timeout)
 
     def sleep(self, duration: Duration) -> None:
-        """Waits for `duration`, unless the run is stopped. After a restart, the wait ends at its original time."""
+        """Waits, unless the run is stopped. After a restart, the wait ends at its original time.
+
+        Args:
+            duration: How long it waits.
+
+        Examples:
+            >>> class Soak(Program):
+            ...     def run(self, lab):
+            ...         self.sleep("2h")
+            >>> round(run_program(Soak).duration / 3600)
+            2
+        """
         self._current_run().sleep(duration)
 
     def open(self) -> None:

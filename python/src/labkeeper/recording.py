@@ -35,6 +35,14 @@ class ArrayRecorder:
 
     A file gets its name only when it is complete and on disk, and it is never changed. A crash therefore loses only the rows that wait for
     their file. With the default of one row per file, no row waits after `add` has returned. Use it from one thread.
+
+    Args:
+        directory: The top folder. It is created if it is missing.
+        rows_per_file: A tag's file is written when it has this many rows, or 64 MiB of arrays.
+
+    Examples:
+        >>> with ArrayRecorder("spectra", rows_per_file=100) as recorder:
+        ...     recorder.add(lab.measure("hall/spec/spectrum"))
     """
 
     def __init__(self, directory: str | os.PathLike[str], *, rows_per_file: int = 1) -> None:
@@ -53,9 +61,14 @@ class ArrayRecorder:
         self.flush()
 
     def add(self, reading: Reading, /, **columns: Value) -> None:
-        """Adds an array from `lab.measure` or `lab.array`. `columns` are further values of its row, such as a temperature.
+        """Adds an array. An exact repetition of the tag's previous row is skipped. Raises `BadQuality` if the reading is bad.
 
-        An exact repetition of the tag's previous row is skipped. Raises `BadQuality` if the reading is bad.
+        Args:
+            reading: A reading from `lab.measure` or `lab.array`.
+            **columns: Further values of its row, such as a temperature.
+
+        Examples:
+            >>> ArrayRecorder("spectra").add(lab.measure("hall/spec/spectrum"), temperature=4.2, sample="A7")
         """
         if reserved := sorted(columns.keys() & _COLUMNS):
             raise ValueError(f"the recorder writes the column {reserved[0]} itself; choose another name")
@@ -71,7 +84,13 @@ class ArrayRecorder:
             self._write(tag)
 
     def flush(self) -> None:
-        """Writes all rows that wait for their file. The end of a `with` block calls it."""
+        """Writes all rows that wait for their file. The end of a `with` block calls it.
+
+        Examples:
+            >>> recorder = ArrayRecorder("spectra", rows_per_file=100)
+            >>> recorder.add(lab.measure("hall/spec/spectrum"))
+            >>> recorder.flush()
+        """
         for tag in list(self._waiting):
             self._write(tag)
 

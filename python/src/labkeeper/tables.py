@@ -42,12 +42,32 @@ class _Table:
     """A table with one row per sample: tag, time (UTC), value (NaN if bad), unit and quality, plus text if any value is not a number."""
 
     def to_pandas(self) -> pandas.DataFrame:
+        """Returns a pandas frame with one row per sample. It needs `labkeeper[pandas]`.
+
+        The columns are tag, time (UTC), value (NaN if bad), unit and quality, plus text if any value is not a number.
+
+        Examples:
+            >>> list(lab.read_all("cryo/*/flow").to_pandas().columns)
+            ['tag', 'time', 'value', 'unit', 'quality']
+        """
         return self._frames("pandas", "pandas").to_pandas(self)
 
     def to_arrow(self) -> pyarrow.Table:
+        """Returns an Arrow table with the columns of `to_pandas`. It needs `labkeeper[arrow]`.
+
+        Examples:
+            >>> lab.read_all("cryo/*/flow").to_arrow().num_rows
+            2
+        """
         return self._frames("arrow", "pyarrow").to_arrow(self)
 
     def to_polars(self) -> polars.DataFrame:
+        """Returns a Polars frame with the columns of `to_pandas`. It needs `labkeeper[polars]`.
+
+        Examples:
+            >>> lab.read_all("cryo/*/flow").to_polars().height
+            2
+        """
         frame: polars.DataFrame = self._frames("polars", "polars", "pyarrow").to_polars(self)
         return frame
 
@@ -155,6 +175,13 @@ class History(_Table):
 
         A cell has the tag's latest value at that time. It is NaN from a bad sample or the start of a gap until the next usable sample.
         `frame.attrs["units"]` maps each tag to its unit.
+
+        Args:
+            every: The interval between two rows, a whole number of milliseconds.
+
+        Examples:
+            >>> list(lab.history("cryo/*/flow", "-1h").wide("10s").columns)
+            ['cryo/chiller-1/flow', 'cryo/chiller-2/flow']
         """
         every_ms = seconds(every) * 1e3
         if every_ms < 0.5 or abs(every_ms - round(every_ms)) > 1e-6:

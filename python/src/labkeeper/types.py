@@ -133,10 +133,12 @@ class Reading:
 
     @property
     def is_good(self) -> bool:
+        """Whether the quality is "good"."""
         return self.quality == "good"
 
     @property
     def is_bad(self) -> bool:
+        """Whether the quality is bad. An uncertain reading is neither good nor bad."""
         return self.quality.startswith("bad")
 
     @property
@@ -145,14 +147,24 @@ class Reading:
         return self.labels.get(self.value, "") if isinstance(self.value, int) else ""
 
     def checked(self) -> Value:
-        """Returns the value. Raises `BadQuality` if its quality is bad."""
+        """Returns the value. Raises `BadQuality` if its quality is bad.
+
+        Examples:
+            >>> lab.read("furnace/furnace-1/door_closed").checked()
+            True
+        """
         if self.is_bad or self.value is None:
             why = f" ({self.why})" if self.why else ""
             raise BadQuality(f"{self.tag} is {self.quality}{why}", remedy="Check .quality first; .value is the last good value.")
         return self.value
 
     def to_numpy(self) -> NDArray[Any]:
-        """Returns the array of a reading from `lab.measure` or `lab.array`. Raises `BadQuality` if its quality is bad."""
+        """Returns the array of a reading from `lab.measure` or `lab.array`. Raises `BadQuality` if its quality is bad.
+
+        Examples:
+            >>> lab.measure("hall/spec/spectrum").to_numpy().shape
+            (3,)
+        """
         value: Any = self.checked()
         if not hasattr(value, "shape"):
             remedy = "fetch it with lab.measure() or lab.array()"
@@ -260,17 +272,49 @@ class Outcome:
         return self.error is None
 
     def check(self) -> Outcome:
-        """Raises its error, if it has one."""
+        """Raises its error, if it has one. Otherwise it returns this outcome.
+
+        Examples:
+            >>> outcome = lab.set("furnace/psu-1/voltage_setpoint", 999, check=False)
+            >>> try:
+            ...     outcome.check()
+            ... except labkeeper.Rejected as error:
+            ...     print(error.code)
+            LAB3005
+        """
         if self.error is not None:
             raise self.error
         return self
 
     def wait(self, timeout: Duration | None = None, *, until: Wait = "verified", check: bool = True) -> Any:
-        """Keeps waiting for the command, and returns the new `Outcome`."""
+        """Keeps waiting for the command, and returns the new `Outcome`.
+
+        Args:
+            timeout: The longest wait. The default is the lab's timeout, extended to the expected end of a ramp.
+            until: The state to wait for: "committed", "written" or "verified".
+            check: If false, an error is returned in the `Outcome` instead of being raised.
+
+        Examples:
+            >>> outcome = lab.set("furnace/psu-1/voltage_setpoint", 7)
+            >>> outcome.wait("1min").state
+            'verified'
+        """
         return self._via.lab._wait_on(self, until, timeout, check)
 
     def cancel(self, reason: str = "") -> Any:
-        """Cancels the command if it has not started, or asks a long action to stop, and returns the new `Outcome`."""
+        """Cancels the command if it has not started, or asks a long action to stop, and returns the new `Outcome`.
+
+        Args:
+            reason: The reason for the audit log.
+
+        Examples:
+            >>> outcome = lab.set("furnace/psu-1/voltage_setpoint", 7, wait="written")
+            >>> try:
+            ...     outcome.cancel("wrong sample")
+            ... except labkeeper.Rejected:
+            ...     print("too late")
+            too late
+        """
         return self._via.lab.cancel(self.id, reason=reason)
 
 
@@ -282,15 +326,37 @@ class Ramp:
     _via: Via = field(repr=False, compare=False)
 
     def hold(self, reason: str = "") -> Any:
-        """Pauses the ramp at its current value, and keeps its target."""
+        """Pauses the ramp at its current value, and keeps its target.
+
+        Args:
+            reason: The reason for the audit log.
+
+        Examples:
+            >>> outcome = ramp.hold("checking the helium level")
+        """
         return self._via.lab._steer(self.tag, "HOLD", reason)
 
     def resume(self, reason: str = "") -> Any:
-        """Resumes the ramp from the device's current reading."""
+        """Resumes the ramp from the device's current reading.
+
+        Args:
+            reason: The reason for the audit log.
+
+        Examples:
+            >>> outcome = ramp.hold()
+            >>> outcome = ramp.resume("the level is fine")
+        """
         return self._via.lab._steer(self.tag, "RESUME", reason)
 
     def stop(self, reason: str = "") -> Any:
-        """Stops the ramp, and makes its current value the target."""
+        """Stops the ramp, and makes its current value the target.
+
+        Args:
+            reason: The reason for the audit log.
+
+        Examples:
+            >>> outcome = ramp.stop("this field is enough")
+        """
         return self._via.lab._steer(self.tag, "STOP", reason)
 
 
@@ -314,20 +380,64 @@ class Alarm:
     chattering: bool = field(default=False, repr=False)
 
     def acknowledge(self, comment: str = "") -> Any:
-        """Acknowledges this occurrence. The call is rejected if there is a newer one."""
+        """Acknowledges this occurrence. The call is rejected if there is a newer one.
+
+        Args:
+            comment: A comment for the logbook. An alarm's class can require one.
+
+        Examples:
+            >>> alarm.acknowledge("called the technician").acknowledged
+            True
+        """
         return self._via.lab._handle("AcknowledgeAlarm", self.name, occurrence=self.occurrence, comment=comment)
 
     def shelve(self, duration: Duration, reason: str) -> Any:
+        """Silences the alarm for a time.
+
+        Args:
+            duration: How long it stays shelved.
+            reason: The reason for the audit log.
+
+        Examples:
+            >>> alarm.shelve("30min", "the sensor is being replaced").state
+            'shelved'
+        """
         return self._via.lab._handle("ShelveAlarm", self.name, duration, reason=reason)
 
     def unshelve(self, reason: str = "") -> Any:
+        """Ends the shelving early.
+
+        Args:
+            reason: The reason for the audit log.
+
+        Examples:
+            >>> shelved = alarm.shelve("30min", "the sensor is being replaced")
+            >>> shelved.unshelve("the new sensor works").state != "shelved"
+            True
+        """
         return self._via.lab._handle("UnshelveAlarm", self.name, reason=reason)
 
     def reset(self, reason: str = "") -> Any:
-        """Resets a latched alarm."""
+        """Resets a latched alarm.
+
+        Args:
+            reason: The reason for the audit log.
+
+        Examples:
+            >>> alarm.acknowledge().reset("the floor is dry").state
+            'normal'
+        """
         return self._via.lab._handle("ResetAlarm", self.name, reason=reason)
 
     def comment(self, text: str) -> Any:
+        """Adds a comment on the alarm to the audit log.
+
+        Args:
+            text: The comment.
+
+        Examples:
+            >>> alarm = alarm.comment("the hose was loose")
+        """
         return self._via.lab._handle("CommentAlarm", self.name, reason=text)
 
     def _repr_html_(self) -> str:

@@ -30,7 +30,18 @@ class Twin:
     """The message terminator. If it is empty, each message is passed on as it arrives."""
 
     def answer(self, sent: bytes) -> bytes:
-        """Returns the response to one message, or empty bytes for no response. Both include their terminators."""
+        r"""Returns the response to one message, or empty bytes for no response. Both include their terminators.
+
+        Args:
+            sent: One message of the driver.
+
+        Examples:
+            >>> class GaugeTwin(Twin):
+            ...     def answer(self, sent: bytes) -> bytes:
+            ...         return b"1.2E-6\n" if sent == b"PR1?\n" else b""
+            >>> GaugeTwin().answer(b"PR1?\n")
+            b'1.2E-6\n'
+        """
         raise NotImplementedError
 
 
@@ -54,7 +65,15 @@ class Member:
         self.name = name
 
     def plain(self, value: Any) -> Value | None:
-        """Converts a value, such as a NumPy scalar, to the tag's type. Raises `TypeError` if that would change its meaning."""
+        """Converts a value, such as a NumPy scalar, to the tag's type. Raises `TypeError` if that would change its meaning.
+
+        Args:
+            value: The value to convert. None stays None.
+
+        Examples:
+            >>> Pushed(int).plain(3.0)
+            3
+        """
         if value is None:
             return None
         if (
@@ -112,7 +131,21 @@ class Tag(Member, Generic[T]):
         return partial(self._getter, driver)
 
     def write(self, setter: Method) -> Method:
-        """Decorates a method as this tag's setter."""
+        """Decorates a method as this tag's setter.
+
+        Args:
+            setter: A method that takes the new value. Its name must differ from the getter's.
+
+        Examples:
+            >>> class Oven(Driver):
+            ...     @tag(unit="degC", limits=(0, 300), tolerance=0.1)
+            ...     def target(self) -> float:
+            ...         return float(self.link.ask("SL?"))
+            ...
+            ...     @target.write
+            ...     def write_target(self, value: float) -> None:
+            ...         self.link.tell(f"SL {value:.1f}")
+        """
         if self.element is not None:
             raise TypeError(f"{setter.__qualname__}: an array tag is read-only")
         if setter.__name__ == self._getter.__name__:
@@ -143,7 +176,16 @@ class Action(Member):
 
 
 class Pushed(Member):
-    """A tag whose values the driver reports with `Driver.push`: `rate = Pushed(float, unit="Hz")`."""
+    """A tag whose values the driver reports with `Driver.push`.
+
+    Args:
+        kind: `bool`, `int`, `float`, `str` or an `IntEnum`.
+        **keys: The tag's keys in site.toml, as for `tag`.
+
+    Examples:
+        >>> class Counter(Driver):
+        ...     rate = Pushed(float, unit="Hz")
+    """
 
     def __init__(self, kind: type, **keys: Unpack[TagKeys]) -> None:
         super().__init__(kind, dict(keys))
@@ -154,7 +196,21 @@ class Pushed(Member):
 
 
 class Kept(Member, Generic[T]):
-    """Persistent program state, stored as a setpoint: `target = Kept(4.2, unit="K")`. It is read and assigned like an attribute."""
+    """Persistent program state, stored as a setpoint. It is read and assigned like an attribute.
+
+    Args:
+        default: The value until the tag is first set. Its type is the tag's type.
+        **keys: The tag's keys in site.toml, as for `tag`.
+
+    Examples:
+        >>> class Anneal(Program):
+        ...     target = Kept(200.0, unit="degC", limits=(0, 1000))
+        ...
+        ...     def run(self, lab):
+        ...         self.once("heat", lab.set, "furnace/furnace-1/zone1_setpoint", self.target)
+        >>> run_program(Anneal, kept={"target": 450.0}).writes[0].value
+        450.0
+    """
 
     def __init__(self, default: T, **keys: Unpack[TagKeys]) -> None:
         super().__init__(type(default), dict(keys))
@@ -179,10 +235,19 @@ def tag(**keys: Unpack[TagKeys]) -> Callable[[Callable[[Any], T]], Tag[T]]: ...
 def tag(getter: Any = None, /, **keys: Any) -> Any:
     """Decorates a method as the getter of a tag. Its return annotation is the tag's type. It returns None while there is no value.
 
-    `keys` are the tag's keys in site.toml, such as `unit` and `poll`. `limits` and `valid` may be pairs. `tolerance` is the largest allowed
-    difference between the readback and the setpoint. With `poll=None`, the tag is read only by `lab.measure`.
+    A getter that returns `NDArray[...]`, `np.ndarray` or `list[float]` is an array tag.
 
-    A getter that returns `NDArray[...]`, `np.ndarray` or `list[float]` is an array tag. `x` names the array tag with its x values.
+    Args:
+        getter: The method, if the decorator has no parentheses.
+        **keys: The tag's keys in site.toml, such as `unit` and `poll`. `limits` and `valid` may be pairs. `tolerance` is the largest
+            allowed difference between the readback and the setpoint. With `poll=None`, the tag is read only by `lab.measure`. For an array,
+            `x` names the array tag with its x values.
+
+    Examples:
+        >>> class Oven(Driver):
+        ...     @tag(unit="degC", poll="500ms")
+        ...     def temperature(self) -> float:
+        ...         return float(self.link.ask("PV?"))
     """
     return Tag(getter, keys) if getter else partial(Tag, keys=keys)
 
@@ -194,22 +259,40 @@ def action(**keys: Unpack[ActionKeys]) -> Callable[[Callable[..., object]], Acti
 def action(method: Any = None, /, **keys: Any) -> Any:
     """Decorates a method as an action, which is called at most once per command.
 
-    The method may take named arguments and return a result, each up to 4,096 bytes as JSON. `timeout`, such as "2min", replaces the
-    device's timeout for this method. If the method is a generator, getters run at each `yield`, the yielded value is its progress, and a
-    user can stop it there.
+    The method may take named arguments and return a result, each up to 4,096 bytes as JSON. If the method is a generator, getters run at
+    each `yield`, the yielded value is its progress, and a user can stop it there.
 
-    `probe` names a tag that counts the executions. `within`, such as "5s", is the longest time until that tag shows an execution.
+    Args:
+        method: The method, if the decorator has no parentheses.
+        **keys: The keys of `tag`, and three more. `timeout`, such as "2min", replaces the device's timeout for this method. `probe` names a
+            tag that counts the executions. `within`, such as "5s", is the longest time until that tag shows an execution.
+
+    Examples:
+        >>> class Oven(Driver):
+        ...     @action(timeout="1min")
+        ...     def test_part(self, part: str) -> str:
+        ...         return self.link.ask(f"TEST? {part}")
     """
     return Action(method, keys) if method else partial(Action, keys=keys)
 
 
 def on(tag: str, *, uses_setters: bool = False) -> Callable[[Method], Method]:
-    """Decorates a method that receives a `Reading` for each change of "segment/device/tag", or of the tags of a glob.
+    """Decorates a method that receives a `Reading` for each change of a tag.
 
     The method also receives the current reading when the process starts. It never runs at the same time as another method.
 
     While a tag of the device is forced or held, the method can reach the instrument only through getters, setters and actions. In a driver
-    without a link, it is then not called. `uses_setters=True` lifts both, and promises that only setters and actions change such a tag.
+    without a link, it is then not called.
+
+    Args:
+        tag: "SEGMENT/DEVICE/TAG", or a glob.
+        uses_setters: Lifts both restrictions, and promises that only setters and actions change a forced or held tag.
+
+    Examples:
+        >>> class Display(Driver):
+        ...     @on("cryo/chiller-1/outlet_temperature")
+        ...     def show(self, reading: labkeeper.Reading) -> None:
+        ...         self.link.tell(f"TEXT {reading:.1f}")
     """
     if not isinstance(tag, str) or (tag.count("/") != 2 and "**" not in tag):
         raise TypeError(f'@on needs the full path of a tag, like @on("cryo/stage/temperature"), not {tag!r}')
@@ -263,22 +346,56 @@ class Driver:
     _push_timed_columns: Callable[[list[float], dict[str, list[Value | None]]], None]
 
     def open(self) -> None:
-        """Prepares the instrument without changing its outputs. It is called at each takeover, and again after errors."""
+        r"""Prepares the instrument without changing its outputs. It is called at each takeover, and again after errors.
+
+        Examples:
+            >>> class Gauge(Driver):
+            ...     def open(self) -> None:
+            ...         self.link.send_end = "\r"
+            ...         self.link.tell("ECHO OFF")
+        """
 
     def close(self) -> None:
-        """Releases the resources of `open` before that is called again, and at a planned stop. A crash or a lost lease skips it."""
+        """Releases the resources of `open` before that is called again, and at a planned stop. A crash or a lost lease skips it.
+
+        Examples:
+            >>> class Gauge(Driver):
+            ...     def close(self) -> None:
+            ...         self.link.tell("LOCAL")
+            ...         super().close()
+        """
         self.link.close()
 
     def push(self, name: str, value: Value | None) -> None:
-        """Reports a value of a `Pushed` tag. It may be called from any thread once `open` has started, and never blocks."""
+        """Reports a value of a `Pushed` tag. It may be called from any thread once `open` has started, and never blocks.
+
+        Args:
+            name: The name of the tag in the class.
+            value: The new value, or None if there is none.
+
+        Examples:
+            >>> class Counter(Driver):
+            ...     rate = Pushed(float, unit="Hz")
+            ...
+            ...     def on_library_event(self, hertz: float) -> None:
+            ...         self.push("rate", hertz)
+        """
         value = _pushed_member(self, name).plain(value)
         self._push(name, value)
 
     def push_block(self, times: Iterable[float], values: Mapping[str, Iterable[Value | None]]) -> None:
-        """Like `push`, for samples that were taken earlier: `self.push_block([now - 0.001, now], {"x": [0.5, 0.7]})`.
+        """Like `push`, for samples that were taken earlier. Lists and NumPy arrays are accepted, and are copied.
 
-        `times` are seconds as from `time.time()`, in order and at most a minute old. `values` has one value per time for each tag.
-        Lists and NumPy arrays are accepted, and are copied.
+        Args:
+            times: Seconds as from `time.time()`, in order and at most a minute old.
+            values: One value per time for each tag.
+
+        Examples:
+            >>> class Digitizer(Driver):
+            ...     x = Pushed(float, unit="V")
+            ...
+            ...     def on_two_samples(self, now: float) -> None:
+            ...         self.push_block([now - 0.001, now], {"x": [0.5, 0.7]})
         """
         seconds = to_monotonic(times)
         columns = {name: _pushed_member(self, name)._column(column) for name, column in values.items()}

@@ -41,7 +41,15 @@ class Link:
         self._input_buffer = bytearray()
 
     def ask(self, line: str) -> str:
-        """Discards unread input, sends a line, and returns the response line."""
+        """Discards unread input, sends a line, and returns the response line.
+
+        Args:
+            line: The query, without its terminator.
+
+        Examples:
+            >>> link.ask("PV?")
+            '21.0'
+        """
         self._discard_input()
         self.tell(line)
         return self.line()
@@ -49,7 +57,13 @@ class Link:
     def ask_block(self, line: str, *, terminated: bool = True) -> bytes:
         """Like `ask`, for a response that is an IEEE 488.2 definite-length block. Returns its data, for `numpy.frombuffer(data, ">i2")`.
 
-        Pass `terminated=False` if the instrument sends no terminator after the block.
+        Args:
+            line: The query, without its terminator.
+            terminated: Whether the instrument sends a terminator after the block.
+
+        Examples:
+            >>> list(link.ask_block("TRACE?"))
+            [21, 22, 24]
         """
         self._discard_input()
         self.tell(line)
@@ -76,11 +90,24 @@ class Link:
         return data
 
     def tell(self, line: str) -> None:
-        """Sends a line."""
+        """Sends a line.
+
+        Args:
+            line: The command, without its terminator. A line that contains one raises `DeviceError`.
+
+        Examples:
+            >>> link.tell("SL 180")
+        """
         self.send(self._encoded(line))
 
     def line(self) -> str:
-        """Returns the next line, without its terminator and surrounding whitespace."""
+        """Returns the next line, without its terminator and surrounding whitespace.
+
+        Examples:
+            >>> link.tell("PV?")
+            >>> link.line()
+            '21.0'
+        """
         end = self.receive_end.encode(self.encoding)
         while (at := self._input_buffer.find(end)) < 0:
             if len(self._input_buffer) > LINE_BYTES_MAX:
@@ -90,7 +117,14 @@ class Link:
         return self.receive(at + len(end))[:at].decode(self.encoding, "replace").strip()
 
     def send(self, data: bytes) -> None:
-        """Sends bytes in one write."""
+        r"""Sends bytes in one write.
+
+        Args:
+            data: The bytes. No terminator is added.
+
+        Examples:
+            >>> link.send(b"SL 180\n")
+        """
         Link._before_send(data)
         afresh, self._is_input_stale = self._is_input_stale, False
         self._is_first_send = False
@@ -98,7 +132,16 @@ class Link:
         self._send(bytes(data), afresh=afresh)
 
     def receive(self, count: int | None = None) -> bytes:
-        """Returns exactly `count` bytes. Without `count`, returns the bytes that arrive next."""
+        r"""Returns received bytes.
+
+        Args:
+            count: The exact number of bytes. Without it, the call returns the bytes that arrive next.
+
+        Examples:
+            >>> link.tell("PV?")
+            >>> link.receive(5)
+            b'21.0\n'
+        """
         while len(self._input_buffer) < (1 if count is None else count):
             self._fill_buffer()
         data = bytes(self._input_buffer[:count])
@@ -106,19 +149,36 @@ class Link:
         return data
 
     def pymeasure(self) -> Any:
-        """Returns an adapter for PyMeasure instruments: `Keithley2000(self.link.pymeasure())`."""
+        """Returns an adapter for PyMeasure instruments.
+
+        Examples:
+            >>> from pymeasure.instruments.keithley import Keithley2000
+            >>> meter = Keithley2000(link.pymeasure())
+        """
         from ._pymeasure import LinkAdapter
 
         return LinkAdapter(self)
 
     def visa(self, **options: Any) -> MessageBasedResource:
-        """Returns a PyVISA resource over this link. `options` are its attributes, such as `read_termination`, as in `open_resource`."""
+        r"""Returns a PyVISA resource over this link.
+
+        Args:
+            **options: Its attributes, such as `read_termination`, as in `open_resource`.
+
+        Examples:
+            >>> link.visa(read_termination="\n").query_ascii_values("PV?")
+            [21.0]
+        """
         from ._visa import open_resource
 
         return open_resource(self, options)
 
     def close(self) -> None:
-        """Discards unread input, and closes the connection if the driver owns it."""
+        """Discards unread input, and closes the connection if the driver owns it.
+
+        Examples:
+            >>> link.close()
+        """
         self._input_buffer.clear()
 
     def _discard_input(self) -> None:
@@ -165,7 +225,17 @@ class Link:
 
 
 class SerialLink(Link):
-    """A driver-owned link over an open pyserial port, with that port's `timeout`: `SerialLink(serial.Serial("COM3", timeout=1))`."""
+    """A link that the driver owns.
+
+    Args:
+        port: An open pyserial port. The link uses that port's `timeout`.
+
+    Examples:
+        >>> import serial
+        >>> class Gauge(Driver):
+        ...     def open(self) -> None:
+        ...         self.link = SerialLink(serial.Serial("COM3", timeout=1))
+    """
 
     def __init__(self, port: Any) -> None:
         super().__init__()

@@ -278,12 +278,26 @@ def run_program(
 ) -> ProgramReport:
     """Runs a program on a simulated clock, in this process, and returns the result.
 
-    With `kill_at="each step"`, the run is repeated with one kill before, during and after each step, and is resumed after `downtime`.
-    `ReplayMismatch` is raised if the replay differs from the journal, if its writes, its kept tags or its final state differ, or if the
-    time between two writes differs by more than the downtime.
+    Args:
+        cls: The program's class.
+        kill_at: With "each step", the run is repeated with one kill before, during and after each step. `ReplayMismatch` is raised if the
+            replay differs from the journal, if its writes, its kept tags or its final state differ, or if the time between two writes
+            differs by more than the downtime.
+        tags: The values of device tags, as constants or as functions of the `Simulation`.
+        kept: The values of the program's kept tags.
+        settings: The arguments of the program's `__init__`.
+        stop_after: Stops the run after this time.
+        downtime: The time from a kill until the run is resumed.
+        time_limit: `TimeoutError` is raised if the run has not ended after this time.
 
-    `tags` has the values of device tags, as constants or as functions of the `Simulation`. `kept` has the values of the program's kept
-    tags. `stop_after` stops the run. `TimeoutError` is raised if the run has not ended after `time_limit`.
+    Examples:
+        >>> from labkeeper.program import Program
+        >>> class Step(Program):
+        ...     def run(self, lab):
+        ...         self.once("step", lab.run, "vacuum/wheel-1/step")
+        >>> report = run_program(Step, kill_at="each step")
+        >>> report.state, len(report.writes)
+        ('done', 1)
     """
     if kill_at not in (None, "each step"):
         raise ValueError(f"kill_at={kill_at!r}: expected 'each step' or None")

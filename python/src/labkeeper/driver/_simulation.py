@@ -41,10 +41,32 @@ class Simulation:
         self._latest: dict[str, Write] = {}
 
     def last_write(self, tag: str) -> Write | None:
+        """Returns the latest write to a tag, or None if there is none.
+
+        Args:
+            tag: "SEGMENT/DEVICE/TAG".
+
+        Examples:
+            >>> def temperature(simulation: Simulation) -> float:
+            ...     write = simulation.last_write("hall/oven/target")
+            ...     return min(write.value, 21 + simulation.time - write.time) if write else 21
+            >>> temperature(Simulation({}))
+            21
+        """
         return self._latest.get(tag)
 
     def value(self, tag: str) -> Value:
-        """Returns a tag's value. Without an entry in `tags`, that is the last setpoint of the tag, else of its device, else 0."""
+        """Returns a tag's value. Without an entry in `tags`, that is the last setpoint of the tag, else of its device, else 0.
+
+        Args:
+            tag: "SEGMENT/DEVICE/TAG".
+
+        Examples:
+            >>> def current(simulation: Simulation) -> float:
+            ...     return simulation.value("furnace/psu-1/voltage") / 50
+            >>> current(Simulation({"furnace/psu-1/voltage": 10}))
+            0.2
+        """
         model, write = self._tags.get(tag), self._latest.get(tag)
         if callable(model):
             return model(self)

@@ -38,8 +38,19 @@ class Crashed(Exception):
 class Bench:
     """Runs a driver process like a node does, but calls it only on request and holds no lease.
 
-    `link` is "tcp://HOST:PORT" or "own". In `link` and in `settings`, `{twin}` stands for the address of the class's twin. Calls raise the
-    driver's error (`TimeoutError`, `OSError` or `DeviceError`), or `Crashed`.
+    Calls raise the driver's error (`TimeoutError`, `OSError` or `DeviceError`), or `Crashed`.
+
+    Args:
+        folder: The driver's project.
+        class_name: The driver's class, if the project has several.
+        link: "tcp://HOST:PORT" or "own". `{twin}` stands for the address of the class's twin.
+        settings: The arguments of the driver's `__init__`. They can contain `{twin}` too.
+        timeout: The device's timeout, in seconds.
+
+    Examples:
+        >>> with Bench("examples/oven", timeout=30) as bench:
+        ...     bench.read("temperature")
+        21.0
     """
 
     run_program = staticmethod(run_program)
@@ -91,7 +102,16 @@ class Bench:
         return self._server.twin if self._server else None
 
     def read(self, tag: str) -> Any:
-        """Returns the getter's result. For a pushed tag, returns the newest value, and waits for the first one."""
+        """Returns the getter's result. For a pushed tag, returns the newest value, and waits for the first one.
+
+        Args:
+            tag: The name of the tag in the class.
+
+        Examples:
+            >>> bench.twin.temperature = 85
+            >>> bench.read("temperature")
+            85.0
+        """
         self._require(tag, "tag", [name for name, member in members(self.cls).items() if not isinstance(member, Action)])
         if isinstance(member := members(self.cls)[tag], Tag) and member.element is not None:
             self._call(self.timeout, read=tag)
@@ -105,12 +125,32 @@ class Bench:
             return self._pushed[tag]
 
     def write(self, tag: str, value: Value) -> None:
-        """Calls a setter. Limits are not checked, because the node enforces them."""
+        """Calls a setter. Limits are not checked, because the node enforces them.
+
+        Args:
+            tag: The name of the tag in the class.
+            value: The value for the setter.
+
+        Examples:
+            >>> bench.write("target", 180)
+            >>> bench.read("target")
+            180.0
+        """
         self._require(tag, "setter for", list(setters(self.cls)))
         self._call(self.timeout, write={"tag": tag, "value": to_value(value)})
 
     def run(self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None) -> Any:
-        """Runs an action to its end, and returns its result."""
+        """Runs an action to its end, and returns its result.
+
+        Args:
+            tag: The name of the action in the class.
+            value: The value, for an action that takes one.
+            arguments: The action's named arguments.
+
+        Examples:
+            >>> bench.run("self_test")["fan"]
+            'ok'
+        """
         steps = self.steps(tag, value, arguments=arguments)
         while True:
             try:
@@ -122,6 +162,12 @@ class Bench:
         """Runs an action step by step, and yields its progress. Closing the generator stops the action.
 
         An action that ends without a result, or exceeds its timeout, raises `OSError`. In a site, its outcome would be unknown.
+
+        It has the parameters of `labkeeper.driver.bench.Bench.run`.
+
+        Examples:
+            >>> list(bench.steps("self_test"))
+            ['testing the heater', 'testing the fan']
         """
         actions = {name: member for name, member in members(self.cls).items() if isinstance(member, Action)}
         self._require(tag, "action", list(actions))
@@ -153,34 +199,75 @@ class Bench:
         return json.loads(reply.returned or "null")
 
     def deliver(self, tag: str, value: Value | None) -> None:
-        """Calls the `@on` methods of "segment/device/tag" with a reading of this value. With None, the reading is bad."""
+        """Calls the `@on` methods of a tag with a reading.
+
+        Args:
+            tag: "SEGMENT/DEVICE/TAG".
+            value: The reading's value. With None, the reading is bad.
+
+        Examples:
+            >>> bench.deliver("cryo/chiller-1/low_flow", True)
+            >>> bench.read("target")
+            0.0
+        """
         self.open()
         change = {"tag": tag, "value": None if value is None else to_value(value)}
         for _ in range(self._call(self.timeout, change=change).done.integer):
             self._call(self.timeout, handle_event=True)
 
     def kill(self) -> None:
-        """Kills the process, like an expired lease does. The twin keeps its state."""
+        """Kills the process, like an expired lease does. The twin keeps its state.
+
+        Examples:
+            >>> bench.twin.target = 120
+            >>> bench.kill()
+            >>> bench.read("target")
+            120.0
+        """
         if self._process:
             self._process.kill()
         self._process = None
         self._disconnect()
 
     def cut(self) -> None:
-        """Breaks the driver's connection to the instrument."""
+        """Breaks the driver's connection to the instrument.
+
+        Examples:
+            >>> bench.open()
+            >>> bench.cut()
+            >>> try:
+            ...     bench.read("temperature")
+            ... except OSError:
+            ...     print("the connection is broken")
+            the connection is broken
+        """
         if self._stream:
             hang_up(self._stream)
         elif self._server:
             self._server.cut()
 
     def silence(self, is_silent: bool = True) -> None:
-        """Makes the twin stop responding, or respond again."""
+        """Makes the twin stop responding, or respond again.
+
+        Args:
+            is_silent: False lets it respond again.
+
+        Examples:
+            >>> bench.silence()
+            >>> bench.silence(False)
+            >>> bench.read("temperature")
+            21.0
+        """
         if not self._server:
             raise ConfigError("only a twin can be silenced")
         self._server.is_silent = is_silent
 
     def open(self) -> None:
-        """Starts the process and calls `open()`, if that is not done yet. Every other call does this first."""
+        """Starts the process and calls `open()`, if that is not done yet. Every other call does this first.
+
+        Examples:
+            >>> bench.open()
+        """
         if self._is_open:
             return
         if is_program(self.cls):

@@ -46,7 +46,16 @@ R = TypeVar("R", bound="bool | int | float | str | NDArray[Any]")
 
 
 class StoppableSignalW(SignalW[V]):
-    """A signal with Bluesky's `Stoppable` protocol. The RunEngine stops it when a plan that has set it is paused or ends."""
+    """A signal with Bluesky's `Stoppable` protocol. The RunEngine stops it when a plan that has set it is paused or ends.
+
+    Args:
+        backend: The backend for the tags. `signal_w` and `signal_rw` create it.
+        timeout: The default time limit of `set`, in seconds.
+        name: The signal's name in Bluesky's documents.
+
+    Examples:
+        >>> bias = StoppableSignalW(TagBackend(lab, float, write="furnace/psu-1/voltage_setpoint"), name="bias")
+    """
 
     def __init__(self, backend: TagBackend[V], timeout: float = TIMEOUT_S, name: str = "") -> None:
         self._tag_backend, self._sets = backend, 0
@@ -54,7 +63,17 @@ class StoppableSignalW(SignalW[V]):
         super().__init__(backend, timeout=timeout, name=name)
 
     def set(self, value: V, timeout: CalculatableTimeout = "CALCULATE_TIMEOUT") -> AsyncStatus[None]:
-        """Sets the value, and returns a status that completes when the setpoint is verified. After a pause, `timeout` starts again."""
+        """Sets the value, and returns a status that completes when the setpoint is verified.
+
+        Args:
+            value: The desired value.
+            timeout: The time limit in seconds. The default is the signal's. After a pause, it starts again.
+
+        Examples:
+            >>> bias = signal_w(lab, float, "furnace/psu-1/voltage_setpoint")
+            >>> await bias.connect()
+            >>> await bias.set(2.5)
+        """
         self._sets += 1
         return AsyncStatus(self._follow(self._start(value, timeout), self._sets, value, timeout), name=self.name)
 
@@ -85,7 +104,16 @@ class StoppableSignalW(SignalW[V]):
         self._interruption = interruption
 
     async def stop(self, *, success: bool = False) -> None:
-        """Stops this signal's ramp at its current value. Without `success`, the interrupted `set` fails with `Cancelled`."""
+        """Stops this signal's ramp at its current value.
+
+        Args:
+            success: Whether the stop is planned. Otherwise the interrupted `set` fails with `Cancelled`.
+
+        Examples:
+            >>> field = signal_w(lab, float, "cryo/magnet-1/current_setpoint")
+            >>> await field.connect()
+            >>> await field.stop()
+        """
         self._replace_interruption(interruption := Interruption() if success else None)
         try:
             await self._tag_backend._stop(success)
@@ -94,12 +122,24 @@ class StoppableSignalW(SignalW[V]):
                 interruption.expect_pause()
 
     async def pause(self) -> None:
-        """Keeps the status of an interrupted `set` open. The RunEngine has already called `stop`."""
+        """Keeps the status of an interrupted `set` open. The RunEngine has already called `stop`.
+
+        Examples:
+            >>> field = signal_w(lab, float, "cryo/magnet-1/current_setpoint")
+            >>> await field.stop(success=True)
+            >>> await field.pause()
+        """
         if self._interruption:
             self._interruption.pause()
 
     async def resume(self) -> None:
-        """Continues the move that the pause has interrupted."""
+        """Continues the move that the pause has interrupted.
+
+        Examples:
+            >>> field = signal_w(lab, float, "cryo/magnet-1/current_setpoint")
+            >>> await field.pause()
+            >>> await field.resume()
+        """
         interruption, target = self._interruption, self._tag_backend._unreached
         if interruption and interruption.is_paused and not interruption.end(is_resumed=True) and target is not None:
             # The pause came so long after the stop that the status has completed. The plan would not wait for the move.
@@ -107,11 +147,28 @@ class StoppableSignalW(SignalW[V]):
 
 
 class StoppableSignalRW(StoppableSignalW[V], SignalRW[V]):
-    """A `StoppableSignalW` that can also be read."""
+    """A `StoppableSignalW` that can also be read. It has the parameters of `labkeeper.ophyd.StoppableSignalW`.
+
+    Examples:
+        >>> bias = StoppableSignalRW(TagBackend(lab, float, "furnace/psu-1/voltage", "furnace/psu-1/voltage_setpoint"))
+    """
 
 
 def signal_r(lab: Lab, datatype: type[R], tag: str, name: str = "") -> SignalR[R]:
-    """Returns a read-only signal with a tag's latest sample. For an array tag, `datatype` is `numpy.ndarray` or an `Array1D`."""
+    """Returns a read-only signal with a tag's latest sample.
+
+    Args:
+        lab: The asyncio client.
+        datatype: `bool`, `int`, `float` or `str`. For an array tag, it is `numpy.ndarray` or an `Array1D`.
+        tag: The tag to read.
+        name: The signal's name in Bluesky's documents.
+
+    Examples:
+        >>> door = signal_r(lab, bool, "furnace/furnace-1/door_closed")
+        >>> await door.connect()
+        >>> await door.get_value()
+        True
+    """
     kind: Any = datatype
     if kind in (bool, int, float, str):
         return SignalR(TagBackend(lab, kind, read=tag), name=name)
@@ -119,28 +176,76 @@ def signal_r(lab: Lab, datatype: type[R], tag: str, name: str = "") -> SignalR[R
 
 
 def signal_rw(lab: Lab, datatype: type[V], tag: str, write: str = "", name: str = "", timeout: float = TIMEOUT_S) -> StoppableSignalRW[V]:
-    """Returns a signal that reads `tag`, and writes `write` (default: `tag`).
+    """Returns a signal that reads a tag, and writes the same or another tag.
 
     A set completes when the write is verified and the signal has a sample from that time or later.
+
+    Args:
+        lab: The asyncio client.
+        datatype: `bool`, `int`, `float` or `str`.
+        tag: The tag to read.
+        write: The tag to write. The default is `tag`.
+        name: The signal's name in Bluesky's documents.
+        timeout: The time limit of a set, in seconds. Increase it for a long ramp.
+
+    Examples:
+        >>> bias = signal_rw(lab, float, "furnace/psu-1/voltage", write="furnace/psu-1/voltage_setpoint")
+        >>> await bias.connect()
+        >>> await bias.set(1.5)
+        >>> await bias.get_value()
+        1.5
     """
     return StoppableSignalRW(TagBackend(lab, datatype, tag, str(write) or tag), timeout=timeout, name=name)
 
 
 def signal_w(lab: Lab, datatype: type[V], tag: str, name: str = "", timeout: float = TIMEOUT_S) -> StoppableSignalW[V]:
-    """Returns a write-only signal for a tag."""
+    """Returns a write-only signal for a tag.
+
+    Args:
+        lab: The asyncio client.
+        datatype: `bool`, `int`, `float` or `str`.
+        tag: The tag to write.
+        name: The signal's name in Bluesky's documents.
+        timeout: The time limit of a set, in seconds.
+
+    Examples:
+        >>> output = signal_w(lab, bool, "furnace/psu-1/output_enabled")
+        >>> await output.connect()
+        >>> await output.set(False)
+    """
     return StoppableSignalW(TagBackend(lab, datatype, write=tag), timeout=timeout, name=name)
 
 
 def action(lab: Lab, tag: str, name: str = "", timeout: float = TIMEOUT_S) -> TriggerableCommand:
-    """Returns a command for an action. Each trigger runs the action at most once."""
+    """Returns a command for an action. Each trigger runs the action at most once.
+
+    Args:
+        lab: The asyncio client.
+        tag: The action.
+        name: The command's name.
+        timeout: The time limit of a trigger, in seconds.
+
+    Examples:
+        >>> next_sample = action(lab, "vacuum/wheel-1/step")
+        >>> await next_sample.connect()
+        >>> await next_sample.trigger()
+    """
     return TriggerableCommand(ActionBackend(lab, tag), timeout=timeout, name=name)
 
 
 class Detector(StandardReadable):
-    """Numeric and array tags that are measured for each point of a scan: `Detector(lab, voltage="furnace/psu-1/voltage")`.
+    """Numeric and array tags that are measured for each point of a scan. A plain signal's latest sample may predate the move.
 
-    A plain signal returns its latest sample, which may predate the move. A trigger has the devices read, and waits until all tags have a
-    usable sample.
+    Args:
+        lab: The asyncio client.
+        name: The detector's name in Bluesky's documents.
+        timeout: The time limit of a trigger, in seconds.
+        **tags: The tag for each child signal.
+
+    Examples:
+        >>> meter = Detector(lab, name="meter", voltage="furnace/psu-1/voltage")
+        >>> meter.voltage.name
+        'meter-voltage'
     """
 
     def __init__(self, lab: Lab, name: str = "", timeout: float = TIMEOUT_S, **tags: str) -> None:
@@ -153,6 +258,15 @@ class Detector(StandardReadable):
 
     @AsyncStatus.wrap
     async def trigger(self) -> None:
+        """Has the devices read, and waits until all tags have a usable sample. The next `read` returns those samples.
+
+        Examples:
+            >>> meter = Detector(lab, name="meter", voltage="furnace/psu-1/voltage")
+            >>> await meter.connect()
+            >>> await meter.trigger()
+            >>> list(await meter.read())
+            ['meter-voltage']
+        """
         for _, backend in self._backends:
             backend.store(None)
         tags, cause = [tag for tag, _ in self._backends], "the devices have not been read yet"

@@ -45,7 +45,18 @@ def _types_of(reading: Reading) -> tuple[type, ...]:
 
 
 class TagBackend(SignalBackend[V]):
-    """Reads one tag, and writes the same or another tag. `alarm_severity` is 0 for a good sample, 1 if uncertain and -1 if bad."""
+    """Reads one tag, and writes the same or another tag. `alarm_severity` is 0 for a good sample, 1 if uncertain and -1 if bad.
+
+    Args:
+        lab: The asyncio client.
+        datatype: `bool`, `int`, `float` or `str`.
+        read: The tag to read, if any.
+        write: The tag to write, if any.
+
+    Examples:
+        >>> from ophyd_async.core import SignalR
+        >>> flow = SignalR(TagBackend(lab, float, read="cryo/chiller-1/flow"))
+    """
 
     def __init__(self, lab: Lab, datatype: type[V], read: str = "", write: str = "") -> None:
         super().__init__(datatype)
@@ -108,7 +119,11 @@ class TagBackend(SignalBackend[V]):
         return Location(setpoint=setpoint, readback=readback)
 
     async def get_setpoint(self) -> V:
-        """ophyd-async 0.21 calls this method, and later versions call `get_location`."""
+        """Returns the setpoint, or the value if none was set. ophyd-async 0.21 calls this method, and later versions call `get_location`.
+
+        Examples:
+            >>> setpoint = await TagBackend(lab, float, read="furnace/psu-1/voltage_setpoint").get_setpoint()
+        """
         setpoint = (await self._lab.read(self._write or self._read)).setpoint
         value: V = self._type(setpoint.value) if setpoint else await self.get_value()
         return value
@@ -122,6 +137,16 @@ class TagBackend(SignalBackend[V]):
             self._monitor.add(self._read, self._listener)
 
     def converted(self, reading: Reading) -> BlueskyReading[V]:
+        """Converts a reading to Bluesky's form. The value of a bad `float` is NaN.
+
+        Args:
+            reading: A reading of the tag.
+
+        Examples:
+            >>> backend = TagBackend(lab, float, read="cryo/chiller-1/flow")
+            >>> backend.converted(await lab.read("cryo/chiller-1/flow"))["alarm_severity"]
+            0
+        """
         value = math.nan if reading.is_bad and self._type is float else reading.value
         return {
             "value": self._type() if value is None else self._type(value),
@@ -131,6 +156,17 @@ class TagBackend(SignalBackend[V]):
 
 
 class ActionBackend(CommandBackend[[], None]):
+    """Runs an action, and waits until it is verified.
+
+    Args:
+        lab: The asyncio client.
+        tag: The action.
+
+    Examples:
+        >>> from ophyd_async.core import TriggerableCommand
+        >>> next_sample = TriggerableCommand(ActionBackend(lab, "vacuum/wheel-1/step"))
+    """
+
     def __init__(self, lab: Lab, tag: str) -> None:
         super().__init__(inspect.Signature([], return_annotation=None))
         self._lab, self._tag = lab, tag

@@ -19,7 +19,16 @@ class MessageLabel(QLabel):
         self._shown = ("", "", "")
 
     def say(self, text: str, colour: str = "", tip: str = "") -> None:
-        """Sets the text, colour and tooltip. It updates only what has changed, because each change causes a layout pass."""
+        """Sets the text, colour and tooltip. It updates only what has changed, because each change causes a layout pass.
+
+        Args:
+            text: Plain text, without markup.
+            colour: A colour name or "#rrggbb". By default, the theme decides.
+            tip: The tooltip.
+
+        Examples:
+            >>> ValueLabel(feed).say("calibrating", "grey")
+        """
         (old_text, old_colour, old_tip), self._shown = self._shown, (text, colour, tip)
         if text != old_text:
             self.setText(text)
@@ -29,6 +38,14 @@ class MessageLabel(QLabel):
             self.setToolTip(as_tip(tip))
 
     def complain(self, error: Exception) -> None:
+        """Shows an error's message in red, with its full text as the tooltip.
+
+        Args:
+            error: The exception to show.
+
+        Examples:
+            >>> ValueLabel(feed).complain(ValueError("no calibration"))
+        """
         self.say(error.message if isinstance(error, LabError) else str(error), RED, str(error))
 
 

@@ -19,9 +19,17 @@ _SILENCED = {"shelved": "shelved", "suppressed": "suppressed", "out_of_service":
 
 
 class AlarmList(QWidget):
-    """Lists the alarms whose name begins with `prefix`, most urgent first. The list is disabled while no node responds.
+    """Lists alarms, most urgent first. The list is disabled while no node responds.
 
     An active alarm has the colour of its priority. An unacknowledged alarm is bold.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        prefix: Lists only the alarms whose name begins with this text.
+        parent: The parent widget.
+
+    Examples:
+        >>> alarms = AlarmList(feed, "cryo/")
     """
 
     prefix: str = qt_property(str, "prefix")

@@ -37,7 +37,20 @@ class _StateControl(CommandWidget):
 
 
 class Switch(_StateControl):
-    """Switches a tag off and on. There is one button for each state, so the meaning of a click does not depend on the reading."""
+    """Switches a tag off and on. There is one button for each state, so the meaning of a click does not depend on the reading.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        tag: The setpoint with two states.
+        reason: The reason of its commands, for the audit log.
+        parent: The parent widget.
+        on_text: The name of the true state. The default is the tag's label, or "on".
+        off_text: The name of the false state. The default is the tag's label, or "off".
+        confirm: Asks for a confirmation before each command.
+
+    Examples:
+        >>> switch = Switch(feed, "cryo/chiller-1/run", on_text="Run", off_text="Stop")
+    """
 
     on_text: str = qt_property(str, "on_text", redraws=True)
     off_text: str = qt_property(str, "off_text", redraws=True)
@@ -97,7 +110,18 @@ class Switch(_StateControl):
 
 
 class Choice(_StateControl):
-    """Sets a tag to one of its labels. It is a button with a menu, because the mouse wheel would operate a combo box by accident."""
+    """Sets a tag to one of its labels. It is a button with a menu, because the mouse wheel would operate a combo box by accident.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        tag: A setpoint with `labels`.
+        reason: The reason of its commands, for the audit log.
+        parent: The parent widget.
+        confirm: Asks for a confirmation before each command.
+
+    Examples:
+        >>> choice = Choice(feed, "vacuum/stand-1/gate_valve")
+    """
 
     def __init__(
         self, feed: FeedOrParent = None, tag: str = "", reason: str = "", parent: QWidget | None = None, *, confirm: bool = False
@@ -137,7 +161,21 @@ class Choice(_StateControl):
 
 
 class ActionButton(CommandWidget):
-    """Runs an action with `value` or the named `arguments`. The button is disabled until the action ends."""
+    """Runs an action. The button is disabled until the action ends.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        tag: The action.
+        text: The button's text. The default is made from the action's name.
+        reason: The reason of its commands, for the audit log.
+        parent: The parent widget.
+        value: The value, for an action that takes one.
+        arguments: The named arguments for an action of a Python driver.
+        confirm: Asks for a confirmation before each command.
+
+    Examples:
+        >>> button = ActionButton(feed, "vacuum/wheel-1/step", "Next sample", confirm=True)
+    """
 
     text: str = qt_property(str, "text", redraws=True)
 

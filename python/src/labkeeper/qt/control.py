@@ -22,7 +22,17 @@ _LOCK_HELD = "LAB3040"
 
 
 class ControlButton(QWidget):
-    """The control lock of a scope, for all widgets of the feed's lab. `status` shows its holder, a request for it, or how it was lost."""
+    """The control lock of a scope, for all widgets of the feed's lab. `status` shows its holder, a request for it, or how it was lost.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        scope: "SEGMENT/DEVICE", "segment/NAME" or "group/NAME".
+        reason: The reason, which other users see.
+        parent: The parent widget.
+
+    Examples:
+        >>> button = ControlButton(feed, "group/cryostat", reason="cooldown")
+    """
 
     scope: str = qt_property(str, "scope")
     reason: str = qt_property(str, "reason")

@@ -41,6 +41,15 @@ class Curve(Plot):
     """Plots the latest array of a tag against its x tag, or against the index. The curve is grey while the tag is not good.
 
     `x_values` and `y_values` are the complete arrays. `updated` is emitted after each redraw.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        tag: An array tag with one dimension.
+        parent: The parent widget.
+        log: Makes the y axis logarithmic.
+
+    Examples:
+        >>> curve = Curve(feed, "hall/spec/spectrum", log=True)
     """
 
     updated = Signal()
@@ -70,7 +79,12 @@ class Curve(Plot):
         return self._data.y if self._data else np.empty(0)
 
     def measure(self) -> None:
-        """Has the device read the array and its x values. It returns at once. A tag without `poll` is read only on such a request."""
+        """Has the device read the array and its x values. It returns at once. A tag without `poll` is read only on such a request.
+
+        Examples:
+            >>> curve = Curve(feed, "hall/spec/spectrum")
+            >>> curve.measure()
+        """
         self._wants_measure = True
         self._start_job()
 

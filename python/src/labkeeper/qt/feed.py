@@ -49,7 +49,17 @@ Done = Callable[[Any], object]
 
 
 class Feed(QObject):
-    """Watches the tags that its widgets show. `trouble` is the reason why there are no values, or empty. `troubleChanged` emits it."""
+    """Watches the tags that its widgets show. `trouble` is the reason why there are no values, or empty. `troubleChanged` emits it.
+
+    Args:
+        lab: The blocking client.
+        hz: The most updates per second, from 1 to 50.
+        parent: The Qt parent.
+
+    Examples:
+        >>> feed = Feed(lab, hz=5)
+        >>> label = ValueLabel(feed, "cryo/chiller-1/flow")
+    """
 
     troubleChanged = Signal(str)
     closing = Signal()
@@ -75,14 +85,33 @@ class Feed(QObject):
 
     @staticmethod
     def default() -> Feed:
-        """Returns the feed for widgets that were created without one. That is the only open feed, or else a new one for `Lab()`."""
+        """Returns the feed for widgets that were created without one. That is the only open feed, or else a new one for `Lab()`.
+
+        Examples:
+            >>> Feed.default() is feed
+            True
+        """
         feeds = [feed for feed in _feeds if not feed._reader.stopped.is_set()]
         if len(feeds) > 1:
             raise RuntimeError("several feeds are open, so a widget could operate the wrong site: pass a feed to each widget")
         return feeds[0] if feeds else Feed(Lab(), parent=QCoreApplication.instance())
 
     def subscribe(self, tag: str, show: Callable[[str], object], *, hidden: bool = False) -> None:
-        """Calls a widget's method with the tag whenever the tag is updated, while the widget exists and is visible (or also `hidden`)."""
+        """Calls a widget's method whenever a tag is updated, while the widget exists and is visible.
+
+        Args:
+            tag: One tag, not a glob.
+            show: A method of a widget. It is called with the tag's name.
+            hidden: Also calls it while the widget is hidden.
+
+        Examples:
+            >>> from qtpy.QtWidgets import QLabel
+            >>> class Quality(QLabel):
+            ...     def show_tag(self, tag: str) -> None:
+            ...         self.setText(feed.problem(tag) or "good")
+            >>> label = Quality()
+            >>> feed.subscribe("cryo/chiller-1/flow", label.show_tag)
+        """
         if not re.fullmatch(f"{_NAME}/{_NAME}/{_NAME}", tag):
             raise ValueError(f"{tag!r} is not a tag: use segment/device/tag")
         subscriber = _Subscriber(tag, show, hidden)
@@ -90,14 +119,30 @@ class Feed(QObject):
         self._due.add(subscriber)
 
     def reading(self, tag: str) -> Reading | None:
-        """Returns the newest reading of a subscribed tag. If there is none, `problem` returns the reason."""
+        """Returns the newest reading of a subscribed tag. If there is none, `problem` returns the reason.
+
+        Args:
+            tag: A subscribed tag.
+
+        Examples:
+            >>> if (reading := feed.reading("cryo/chiller-1/flow")) is not None:
+            ...     print(reading.value)
+        """
         update = self._latest.get(tag)
         if update is None:
             return None
         return replace(update[tag], quality="bad:disconnected") if self.trouble else update[tag]
 
     def problem(self, tag: str) -> str:
-        """Returns a short reason why a tag has no good value, or an empty string if it has one."""
+        """Returns a short reason why a tag has no good value, or an empty string if it has one.
+
+        Args:
+            tag: A subscribed tag.
+
+        Examples:
+            >>> feed.problem("cryo/chiller-1/flow")
+            'connecting'
+        """
         if tag == "":
             return "no tag"
         reading = self.reading(tag)
@@ -106,9 +151,16 @@ class Feed(QObject):
         return "no such tag" if tag in self._latest else "connecting" if self.trouble in ("", "connecting") else "disconnected"
 
     def do(self, owner: QObject, deed: Callable[[], object], done: Done) -> None:
-        """Runs the operation `deed` in a worker thread, after all earlier ones.
+        """Runs an operation in a worker thread, after all earlier ones. After more than 5 s in the queue, it fails with `Expired` instead.
 
-        `done` is called in the GUI thread with the result or the exception, if `owner` still exists.
+        Args:
+            owner: The object that must still exist for `done` to be called.
+            deed: The operation, as a function without arguments.
+            done: Is called in the GUI thread with the result or the exception.
+
+        Examples:
+            >>> label = ValueLabel(feed)
+            >>> feed.do(label, lambda: lab.note("shift started"), lambda result: label.say(str(result)))
         """
         queued_at = time.monotonic()
 
@@ -120,11 +172,32 @@ class Feed(QObject):
         self._submit(self._operations, owner, run_unless_expired, done)
 
     def ask(self, owner: QObject, question: Callable[[], object], done: Done) -> None:
-        """Like `do`, but for queries, which may run late and in any order. They do not delay operations."""
+        """Like `do`, but for queries, which may run late and in any order. They do not delay operations.
+
+        Args:
+            owner: The object that must still exist for `done` to be called.
+            question: The query, as a function without arguments.
+            done: Is called in the GUI thread with the result or the exception.
+
+        Examples:
+            >>> label = ValueLabel(feed)
+            >>> feed.ask(label, lab.holders, lambda result: label.say(str(result)))
+        """
         self._submit(self._queries, owner, question, done)
 
     def poll(self, widget: QWidget, every_ms: int, question: Callable[[], object], done: Done) -> None:
-        """Repeats a query while the widget is visible. Only one query runs at a time."""
+        """Repeats a query while the widget is visible. Only one query runs at a time.
+
+        Args:
+            widget: The widget that shows the result.
+            every_ms: The pause between a result and the next query.
+            question: The query, as a function without arguments.
+            done: Is called in the GUI thread with each result or exception.
+
+        Examples:
+            >>> label = ValueLabel(feed)
+            >>> feed.poll(label, 1_000, lab.holders, lambda result: label.say(str(result)))
+        """
         timer = QTimer(widget)
         timer.setSingleShot(True)
 
@@ -136,7 +209,13 @@ class Feed(QObject):
         timer.start(0)
 
     def close(self) -> None:
-        """Finishes the queued operations, releases control locks, and stops. It is called when the application quits."""
+        """Finishes the queued operations, releases control locks, and stops. It is called when the application quits.
+
+        Examples:
+            >>> feed.close()
+            >>> feed.trouble
+            'closed'
+        """
         if self._reader.stopped.is_set():
             return
         self._reader.stopped.set()

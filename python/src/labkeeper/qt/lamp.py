@@ -15,6 +15,18 @@ class Lamp(QWidget):
     """A lamp that is lit while the tag is true or not zero, followed by the name of the state.
 
     Without a good value, the lamp is an empty ring and the text gives the reason. `state` is then `None`.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        tag: The tag to show.
+        parent: The parent widget.
+        on_text: The name of the true state. The default is the tag's label, or "on".
+        off_text: The name of the false state. The default is the tag's label, or "off".
+        on_colour: The colour while it is lit, as a name or "#rrggbb".
+        off_colour: The colour while it is not lit.
+
+    Examples:
+        >>> lamp = Lamp(feed, "cryo/chiller-1/low_flow", on_text="low flow", off_text="flow is fine", on_colour="red")
     """
 
     tag: str = qt_property(str, "tag")

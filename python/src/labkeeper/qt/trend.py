@@ -32,7 +32,18 @@ LIVE_MAX = 6_000
 
 
 class Trend(Plot, QWidget):
-    """Plots the last `span` of some tags. Lines break at bad values and gaps, and gaps are shaded. `plot` is the pyqtgraph widget."""
+    """Plots the recent history of some tags. Lines break at bad values and gaps, and gaps are shaded. `plot` is the pyqtgraph widget.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        tags: A list of tags, or a string with spaces or commas between them.
+        span: The length of the time axis.
+        parent: The parent widget.
+        log: Makes the y axis logarithmic.
+
+    Examples:
+        >>> trend = Trend(feed, ["vacuum/stand-1/gauge_low", "vacuum/stand-1/gauge_high"], "1h", log=True)
+    """
 
     tags: str = qt_property(str, "tags")
     span: str = qt_property(str, "span")

@@ -17,7 +17,17 @@ _BOOLEANS = {"on": True, "true": True, "1": True, "off": False, "false": False, 
 
 
 class ValueLabel(MessageLabel):
-    """Shows a value with its unit, and formats floats with `format`. A bad, stale or disconnected value is grey and shows the reason."""
+    """Shows a value with its unit. A bad, stale or disconnected value is grey and shows the reason.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        tag: The tag to show.
+        format: The format of a float. The tag's `digits` or `decimals` replace the default.
+        parent: The parent widget.
+
+    Examples:
+        >>> label = ValueLabel(feed, "cryo/chiller-1/outlet_temperature", ".2f")
+    """
 
     tag: str = qt_property(str, "tag")
     format: str = qt_property(str, "format")
@@ -60,6 +70,16 @@ class SetpointField(CommandWidget, QWidget):
     """Shows and edits a setpoint. Enter sends, Esc reverts, and updates never overwrite the user's input.
 
     `status` shows "requested", "written", "verified" or the error. `stop_button` is visible while the tag is ramped.
+
+    Args:
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        tag: The setpoint.
+        reason: The reason of its commands, for the audit log.
+        parent: The parent widget.
+        confirm: Asks for a confirmation before each command.
+
+    Examples:
+        >>> field = SetpointField(feed, "cryo/chiller-1/temperature_setpoint", confirm=True)
     """
 
     def __init__(

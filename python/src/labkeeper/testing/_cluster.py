@@ -99,6 +99,13 @@ class Process:
         return self.process is not None and self.process.poll() is None and not self._is_frozen
 
     def start(self) -> None:
+        """Starts the process, and waits until it listens.
+
+        Examples:
+            >>> node = site.nodes["lab-c"]
+            >>> node.kill()
+            >>> node.start()
+        """
         with (self.dir / "log").open("ab") as log:
             command, group = [self.program, *map(str, self.arguments)], _group_leader(os.getpid()).pid
             process = subprocess.Popen(command, env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=group)
@@ -108,12 +115,21 @@ class Process:
             raise AssertionError(f"{self.dir.name} did not start: {(self.dir / 'log').read_text()}")
 
     def kill(self) -> None:
+        """Kills the process with SIGKILL, and waits until it has ended.
+
+        Examples:
+            >>> site.nodes["lab-c"].kill()
+        """
         if self.process:
             self.process.kill()
             self.process.wait()
 
     def freeze(self) -> None:
-        """Returns when every thread of the process has stopped. Threads can run for a while after the signal is sent."""
+        """Sends SIGSTOP, and returns when every thread of the process has stopped. Threads can run for a while after the signal is sent.
+
+        Examples:
+            >>> site.nodes["lab-c"].freeze()
+        """
         # The kernel reports each stop only once, so a second wait would never end.
         if self.process is None or not self.is_running:
             return
@@ -125,6 +141,13 @@ class Process:
                 self.process.returncode = os.waitstatus_to_exitcode(status)
 
     def thaw(self) -> None:
+        """Lets a frozen process continue.
+
+        Examples:
+            >>> node = site.nodes["lab-c"]
+            >>> node.freeze()
+            >>> node.thaw()
+        """
         self._signal(signal.SIGCONT)
 
     def _signal(self, number: signal.Signals) -> None:
@@ -206,7 +229,15 @@ class Cluster:
             self.apply(self.text)
 
     def cli(self, *arguments: object) -> str:
-        """Runs a CLI command that must succeed, and returns its output."""
+        """Runs a CLI command that must succeed, and returns its output.
+
+        Args:
+            *arguments: The arguments of `labkeeper`.
+
+        Examples:
+            >>> "furnace" in site.cli("cluster", "status")
+            True
+        """
         command = [self.program, "--timeout", "30s", *map(str, arguments)]
         result = subprocess.run(command, env=self.env, capture_output=True, text=True, stdin=subprocess.DEVNULL)
         if result.returncode:
@@ -214,6 +245,15 @@ class Cluster:
         return result.stdout
 
     def json(self, *arguments: object) -> Any:
+        """Runs a CLI command with `--json`, and returns its parsed output. The command must succeed.
+
+        Args:
+            *arguments: The arguments of `labkeeper`.
+
+        Examples:
+            >>> len(site.json("cluster", "status")["segments"])
+            3
+        """
         return json.loads(self.cli(*arguments, "--json"))
 
     def apply(self, text: str) -> None:
@@ -233,7 +273,18 @@ class Cluster:
         return self.nodes[until(name, f"{segment} has an owner")]
 
     def fault(self, device: str, fault: str | None) -> None:
-        """Injects a fault into a simulated device. `None` clears the fault."""
+        """Injects a fault into a simulated Modbus or line device.
+
+        Args:
+            device: The device's name.
+            fault: A fault such as "no_answer" or "slow:250". `None` clears the fault.
+
+        Examples:
+            >>> site.fault("chiller-2", "no_answer")
+            >>> site.lab.measure("cryo/chiller-2/flow").is_bad
+            True
+            >>> site.fault("chiller-2", None)
+        """
         response, body = http(self.plant.port, "POST" if fault else "DELETE", f"/devices/{device}/fault", json.dumps({"fault": fault}))
         if response.status >= 300:
             raise ValueError(body.decode())

@@ -46,10 +46,19 @@ def find_program() -> str:
 
 
 class Site(Cluster):
-    """A context manager that runs `file`, or else the demo lab, on real nodes with simulated devices. Its files go into `directory`.
+    """A context manager that runs a site on real nodes with simulated devices.
 
-    Python drivers are searched in and below `drivers`, and then the file's folder. `settings` replaces arguments of their `__init__`, by
-    device. In a setting, `{twin}` stands for the address of the driver's twin.
+    Args:
+        directory: The folder for its files and logs.
+        file: The site.toml. The default is the demo lab.
+        nodes: The number of nodes, from 1 to 5.
+        drivers: Python drivers are searched in and below these folders, and then the file's folder.
+        settings: Replaces arguments of the drivers' `__init__`, by device. `{twin}` stands for the address of the driver's twin.
+
+    Examples:
+        >>> with Site("trial", nodes=1) as site:
+        ...     site.lab.set("furnace/psu-1/voltage_setpoint", 5, wait="verified").state
+        'verified'
     """
 
     def __init__(
@@ -83,7 +92,18 @@ class Site(Cluster):
         """The reason for each device that has no simulator."""
 
     def start(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Calls a function in a thread, so that the test can cause faults meanwhile. `result(timeout=...)` returns or raises its result."""
+        """Calls a function in a thread, so that the test can cause faults meanwhile. `result(timeout=...)` returns or raises its result.
+
+        Args:
+            function: The function to call.
+            *args: Its arguments.
+            **kwargs: Its keyword arguments.
+
+        Examples:
+            >>> running = site.start(site.lab.set, "furnace/psu-1/voltage_setpoint", 5, wait="verified")
+            >>> running.result(timeout=60).state
+            'verified'
+        """
         future: Future[T] = Future()
 
         def run() -> None:
@@ -97,34 +117,93 @@ class Site(Cluster):
         return future
 
     def kill(self, node: Node | str) -> None:
-        """Kills a node with SIGKILL."""
+        """Kills a node with SIGKILL.
+
+        Args:
+            node: The node or its name.
+
+        Examples:
+            >>> site.kill("lab-c")
+            >>> site.nodes["lab-c"].is_running
+            False
+        """
         self._node(node).kill()
 
     def freeze(self, node: Node | str) -> None:
-        """Stops a node with SIGSTOP, and waits until it has stopped. Its connections stay open."""
+        """Stops a node with SIGSTOP, and waits until it has stopped. Its connections stay open.
+
+        Args:
+            node: The node or its name.
+
+        Examples:
+            >>> site.freeze("lab-c")
+            >>> site.nodes["lab-c"].is_running
+            False
+        """
         self._node(node).freeze()
 
     def thaw(self, node: Node | str) -> None:
-        """Lets a frozen node continue."""
+        """Lets a frozen node continue.
+
+        Args:
+            node: The node or its name.
+
+        Examples:
+            >>> site.freeze("lab-c")
+            >>> site.thaw("lab-c")
+        """
         self._node(node).thaw()
 
     def restart(self, node: Node | str) -> None:
-        """Starts a node again with its data. It is killed first if it still runs."""
+        """Starts a node again with its data. It is killed first if it still runs.
+
+        Args:
+            node: The node or its name.
+
+        Examples:
+            >>> site.restart("lab-c")
+            >>> site.nodes["lab-c"].is_running
+            True
+        """
         self.kill(node)
         self._node(node).start()
 
     def owner(self, segment: str) -> Node:
-        """Returns the node that owns a segment. If the owner was killed or frozen, it waits for the successor."""
+        """Returns the node that owns a segment. If the owner was killed or frozen, it waits for the successor.
+
+        Args:
+            segment: The segment's name.
+
+        Examples:
+            >>> owner = site.owner("furnace")
+            >>> site.kill(owner)
+            >>> site.owner("furnace") is owner
+            False
+        """
         if segment not in (segments := self._original.get("segments", {})):
             raise ValueError(f"the site has no segment {segment}; it has: {', '.join(segments)}")
         return self._running(lambda: super(Site, self).owner(segment), f"a running node owns {segment}")
 
     def leader(self) -> Node:
-        """Returns the Raft leader. If the leader was killed or frozen, it waits for the successor."""
+        """Returns the Raft leader. If the leader was killed or frozen, it waits for the successor.
+
+        Examples:
+            >>> site.leader().is_running
+            True
+        """
         return self._running(super().leader, "a running node leads")
 
     def writes(self, tag: str) -> list[Value | None]:
-        """Returns the value of each setpoint or action that the device acknowledged, oldest first. A ramp counts once, with its target."""
+        """Returns the value of each setpoint or action that the device acknowledged, oldest first. A ramp counts once, with its target.
+
+        Args:
+            tag: The setpoint or action.
+
+        Examples:
+            >>> outcome = site.lab.set("vacuum/gas-1/argon_setpoint", 50, wait="verified")
+            >>> site.writes("vacuum/gas-1/argon_setpoint")
+            [50]
+        """
         self.lab.get(tag)  # Refuses an unknown tag.
         commands = self.lab._execute(self.lab._session.read_local("CommandService/ListCommands", limit=_COMMANDS_MAX)).commands
         if len(commands) == _COMMANDS_MAX:
@@ -136,19 +215,40 @@ class Site(Cluster):
         ]
 
     def twin(self, device: str) -> Any:
-        """Returns the twin of a Python device, which a test can inspect and modify."""
+        """Returns the twin of a Python device, which a test can inspect and modify.
+
+        Args:
+            device: The device's name.
+
+        Examples:
+            >>> def test_oven_overheats(site: Site) -> None:
+            ...     site.twin("oven").temperature = 400
+            ...     site.lab.until("hall/oven/temperature", above=300, timeout="1min")
+        """
         if device not in self._drivers.twins:
             raise ValueError(f"{device} has no twin; these devices have one: {', '.join(self._drivers.twins) or 'none'}")
         return self._drivers.twins[device].twin
 
     def apply(self, text: str) -> None:
-        """Refuses any other configuration than the simulated one, because its addresses could be those of real devices."""
+        """Refuses any other configuration than the simulated one, because its addresses could be those of real devices.
+
+        Args:
+            text: The configuration, which must be `site.text`.
+
+        Examples:
+            >>> site.apply(site.text)
+        """
         if text != self.text:
             raise ValueError("a test site keeps its configuration: start another site with the other file")
         super().apply(text)
 
     def status(self) -> Any:
-        """Returns `labkeeper cluster status --json`, from a running node."""
+        """Returns `labkeeper cluster status --json`, from a running node.
+
+        Examples:
+            >>> len(site.status()["nodes"])
+            3
+        """
         if not (endpoints := ",".join(node.endpoint for node in self.nodes.values() if node.is_running)):
             raise AssertionError("no node is running: restart or thaw one")
         return self.json("cluster", "status", "--endpoint", endpoints)
