@@ -27,7 +27,7 @@ OPTIMISED = $(CURDIR)/target/$(PROFILE)/labkeeper
 RELEASE = cargo build --profile $(PROFILE) --features require-ui -p labkeeper
 PACKAGED := target/package-build/dist/labkeeper
 
-.PHONY: check test-long timing released lint-rust lint-ui lint-python doc-tests python-package browser-setup look-alike
+.PHONY: check test-long timing released lint-rust lint-ui lint-python doc-tests python-package browser-setup look-alike docs docs-tools
 .PHONY: help demo clean-demo package package-test package-again ui ui-shots pictures test prepare setup-system setup lint build rules unit raft simulation system python python-airflow python-qcodes python-queues python-faults python-programs python-bench wheel wheel-test browser budgets fix deny advisories sim history-sim nights soak chaos chaos-liveness endurance bench
 
 help: ## list the targets
@@ -40,9 +40,16 @@ demo: ui ## run a simulated lab and three nodes on this machine; DEMO="--nodes 5
 clean-demo: ## remove the demo's data
 	rm -rf .demo
 
-package: ui ## build the .deb, tarball and container image into target/package
+docs: docs-tools ## build the manual with its search and the Python API reference into target/manual, and fail on a broken link
+	@$(STEP) "manual" env -C scripts/manual NO_MKDOCS_2_WARNING=1 ../../target/manual-tools/bin/mkdocs build
+	@echo "Open target/manual/index.html in a browser."
+
+docs-tools:
+	@$(STEP) "manual: tools" scripts/setup-python.sh target/manual-tools scripts/manual/requirements.txt
+
+package: ui docs ## build the .deb, tarball and container image into target/package
 	@$(STEP) "release build" scripts/package/build.sh
-	@$(STEP) "build the packages" scripts/package/all.sh $(PACKAGED) target/package
+	@$(STEP) "build the packages" scripts/package/all.sh $(PACKAGED) target/manual target/package
 
 package-test: ## test the packages: the .deb on a clean Debian 12, the image with deploy/compose, the tarball and the alert rules (needs root)
 	@$(STEP) "system packages" scripts/setup-server.sh ip iproute2 lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
@@ -51,6 +58,7 @@ package-test: ## test the packages: the .deb on a clean Debian 12, the image wit
 	@$(STEP) "image" unshare --net --pid --fork --mount-proc /usr/bin/python3 tests/deploy/image.py target/package/*.oci.tar
 	@mkdir -p target/unpacked && tar -C target/unpacked --strip-components=1 -xf target/package/*.tar.gz
 	@$(STEP) "tarball" tests/deploy/demo.sh target/unpacked/bin
+	@$(STEP) "manual in the tarball" tests/deploy/manual.sh target/unpacked/share/doc/labkeeper/html
 	@$(STEP) "alerts" promtool test rules tests/deploy/alerts_test.yml
 	@$(STEP) "Ansible" ansible-playbook --syntax-check deploy/ansible/site.yml
 
@@ -80,7 +88,7 @@ check: ## check a change in minutes: format, lints, the tests of what differs fr
 # A stage with a plus runs beside those that follow it. The browser must not overlap the system tests: they add network links to the host,
 # and Chromium then aborts its requests. Three suites at a time would overload two slow cores.
 test: ## run every check and test, as CI does, then list the failures and skipped tests
-	@scripts/steps.sh setup-system prepare +simulation lint rules unit raft system conformance +python interop-quick browser
+	@scripts/steps.sh setup-system prepare +simulation lint rules docs unit raft system conformance +python interop-quick browser
 
 test-long: released ## run `make test` with the full numbers of seeds and rounds; required before a release
 	@LABKEEPER_FULL=1 $(MAKE) test
@@ -95,7 +103,7 @@ prepare:
 setup-system:
 	@$(STEP) "system packages" scripts/setup-system.sh
 
-setup: setup-system ## install the missing test dependencies (Debian; apt needs root)
+setup: setup-system docs-tools ## install the missing test dependencies (Debian; apt needs root)
 	@$(STEP) "Python packages" scripts/setup-python.sh
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 	@$(STEP) "EPICS, OPC UA and SECoP peers" scripts/setup-interop.sh
@@ -145,12 +153,13 @@ IN_PYTHON := env -C python .venv/bin/python
 python-package:
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 
-lint-python: python-package
+lint-python: python-package docs-tools
 	@$(STEP) "Python: format" $(IN_PYTHON) -m ruff format --check
 	@$(STEP) "Python: ruff" $(IN_PYTHON) -m ruff check
 	@$(STEP) "Python: mypy" $(IN_PYTHON) -m mypy
 	@$(STEP) "Python: ruff on the packaging scripts" $(IN_PYTHON) -m ruff check --config pyproject.toml ../scripts ../tests/deploy ../tests/interop ../tests/conformance ../benches/measure ../benches/interop
 	@$(STEP) "Python: mypy on the packaging scripts" $(IN_PYTHON) -m mypy ../scripts/package/sbom.py ../scripts/package/node_wheel.py
+	@$(STEP) "Python: mypy on the manual's scripts" $(IN_PYTHON) -m mypy --python-executable ../target/manual-tools/bin/python --cache-dir ../target/manual-tools/mypy ../scripts/manual
 
 python: build python-package lint-python ## check the Python package: ruff, mypy, pytest against real nodes, the wheel, both Qt bindings, the examples in the docs
 	@$(STEP) "Python: tests, with PySide6" $(IN_MEMORY) QT_API=pyside6 $(IN_PYTHON) -m pytest --numprocesses 2 --dist loadfile --durations 20
@@ -232,11 +241,11 @@ python-bench: ui python-package ## benchmark the Python client against grpcio, a
 	@$(STEP) "client" $(IN_PYTHON) tests/bench_client.py $(if $(WRITE),--write $(abspath $(WRITE)))
 	@$(STEP) "drivers" $(IN_PYTHON) tests/bench_drivers.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
-wheel: ui ## build the Python package and the wheel with the program into python/dist
+wheel: ui docs ## build the Python package and the wheel with the program into python/dist
 	@$(STEP) "release build" scripts/package/build.sh
 	@rm -f python/dist/labkeeper*.whl
 	@python3 scripts/package/sbom.py $$($(PACKAGED) --version | cut -d' ' -f2) >target/labkeeper.cdx.json
-	@$(STEP) "wheel of the program" python3 scripts/package/node_wheel.py $(PACKAGED) target/labkeeper.cdx.json python/dist
+	@$(STEP) "wheel of the program" python3 scripts/package/node_wheel.py $(PACKAGED) target/labkeeper.cdx.json target/manual python/dist
 	@$(STEP) "wheel" python3 -m pip wheel --no-deps --wheel-dir python/dist ./python
 
 wheel-test: wheel python-package ## install both wheels in an empty virtual environment, and get a value from the demo

@@ -36,7 +36,9 @@ select_spec() { # NAME
 
 while IFS= read -r file; do
     case $file in
-    '' | *.md | tests/fuzz/*) ;;
+    '' | tests/fuzz/*) ;;
+    *.md | docs/*) targets[docs]= ;;
+    scripts/manual/*) targets+=([docs]= [lint-python]=) ;;
     Cargo.*) filters['kind(lib)']= ;;
     tests/tests/system/*)
         targets[setup]=
@@ -54,7 +56,7 @@ while IFS= read -r file; do
         targets[lint-python]=
         [ ! -e "$file" ] || python_tests[${file#python/}]=
         ;;
-    python/*) targets[python]= ;;
+    python/*) targets+=([python]= [docs]=) ;;
     *.py) targets[lint-python]= ;;
     ui/*)
         targets[lint-ui]=

@@ -1,6 +1,6 @@
 """Both wheels in an empty environment outside the checkout, which is not activated. No Rust is on the PATH.
 
-`make test` packs the debug program. `make wheel-test` sets $LABKEEPER_WHEELS to the wheels of `make wheel`.
+`make test` packs the debug program and one page as the manual. `make wheel-test` sets $LABKEEPER_WHEELS to the wheels of `make wheel`.
 """
 
 import contextlib
@@ -31,7 +31,9 @@ def wheels(tmp_path):
     if built := os.environ.get("LABKEEPER_WHEELS"):
         return ROOT / built
     (tmp_path / "sbom.json").write_text("{}")
-    PACKER["pack"](Path(PROGRAM), tmp_path / "sbom.json", tmp_path / "dist", zipfile.ZIP_STORED)
+    (tmp_path / "manual").mkdir()
+    (tmp_path / "manual/index.html").write_text("<h1>Labkeeper manual</h1>")
+    PACKER["pack"](Path(PROGRAM), tmp_path / "sbom.json", tmp_path / "manual", tmp_path / "dist", zipfile.ZIP_STORED)
     # A build rewrites the generated files in its source tree, which other tests read.
     run(sys.executable, "-m", "hatchling", "build", "-d", tmp_path / "dist", "-t", "wheel", cwd=copy_checkout(tmp_path) / "python")
     return tmp_path / "dist"
@@ -64,6 +66,7 @@ def test_wheels_lead_to_a_measured_value(wheels, port, tmp_path):
     wheel = f"{wheels}/labkeeper-{VERSION}-py3-none-any.whl[node]"
     env = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     run(sys.executable, "-m", "pip", "--python", python, "install", "--no-compile", "--find-links", wheels, wheel, cwd=tmp_path, env=env)
+    assert "Labkeeper manual" in (tmp_path / "empty/share/doc/labkeeper/html/index.html").read_text()
     options = {"cwd": tmp_path, "env": {"PATH": str(tmp_path / "nothing"), "HOME": str(tmp_path)}}
     assert json.loads(run(program, "--version", "--json", **options))["version"] == VERSION
     run(program, "driver", "new", "oven", **options)

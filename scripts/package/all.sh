@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Packages a built binary for this machine's architecture: .deb, .tar.gz, container image, SBOM and checksums.
 # The output is reproducible for the same binary and commit.
-# Usage: all.sh PROGRAM DIRECTORY
+# Usage: all.sh PROGRAM MANUAL DIRECTORY
 set -euo pipefail
 program=$(realpath "$1")
-out=$(realpath -m "$2")
+manual=$(realpath -e "$2")
+out=$(realpath -m "$3")
 cd "$(dirname "$0")/../.."
 umask 022
 
@@ -25,6 +26,7 @@ install -D -m 644 -t "$prefix/lib/systemd/system" deploy/systemd/*.{service,sock
 install -D -m 644 deploy/systemd/labkeeper.sysusers "$prefix/lib/sysusers.d/labkeeper.conf"
 install -D -m 644 -t "$doc/examples" deploy/example/* deploy/prometheus/* deploy/grafana/*
 install -m 644 -t "$doc" README.md LICENSE-*
+cp -r --no-preserve=mode "$manual" "$doc/html"
 "$program" man "$prefix/share/man/man1"
 gzip -9n "$prefix"/share/man/man1/*
 for file in bash-completion/completions/labkeeper zsh/vendor-completions/_labkeeper fish/vendor_completions.d/labkeeper.fish; do

@@ -1,6 +1,7 @@
-"""Packs a built program into the wheel `labkeeper-node`, and prints the wheel's path. The output is reproducible for the same inputs.
+"""Packs a built program and the manual into the wheel `labkeeper-node`, and prints the wheel's path.
 
-Usage: node_wheel.py PROGRAM SBOM DIRECTORY
+The output is reproducible for the same inputs.
+Usage: node_wheel.py PROGRAM SBOM MANUAL DIRECTORY
 """
 
 import base64
@@ -46,7 +47,7 @@ def platform_tag(headers: str, target: str) -> str:
     return f"manylinux_2_{max([GLIBC_MINOR_MIN, *minors])}_{target.partition('-')[0]}"
 
 
-def pack(program: Path, sbom: Path, directory: Path, compression: int = zipfile.ZIP_DEFLATED) -> Path:
+def pack(program: Path, sbom: Path, manual: Path, directory: Path, compression: int = zipfile.ZIP_DEFLATED) -> Path:
     build = json.loads(subprocess.check_output([program.absolute(), "--version", "--json"]))
     tag = "py3-none-" + platform_tag(subprocess.check_output(["objdump", "-p", program], text=True), build["target"])
     name = f"labkeeper_node-{build['version']}"
@@ -60,9 +61,14 @@ def pack(program: Path, sbom: Path, directory: Path, compression: int = zipfile.
         "sboms/labkeeper.cdx.json": sbom.read_bytes(),
         **{f"licenses/{licence}": (ROOT / licence).read_bytes() for licence in ("LICENSE-APACHE", "LICENSE-MIT")},
     }
+    if not (manual / "index.html").exists():
+        sys.exit(f"{manual} has no manual; run `make docs`")
+    pages = sorted(path for path in manual.rglob("*") if path.is_file())
     files = {
         "labkeeper_node/__init__.py": (ROOT / "python/node/labkeeper_node/__init__.py").read_bytes(),
         "labkeeper_node/labkeeper": stripped,
+        # pip installs these below the environment's own folder.
+        **{f"{name}.data/data/share/doc/labkeeper/html/{path.relative_to(manual)}": path.read_bytes() for path in pages},
         **{f"{name}.dist-info/{path}": content for path, content in info.items()},
     }
     record = f"{name}.dist-info/RECORD"
@@ -82,6 +88,6 @@ def digest(content: bytes) -> str:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 4:
+    if len(sys.argv) != 5:
         sys.exit(__doc__)
-    print(pack(Path(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])))
+    print(pack(Path(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3]), Path(sys.argv[4])))

@@ -9,6 +9,7 @@ tag=cryo/chiller-1/temperature_setpoint
 apt-get install -y --no-install-recommends ./labkeeper.deb
 [ "$(unit_property UnitFileState) $(unit_property ActiveState)" = "enabled inactive" ]
 [ "$(stat -c '%U:%G %a' /etc/labkeeper)" = "root:labkeeper 750" ]
+./manual.sh /usr/share/doc/labkeeper/html
 labkeeper doctor
 
 labkeeper setup --name lab-a --address 127.0.0.1 --reach '*' --found --admin ann
@@ -47,5 +48,6 @@ apt-get remove -y labkeeper
 rm /etc/labkeeper/gate-chiller-1.env
 apt-get purge -y labkeeper | grep "/var/lib/labkeeper is left"
 [ ! -e /etc/labkeeper ]
+[ ! -e /usr/share/doc/labkeeper ]
 [ -e /var/lib/labkeeper/identity ]
 echo passed

@@ -14,7 +14,7 @@ fi
 root=$(mktemp -d)
 cp -a $clean/. "$root"
 cp "$deb" "$root/srv/labkeeper.deb"
-cp -r tests/procedures deploy/demo/site.toml tests/deploy/deb-inside.sh "$root/srv"
+cp -r tests/procedures deploy/demo/site.toml tests/deploy/{deb-inside,manual}.sh "$root/srv"
 # The container runs the script as its only job, and shuts down with the script's exit status.
 cat >"$root/etc/systemd/system/try.service" <<END
 [Unit]
