@@ -18,6 +18,8 @@ mod help;
 mod output;
 #[cfg(test)]
 mod reference_tests;
+#[cfg(test)]
+mod site_diff_tests;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 pub use commands::host::about::{Build, Formats};

@@ -41,6 +41,7 @@ pub use preset::{PRESET_ROWS_MAX, Preset, PresetRow};
 pub use profiles::Profile;
 pub use samples::{ConfiguredTag, DayMonthOrder, OptionHints, Samples, SamplesFormat, Zone, parse_samples, tag_lookup};
 pub use site::read::SiteFile;
+pub use site::schema::site_schema;
 pub use site::write::to_toml;
 pub use spreadsheet::{
     ColumnMapping, CsvKind, ImportResult, Numbering, RegisterMapOptions, TextLength, export, import, import_registers, import_variables,

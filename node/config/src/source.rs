@@ -29,6 +29,8 @@ pub(super) struct TomlSource<'t> {
     root: DeTable<'t>,
     readable: bool,
     findings: RefCell<Vec<Finding>>,
+    /// Errors that are reported only if there is no other error, each with its byte offset and key.
+    fallback_errors: RefCell<Vec<(usize, String, InvalidValue)>>,
 }
 
 impl<'t> TomlSource<'t> {
@@ -42,6 +44,7 @@ impl<'t> TomlSource<'t> {
             // After a duplicate key, the tree is complete and the first value wins. After any other error, the tree is unreliable.
             readable: errors.iter().all(|e| e.message() == "duplicate key"),
             findings: RefCell::default(),
+            fallback_errors: RefCell::default(),
         };
         for error in errors {
             let span = error.span().unwrap_or(0..0);
@@ -81,6 +84,9 @@ impl<'t> TomlSource<'t> {
 
     /// Returns all findings, in line order.
     pub(super) fn into_findings(self) -> Vec<Finding> {
+        if !self.has_errors() {
+            self.fallback_errors.take().into_iter().for_each(|(offset, key, invalid)| self.error(offset, &key, invalid));
+        }
         let mut findings = self.findings.into_inner();
         findings.sort_by_key(|finding| finding.line);
         findings
@@ -169,7 +175,9 @@ impl<'s> Table<'s> {
 
     /// Returns the table under a key, if there is one.
     pub(super) fn table(&self, key: &'static str) -> Option<Table<'s>> {
-        self.known_keys.borrow_mut().push(key);
+        if !self.known_keys.borrow().contains(&key) {
+            self.mark_known(&[key]);
+        }
         let (offset, value) = entry(self.entries, key)?;
         self.child(offset, self.key(key), value)
     }
@@ -249,6 +257,12 @@ impl<'s> Table<'s> {
     pub(super) fn error(&self, key: &str, invalid: InvalidValue) {
         let offset = entry(self.entries, key).map_or(self.offset, |(offset, _)| offset);
         self.source.error(offset, &self.key(key), invalid);
+    }
+
+    /// Like [`Table::error`], but the error is reported only if the file has no other error.
+    pub(super) fn fallback_error(&self, key: &str, invalid: InvalidValue) {
+        let offset = entry(self.entries, key).map_or(self.offset, |(offset, _)| offset);
+        self.source.fallback_errors.borrow_mut().push((offset, self.key(key), invalid));
     }
 
     /// Reports each key that was never requested as unknown.

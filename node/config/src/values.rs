@@ -21,6 +21,10 @@ impl InvalidValue {
         Self { message: message.into(), remedy: remedy.into() }
     }
 
+    pub(super) fn with_remedy(self, remedy: impl Into<String>) -> Self {
+        Self { remedy: remedy.into(), ..self }
+    }
+
     /// Creates the error for a value of the wrong TOML type. `expected` names a type with its article, such as "a table".
     pub(super) fn wrong_type(expected: &str, actual: &DeValue<'_>) -> Self {
         let remedy = if expected == "a string" { "put it in quotes".to_owned() } else { format!("write {expected}") };

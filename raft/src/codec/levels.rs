@@ -129,14 +129,16 @@ impl Schema {
     /// types are stored as keywords, and level 1 has only some of them.
     fn scan_text(&self, record: usize, field: &FieldSchema, text: &[u8], requirement: &mut LevelRequirement) -> Result<(), CodecError> {
         let location = (self.records[record].name, field.name);
-        let needs_level_two =
-            (location == ("Device", "driver") && text != b"modbus-tcp") || (location == ("Tag", "type") && text.starts_with(b"bcd"));
-        if needs_level_two && requirement.level < FeatureLevel::Two {
-            *requirement = LevelRequirement { level: FeatureLevel::Two, field: location };
-        }
-        let is_level_three_driver = matches!(text, b"computed" | b"epics" | b"opcua" | b"secop");
-        if location == ("Device", "driver") && is_level_three_driver && requirement.level < FeatureLevel::Three {
-            *requirement = LevelRequirement { level: FeatureLevel::Three, field: location };
+        let level = match (location, text) {
+            (("Device", "driver"), b"modbus-tcp") => FeatureLevel::One,
+            (("Device", "driver"), b"modbus-rtu" | b"scpi" | b"line" | b"mqtt" | b"python") => FeatureLevel::Two,
+            (("Device", "driver"), b"computed" | b"epics" | b"opcua" | b"secop") => FeatureLevel::Three,
+            (("Device", "driver"), _) => FeatureLevel::NEWEST,
+            (("Tag", "type"), _) if text.starts_with(b"bcd") => FeatureLevel::Two,
+            _ => FeatureLevel::One,
+        };
+        if requirement.level < level {
+            *requirement = LevelRequirement { level, field: location };
         }
         if location != ("Error", "code") {
             return Ok(());

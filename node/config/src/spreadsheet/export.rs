@@ -4,7 +4,6 @@ use super::CsvKind;
 use super::cell::encode;
 use super::column::Column;
 use crate::site::write;
-use crate::site::write::alarm;
 use labkeeper_model::TagPath;
 use labkeeper_model::site::SiteSpec;
 use toml_edit::{Item, TableLike};
@@ -25,7 +24,7 @@ pub fn export(site: &SiteSpec, kind: CsvKind) -> String {
                 CsvKind::Alarms => {
                     for alarm in &tag.alarms {
                         let leading = vec![path.clone(), alarm.name.to_string(), String::new(), tag.unit.clone()];
-                        write(&[leading, cells(kind.columns(), &alarm::inline(alarm))].concat());
+                        write(&[leading, cells(kind.columns(), &write::alarm_table(alarm))].concat());
                     }
                 }
             }

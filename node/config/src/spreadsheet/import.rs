@@ -10,7 +10,6 @@ use super::export::cells;
 use super::read::{Row, rows};
 use super::{CsvKind, document, inherited};
 use crate::site::write;
-use crate::site::write::alarm;
 use crate::values::InvalidValue;
 use crate::{ConfigError, SiteFile};
 use labkeeper_model::ErrorCode;
@@ -202,7 +201,7 @@ impl Merge<'_> {
             }
             return;
         };
-        let old = cells(self.kind.columns(), &alarm::inline(existing));
+        let old = cells(self.kind.columns(), &write::alarm_table(existing));
         let type_keyword_in_file =
             document::tag(&mut self.document, &row.tag).and_then(|tag| document::alarm(tag, name)?.get("type")?.as_str());
         let has_alternate_spelling = type_keyword_in_file != Some(existing.kind.keyword());

@@ -2,6 +2,9 @@
 //!
 //! Alarm states and operator actions are part of the replicated state and are not defined here.
 
+use super::check::alarm::{DELAY_MAX, RE_ALARM_MIN};
+use super::keys::kinds::*;
+use super::trigger;
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
 
@@ -69,17 +72,19 @@ impl AlarmKind {
     }
 }
 
-/// Alarm limits in the tag's unit. The configured limits satisfy `lolo` <= `lo` < `hi` <= `hihi`.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Levels {
-    /// The outer, more severe low limit.
-    pub lolo: Option<f64>,
-    /// The inner low limit.
-    pub lo: Option<f64>,
-    /// The inner high limit.
-    pub hi: Option<f64>,
-    /// The outer, more severe high limit.
-    pub hihi: Option<f64>,
+keys! {
+    /// Alarm limits in the tag's unit. The configured limits satisfy `lolo` <= `lo` < `hi` <= `hihi`.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    pub struct Levels in pub(super) LEVELS {
+        /// The outer low limit of a `levels` alarm, at most `lo`.
+        pub lolo: Option<f64> => "lolo": number(),
+        /// The inner low limit of a `levels` alarm, below `hi`.
+        pub lo: Option<f64> => "lo": number(),
+        /// The inner high limit of a `levels` alarm.
+        pub hi: Option<f64> => "hi": number(),
+        /// The outer high limit of a `levels` alarm, at least `hi`.
+        pub hihi: Option<f64> => "hihi": number(),
+    }
 }
 
 /// How urgently an operator must respond to an alarm.
@@ -121,72 +126,64 @@ impl Priority {
     }
 }
 
-/// Instructions that an operator sees with an alarm.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Guidance {
-    /// The corrective action.
-    pub action: String,
-    /// The consequence of not responding.
-    pub consequence: String,
-    /// The time available for the response.
-    pub response_time: Option<Duration>,
-    /// A link to a helpful document or display.
-    pub link: String,
-}
-
-/// The configuration of one alarm on a tag.
-#[derive(Clone, Debug, PartialEq)]
-pub struct AlarmSpec {
-    /// Unique within the tag.
-    pub name: Name,
-    pub kind: AlarmKind,
-    /// How far the value must return inside the limit to clear the alarm, in the tag's unit.
-    pub deadband: f64,
-    /// How long the condition must be true before the alarm is raised.
-    pub on_delay: Duration,
-    /// How long the condition must be false before the alarm is cleared.
-    pub off_delay: Duration,
-    pub priority: Priority,
-    /// The class whose rules apply. `None` means the default class.
-    pub class: Option<Name>,
-    pub guidance: Guidance,
-    /// The time after an acknowledgement at which a still active alarm is announced again. `None` means never.
-    pub re_alarm: Option<Duration>,
-    /// While this expression is true, the alarm is suppressed by design.
-    pub suppress_when: Option<String>,
-}
-
-impl Default for AlarmSpec {
-    /// Returns the defaults of a site file. The name and the kind are placeholders.
-    fn default() -> Self {
-        Self {
-            name: Name::new("alarm").expect("a name"),
-            kind: AlarmKind::Levels(Levels::default()),
-            deadband: 0.0,
-            on_delay: Duration::ZERO,
-            off_delay: Duration::ZERO,
-            priority: Priority::Medium,
-            class: None,
-            guidance: Guidance::default(),
-            re_alarm: None,
-            suppress_when: None,
-        }
+keys! {
+    /// Instructions that an operator sees with an alarm.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct Guidance in GUIDANCE {
+        /// The action that the operator should take.
+        pub action: String => "guidance": text(),
+        /// The consequence of not acting.
+        pub consequence: String => "consequence": text(),
+        /// The time within which the operator must act.
+        pub response_time: Option<Duration> => "response_time": duration(),
+        /// The URL of a page with further help.
+        pub link: String => "link": text(),
     }
 }
 
-/// Rules that several alarms share: how they may be overridden, and whether they latch.
-#[derive(Clone, Debug, PartialEq)]
-pub struct AlarmClass {
-    pub description: String,
-    pub shelvable: bool,
-    /// The maximum shelving duration.
-    pub max_shelve: Duration,
-    /// Whether an acknowledgement needs a comment.
-    pub needs_comment: bool,
-    /// Whether the alarms stay latched until an operator resets them.
-    pub latching: bool,
-    /// Highly managed alarms cannot be shelved, and taking them out of service needs two users.
-    pub highly_managed: bool,
+keys! {
+    /// The configuration of one alarm on a tag.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct AlarmSpec in pub ALARM {
+        /// The last part of the alarm's name. It is unique within the tag.
+        pub name: Name = Name::new("alarm").expect("a name") => "name": name().required("\"high\""),
+        pub kind: AlarmKind = AlarmKind::Levels(Levels::default()) => "..": trigger::kind_of_alarm(),
+        /// How urgently an operator must respond. A `diagnostic` alarm is only recorded in the journal.
+        pub priority: Priority = Priority::Medium => "priority": keyword(&Priority::ALL).required("\"high\""),
+        /// How far the value must return past a limit before the alarm clears. It is in the tag's unit, or in units per second for a rate.
+        /// It applies to each limit separately.
+        pub deadband: f64 => "deadband": number().omitted_if_zero(),
+        /// How long the condition must last before the alarm is raised. Use it to ignore brief conditions.
+        pub on_delay: Duration => "on_delay": duration().at_most(DELAY_MAX),
+        /// How long the condition must be absent before the alarm clears. Use it to keep brief conditions visible, and against chatter.
+        pub off_delay: Duration => "off_delay": duration().at_most(DELAY_MAX),
+        /// One of the [alarm classes](alarms.md#alarm-classes). Default: the default class
+        pub class: Option<Name> => "class": name(),
+        pub guidance: Guidance => "..": group(&GUIDANCE),
+        /// The time after an acknowledgement at which an alarm that is still active is announced again. Default: never
+        pub re_alarm: Option<Duration> => "re_alarm": duration().between(RE_ALARM_MIN, DELAY_MAX),
+        /// The alarm is suppressed by design while this [expression](expressions.md) is true. Default: never
+        pub suppress_when: Option<String> => "suppress_when": text(),
+    }
+}
+
+keys! {
+    /// Rules that several alarms share: how they may be overridden, and whether they latch.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct AlarmClass in pub CLASS {
+        /// Free text.
+        pub description: String => "description": text(),
+        /// Whether the alarms can be shelved.
+        pub shelvable: bool = true => "shelvable": flag(),
+        /// The longest shelving time. It is limited so that the next day's operator sees the alarm.
+        pub max_shelve: Duration = Self::MAX_SHELVE_DEFAULT => "max_shelve": duration().at_most(AlarmClass::MAX_SHELVE_CAP),
+        /// Whether an acknowledgement needs a comment.
+        pub needs_comment: bool => "needs_comment": flag(),
+        /// Whether the alarms stay until an operator resets them.
+        pub latching: bool => "latching": flag(),
+        /// If true, the alarms cannot be shelved, and taking one out of service needs two users.
+        pub highly_managed: bool => "highly_managed": flag(),
+    }
 }
 
 impl AlarmClass {
@@ -194,17 +191,4 @@ impl AlarmClass {
     pub const MAX_SHELVE_DEFAULT: Duration = Duration::from_secs(8 * 3600);
     /// Upper limit for `max_shelve`, so that the next day's operators see the alarm.
     pub const MAX_SHELVE_CAP: Duration = Duration::from_secs(24 * 3600);
-}
-
-impl Default for AlarmClass {
-    fn default() -> Self {
-        Self {
-            description: String::new(),
-            shelvable: true,
-            max_shelve: Self::MAX_SHELVE_DEFAULT,
-            needs_comment: false,
-            latching: false,
-            highly_managed: false,
-        }
-    }
 }

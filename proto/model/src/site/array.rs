@@ -3,7 +3,8 @@
 //! The samples of an array tag are strings that summarize the array. The array itself stays in the owner's memory, so [`crate::Value`] has
 //! no variant for it.
 
-use super::{ValueType, WordOrder};
+use super::keys::kinds::*;
+use super::{DriverKind, ValueType, WordOrder};
 use crate::Name;
 
 /// The type of an array's elements.
@@ -59,15 +60,18 @@ impl ElementType {
     }
 }
 
-/// Marks a tag as an array.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ArraySpec {
-    /// `None` lets a Python driver choose the type with each reading.
-    pub element: Option<ElementType>,
-    /// The array tag of the same device that holds the x values, such as wavelengths.
-    pub x: Option<Name>,
-    /// The byte order of an IEEE 488.2 binary block. `None` means that a line instrument sends a comma-separated list.
-    pub block: Option<WordOrder>,
+keys! {
+    /// Marks a tag as an array.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct ArraySpec in pub(super) ARRAY {
+        /// The array tag of the same device that holds the x values.
+        pub x: Option<Name> => "x": name(),
+        /// For a line instrument, the byte order of its binary block: `big` or `little`. Without it, the response is a comma-separated
+        /// list.
+        pub block: Option<WordOrder> => "block": keyword(WordOrder::KEYWORDS).valid_for(DriverKind::is_line),
+        /// `None` lets a Python driver choose the type with each reading.
+        pub element: Option<ElementType>,
+    }
 }
 
 impl ArraySpec {

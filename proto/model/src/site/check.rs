@@ -2,25 +2,25 @@
 //!
 //! Each problem names its configuration key, so that a caller that read the configuration from a file can point to the line.
 
-mod alarm;
+pub(super) mod alarm;
 mod array;
 mod codes;
 mod computed;
 mod display;
-mod driver;
+pub(super) mod driver;
 mod epics;
 mod fencing;
 mod findings;
-mod line;
+pub(super) mod line;
 mod liveness;
-mod modbus;
+pub(super) mod modbus;
 mod motion;
 mod mqtt;
 mod notify;
 mod python;
-mod safeguards;
+pub(super) mod safeguards;
 mod sink;
-mod tag;
+pub(super) mod tag;
 mod variable;
 
 pub use fencing::ELECTION_DEFAULT;
@@ -57,12 +57,12 @@ impl fmt::Display for Problem {
 }
 
 /// Minimum poll interval: the fastest rate that the scheduler and a local device can sustain.
-const POLL_MIN: Duration = Duration::from_millis(10);
+pub(crate) const POLL_MIN: Duration = Duration::from_millis(10);
 /// Maximum poll interval and timeout. A value older than an hour is not live, and a longer wait is a mistake.
-const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+pub(crate) const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// Minimum failback delay. If it were shorter than two lease renewals, a flapping node would interrupt control of its devices each time it
 /// came back.
-const FAILBACK_MIN: Duration = Duration::from_secs(1);
+pub(crate) const FAILBACK_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of devices in a site. It is ten times the design target and catches a runaway configuration generator.
 const DEVICES_MAX: usize = 10_000;
 /// Maximum number of tags in a site. It is ten times the design target. A snapshot with that many tags stays under 50 MB.

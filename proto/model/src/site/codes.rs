@@ -1,6 +1,7 @@
 //! Numbers that are codes and not quantities: labelled states, and sentinel values that mean "no value".
 
 use super::ValueType;
+use super::keys::kinds::*;
 use crate::Value;
 use std::collections::BTreeMap;
 
@@ -60,6 +61,23 @@ impl NoValueCodes {
             }),
         }
     }
+}
+
+pub(super) fn labels() -> Kind<Labels> {
+    entries(Format::Labels, text()).map(|labels: &Labels| Some(labels.0.clone()), |labels| Some(Labels(labels)))
+}
+
+pub(super) fn no_value_codes() -> Kind<NoValueCodes> {
+    let code = |code: &f64| code.to_string().parse().map_or(Setting::Number(*code), Setting::Integer);
+    let get = move |codes: &NoValueCodes| match codes {
+        NoValueCodes::Codes(codes) => Setting::List(codes.iter().map(code).collect()),
+        other => Setting::Flag(*other == NoValueCodes::TypeDefault),
+    };
+    kind(Format::NoValueCodes, get, |setting| match setting {
+        Setting::List(codes) => codes.iter().map(Setting::as_number).collect::<Option<_>>().map(NoValueCodes::Codes),
+        Setting::Flag(true) => Some(NoValueCodes::TypeDefault),
+        _ => Some(NoValueCodes::Never),
+    })
 }
 
 #[cfg(test)]

@@ -1,7 +1,11 @@
 //! The configuration of one instrument or PLC.
 
-use super::{Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions, Sparse, TagMap, TagSpec};
-use crate::{Name, Value};
+use super::keys::kinds::*;
+use super::{
+    Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions, Sparse, TagMap, TagSpec, check, fencing,
+    line, modbus, mqtt, python, variable,
+};
+use crate::{LeaseTerms, Name, Value};
 use std::time::Duration;
 
 /// The driver that communicates with a device.
@@ -97,24 +101,35 @@ impl DriverKind {
     }
 }
 
-/// A heartbeat for a device's watchdog. The owner increments it under its lease, without going through the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heartbeat {
-    /// A writable tag of the device: an integer without scale and limits, or a `bool`, which is toggled.
-    pub tag: Name,
-    /// The interval between heartbeats.
-    pub every: Duration,
+keys! {
+    /// A heartbeat for a device's watchdog. The owner increments it under its lease, without going through the log.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct Heartbeat in HEARTBEAT {
+        /// A writable tag of the device: a `bool`, or an integer without scale and limits. It must have no interlock, `dangerous`, `action`
+        /// or `select`.
+        pub tag: Name = placeholder() => "tag": name().required("\"life\""),
+        /// The interval. It must be shorter than `watchdog`.
+        pub every: Duration => "every": duration().between(POLL_MIN, INTERVAL_MAX).required("\"1s\""),
+    }
 }
 
-/// The tag that shows whether a device's other tags are live measurements. Without a condition, it is a flag that must be true.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Alive {
-    /// A polled or pushed tag of the device.
-    pub tag: Name,
-    /// The value that the tag must have.
-    pub equals: Option<Value>,
-    /// The longest time for which the tag may keep one value.
-    pub changes_within: Option<Duration>,
+keys! {
+    /// The tag that shows whether a device's other tags are live measurements. Without a condition, it is a flag that must be true.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct Alive in ALIVE {
+        /// A polled or pushed tag of the device, other than its heartbeat.
+        pub tag: Name = placeholder() => "tag": name().required("\"cycle\""),
+        /// The value that the tag must have. Default: `true`
+        pub equals: Option<Value> => "equals": value(),
+        /// Instead of `equals`: the longest time without a change. It must cover two polls.
+        pub changes_within: Option<Duration> => "changes_within": duration().between(POLL_MIN, check::driver::AGE_MAX),
+    }
+}
+
+impl Alive {
+    const fn of(tag: Name) -> Self {
+        Self { tag, equals: None, changes_within: None }
+    }
 }
 
 /// The action that an owner takes on a device when its lease is about to run out and writes are still permitted.
@@ -129,85 +144,69 @@ pub enum OnLeaseLoss {
     StopPolling,
 }
 
-/// The configuration of one device.
-#[derive(Clone, Debug, PartialEq)]
-pub struct DeviceSpec {
-    /// The segment whose owner controls the device.
-    pub segment: Name,
-    pub description: String,
-    pub driver: DriverKind,
-    /// The `host:port` of the device, its gateway or its broker.
-    pub address: String,
-    /// Distinguishes devices at the same address: a Modbus unit identifier, or the `{unit}` placeholder in lines and MQTT messages.
-    pub unit_id: u8,
-    /// The poll interval for tags that do not set their own.
-    pub poll: Duration,
-    /// The timeout for one response.
-    pub timeout: Duration,
-    /// The mechanism that keeps a previous owner's late writes from reaching the device.
-    pub fencing: Fencing,
-    /// The time without a request after which the device enters its own safe state. `None` if it has no enabled watchdog.
-    pub watchdog: Option<Duration>,
-    pub on_lease_loss: OnLeaseLoss,
-    /// The kind of device that `labkeeper sim` simulates. Nothing else uses this field.
-    pub simulate: Option<String>,
-    pub tags: TagMap,
-    /// Whether writes require the device's control lock.
-    pub exclusive: bool,
-    /// Whether the loss of a verified setpoint raises the `setpoint-lost` alarm.
-    pub setpoint_alarm: bool,
-    /// The priority of the device's communication fault alarm.
-    pub comm_priority: Priority,
-    /// How long a frame may still take effect after it was sent. `None` means the node's `write_timeout`.
-    pub effect: Option<Duration>,
-    /// The time without a message after which pushed values are stale. `None` means never while the device is connected.
-    pub max_age: Option<Duration>,
-    pub heartbeat: Option<Heartbeat>,
-    pub alive: Option<Alive>,
-    /// Options for Modbus drivers. Must be the default for other drivers.
-    pub modbus: ModbusOptions,
-    /// Options for line-based drivers. Must be the default for other drivers.
-    pub line: Sparse<LineOptions>,
-    /// Options for the MQTT driver. Must be the default for other drivers.
-    pub mqtt: Sparse<MqttOptions>,
-    /// Options for a server of named variables. Must be the default for other drivers.
-    pub server: Sparse<ServerOptions>,
-    /// Options for a Python driver.
-    pub python: Option<PythonOptions>,
-    /// Misbehaviour that `labkeeper sim` simulates, such as `registers_max:32`. Nothing else uses this field.
-    pub quirks: Vec<String>,
+impl OnLeaseLoss {
+    /// All variants with their keywords in a site file.
+    pub const KEYWORDS: &[(Self, &str)] = &[(Self::Hold, "hold"), (Self::Safe, "safe"), (Self::StopPolling, "stop_polling")];
 }
 
-impl Default for DeviceSpec {
-    /// Returns the defaults of a site file. The segment and the address are placeholders.
-    fn default() -> Self {
-        Self {
-            segment: Name::new("segment").expect("a name"),
-            description: String::new(),
-            driver: DriverKind::ModbusTcp,
-            address: String::new(),
-            unit_id: 1,
-            poll: Self::POLL_DEFAULT,
-            timeout: Self::TIMEOUT_DEFAULT,
-            fencing: Fencing::default(),
-            watchdog: None,
-            on_lease_loss: OnLeaseLoss::default(),
-            simulate: None,
-            tags: TagMap::default(),
-            exclusive: false,
-            setpoint_alarm: true,
-            comm_priority: Priority::default(),
-            effect: None,
-            max_age: None,
-            heartbeat: None,
-            alive: None,
-            modbus: ModbusOptions::default(),
-            line: Sparse::default(),
-            mqtt: Sparse::default(),
-            server: Sparse::default(),
-            python: None,
-            quirks: vec![],
-        }
+keys! {
+    /// The configuration of one device.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct DeviceSpec in pub DEVICE {
+        /// The segment whose owner controls the device.
+        pub segment: Name = Name::new("segment").expect("a name") => "segment": name().required("\"cryo\""),
+        /// The driver, which determines the [other keys](../site-toml.md#pages) of the device and of its tags.
+        pub driver: DriverKind = DriverKind::ModbusTcp => "driver": driver_kind().required("\"modbus-tcp\""),
+        // The options of a driver must be the default for other drivers.
+        pub python: Option<PythonOptions>
+            => "..": group(&python::PYTHON_DEVICE).on_whole_struct().when(|case| case.driver == Some(DriverKind::Python)),
+        pub address: String => "..": group(&ADDRESS),
+        /// Free text.
+        pub description: String => "description": text(),
+        // Most devices respond to unit id 1. Devices that are not behind a gateway ignore the id.
+        /// Selects one of the devices at that address. It is the Modbus unit id, or the `{unit}` in lines and payloads. `modbus-rtu`
+        /// refuses 0.
+        pub unit_id: u8 = 1 => "unit_id": integer(0..=u8::MAX).always_written(),
+        /// The polling interval.
+        pub poll: Duration = Self::POLL_DEFAULT => "poll": duration().between(POLL_MIN, INTERVAL_MAX).always_written(),
+        /// The time to wait for one response.
+        pub timeout: Duration = Self::TIMEOUT_DEFAULT => "timeout": duration().between(MILLISECOND, INTERVAL_MAX).always_written(),
+        /// How long a write can still take effect after it was sent. More than 0.9 s needs a gate. See
+        /// [Slow writes](../../guides/modbus.md#slow-writes). Default: the node's `write_timeout`
+        pub effect: Option<Duration> => "effect": duration().between(MILLISECOND, LeaseTerms::TIME_MAX),
+        /// The timeout of the [device's own watchdog](../../concepts/fencing.md#device-watchdogs). Labkeeper uses it for checks, and does
+        /// not set it on the device.
+        pub watchdog: Option<Duration> => "watchdog": duration().between(MILLISECOND, INTERVAL_MAX),
+        /// A [heartbeat](devices.md#heartbeat) for the device's watchdog.
+        pub heartbeat: Option<Heartbeat> => "heartbeat": table(&HEARTBEAT),
+        /// The [tag that shows whether the device runs](devices.md#alive-tag).
+        pub alive: Option<Alive> => "alive": alive(),
+        /// The owner's [behaviour when it cannot renew its lease](../../concepts/fencing.md#behaviour-on-lease-loss). `hold` writes
+        /// nothing. `safe` sends each tag's stop action and `safe` value. `stop_polling` writes nothing and relies on the watchdog.
+        pub on_lease_loss: OnLeaseLoss => "on_lease_loss": keyword(OnLeaseLoss::KEYWORDS),
+        /// If true, only the holder of a [control lock](../../concepts/commands.md#control-locks) can write to the device.
+        pub exclusive: bool => "exclusive": flag(),
+        /// If false, no [lost setpoint](../../concepts/commands.md#lost-setpoints) of the device raises an alarm.
+        pub setpoint_alarm: bool = true => "setpoint_alarm": flag(),
+        /// The [priority](alarms.md) of the alarm `segment/device/comm-fault`.
+        pub comm_priority: Priority => "comm_priority": keyword(&Priority::ALL),
+        /// The model that `labkeeper sim` runs for a Modbus device: `bank`, `chiller`, `clock`, `furnace`, `plc` or `vacuum`. Default:
+        /// `"bank"`
+        pub simulate: Option<String> => "simulate": text().format(Format::Name),
+        /// [Non-standard Modbus behaviour](../../guides/modbus.md#non-standard-devices) that `labkeeper sim` imitates.
+        pub quirks: Vec<String> => "quirk": list(text()).format(Format::Quirks),
+        pub modbus: ModbusOptions => "..": group(&modbus::MODBUS_DEVICE).drivers(DriverKind::is_modbus),
+        /// The [options of a line instrument](instruments.md#instrument-options).
+        pub line: Sparse<LineOptions> => "line": line::options().drivers(DriverKind::is_line).with_header(),
+        /// The age at which a value becomes stale. For a Python driver, it applies to pushed values. For EPICS, OPC UA and SECoP, it is the
+        /// age of the server's own timestamp, and many servers keep the timestamp of an unchanged value.
+        pub max_age: Option<Duration> => "max_age": duration().between(POLL_MIN, check::driver::AGE_MAX)
+            .drivers(|driver| matches!(driver, DriverKind::Mqtt | DriverKind::Python) || driver.has_variables()),
+        pub mqtt: Sparse<MqttOptions> => "..": group(&mqtt::MQTT_DEVICE).drivers(|driver| driver == DriverKind::Mqtt),
+        pub server: Sparse<ServerOptions> => "..": group(&variable::SERVER_DEVICE),
+        /// The mechanism that blocks a previous owner's late writes. Default: [depends on the driver](devices.md#fencing)
+        pub fencing: Fencing => "fence": fencing::fence(),
+        pub tags: TagMap => "..": group(&DEVICE_TAGS),
     }
 }
 
@@ -234,4 +233,31 @@ impl DeviceSpec {
     pub fn poll_interval(&self, tag: &TagSpec) -> Duration {
         tag.poll.unwrap_or(self.poll)
     }
+}
+
+keys! {
+    ADDRESS: String = String::new();
+    /// The `host:port` of the device, its gateway or its broker. A Python driver has `link` instead, and a computed device has neither.
+    "address" => self: text().format(Format::Address).required("\"10.1.0.40:502\"")
+        .drivers(|driver| !matches!(driver, DriverKind::Python | DriverKind::Computed)),
+    "address" => self: text().when(|case| case.driver == Some(DriverKind::Computed)).refused(),
+}
+
+keys! {
+    DEVICE_TAGS: TagMap = TagMap::default();
+    /// The device's [tags](tags.md).
+    "tags": external(Format::Named(&super::keys::TAG.keys)),
+    /// The [profile](devices.md#profiles) from which the device inherits keys.
+    "profile": external(Format::Name),
+    /// Tags of the profile that this device omits.
+    "without": external(Format::List(Box::new(Format::Name))),
+}
+
+fn driver_kind() -> Kind<DriverKind> {
+    kind(Format::Driver, |driver: &DriverKind| Setting::word(driver.as_str()), |setting| DriverKind::parse(&setting.into_string()?))
+}
+
+fn alive() -> Kind<Alive> {
+    let only_tag = |alive: &Alive| (*alive == Alive::of(alive.tag.clone())).then(|| alive.tag.clone());
+    name().map(only_tag, |tag| Some(Alive::of(tag))).or(table(&ALIVE))
 }

@@ -1,5 +1,6 @@
 //! How a tag is shown to users. These settings affect neither its readings nor its device.
 
+use super::keys::kinds::*;
 use crate::Value;
 
 /// The display settings of a tag.
@@ -55,6 +56,38 @@ fn with_digits(number: f64, digits: usize) -> String {
     let exponent: isize = scientific.rsplit('e').next().and_then(|exponent| exponent.parse().ok()).unwrap_or(0);
     let decimals = precision.saturating_add_signed(-exponent);
     if (-2..6).contains(&exponent) { format!("{number:.decimals$}") } else { scientific }
+}
+
+keys! {
+    pub(super) DISPLAY: TagDisplay = TagDisplay::default();
+    /// The tag's scale in the web UI, such as `{ min = 1e-9, max = 1000, log = true }`. Default: from `limits` and the alarm limits
+    "display" => self: table(&DISPLAY_SCALE),
+    /// The name that users see: one line of at most 64 bytes. Default: the tag's name in words
+    "title" => self.title: text(),
+    /// The significant digits of a reading. With 4, a reading of 0.01249 K is shown in full. Numbers below 0.01 or from 1,000,000 have an
+    /// exponent. Without this key, large numbers have one from 1e12. Default: at least 4
+    "digits" => self.digits: integer(1..=TagDisplay::DIGITS_MAX),
+    /// The decimal places of a reading, instead of `digits`.
+    "decimals" => self.decimals: integer(0..=TagDisplay::DIGITS_MAX),
+    /// The two [labels](tags.md#labels) of a `bool`, such as `{ false = "closed", true = "open" }`.
+    "labels" => self.bool_labels: bool_labels().when(|case| case.type_name == "bool"),
+}
+
+keys! {
+    DISPLAY_SCALE: TagDisplay = TagDisplay::default();
+    /// The lower end of the scale, in the tag's unit. Default: automatic
+    "min" => self.min: number(),
+    /// The upper end of the scale. Default: automatic
+    "max" => self.max: number(),
+    /// Whether the scale is logarithmic. `min` and `max` must then be above 0.
+    "log" => self.log: flag(),
+}
+
+fn bool_labels() -> Kind<[String; 2]> {
+    entries(Format::BoolLabels, text()).map(
+        |labels: &[String; 2]| Some([false, true].into_iter().zip(labels.clone()).collect()),
+        |labels| labels.into_values().collect::<Vec<_>>().try_into().ok(),
+    )
 }
 
 #[cfg(test)]

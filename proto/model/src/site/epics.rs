@@ -1,22 +1,30 @@
 //! The configuration of the EPICS servers that publish tags.
 
+use super::keys::kinds::*;
 use crate::Name;
 use std::fmt;
 use std::net::Ipv4Addr;
 
-/// The EPICS settings of one `[publish]` table.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EpicsPublish {
-    /// Whether the tags are served over Channel Access.
-    pub ca: bool,
-    /// Whether the tags are served over PVAccess.
-    pub pva: bool,
-    /// Whether PVAccess serves flags and small whole numbers with the types of an IOC.
-    pub ioc_types: bool,
-    /// The only clients that are answered.
-    pub clients: Vec<EpicsClient>,
-    /// The hosts or broadcast addresses that get beacons. Empty means the broadcast address of the node's interface.
-    pub beacons: Vec<Ipv4Addr>,
+keys! {
+    /// The EPICS settings of one `[publish]` table.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct EpicsPublish in pub(super) EPICS_PUBLISH {
+        /// The protocols: Channel Access, PVAccess or both. Default: required
+        pub ca: bool => "epics": custom(
+            Format::List(Box::new(Format::Keyword(PROTOCOLS.into()))),
+            |it: &EpicsPublish| Setting::of_flags(PROTOCOLS, [it.ca, it.pva]),
+            |it, list| [it.ca, it.pva] = list.flags(PROTOCOLS),
+        ),
+        /// Serves flags and small whole numbers over PVAccess with
+        /// [the types of an IOC](../../guides/epics-server.md#types-and-severities).
+        pub ioc_types: bool => "ioc_types": flag(),
+        /// The only clients that are answered. Default: required
+        pub clients: Vec<EpicsClient> => "clients": list(client()),
+        /// The addresses that get beacons. Default: the broadcast address of each node's network
+        pub beacons: Vec<Ipv4Addr> => "beacons": list(word(Format::Ipv4Address, |text| text.parse::<Ipv4Addr>().ok())),
+        /// Whether the tags are served over PVAccess.
+        pub pva: bool,
+    }
 }
 
 impl EpicsPublish {
@@ -85,6 +93,33 @@ impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.prefix_bits == 32 { self.address.fmt(f) } else { write!(f, "{}/{}", self.address, self.prefix_bits) }
     }
+}
+
+const PROTOCOLS: [&str; 2] = ["ca", "pva"];
+
+keys! {
+    EPICS_CLIENT: (Option<Network>, EpicsWrites) = Default::default();
+    /// An IPv4 address, or a network such as `"10.2.0.0/24"`.
+    "from" => self.0: word(Format::Network, Network::parse).required("\"10.2.0.0/24\""),
+    /// Allows puts, without a token or with the token in a secret.
+    "writes" => self.1: writes(),
+}
+
+fn client() -> Kind<EpicsClient> {
+    let parts = |client: &EpicsClient| Some((Some(client.from), client.writes.clone()));
+    table(&EPICS_CLIENT).map(parts, |(from, writes)| Some(EpicsClient { from: from?, writes }))
+}
+
+fn writes() -> Kind<EpicsWrites> {
+    let get = |writes: &EpicsWrites| match writes {
+        EpicsWrites::Token(secret) => Setting::Secret(secret.clone()),
+        other => Setting::Flag(*other == EpicsWrites::Anonymous),
+    };
+    kind(Format::Writes, get, |setting| match setting {
+        Setting::Secret(secret) => Some(EpicsWrites::Token(secret)),
+        Setting::Flag(true) => Some(EpicsWrites::Anonymous),
+        _ => Some(EpicsWrites::Never),
+    })
 }
 
 #[cfg(test)]

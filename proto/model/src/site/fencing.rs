@@ -4,7 +4,8 @@
 //! sending. Only a mechanism at the device can stop these, and devices differ in what they offer. Each device therefore configures its
 //! mechanism, and its fencing level is shown wherever the device is shown.
 
-use super::Register;
+use super::keys::kinds::*;
+use super::{DriverKind, Register};
 use std::fmt;
 
 /// How a device distinguishes its current owner from a previous one.
@@ -109,4 +110,25 @@ impl fmt::Display for Fencing {
             _ => Ok(()),
         }
     }
+}
+
+keys! {
+    FENCE: (Option<Register>, Option<String>) = (None, None);
+    /// The first of the two holding registers in which the device compares epochs. Only for Modbus.
+    "register" => self.0: register().valid_for(DriverKind::is_modbus),
+    /// Instead of `register`: the `host:port` of a gate that compares epochs.
+    "gate" => self.1: text(),
+}
+
+pub(super) fn fence() -> Kind<Fencing> {
+    let keyword = text().map(|fencing: &Fencing| Fencing::parse(fencing.as_str()).map(|it| it.to_string()), |word| Fencing::parse(&word));
+    let parameters = |fencing: &Fencing| match fencing {
+        Fencing::DeviceToken { register } => Some((Some(*register), None)),
+        Fencing::Gate { address } => Some((None, Some(address.clone()))),
+        _ => None,
+    };
+    keyword.format(Format::FenceKeyword).or(table(&FENCE).map(parameters, |(register, gate)| match register {
+        Some(register) => Some(Fencing::DeviceToken { register }),
+        None => Some(Fencing::Gate { address: gate? }),
+    }))
 }

@@ -3,15 +3,19 @@
 //! An interlock protects equipment and experiments from mistakes. It is not a safety system.
 
 use super::Priority;
+use super::keys::kinds::*;
 use crate::TagPath;
 use std::time::Duration;
 
-/// A named expression that other expressions can refer to.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ConditionSpec {
-    pub description: String,
-    /// The expression's text.
-    pub expr: String,
+keys! {
+    /// A named expression that other expressions can refer to.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct ConditionSpec in pub CONDITION {
+        /// Free text.
+        pub description: String => "description": text(),
+        /// The [expression](expressions.md).
+        pub expr: String => "expr": text().required("\"cryo/chiller-1/flow > 2\""),
+    }
 }
 
 /// What an interlock does while its requirement is not met (the three stages of VDI/VDE/NAMUR 2658).
@@ -66,4 +70,25 @@ pub struct InterlockSpec {
 impl InterlockSpec {
     /// The default maximum age of an input. It equals ten default poll intervals.
     pub const MAX_AGE_DEFAULT: Duration = Duration::from_secs(5);
+}
+
+keys! {
+    pub INTERLOCK: InterlockSpec = InterlockSpec { max_age: InterlockSpec::MAX_AGE_DEFAULT, ..InterlockSpec::default() };
+    /// Free text.
+    "description" => self.description: text(),
+    /// `permit` refuses all commands except the safe value. `interlock` also writes the safe value. `protect` also stays active until an
+    /// operator resets it.
+    "stage" => self.stage: keyword(&InterlockStage::ALL).required("\"interlock\""),
+    /// The [expression](expressions.md) that must be true. If the result is unknown, for example because an input is older than `max_age`,
+    /// it counts as false.
+    "require" => self.require: text().required("\"cryo/chiller-1/flow > 2\""),
+    /// The writable tags that the interlock protects. They must be in one segment, because its owner evaluates the interlock. With
+    /// `interlock` and `protect`, each tag needs `safe` or a [stop action](../../concepts/interlocks.md#stop-actions), except actions,
+    /// which are only refused.
+    "tags" => self.tags: list(tag_path()).required("[\"furnace/furnace-1/power\"]"),
+    /// How long an input's last good reading stays valid while responses are lost or the device is busy. If an input in the same segment
+    /// reports that it has no value, for example because its sensor is broken, the input becomes invalid immediately.
+    "max_age" => self.max_age: duration().between(MILLISECOND, super::check::safeguards::AGE_MAX),
+    /// The priority of the alarm `interlock/NAME/tripped`.
+    "priority" => self.priority: keyword(&Priority::ALL),
 }

@@ -2,6 +2,8 @@
 //!
 //! Patterns are regular expressions. They are stored as text here, and the code that matches them compiles them.
 
+use super::check::line::{PAUSE_MAX, SETTLE_MAX};
+use super::keys::kinds::*;
 use std::time::Duration;
 
 /// The largest fraction of a setpoint that the format in `write` may round away. Rounding to two significant digits stays within it.
@@ -9,25 +11,29 @@ const ROUNDING_MAX: f64 = 0.05;
 /// The largest difference that counts as floating-point error. A computed sweep passes through a value such as 2e-16 instead of zero.
 const ARITHMETIC_ERROR_MAX: f64 = 1e-13;
 
-/// The commands that read and write one tag.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LineSource {
-    /// The query that reads the tag, or `None` for a write-only tag. Tags with the same query share one request.
-    pub ask: Option<String>,
-    /// The command that writes the tag, or `None` for a read-only tag. `{value}`, `{value:.3}`, `{unit}` and `{id}` are substituted.
-    pub write: Option<String>,
-    /// Whether `{label}` in `write` stands for the value. It is stored, so that a site with such a command requires feature level 3.
-    pub writes_label: bool,
-    /// The comma-separated field of the response that holds the value, counted from 1.
-    pub field: Option<u16>,
-    /// A pattern whose first group is the value. Cannot be combined with `field`.
-    pub parse: Option<String>,
-    /// The field of the response that says whether the value is a measurement.
-    pub status: Option<LineStatus>,
-    /// A pattern for the line that confirms a write. `None` means the device's pattern.
-    pub reply: Option<String>,
-    /// A sample response from the manual. Validation of the site file tests `field` and `parse` against it.
-    pub example: Option<String>,
+keys! {
+    /// The commands that read and write one tag.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct LineSource in pub(super) LINE_TAG {
+        /// The query. Tags with the same query and the same polling interval share one request. Default: required if readable
+        pub ask: Option<String> => "ask": text(),
+        /// The command, with [placeholders](instruments.md#placeholders). Default: required if writable
+        pub write: Option<String>
+            => "write": custom(Format::Text, |it| it.write.clone().map_or(Setting::Absent, Setting::Text), LineSource::set_write),
+        /// A pattern, as an alternative to `field`. Its first group is the value, as in `'A=(\S+)'`.
+        pub parse: Option<String> => "parse": text(),
+        /// The pattern of the line that confirms a write of this tag. Default: the device's `reply`
+        pub reply: Option<String> => "reply": text(),
+        /// A response from the instrument's manual. `site check` and `site apply` test `field`, `parse` and `type` against it.
+        pub example: Option<String> => "example": text(),
+        /// The field of the response, counted from 1. Commas and semicolons outside quotes separate the fields. Default: the whole response
+        pub field: Option<u16> => "field": integer(1..=u16::MAX),
+        /// A status field of the response, as in `{ field = 1, ok = "0" }`. Unless the pattern `ok` matches the whole field, the tag is
+        /// `bad:no_value`.
+        pub status: Option<LineStatus> => "status": table(&STATUS),
+        /// Whether `{label}` in `write` stands for the value. It is stored, so that a site with such a command requires feature level 3.
+        pub writes_label: bool,
+    }
 }
 
 impl LineSource {
@@ -57,26 +63,31 @@ impl LineSource {
     }
 }
 
-/// A status field in a response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LineStatus {
-    /// The number of the field, counted from 1.
-    pub field: u32,
-    /// A pattern that matches the whole field if the value is a measurement.
-    pub ok: String,
+keys! {
+    /// A status field in a response.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct LineStatus in STATUS {
+        /// The field of the response that holds the status, counted from 1.
+        pub field: u32 = 1 => "field": integer(1..=u32::from(u16::MAX)).required("1"),
+        /// The pattern of the whole field if the value is a measurement.
+        pub ok: String => "ok": text().required("\"0\""),
+    }
 }
 
-/// The checksum at the end of each line, in both directions.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LineChecksum {
-    /// The name of the algorithm, such as `xor`. The driver validates it.
-    pub algorithm: String,
-    /// Whether the checksum is written in decimal digits instead of hexadecimal ones.
-    pub is_decimal: bool,
-    /// The text between the data and the checksum. The checksum does not cover it.
-    pub separator: String,
-    /// The number of bytes at the start of a line that the checksum does not cover.
-    pub skip: u32,
+keys! {
+    /// The checksum at the end of each line, in both directions.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct LineChecksum in CHECKSUM {
+        /// `sum` (of the bytes, modulo 256), `lrc` (the negated sum), `xor`, `crc8-smbus`, `crc8-maxim`, `crc16-modbus`, `crc16-xmodem` or
+        /// `crc16-ccitt-false`.
+        pub algorithm: String => "algorithm": text().required("\"xor\""),
+        /// Whether the checksum has 3 or 5 decimal digits, instead of 2 or 4 hexadecimal ones. The most significant digit comes first.
+        pub is_decimal: bool => "decimal": flag().always_written(),
+        /// The text before the checksum, such as `"*"`. The checksum does not cover it.
+        pub separator: String => "separator": text().always_written(),
+        /// The number of bytes at the start of the line that the checksum does not cover.
+        pub skip: u32 => "skip": integer(0..=u32::MAX).always_written(),
+    }
 }
 
 /// A query and the pattern of its expected response.
@@ -86,54 +97,43 @@ pub struct LineExchange {
     pub expect: String,
 }
 
-/// The protocol options of an instrument. They describe it completely: the drivers `scpi` and `line` differ only in their defaults.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LineOptions {
-    /// The terminator of a command.
-    pub send_end: String,
-    /// The terminator of a response. It is empty if `silence` ends a response.
-    pub receive_end: String,
-    /// The time without data that ends a response without a terminator.
-    pub silence: Option<Duration>,
-    /// The shortest time between a message in either direction and the next line that is sent.
-    pub pause: Duration,
-    /// Whether the instrument responds to each line with ACK or NAK, and sends the data of a query only after an ENQ.
-    pub enquiry: bool,
-    pub checksum: Option<LineChecksum>,
-    /// Sent first on each connect. An instrument whose response does not match is not controlled.
-    pub identify: Option<LineExchange>,
-    /// Sent repeatedly after each write, until the response means "no error".
-    pub errors: Option<LineExchange>,
-    /// Sent on each connect to acquire the instrument's lock.
-    pub lock: Option<LineExchange>,
-    /// A pattern for the line that confirms each write. `None` if writes have no response.
-    pub reply: Option<String>,
-    /// The pause after a write.
-    pub settle: Duration,
-    /// Commands that are sent on each connect.
-    pub start: Vec<String>,
-    /// The command that switches to another unit. `{unit}` is substituted.
-    pub select: Option<String>,
-}
-
-impl Default for LineOptions {
-    /// Uses a line feed as the terminator and no other options.
-    fn default() -> Self {
-        Self {
-            send_end: "\n".into(),
-            receive_end: "\n".into(),
-            silence: None,
-            pause: Duration::ZERO,
-            enquiry: false,
-            checksum: None,
-            identify: None,
-            errors: None,
-            lock: None,
-            reply: None,
-            settle: Duration::ZERO,
-            start: vec![],
-            select: None,
-        }
+keys! {
+    /// The protocol options of an instrument. They describe it completely: the drivers `scpi` and `line` differ only in their defaults.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct LineOptions in LINE_OPTIONS {
+        /// The line terminator, of up to 8 bytes. A table sets one for each direction. `""` means that there is none.
+        pub send_end: String = "\n".into() => "ends": ends(),
+        /// The time without data that ends an unterminated response, at most `timeout`. It is also the shortest time between two sent
+        /// lines. Default: `"50ms"` if responses have no terminator
+        pub silence: Option<Duration> => "silence": duration(),
+        /// The shortest time between a message in either direction and the next line that is sent.
+        pub pause: Duration => "pause": duration().at_most(PAUSE_MAX),
+        /// Whether the instrument responds to each line with ACK or NAK, and sends a query's data only after an ENQ. `reply` then defaults
+        /// to ACK.
+        pub enquiry: bool => "enquiry": flag(),
+        /// The [checksum](instruments.md#line-checksums) at the end of each line, in both directions.
+        pub checksum: Option<LineChecksum> => "checksum": table(&CHECKSUM),
+        /// A query that is sent first at each connect, and to [confirm each poll](../../guides/instruments.md#shifted-responses). If the
+        /// response does not match, the instrument is neither read nor written.
+        pub identify: Option<LineExchange> => "identify": exchange(&IDENTIFY),
+        /// The query for the error queue. It is repeated until the queue is empty, at most 10 times. An error after a write fails that
+        /// write. Errors at connect and before a write are logged. Default: For `scpi`, `{ ask = "SYST:ERR?", none = '^[+-]?0\b' }`. For
+        /// `line`, none
+        pub errors: Option<LineExchange> => "errors": exchange(&ERRORS),
+        /// A lock request that is sent at each connect, before `start`.
+        pub lock: Option<LineExchange> => "lock": exchange(&LOCK),
+        /// The pattern of the line that confirms a write, such as `"^OK"`. Any other line fails the write.
+        pub reply: Option<String> => "reply": text(),
+        /// The delay after a write.
+        pub settle: Duration => "settle": duration().at_most(SETTLE_MAX),
+        /// Up to 32 commands that are sent at each connect, such as `"SYST:REM"`. They are also sent at each takeover, so never include
+        /// `*RST`.
+        pub start: Vec<String> => "start": list(text()),
+        /// A line that is sent when the unit changes, such as `"++addr {unit}"` for a GPIB gateway. The gateway must fetch responses by
+        /// itself.
+        pub select: Option<String> => "select": text(),
+        /// The terminator of a response. It is empty if `silence` ends a response.
+        pub receive_end: String = "\n".into(),
     }
 }
 
@@ -146,4 +146,65 @@ impl LineOptions {
     pub fn scpi() -> Self {
         Self { errors: Some(LineExchange { ask: "SYST:ERR?".into(), expect: r"^[+-]?0\b".into() }), ..Self::default() }
     }
+}
+
+keys! {
+    ENDS: (String, String) = Default::default();
+    /// The terminator of sent lines, such as `"\r"`.
+    "send" => self.0: text().required("\"\\r\""),
+    /// The terminator of received lines, such as `"\r\n"`. Include the prompt here, if the instrument sends one.
+    "receive" => self.1: text().required("\"\\r\\n\""),
+}
+
+keys! {
+    IDENTIFY: LineExchange = LineExchange::default();
+    /// The query, such as `"*IDN?"`.
+    "ask" => self.ask: text().required("\"*IDN?\""),
+    /// The pattern of the expected response.
+    "expect" => self.expect: text().required("\"^ACME,PS-3,\""),
+}
+
+keys! {
+    ERRORS: LineExchange = LineExchange::default();
+    /// The query.
+    "ask" => self.ask: text().required("\"SYST:ERR?\""),
+    /// The pattern of the response that means "no error".
+    "none" => self.expect: text().required("\"^0\""),
+}
+
+keys! {
+    LOCK: LineExchange = LineExchange::default();
+    /// The request, such as `"SYST:LOCK:REQ?"`.
+    "take" => self.ask: text().required("\"SYST:LOCK:REQ?\""),
+    /// The pattern of the response that means "lock granted", such as `"^1"`.
+    "won" => self.expect: text().required("\"^1\""),
+}
+
+impl LineSource {
+    fn set_write(&mut self, setting: Setting) {
+        self.write = setting.into_string();
+        self.writes_label = self.write.as_ref().is_some_and(|line| line.contains("{label}"));
+    }
+}
+
+pub(super) fn options() -> Kind<LineOptions> {
+    let complete = |options: LineOptions| {
+        let silence = options.silence.or(options.receive_end.is_empty().then_some(LineOptions::SILENCE_DEFAULT));
+        let [reply, select] = [options.reply, options.select].map(|text| text.filter(|text| !text.is_empty()));
+        Some(LineOptions { silence, reply, select, ..options })
+    };
+    table(&LINE_OPTIONS).map(|options: &LineOptions| Some(options.clone()), complete)
+}
+
+/// One terminator for both directions, or a table.
+fn ends() -> Declaration<Field<LineOptions>> {
+    let common = |(send, receive): &(String, String)| (send == receive).then(|| send.clone());
+    let pair = text().map(common, |end| Some((end.clone(), end))).or(table(&ENDS));
+    pair.stored_by(|it: &LineOptions| (it.send_end.clone(), it.receive_end.clone()), |it, ends| (it.send_end, it.receive_end) = ends)
+}
+
+/// A query with the pattern of its response, or `false`.
+fn exchange(section: &'static Section<LineExchange>) -> Kind<Option<LineExchange>> {
+    let disabled = flag().map(|exchange: &Option<LineExchange>| exchange.is_none().then_some(false), |_| Some(None));
+    disabled.format(Format::Disabled(&section.keys)).or(table(section).map(Option::clone, |exchange| Some(Some(exchange))))
 }

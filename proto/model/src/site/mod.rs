@@ -13,6 +13,7 @@ mod display;
 mod epics;
 mod fencing;
 mod interlock;
+pub mod keys;
 mod line;
 mod modbus;
 mod motion;
@@ -30,6 +31,7 @@ mod tag;
 mod tag_map;
 mod takeover_time;
 mod template;
+mod trigger;
 mod variable;
 
 pub use accept::TagValueError;
@@ -60,74 +62,62 @@ pub use template::Template;
 pub use variable::{ServerOptions, VariableSource};
 
 use crate::{Name, TagPath, Value};
+use keys::kinds::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The site configuration.
-#[derive(Clone, Debug, PartialEq)]
-pub struct SiteSpec {
-    /// The lab's display name.
-    pub name: String,
-    /// How long a segment's home node must be alive before the segment returns to it. `None` disables failback.
-    pub failback: Option<Duration>,
-    /// The IANA time zone in which the web UI shows times. Empty means UTC.
-    pub timezone: String,
-    /// Whether the web UI offers setpoints and actions on a phone.
-    pub phone_writes: bool,
-    /// The longest outage after which ramps, restores and programs may continue by themselves.
-    pub resume_within: Duration,
-    /// Whether they continue after any outage, without a check of their setpoints.
-    pub resume_unattended: bool,
-    pub segments: BTreeMap<Name, SegmentSpec>,
-    /// Device names are unique within the site.
-    pub devices: BTreeMap<Name, DeviceSpec>,
-    /// Named sets of devices that one control lock can cover.
-    pub groups: BTreeMap<Name, Vec<Name>>,
-    /// Named expressions.
-    pub conditions: BTreeMap<Name, ConditionSpec>,
-    pub interlocks: BTreeMap<Name, InterlockSpec>,
-    /// Alarm classes.
-    pub classes: BTreeMap<Name, AlarmClass>,
-    /// Notification routes for alarms.
-    pub routes: BTreeMap<Name, RouteSpec>,
-    /// The mail server, required if any route has an email address. Boxed because the configuration is part of a log command enum whose
-    /// other variants are much smaller.
-    pub mail: Option<Box<MailSpec>>,
-    /// External systems that receive a copy of the history.
-    pub sinks: BTreeMap<Name, SinkSpec>,
-    /// The MQTT brokers and EPICS servers through which tags are published.
-    pub publish: BTreeMap<Name, PublishSpec>,
+keys! {
+    /// The site configuration.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct SiteSpec in pub SITE {
+        /// The name of the lab.
+        pub name: String => "name": text().required("\"the lab's name\""),
+        /// How long a segment's `home` node must be alive before it gets the segment back. With `"off"`, the segment stays with its current
+        /// owner.
+        pub failback: Option<Duration> = Some(Self::FAILBACK_DEFAULT) => "failback": failback().between(check::FAILBACK_MIN, INTERVAL_MAX),
+        /// The IANA time zone in which the web UI and `/lite` [show times](../../guides/web-ui.md#time-zones), such as `"Europe/Berlin"`.
+        /// `site check` looks it up in the time zone database of the computer on which it runs. Stored data, JSON, CSV files, the command
+        /// line and notification hours stay in UTC. [`--zone site`](../../guides/history.md#choose-a-time-zone) applies it to the arguments
+        /// of a command. Default: `"UTC"`
+        pub timezone: String => "timezone": text().format(Format::TimeZone),
+        /// Whether the web UI offers setpoints and actions [on a phone](../../guides/web-ui.md#use-a-phone). It guards against accidental
+        /// taps, and is not a permission.
+        pub phone_writes: bool => "phone_writes": flag(),
+        /// The longest [outage](../../guides/power-return.md) after which ramps, restores and programs continue by themselves, if their
+        /// setpoints hold.
+        pub resume_within: Duration = Self::RESUME_WITHIN_DEFAULT => "resume_within": duration(),
+        /// Whether ramps, restores and programs continue after any outage, without a check of their setpoints.
+        pub resume_unattended: bool => "resume_unattended": flag(),
+        pub segments: BTreeMap<Name, SegmentSpec>,
+        /// Device names are unique within the site.
+        pub devices: BTreeMap<Name, DeviceSpec>,
+        /// Named sets of devices that one control lock can cover.
+        pub groups: BTreeMap<Name, Vec<Name>>,
+        /// Named expressions.
+        pub conditions: BTreeMap<Name, ConditionSpec>,
+        pub interlocks: BTreeMap<Name, InterlockSpec>,
+        /// Alarm classes.
+        pub classes: BTreeMap<Name, AlarmClass>,
+        /// Notification routes for alarms.
+        pub routes: BTreeMap<Name, RouteSpec>,
+        /// The mail server, required if any route has an email address. Boxed because the configuration is part of a log command enum whose
+        /// other variants are much smaller.
+        pub mail: Option<Box<MailSpec>>,
+        /// External systems that receive a copy of the history.
+        pub sinks: BTreeMap<Name, SinkSpec>,
+        /// The MQTT brokers and EPICS servers through which tags are published.
+        pub publish: BTreeMap<Name, PublishSpec>,
+    }
 }
 
-/// The network segment of a lab area. It is the unit of ownership: exactly one node owns it at a time.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct SegmentSpec {
-    pub description: String,
-    /// The preferred owner.
-    pub home: Option<Name>,
-}
-
-impl Default for SiteSpec {
-    /// Returns an empty site with the defaults of a site file.
-    fn default() -> Self {
-        Self {
-            name: String::new(),
-            failback: Some(Self::FAILBACK_DEFAULT),
-            timezone: String::new(),
-            phone_writes: false,
-            resume_within: Self::RESUME_WITHIN_DEFAULT,
-            resume_unattended: false,
-            segments: BTreeMap::new(),
-            devices: BTreeMap::new(),
-            groups: BTreeMap::new(),
-            conditions: BTreeMap::new(),
-            interlocks: BTreeMap::new(),
-            classes: BTreeMap::new(),
-            routes: BTreeMap::new(),
-            mail: None,
-            sinks: BTreeMap::new(),
-            publish: BTreeMap::new(),
-        }
+keys! {
+    /// The network segment of a lab area. It is the unit of ownership: exactly one node owns it at a time.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct SegmentSpec in pub SEGMENT {
+        /// Free text.
+        pub description: String => "description": text(),
+        /// The [preferred owner](../../concepts/failover.md#choice-of-owner) of the segment.
+        pub home: Option<Name> => "home": name(),
     }
 }
 
@@ -170,4 +160,43 @@ impl SiteSpec {
 
 fn tags_of_device<'a>((name, device): (&'a Name, &'a DeviceSpec)) -> impl Iterator<Item = (TagPath, &'a DeviceSpec, &'a TagSpec)> {
     device.tags.iter().map(move |(tag, spec)| (TagPath::new(&device.segment, name, tag), device, spec))
+}
+
+keys! {
+    pub FILE: () = ();
+    /// The site's [name, failback time and time zone](site.md#site).
+    "site": external(Format::Table(&SITE.keys)).required("{ name = \"the lab's name\" }"),
+    /// The [units of ownership and failover](site.md#segments).
+    "segments": external(Format::Named(&SEGMENT.keys)),
+    /// The [devices](devices.md), with their [tags](tags.md) and [alarms](alarms.md).
+    "devices": external(Format::Named(&keys::DEVICE.keys)),
+    /// Named [sets of devices](site.md#groups).
+    "groups": external(Format::Named(&GROUP.keys)),
+    /// Named [expressions](interlocks.md#conditions).
+    "conditions": external(Format::Named(&keys::CONDITION.keys)),
+    /// [Conditions that block writes or force safe values](interlocks.md#interlocks).
+    "interlocks": external(Format::Named(&keys::INTERLOCK.keys)),
+    /// [Rules that several alarms share](alarms.md#alarm-classes).
+    "classes": external(Format::Named(&keys::CLASS.keys)),
+    /// [Notification routes](outputs.md#notifications).
+    "notify": external(Format::Named(&keys::ROUTE.keys)),
+    /// The [mail server](outputs.md#mail-server).
+    "mail": external(Format::Table(&keys::MAIL.keys)),
+    /// PostgreSQL and NATS [outputs for the history](outputs.md#history-sinks).
+    "sinks": external(Format::Named(&keys::SINK.keys)),
+    /// [MQTT](outputs.md#mqtt-publishing) and [EPICS](outputs.md#epics-publishing) outputs for live values.
+    "publish": external(Format::Named(&keys::PUBLISH.keys)),
+    /// [Keys that several devices share](devices.md#profiles).
+    "profiles": external(Format::Named(&keys::DEVICE.keys)),
+}
+
+keys! {
+    pub GROUP: Vec<Name> = vec![];
+    /// Devices from any segments, such as `["chiller-1", "magnet-1"]`. One control lock or grant can cover the whole group.
+    "devices" => self: list(name()).required("[\"chiller-1\"]"),
+}
+
+fn failback() -> Kind<Option<Duration>> {
+    let get = |failback: &Option<Duration>| failback.map_or_else(|| Setting::word("off"), Setting::Duration);
+    kind(Format::Failback, get, |setting| Some(if let Setting::Duration(time) = setting { Some(time) } else { None }))
 }

@@ -1,6 +1,8 @@
 //! The configuration of Modbus devices: how values are laid out in registers, and how a device deviates from the standard.
 
-use super::{Register, ValueType, WordOrder};
+use super::check::modbus::PAUSE_MAX;
+use super::keys::kinds::*;
+use super::{Register, Table, ValueType, WordOrder};
 use std::fmt;
 use std::time::Duration;
 
@@ -98,6 +100,9 @@ pub enum WriteFunctions {
 }
 
 impl WriteFunctions {
+    /// All variants with their keywords in a site file.
+    pub const KEYWORDS: &[(Self, &str)] = &[(Self::Auto, "auto"), (Self::Single, "single"), (Self::Multiple, "multiple")];
+
     /// Returns the keyword in a site file.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -109,26 +114,36 @@ impl WriteFunctions {
     }
 }
 
-/// A device's deviations from the Modbus standard. If several devices share an address, the longest of their pauses applies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ModbusOptions {
-    /// Maximum number of registers per request.
-    pub registers_max: u16,
-    /// Maximum number of coils or discrete inputs per request.
-    pub bits_max: u16,
-    /// The number of unconfigured registers or coils between two tags that a request may include.
-    pub gap: u16,
-    pub write: WriteFunctions,
-    /// The pause between a response and the next request. `None` means no pause for TCP and 10 ms for RTU.
-    pub pause: Option<Duration>,
-    /// The pause after connecting.
-    pub after_connect: Duration,
-    /// The pause for all units at the address after a request has timed out. `None` means 1 s if several units share the address.
-    pub after_timeout: Option<Duration>,
-    /// Whether a response may have a different transaction id than its request.
-    pub loose_transaction: bool,
-    /// Whether a response may have a different unit id than its request.
-    pub loose_unit: bool,
+keys! {
+    /// A device's deviations from the Modbus standard. If several devices share an address, the longest of their pauses applies. The
+    /// default is a device that follows the standard.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct ModbusOptions in MODBUS_OPTIONS {
+        /// Accepts responses with a wrong unit id (`unit`) or a wrong transaction number (`transaction`, not for RTU).
+        pub loose_transaction: bool => "loose": custom(
+            Format::List(Box::new(Format::Keyword(LOOSE.into()))),
+            |it: &ModbusOptions| Setting::of_flags(LOOSE, [it.loose_transaction, it.loose_unit]),
+            |it, list| [it.loose_transaction, it.loose_unit] = list.flags(LOOSE),
+        ),
+        /// The maximum number of registers in one request.
+        pub registers_max: u16 = Self::REGISTERS_MAX => "registers_max": integer(1..=ModbusOptions::REGISTERS_MAX),
+        /// The maximum number of coils or discrete inputs in one request.
+        pub bits_max: u16 = Self::BITS_MAX => "bits_max": integer(1..=ModbusOptions::BITS_MAX),
+        /// The number of unconfigured addresses that one request may read between two tags.
+        pub gap: u16 => "gap": integer(0..=ModbusOptions::BITS_MAX),
+        /// The write functions. `single` uses 5 and 6. `multiple` uses 15 and 16. `auto` uses 5 or 6 for one address and otherwise 15 or
+        /// 16, and switches if the device refuses.
+        pub write: WriteFunctions = WriteFunctions::Auto => "write": keyword(WriteFunctions::KEYWORDS),
+        /// The delay between a response and the next request. Default: 0; 10 ms for RTU
+        pub pause: Option<Duration> => "pause": duration().at_most(PAUSE_MAX),
+        /// The delay between connecting and the first request.
+        pub after_connect: Duration => "after_connect": duration().at_most(PAUSE_MAX),
+        /// The pause after a request times out, before the next request is sent to that address. Default: 1 s if several units share the
+        /// address. For RTU, twice `timeout`, and at least 1 s
+        pub after_timeout: Option<Duration> => "after_timeout": duration().at_most(PAUSE_MAX),
+        /// Whether a response may have a different unit id than its request.
+        pub loose_unit: bool,
+    }
 }
 
 impl ModbusOptions {
@@ -138,19 +153,67 @@ impl ModbusOptions {
     pub const BITS_MAX: u16 = 2000;
 }
 
-impl Default for ModbusOptions {
-    /// Returns the options of a device that follows the standard.
-    fn default() -> Self {
-        Self {
-            registers_max: Self::REGISTERS_MAX,
-            bits_max: Self::BITS_MAX,
-            gap: 0,
-            write: WriteFunctions::Auto,
-            pause: None,
-            after_connect: Duration::ZERO,
-            after_timeout: None,
-            loose_transaction: false,
-            loose_unit: false,
+keys! {
+    pub(super) MODBUS_DEVICE: ModbusOptions = ModbusOptions::default();
+    /// An offset that is added to the addresses of all tags. A fence register belongs to the unit, so `base` does not move it. Default: `0`
+    "base": custom(Format::Integer(0..=u16::MAX.into()), |_| Setting::Absent, |_, _| {}),
+    /// The options for [non-standard devices](../../guides/modbus.md#non-standard-devices).
+    "modbus" => self: table(&MODBUS_OPTIONS).with_header(),
+}
+
+const LOOSE: [&str; 2] = ["transaction", "unit"];
+
+keys! {
+    pub(super) MODBUS_TAG: RegisterSource = RegisterSource::at(Register { table: Table::Input, address: 0 });
+    /// The table (`coil`, `discrete`, `input` or `holding`) and a zero-based address, as in `"holding:10"` or `"input:0x100"`.
+    /// `"holding:12.3"` selects a bit, and `"input:31.8-15"` selects several.
+    "register": custom(Format::RegisterWithBits, |it| Setting::Register(*it), RegisterSource::set_location).required("\"holding:10\""),
+    /// `big` if the most significant register comes first, otherwise `little`.
+    "word_order" => self.word_order: keyword(WordOrder::KEYWORDS),
+    /// The order of the bytes in each register. It also applies to strings.
+    "byte_order" => self.byte_order: keyword(WordOrder::KEYWORDS),
+    /// Selects one bit. Use either this key or a bit in `register`.
+    "bit": custom(Format::Integer(0..=63), |_| Setting::Absent, RegisterSource::set_bit),
+    /// The type of the number from which the bits are taken. For a float, they are the bits of its integer value. Only the bits of a `u16`
+    /// are writable. Default: `"u16"`
+    "of": custom(Format::ValueType, RegisterSource::of_setting, RegisterSource::set_of),
+    /// Writes bits by reading the register and writing it back, instead of with function 22.
+    "read_modify_write" => self.read_modify_write: flag(),
+    /// Drops the spaces before and after a string when it is read. A string always ends at its first zero byte.
+    "trim" => self.trim: flag(),
+    /// The encoding of a string.
+    "encoding" => self.is_latin1: keyword(&[(false, "utf-8"), (true, "latin-1")]),
+    /// Instead of a number: a table that names the register with the scale's exponent, as in `scale = { exponent = "holding:84" }`.
+    "scale" => self.exponent: table(&EXPONENT).when(|case| case.has_exponent),
+}
+
+keys! {
+    EXPONENT: Register = Register { table: Table::Input, address: 0 };
+    /// The register that holds a signed power of ten, so that value = raw x 10^exponent + offset. It must be in the tag's table, and fit
+    /// into the same request. The tag must be read-only.
+    "exponent" => self: register().format(Format::RegisterWithBase).required("\"holding:84\""),
+}
+
+impl RegisterSource {
+    fn set_location(&mut self, setting: Setting) {
+        if let Setting::Register(location) = setting {
+            (self.first, self.bits) = (location.first, location.bits);
+        }
+    }
+
+    fn set_bit(&mut self, setting: Setting) {
+        if let (Setting::Integer(bit), None) = (setting, self.bits) {
+            self.bits = u8::try_from(bit).ok().map(|first| Bits { first, count: 1, of: ValueType::U16 });
+        }
+    }
+
+    fn of_setting(&self) -> Setting {
+        self.bits.filter(|bits| bits.of != ValueType::U16).map_or(Setting::Absent, |bits| Setting::word(bits.of))
+    }
+
+    fn set_of(&mut self, setting: Setting) {
+        if let (Some(of), Some(bits)) = (setting.into_string().as_deref().and_then(ValueType::parse), &mut self.bits) {
+            bits.of = of;
         }
     }
 }

@@ -1,16 +1,19 @@
 //! Setpoints to which a device moves by itself: the action that stops the move, and the tag that shows its end.
 
+use super::keys::kinds::*;
 use super::{DeviceSpec, SiteSpec, TagSpec, ValueType};
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
 
-/// How a device shows that it is at rest.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Done {
-    /// A polled or pushed tag of the same device.
-    pub tag: Name,
-    /// The values or labels that mean "at rest". If it is empty, these are true and every number but 0.
-    pub equals: Vec<Value>,
+keys! {
+    /// How a device shows that it is at rest.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct Done in DONE {
+        /// A polled tag of the same device.
+        pub tag: Name = placeholder() => "tag": name().required("\"moving\""),
+        /// The values or labels that mean "at rest".
+        pub equals: Vec<Value> => "equals": one_or_more(value).format(Format::Values).required("false"),
+    }
 }
 
 impl Done {
@@ -87,4 +90,8 @@ impl TagPath {
     pub fn sibling(&self, tag: &Name) -> Option<Self> {
         Some(Self::new(&Name::new(self.segment()).ok()?, &Name::new(self.device()).ok()?, tag))
     }
+}
+
+pub(super) fn done() -> Kind<Done> {
+    name().map(|done: &Done| done.equals.is_empty().then(|| done.tag.clone()), |tag| Some(Done { tag, equals: vec![] })).or(table(&DONE))
 }

@@ -1,69 +1,91 @@
 //! The MQTT configuration: topics for readings and commands, and brokers to which tags are published.
 
-use super::{DeviceSpec, EpicsPublish, TagSpec};
+use super::keys::kinds::*;
+use super::{DeviceSpec, EpicsPublish, TagSpec, epics};
 use crate::Name;
 
-/// The topics and message formats of one tag. Topics have no wildcards. JSON pointers follow RFC 6901.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MqttSource {
-    /// The topic for readings, or `None` for a write-only tag.
-    pub topic: Option<String>,
-    /// A JSON pointer to the value. `None` means that the whole message is the value.
-    pub json: Option<String>,
-    /// A JSON pointer to the time of the measurement.
-    pub time: Option<String>,
-    /// The topic for commands, or `None` for a read-only tag.
-    pub publish: Option<String>,
-    /// The payload of a command, in which `{value}`, `{label}`, `{unit}` and `{id}` are substituted. `None` means only the value.
-    pub payload: Option<String>,
-    pub reply: Option<MqttReply>,
+keys! {
+    /// The topics and message formats of one tag. Topics have no wildcards. JSON pointers follow RFC 6901.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct MqttSource in pub(super) MQTT_TAG {
+        /// The topic on which values arrive, without wildcards. Default: required if readable
+        pub topic: Option<String> => "topic": text(),
+        /// A JSON pointer (RFC 6901) to the value. Default: the whole message
+        pub json: Option<String> => "json": text(),
+        /// A JSON pointer to the time of measurement: RFC 3339 with a zone, or s, ms, µs or ns since 1970. It determines the value's age.
+        /// Samples still carry the node's time. A `takeover` other than `adopt` requires it.
+        pub time: Option<String> => "time": text(),
+        /// The topic to which commands are sent. Default: required if writable
+        pub publish: Option<String> => "publish": text(),
+        /// The command. `{value}`, `{label}`, `{unit}` (the device's `unit_id`) and `{id}` are replaced. In JSON, a string is escaped.
+        /// Default: `"{value}"`
+        pub payload: Option<String> => "payload": text(),
+        /// The message in which the device repeats `{id}` to confirm a command.
+        pub reply: Option<MqttReply> => "reply": table(&REPLY),
+    }
 }
 
-/// The message with which a device confirms a command. It contains the command's id.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MqttReply {
-    pub topic: String,
-    /// A JSON pointer to the id. `None` means that the whole message is the id.
-    pub json: Option<String>,
+keys! {
+    /// The message with which a device confirms a command. It contains the command's id.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct MqttReply in REPLY {
+        /// A JSON pointer to the id. Default: the whole message
+        pub json: Option<String> => "json": text(),
+        /// The topic on which the reply arrives.
+        pub topic: String => "topic": text().required("\"weather/ack\""),
+    }
 }
 
-/// How a device reports its availability, with a birth message and a last will.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MqttOnline {
-    /// The topic of both messages.
-    pub topic: String,
-    /// The payload that means "online". Any other payload means "offline".
-    pub is: String,
+keys! {
+    /// How a device reports its availability, with a birth message and a last will.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct MqttOnline in ONLINE {
+        /// The status topic.
+        pub topic: String => "topic": text().required("\"weather/status\""),
+        /// The birth message. Any other message on that topic means that the device is offline.
+        pub is: String => "is": text().required("\"online\""),
+    }
 }
 
-/// A message that makes a device publish its state. It must not change the device.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MqttRequest {
-    pub topic: String,
-    pub payload: String,
+keys! {
+    /// A message that makes a device publish its state. It must not change the device.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct MqttRequest in REQUEST {
+        /// The topic to which the request is sent.
+        pub topic: String => "topic": text().required("\"weather/get\""),
+        /// The request, without placeholders.
+        pub payload: String => "payload": text().always_written(),
+    }
 }
 
-/// The credentials and TLS setting for a broker.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BrokerLogin {
-    /// The user name, or `None` to connect anonymously.
-    pub user: Option<String>,
-    /// The secret that holds the password. `None` means that each node reads it from a file.
-    pub password: Option<Name>,
-    pub tls: bool,
+keys! {
+    /// The credentials and TLS setting for a broker.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct BrokerLogin in BROKER_LOGIN {
+        /// The user name at the broker.
+        pub user: Option<String> => "user": text(),
+        /// The password. It requires `user`. Default: the node's `mqtt_password_file`
+        pub password: Option<Name> => "password": secret(),
+        /// Connects with TLS.
+        pub tls: bool => "tls": flag(),
+    }
 }
 
-/// The options of a device that is reached through a broker.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MqttOptions {
-    /// Must be the same for all devices with the same broker and segment, because they share a connection.
-    pub login: BrokerLogin,
-    /// The availability topics. The device is offline while any of them says so.
-    pub online: Vec<MqttOnline>,
-    /// Published after connecting, and when the device comes back online.
-    pub request: Option<MqttRequest>,
-    /// Whether a message may omit the values that have not changed.
-    pub is_partial: bool,
+keys! {
+    /// The options of a device that is reached through a broker.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct MqttOptions in pub(super) MQTT_DEVICE {
+        /// The device's birth and last-will topic, which the device should retain. With several topics, the device is offline while any of
+        /// them says so.
+        pub online: Vec<MqttOnline> => "online": one_or_more(|| table(&ONLINE)),
+        /// A message that makes the device publish its state. It is sent after connecting and after an outage, and must not change the
+        /// device.
+        pub request: Option<MqttRequest> => "request": table(&REQUEST),
+        // Must be the same for all devices with the same broker and segment, because they share a connection.
+        pub login: BrokerLogin => "..": group(&BROKER_LOGIN),
+        /// Whether a message may omit the values that have not changed.
+        pub is_partial: bool => "partial": flag(),
+    }
 }
 
 /// Returns whether a reading that was taken under the `old` configuration of a tag is also a valid reading under the `new` one.
@@ -91,4 +113,18 @@ pub struct PublishSpec {
 
 impl PublishSpec {
     pub const PREFIX_DEFAULT: &str = "labkeeper";
+}
+
+keys! {
+    pub PUBLISH: PublishSpec = PublishSpec::default();
+    ".." => self.epics: group(&epics::EPICS_PUBLISH).when(|case| case.is_epics),
+    /// The `host:port` of the broker.
+    "mqtt" => self.mqtt: text().required("\"broker.lab:1883\"").when(|case| !case.is_epics),
+    "mqtt" => self.mqtt: text().when(|case| case.is_epics).refused(),
+    /// The start of all topics or PV names. For MQTT, it must not start with `$` or end with `/`. For EPICS, each table needs its own.
+    /// Default: `"labkeeper"` for MQTT, `"LK:"` for EPICS
+    "prefix" => self.prefix: text().always_written(),
+    /// [Globs](../site-toml.md#types) that select the tags to publish. Default: all
+    "tags" => self.tags: list(text()),
+    ".." => self.login: group(&BROKER_LOGIN),
 }

@@ -1,6 +1,7 @@
 //! The configuration of alarm notifications: routes, webhooks and the mail server.
 
 use super::Priority;
+use super::keys::kinds::*;
 use crate::Name;
 use std::collections::BTreeMap;
 
@@ -43,27 +44,82 @@ pub enum HeaderSource {
     Secret(Name),
 }
 
-/// A notification route: its recipients, and the alarms that they are notified about.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RouteSpec {
-    pub webhook: Option<Webhook>,
-    /// The email recipients.
-    pub email: Vec<String>,
-    /// The lowest priority that triggers a notification.
-    pub min_priority: Priority,
-    /// The segments whose alarms trigger a notification. Empty means all segments.
-    pub segments: Vec<Name>,
-    /// The daily period in which the route is active, as start and end in minutes since midnight UTC. It may span midnight. `None` means
-    /// always.
-    pub hours: Option<(u16, u16)>,
-    /// Whether a notification is also sent when an alarm clears.
-    pub resolved: bool,
-    /// Whether alarms that occur at about the same time are batched into one webhook message, as they are for email.
-    pub together: bool,
-    /// The webhook's JSON body, as a [`Template`](super::Template). `None` means Labkeeper's own format.
-    pub template: Option<String>,
-    /// Additional HTTP headers of the webhook's requests, by name.
-    pub headers: BTreeMap<String, HeaderSource>,
-    /// The body of a successful response, or a JSON object with some of its members. `None` accepts any body that is not a known error.
-    pub success: Option<String>,
+keys! {
+    /// A notification route: its recipients, and the alarms that they are notified about.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct RouteSpec in pub ROUTE {
+        /// A URL that receives a JSON message by POST.
+        pub webhook: Option<Webhook> => "webhook": webhook(),
+        /// The recipients' addresses. This requires `[mail]`.
+        pub email: Vec<String> => "email": list(text()),
+        /// The lowest priority that is sent.
+        pub min_priority: Priority => "min_priority": keyword(&Priority::ALL),
+        /// The segments whose alarms are sent. If this is set, system alarms are not sent. Default: all
+        pub segments: Vec<Name> => "segments": list(name()),
+        // The start and the end, in minutes since midnight.
+        /// The hours in which the route is active, in UTC, such as `"18:00-08:00"`. The range may span midnight. Default: always
+        pub hours: Option<(u16, u16)> => "hours": hours(),
+        /// Whether the end of an alarm is sent too.
+        pub resolved: bool => "resolved": flag(),
+        /// Whether the webhook receives [batches](../../guides/notifications.md#batching), as email recipients do.
+        pub together: bool => "together": flag(),
+        /// A [JSON template](../../guides/notifications.md#send-to-a-chat-service) for the webhook, such as `'{"text": "{text}"}'`.
+        /// Default: the standard format
+        pub template: Option<String> => "template": text(),
+        /// Up to 32 [HTTP headers](../../guides/notifications.md#authenticate-to-a-webhook) for the webhook. `Connection`,
+        /// `Content-Length`, `Host`, `Idempotency-Key` and `Transfer-Encoding` are refused.
+        pub headers: BTreeMap<String, HeaderSource> => "headers": entries(Format::Headers, header()),
+        /// The body of a [successful response](../../guides/notifications.md#detect-errors-in-a-200-response), or a JSON object with some
+        /// of its members. Default: any body that is not a known error
+        pub success: Option<String> => "success": text(),
+    }
+}
+
+keys! {
+    pub MAIL: MailSpec = MailSpec { tls: true, ..MailSpec::default() };
+    /// The SMTP server, such as `"mail.example.org:587"`.
+    "server" => self.server: text().required("\"mail.example.org:587\""),
+    /// The sender's address.
+    "from" => self.from: text().required("\"lab@example.org\""),
+    /// Uses STARTTLS, or implicit TLS on port 465. `false` is refused if `user` is set.
+    "tls" => self.tls: flag(),
+    /// The user name for [SMTP authentication](../../guides/notifications.md#configure-smtp-authentication).
+    "user" => self.user: text(),
+    /// The password. It requires `user`. Default: the node's `mail_password_file`
+    "password" => self.password: secret(),
+}
+
+impl RouteSpec {
+    /// Parses a range such as `18:00-08:00` into minutes since midnight.
+    #[must_use]
+    pub fn parse_hours(text: &str) -> Option<(u16, u16)> {
+        let minute = |text: &str| {
+            let (hour, minute) = text.trim().split_once(':')?;
+            let (hour, minute) = (hour.parse::<u16>().ok()?, minute.parse::<u16>().ok()?);
+            (hour < 24 && minute < 60).then(|| hour * 60 + minute)
+        };
+        text.split_once('-').and_then(|(from, until)| Some((minute(from)?, minute(until)?)))
+    }
+}
+
+fn hours() -> Kind<(u16, u16)> {
+    let clock = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
+    let get = move |(from, until): &(u16, u16)| Setting::Word(format!("{}-{}", clock(*from), clock(*until)));
+    kind(Format::Hours, get, |setting| RouteSpec::parse_hours(&setting.into_string()?))
+}
+
+fn webhook() -> Kind<Webhook> {
+    let url = text().map(|it| if let Webhook::Url(url) = it { Some(url.clone()) } else { None }, |url| Some(Webhook::Url(url)));
+    url.or(secret().map(|it| if let Webhook::Secret(name) = it { Some(name.clone()) } else { None }, |name| Some(Webhook::Secret(name))))
+}
+
+fn header() -> Kind<HeaderSource> {
+    let get = |source: &HeaderSource| match source.clone() {
+        HeaderSource::Text(text) => Setting::Text(text),
+        HeaderSource::Secret(name) => Setting::Secret(name),
+    };
+    kind(Format::Text, get, |setting| match setting {
+        Setting::Secret(name) => Some(HeaderSource::Secret(name)),
+        text => text.into_string().map(HeaderSource::Text),
+    })
 }

@@ -1,5 +1,7 @@
 //! The configuration of a device whose driver is a Python class. It refers to code that is installed on each host and never contains code.
 
+use super::DeviceSpec;
+use super::keys::kinds::*;
 use crate::{Name, Value};
 use std::collections::BTreeMap;
 
@@ -42,18 +44,22 @@ impl PythonLink {
     }
 }
 
-/// The Python class that controls a device, and its settings.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct PythonOptions {
-    /// The name and version for display: `carbolite 1.2.0`.
-    pub code: String,
-    /// The hash that identifies the exact code. It is also the name of the code's directory on each host.
-    pub digest: String,
-    /// The name of the driver class in the code.
-    pub class: String,
-    pub link: PythonLink,
-    /// The class's keyword arguments.
-    pub settings: BTreeMap<String, Value>,
+keys! {
+    /// The Python class that controls a device, and its settings.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct PythonOptions in PYTHON_CLASS {
+        /// The name and version of the driver's project, such as `"carbolite 0.1.0"`.
+        pub code: String => "code": text().required("\"carbolite 1.2.0\""),
+        // It is also the name of the code's directory on each host.
+        /// 32 hexadecimal digits that identify the installed code.
+        pub digest: String => "digest": text().required("the digest that `labkeeper driver tags` writes"),
+        /// The name of the class, without a module.
+        pub class: String => "class": text().required("\"Furnace\""),
+        /// Up to 64 arguments for `__init__`: numbers, booleans or strings. Every viewer can see them. Not allowed with a `host://` link,
+        /// where the host takes `--set`.
+        pub settings: BTreeMap<String, Value> => "settings": entries(Format::PythonSettings, value()),
+        pub link: PythonLink,
+    }
 }
 
 impl PythonOptions {
@@ -71,4 +77,26 @@ impl PythonOptions {
     pub fn placeholder_address(device: &Name) -> String {
         format!("python:{device}")
     }
+}
+
+keys! {
+    pub(super) PYTHON_DEVICE: DeviceSpec = DeviceSpec::default();
+    ".." => self.python: group(&PYTHON_CLASS),
+    /// `"tcp://HOST:PORT"`, `"host://HOST:PORT"`, `"own"`, or `"none"` for a program. See
+    /// [Links and fencing](../../guides/python-drivers.md#links-and-fencing).
+    "link": custom(Format::Link, link_setting, set_link).required("\"tcp://10.1.0.40:4001\""),
+}
+
+fn link_setting(device: &DeviceSpec) -> Setting {
+    match device.python.as_ref().map(|python| python.link) {
+        Some(link) if link.has_address() => Setting::Word(format!("{}://{}", link.as_str(), device.address)),
+        link => link.map_or(Setting::Absent, |link| Setting::word(link.as_str())),
+    }
+}
+
+fn set_link(device: &mut DeviceSpec, setting: Setting) {
+    let text = setting.into_string().unwrap_or_default();
+    let (scheme, address) = text.split_once("://").unwrap_or((&text, &device.address));
+    device.python.get_or_insert_default().link = PythonLink::parse(scheme).unwrap_or_default();
+    device.address = address.to_owned();
 }

@@ -202,6 +202,11 @@ pub enum WordOrder {
     Little,
 }
 
+impl WordOrder {
+    /// All variants with their keywords in a site file.
+    pub const KEYWORDS: &[(Self, &str)] = &[(Self::Big, "big"), (Self::Little, "little")];
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

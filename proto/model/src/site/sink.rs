@@ -1,22 +1,29 @@
 //! The configuration of sinks: external systems that receive a copy of the history.
 
+use super::keys::kinds::*;
 use crate::Name;
 
-/// A database or a message stream that receives recorded samples. Exactly one of `postgres` and `nats` is set.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SinkSpec {
-    /// `postgresql://user@host:port/database` without a password, or empty.
-    pub postgres: String,
-    /// `nats://user@host:port` without a password, or empty. Several servers of one cluster are separated by commas.
-    pub nats: String,
-    /// The NATS stream. Empty means the sink's name.
-    pub stream: String,
-    /// The prefix of the message subjects. Empty means the stream's name.
-    pub subject: String,
-    /// Globs over `segment/device/tag` that select the tags to send. Empty means all tags.
-    pub tags: Vec<String>,
-    /// The secret that holds the password. `None` means that each node reads it from a file.
-    pub password: Option<Name>,
+keys! {
+    /// A database or a message stream that receives recorded samples. Exactly one of `postgres` and `nats` is set.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct SinkSpec in pub SINK {
+        /// A [PostgreSQL database](../../guides/history-sinks.md#send-history-to-postgresql-or-timescaledb), such as
+        /// `"postgresql://user@host/database"`. It takes
+        /// [`sslmode` and `sslrootcert`](../../guides/history-sinks.md#encrypt-the-connection-with-tls). The modes are `disable`, `allow`,
+        /// `prefer`, `require`, `verify-ca` and `verify-full`.
+        pub postgres: String => "postgres": text(),
+        /// A [NATS server](../../guides/history-sinks.md#send-history-to-nats-jetstream), such as `"nats://user@host"` or
+        /// `"tls://user@host"`. Separate several servers with commas.
+        pub nats: String => "nats": text(),
+        /// The JetStream stream. Only for NATS. Default: the sink's name
+        pub stream: String => "stream": text(),
+        /// The prefix of the subjects, such as `"lab.history"`. Only for NATS. Default: the stream's name
+        pub subject: String => "subject": text(),
+        /// [Globs](../site-toml.md#types) that select the tags to send. Default: all
+        pub tags: Vec<String> => "tags": list(text()),
+        /// The password. Default: the node's `postgres_password_file` or `nats_password_file`
+        pub password: Option<Name> => "password": secret(),
+    }
 }
 
 impl SinkSpec {

@@ -1,6 +1,7 @@
 //! A tag's source: where its readings come from and where its setpoints go. It is the only driver-specific part of a tag.
 
-use super::{LineSource, MqttSource, Register, RegisterSource, VariableSource};
+use super::keys::kinds::*;
+use super::{DriverKind, LineSource, MqttSource, Register, RegisterSource, TagSpec, VariableSource, line, modbus, mqtt, variable};
 use std::fmt;
 
 /// The driver-specific configuration of one tag. In a validated configuration, each source matches its device's driver.
@@ -42,6 +43,10 @@ impl Source {
     #[must_use]
     pub fn variable(&self) -> Option<&VariableSource> {
         if let Self::Variable(variable) = self { Some(variable) } else { None }
+    }
+
+    const fn is_pushed(&self) -> Option<bool> {
+        if let Self::Method { is_pushed } = self { Some(*is_pushed) } else { None }
     }
 
     /// Returns the expression, if the tag is computed.
@@ -93,4 +98,28 @@ impl fmt::Display for Source {
             Self::Mqtt(topic) => f.write_str(topic.topic.as_deref().or(topic.publish.as_deref()).unwrap_or_default()),
         }
     }
+}
+
+keys! {
+    pub(super) SOURCE: Source = TagSpec::default().source;
+    ".." => self: source(&modbus::MODBUS_TAG, Source::register).drivers(DriverKind::is_modbus),
+    ".." => self: source(&line::LINE_TAG, Source::line).drivers(DriverKind::is_line),
+    ".." => self: source(&mqtt::MQTT_TAG, Source::mqtt).drivers(|driver| driver == DriverKind::Mqtt),
+    ".." => self: source(&variable::VARIABLE_TAG, Source::variable).drivers(DriverKind::has_variables),
+    ".." => self: group(&PYTHON_TAG).map(|source: &Source| source.is_pushed(), |is_pushed| Some(Source::Method { is_pushed }))
+        .drivers(|driver| driver == DriverKind::Python),
+    /// The [expression](expressions.md). Its result is converted to the tag's `unit`.
+    "expr" => self: text().map(|source: &Source| source.expression().map(str::to_owned), |text| Some(Source::Expression(text)))
+        .required("\"cryo/chiller-1/flow * 2\"").drivers(|driver| driver == DriverKind::Computed),
+}
+
+keys! {
+    PYTHON_TAG: bool = false;
+    /// The driver pushes the values, and the tag is not polled.
+    "pushed" => self: flag(),
+}
+
+/// The keys of one variant of [`Source`].
+fn source<V: Clone + Into<Source>>(section: &'static Section<V>, variant: fn(&Source) -> Option<&V>) -> Kind<Source> {
+    group(section).map(move |source| variant(source).cloned(), |keys| Some(keys.into()))
 }

@@ -1,6 +1,10 @@
 //! The configuration of a tag: one readable or writable quantity of a device.
 
-use super::{AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, Source, TagDisplay, ValueType};
+use super::keys::kinds::*;
+use super::{
+    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, Source, TagDisplay, ValueType, alarm, array, check, codes, display, motion,
+    source,
+};
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
 
@@ -15,6 +19,9 @@ pub enum Access {
 }
 
 impl Access {
+    /// All variants with their keywords in a site file.
+    pub const KEYWORDS: &[(Self, &str)] = &[(Self::Read, "r"), (Self::ReadWrite, "rw"), (Self::Write, "w")];
+
     /// Returns whether the tag is polled.
     #[must_use]
     pub const fn is_readable(self) -> bool {
@@ -28,24 +35,31 @@ impl Access {
     }
 }
 
-/// An inclusive range of setpoints or readings, in the tag's unit.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Limits {
-    pub min: f64,
-    pub max: f64,
+keys! {
+    /// An inclusive range of setpoints or readings, in the tag's unit.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    pub struct Limits in RANGE {
+        /// The lower bound.
+        pub min: f64 => "min": number().required("0.0"),
+        /// The upper bound.
+        pub max: f64 => "max": number().required("100.0"),
+    }
 }
 
-/// How a write is verified: `readback` must be within `tolerance` of the setpoint before `timeout` has passed.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Verify {
-    /// A readable tag of the same device, often the written tag itself.
-    pub readback: Name,
-    /// The largest absolute difference that counts as equal, in the tag's unit.
-    pub tolerance: f64,
-    /// The tolerance as a fraction of the setpoint. The larger of the two tolerances applies.
-    pub relative: f64,
-    /// How long the reading may take to follow.
-    pub timeout: Duration,
+keys! {
+    /// How a write is verified: `readback` must be within `tolerance` of the setpoint before `timeout` has passed.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct Verify in VERIFY {
+        /// A readable tag of the same device that shows the effect. It can be the tag itself.
+        pub readback: Name = placeholder() => "readback": name().required("\"the tag that shows the effect\""),
+        /// The largest absolute difference that counts as equal, in the tag's unit.
+        pub tolerance: f64 => "tolerance": number().required("0.05"),
+        /// How long to wait for the `readback` tag to match the written value. With `done`, the default is 1 h.
+        pub timeout: Duration = TagSpec::VERIFY_TIMEOUT_DEFAULT
+            => "timeout": duration().between(MILLISECOND, INTERVAL_MAX).always_written(),
+        /// The tolerance as a fraction of the setpoint, for a tag that spans several decades. The larger of the two tolerances applies.
+        pub relative: f64 => "relative": number().omitted_if_zero(),
+    }
 }
 
 /// What a new owner does with a setpoint that was written before the takeover.
@@ -62,21 +76,30 @@ pub enum Takeover {
     Hold,
 }
 
-/// Marks a tag as an action: a write triggers something that must not be repeated, such as a pulse or a start. An action has no desired
-/// value.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ActionSpec {
-    /// A readable tag of the same device, which the device increments each time it performs the action. It shows whether an action was
-    /// performed when its outcome was lost.
-    pub probe: Option<Name>,
-    /// The longest time from a write until the `probe` counter has counted it. `None` means [`Self::WITHIN_DEFAULT`].
-    pub within: Option<Duration>,
-    /// How long the method of a Python driver or an OPC UA server may run. `None` means the device's timeout.
-    pub timeout: Option<Duration>,
-    /// The parameter names of the method of a Python driver, in order.
-    pub parameters: Vec<String>,
-    /// Whether a request without a value is rejected. Otherwise it writes true, or 1.
-    pub needs_value: bool,
+impl Takeover {
+    /// All variants with their keywords in a site file.
+    pub const KEYWORDS: &[(Self, &str)] =
+        &[(Self::Adopt, "adopt"), (Self::Reassert, "reassert"), (Self::Safe, "safe"), (Self::Hold, "hold")];
+}
+
+keys! {
+    /// Marks a tag as an action: a write triggers something that must not be repeated, such as a pulse or a start. An action has no desired
+    /// value.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct ActionSpec in ACTION {
+        /// Another tag of the device that counts the executions. It must be a readable, unscaled integer.
+        pub probe: Option<Name> => "probe": name(),
+        /// The longest time from the write until the counter changes. `site check` warns if a probe has no `within`. Default: `"10s"`
+        pub within: Option<Duration> => "within": duration().at_most(check::safeguards::WITHIN_MAX),
+        /// For a [Python driver](../../guides/python-actions.md) or an [OPC UA method](../../guides/opcua.md#methods): how long the method
+        /// may run. Default: the device's `timeout`
+        pub timeout: Option<Duration> => "timeout": duration().between(MILLISECOND, check::safeguards::ACTION_TIMEOUT_MAX),
+        /// For a Python driver: the names of the method's parameters, in order, at most 64. `driver tags` writes them.
+        pub parameters: Vec<String> => "parameters": list(text()),
+        /// Rejects a run without a value, which otherwise writes true or 1. An import sets it for a method or a command that has an
+        /// argument.
+        pub needs_value: bool => "needs_value": flag(),
+    }
 }
 
 impl ActionSpec {
@@ -90,130 +113,151 @@ impl ActionSpec {
     }
 }
 
-/// A previous name of a tag.
-#[derive(Clone, Debug, PartialEq)]
-pub struct FormerName {
-    pub tag: TagPath,
-    /// The factor that converts the old values to the current unit. `None` if the unit was the same, or if the old values are shown in
-    /// their own unit.
-    pub factor: Option<f64>,
-}
-
-/// Selects the readings that are recorded in a tag's history: each change, and an unchanged reading periodically.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Recording {
-    /// The interval at which an unchanged reading is recorded.
-    pub every: Duration,
-    /// The smallest change that is recorded, in the tag's unit. 0 records every change.
-    pub deadband: f64,
-}
-
-impl Default for Recording {
-    /// Records every change, because even a small one may matter later. Records an unchanged reading once a minute, because a gap would be
-    /// ambiguous.
-    fn default() -> Self {
-        Self { every: Duration::from_secs(60), deadband: 0.0 }
+keys! {
+    /// A previous name of a tag.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct FormerName in FORMER_NAME {
+        /// The former name.
+        pub tag: TagPath = TagPath::new(&placeholder(), &placeholder(), &placeholder()) => "tag": tag_path().required("\"cryo/old/name\""),
+        /// The factor that converts the former values to the current unit.
+        pub factor: Option<f64> => "factor": number(),
     }
 }
 
-/// The configuration of one tag.
-#[derive(Clone, Debug, PartialEq)]
-pub struct TagSpec {
-    pub description: String,
-    pub source: Source,
-    pub value_type: ValueType,
-    pub access: Access,
-    /// The engineering unit for display ("degC", "mbar"), or empty.
-    pub unit: String,
-    /// The factor in `value = raw x scale + offset`. It is never zero.
-    pub scale: f64,
-    /// The offset in `value = raw x scale + offset`.
-    pub offset: f64,
-    /// The smallest change that is reported, in the tag's unit. 0 reports every reading.
-    pub deadband: f64,
-    /// The allowed range of setpoints.
-    pub limits: Option<Limits>,
-    /// How writes are verified. By default, a readable tag is verified by reading it back.
-    pub verify: Option<Verify>,
-    /// The action of the same device that stops a move to this setpoint.
-    pub stop: Option<Name>,
-    /// How the device shows that a move to this setpoint has ended.
-    pub done: Option<Done>,
-    pub takeover: Takeover,
-    /// The safe value, in the tag's unit. It is used for `takeover = "safe"` and when a device loses its owner.
-    pub safe: Option<Value>,
-    /// Whether a wrong write could cause damage. If only the lease protects the device, an operator must then confirm an unplanned
-    /// takeover.
-    pub dangerous: bool,
-    /// Whether the loss of a verified setpoint raises the device's `setpoint-lost` alarm.
-    pub setpoint_alarm: bool,
-    /// Whether a measurement on request needs the `operate` permission, obeys control locks and is audited.
-    pub measure_needs_operate: bool,
-    pub alarms: Vec<AlarmSpec>,
-    /// Set if the tag is an action, whose write must not be repeated. `None` for a setpoint.
-    pub action: Option<ActionSpec>,
-    /// The lifetime of a selection, if commands require select-before-operate.
-    pub select: Option<Duration>,
-    /// Whether a second user must countersign a selection before it can be used.
-    pub two_person: bool,
-    /// The maximum ramp rate in units per second. `None` means that setpoints are written in one step, unless a command requests a rate.
-    pub ramp_per_s: Option<f64>,
-    /// Which readings are recorded. `None` disables recording.
-    pub record: Option<Recording>,
-    /// Previous names, newest first. The tag's history starts with the history that was recorded under these names.
-    pub was: Vec<FormerName>,
-    /// The poll interval. `None` means the device's interval.
-    pub poll: Option<Duration>,
-    /// Whether the tag is never polled, and is read only when a client measures it.
-    pub on_request: bool,
-    /// The age at which a value becomes stale. `None` means the device's `max_age`.
-    pub max_age: Option<Duration>,
-    /// Set if the tag is an array. `value_type` is then [`ArraySpec::SUMMARY_TYPE`].
-    pub array: Option<ArraySpec>,
-    pub labels: Labels,
-    pub display: TagDisplay,
-    /// The range of plausible readings. Others have the quality `uncertain:out_of_range`.
-    pub valid: Option<Limits>,
-    /// The raw numbers that give the quality `bad:no_value`.
-    pub invalid: NoValueCodes,
+keys! {
+    /// Selects the readings that are recorded in a tag's history: each change, and an unchanged reading periodically.
+    ///
+    /// The default records every change, because even a small one may matter later. It records an unchanged reading once a minute, because
+    /// a gap would be ambiguous.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    pub struct Recording in RECORD {
+        /// The interval at which an unchanged value is recorded.
+        pub every: Duration = Duration::from_secs(60)
+            => "every": duration().between(check::tag::RECORD_EVERY_MIN, INTERVAL_MAX).always_written(),
+        /// Only changes larger than this are recorded, in the tag's unit.
+        pub deadband: f64 => "deadband": number().always_written(),
+    }
 }
 
-impl Default for TagSpec {
-    /// Returns the defaults of a site file. The source and the type are placeholders.
-    fn default() -> Self {
-        Self {
-            description: String::new(),
-            source: Register { table: super::Table::Input, address: 0 }.into(),
-            value_type: ValueType::U16,
-            access: Access::default(),
-            unit: String::new(),
-            scale: 1.0,
-            offset: 0.0,
-            deadband: 0.0,
-            limits: None,
-            verify: None,
-            stop: None,
-            done: None,
-            takeover: Takeover::default(),
-            safe: None,
-            dangerous: false,
-            setpoint_alarm: true,
-            measure_needs_operate: false,
-            alarms: vec![],
-            action: None,
-            select: None,
-            two_person: false,
-            ramp_per_s: None,
-            record: Some(Recording::default()),
-            was: vec![],
-            poll: None,
-            on_request: false,
-            max_age: None,
-            array: None,
-            labels: Labels::default(),
-            display: TagDisplay::default(),
-            valid: None,
-            invalid: NoValueCodes::Never,
-        }
+keys! {
+    /// The configuration of one tag.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct TagSpec in pub TAG {
+        pub source: Source = Register { table: super::Table::Input, address: 0 }.into() => "..": group(&source::SOURCE),
+        /// `bool`, `i16`, `u16`, `i32`, `u32`, `i64`, `u64`, `f32`, `f64`, or `string(N)` with 1 to 250 bytes. Modbus also has `bcd16` and
+        /// `bcd32`. An [array tag](tags.md#array-tags) has `array(E)`. A computed tag has `bool` or `f64`, which is its default.
+        pub value_type: ValueType = ValueType::U16
+            => "type": custom(Format::TagType, TagSpec::type_setting, TagSpec::set_type).required("\"f32\"")
+                .when(|case| !case.has_default_type),
+        /// The polling interval of this tag. With `false`, a read-only tag is
+        /// [read only on request](../../guides/arrays.md#read-a-tag-only-on-request). Not allowed for MQTT. Default: the device's `poll`
+        pub poll: Option<Duration>
+            => "poll": custom(Format::Poll, TagSpec::poll_setting, TagSpec::set_poll).between(POLL_MIN, INTERVAL_MAX),
+        /// Free text.
+        pub description: String => "description": text(),
+        /// `r` (read), `rw` (read and write) or `w` (write only, never polled).
+        pub access: Access => "access": keyword(Access::KEYWORDS),
+        /// The engineering unit, such as `"degC"`.
+        pub unit: String => "unit": text(),
+        /// The factor in value = raw x scale + offset. It must not be 0. Modbus also accepts [a table](modbus.md#modbus-tags).
+        pub scale: f64 = 1.0 => "scale": number().when(|case| !case.has_exponent),
+        /// The offset in value = raw x scale + offset.
+        pub offset: f64 => "offset": number(),
+        /// The smallest change that is sent to clients, in the tag's unit. It does not affect the history, interlocks, alarms or computed
+        /// tags.
+        pub deadband: f64 => "deadband": number(),
+        /// A setpoint outside this [range](tags.md#ranges) is refused. Default: the range of the type
+        pub limits: Option<Limits> => "limits": table(&RANGE),
+        /// The [verification](tags.md#verification) of a write. Default: reads the tag itself back
+        pub verify: Option<Verify> => "verify": table(&VERIFY),
+        /// The action of the same device that [stops a move](../../concepts/commands.md#stop). It is run with true or 1, and cannot have
+        /// `select` or a `timeout`.
+        pub stop: Option<Name> => "stop": name(),
+        /// The tag of the same device that shows the [end of a move](tags.md#end-of-a-move).
+        pub done: Option<Done> => "done": motion::done(),
+        /// The [policy of a new owner](../../concepts/failover.md#takeover-policies). `adopt` keeps the device's value. `reassert` writes
+        /// the setpoint again if the device differs. `safe` writes the safe value. `hold` blocks writes until an operator confirms.
+        pub takeover: Takeover => "takeover": keyword(Takeover::KEYWORDS),
+        /// The harmless value. Interlocks, `takeover = "safe"` and `on_lease_loss = "safe"` write it.
+        pub safe: Option<Value> => "safe": value(),
+        /// If true, the tag is [held after an unplanned takeover](../../concepts/fencing.md#dangerous-tags) when only the lease protects
+        /// its device.
+        pub dangerous: bool => "dangerous": flag(),
+        /// If false, a [lost setpoint](../../concepts/commands.md#lost-setpoints) of this tag is shown, but raises no alarm.
+        pub setpoint_alarm: bool = true => "setpoint_alarm": flag(),
+        /// If true, [only operators can measure](../../concepts/reading.md#measurements-with-side-effects) this tag.
+        pub measure_needs_operate: bool => "measure_needs_operate": flag(),
+        /// The tag's [alarms](alarms.md).
+        pub alarms: Vec<AlarmSpec> => "alarms": list(table(&alarm::ALARM)),
+        /// Makes the tag an [action](tags.md#actions).
+        pub action: Option<ActionSpec> => "action": flag_or_table(&ACTION),
+        /// Requires a [selection](../../concepts/commands.md#select-before-operate) before each command, except for the safe value. With
+        /// `true`, a selection lasts 10 s. Keep it shorter than the device's own selection timeout.
+        pub select: Option<Duration> => "select": select().between(MILLISECOND, check::safeguards::SELECT_MAX),
+        /// Requires a [second user](../../concepts/commands.md#two-person-approval) to countersign the selection. It needs a `select` that
+        /// is long enough, such as `"2m"`.
+        pub two_person: bool => "two_person": flag(),
+        /// The maximum rate at which a setpoint is [approached](../../concepts/commands.md#ramps), in units per second.
+        pub ramp_per_s: Option<f64> => "ramp": number(),
+        // `None` disables recording.
+        /// `false` records nothing. A table sets `every` and `deadband`.
+        pub record: Option<Recording> = Some(Recording::default()) => "record": flag_or_table(&RECORD),
+        /// The tag's former names, latest first. The tag's history includes the earlier samples that were recorded under those names.
+        /// [Presets and screens](../../guides/presets.md#renamed-tags) follow the rename.
+        pub was: Vec<FormerName> => "was": list(former_name()),
+        /// The [age](../../concepts/reading.md#detect-an-old-value) at which a value is `uncertain:stale`. Not allowed for arrays and
+        /// computed tags. Default: the device's `max_age`
+        pub max_age: Option<Duration> => "max_age": duration().between(POLL_MIN, check::driver::AGE_MAX),
+        // If it is set, `value_type` is `ArraySpec::SUMMARY_TYPE`.
+        pub array: Option<ArraySpec> => "..": group(&array::ARRAY).when(|case| case.type_name.starts_with("array")),
+        /// [Labels](tags.md#labels) for the codes of an unscaled integer, such as `{ 0 = "off", 4 = "fault" }`.
+        pub labels: Labels => "labels": codes::labels().when(|case| case.type_name != "bool"),
+        pub display: TagDisplay => "..": group(&display::DISPLAY),
+        /// A reading outside this [range](tags.md#ranges) is `uncertain:out_of_range`. Default: all values
+        pub valid: Option<Limits> => "valid": table(&RANGE),
+        /// Raw numbers that mean `bad:no_value`, such as `[0x7FFF]`. `true` stands for the minimum of a signed type, the maximum of an
+        /// unsigned type, or NaN.
+        pub invalid: NoValueCodes = NoValueCodes::Never => "invalid": codes::no_value_codes(),
+        /// Whether the tag is never polled, and is read only when a client measures it.
+        pub on_request: bool,
     }
+}
+
+impl TagSpec {
+    fn type_setting(&self) -> Setting {
+        Setting::Word(self.array.as_ref().map_or_else(|| self.value_type.to_string(), ArraySpec::type_name))
+    }
+
+    fn set_type(&mut self, setting: Setting) {
+        let word = setting.into_string().unwrap_or_default();
+        (self.value_type, self.array) = (ValueType::parse(&word).unwrap_or(ArraySpec::SUMMARY_TYPE), ArraySpec::parse_type(&word));
+    }
+
+    fn poll_setting(&self) -> Setting {
+        if self.on_request { Setting::Flag(false) } else { self.poll.map_or(Setting::Absent, Setting::Duration) }
+    }
+
+    fn set_poll(&mut self, setting: Setting) {
+        (self.poll, self.on_request) = if let Setting::Duration(poll) = setting { (Some(poll), false) } else { (None, true) };
+    }
+}
+
+/// `false` for `None`, `true` for the defaults, and otherwise a table.
+fn flag_or_table<V: Clone + Default + PartialEq>(section: &'static Section<V>) -> Kind<Option<V>> {
+    let as_flag = |value: &Option<V>| value.as_ref().map_or(Some(false), |value| (*value == V::default()).then_some(true));
+    flag().map(as_flag, |is_set| Some(is_set.then(V::default))).or(table(section).map(Option::clone, |value| Some(Some(value))))
+}
+
+fn select() -> Kind<Option<Duration>> {
+    let make = |setting| match setting {
+        Setting::Duration(time) => Some(Some(time)),
+        flag => Some((flag == Setting::Flag(true)).then_some(TagSpec::SELECT_DEFAULT)),
+    };
+    kind(Format::Select, |select: &Option<Duration>| select.map_or(Setting::Flag(false), Setting::Duration), make)
+}
+
+fn former_name() -> Kind<FormerName> {
+    let only_tag = |former: &FormerName| former.factor.is_none().then(|| former.tag.clone());
+    let forms = tag_path().map(only_tag, |tag| Some(FormerName { tag, factor: None })).or(table(&FORMER_NAME));
+    forms.format(Format::FormerName(&FORMER_NAME.keys))
 }

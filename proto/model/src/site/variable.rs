@@ -1,29 +1,33 @@
 //! The configuration of devices that are servers of named variables: EPICS IOCs, OPC UA servers and SECoP nodes.
 
 use super::DriverKind;
+use super::keys::kinds::*;
 use crate::Name;
 
-/// The variable that one tag reads and writes. Validation ensures that only the keys of the device's driver are set.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VariableSource {
-    /// The name of an EPICS process variable.
-    pub pv: Option<String>,
-    /// The id of an OPC UA variable, or of the object that has `method`.
-    pub node: Option<String>,
-    /// The id of the OPC UA method that an action calls.
-    pub method: Option<String>,
-    /// A SECoP parameter, as `module:parameter`.
-    pub parameter: Option<String>,
-    /// The SECoP command that an action runs, as `module:command`.
-    pub command: Option<String>,
-    /// A JSON pointer into a SECoP tuple, struct or array.
-    pub json: Option<String>,
-    /// The element of an array to read, counted from 0.
-    pub index: Option<u32>,
-    /// The bit of a whole number to read. Bit 0 is the least significant.
-    pub bit: Option<u32>,
-    /// Whether the server also reports the changes between polls.
-    pub monitor: bool,
+keys! {
+    /// The variable that one tag reads and writes. Validation ensures that only the keys of the device's driver are set.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct VariableSource in pub(super) VARIABLE_TAG {
+        /// The name of the PV, with or without a field. Default: required
+        pub pv: Option<String> => "pv": text().valid_for(|driver| driver == DriverKind::Epics),
+        /// The node id, such as `"nsu=urn:plc;s=Tank.Level"` or `"ns=2;i=7"`. With `method`, it is the method's object. Default: required
+        pub node: Option<String> => "node": text().valid_for(|driver| driver == DriverKind::OpcUa),
+        /// The node id of the method that an action calls.
+        pub method: Option<String> => "method": text().valid_for(|driver| driver == DriverKind::OpcUa),
+        /// `"module:parameter"`. Default: required, unless there is a `command`
+        pub parameter: Option<String> => "parameter": text().valid_for(|driver| driver == DriverKind::Secop),
+        /// The `"module:command"` that an action runs.
+        pub command: Option<String> => "command": text().valid_for(|driver| driver == DriverKind::Secop),
+        /// A JSON pointer into a tuple, struct or array, such as `"/0"`. The tag is read-only.
+        pub json: Option<String> => "json": text().valid_for(|driver| driver == DriverKind::Secop),
+        /// The element of an array, counted from 0. The tag is read-only.
+        pub index: Option<u32>
+            => "index": integer(0..=u32::MAX).valid_for(|driver| matches!(driver, DriverKind::Epics | DriverKind::OpcUa)),
+        /// One bit of a whole number, where 0 is the least significant. It applies after `index` or `json`. The tag is a read-only `bool`.
+        pub bit: Option<u32> => "bit": integer(0..=63_u32),
+        /// Adds the changes between two polls.
+        pub monitor: bool => "monitor": flag().valid_for(|driver| matches!(driver, DriverKind::Epics | DriverKind::OpcUa)),
+    }
 }
 
 impl VariableSource {
@@ -41,21 +45,26 @@ impl VariableSource {
     }
 }
 
-/// The options for connecting to a server. Devices at one address share a connection, and must have the same options.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServerOptions {
-    /// The digest of the only certificate that an OPC UA server may present: `sha256:` and 64 hexadecimal digits.
-    pub fingerprint: Option<String>,
-    /// Whether OPC UA messages are neither signed nor encrypted.
-    pub is_unencrypted: bool,
-    /// The secret that holds the site's OPC UA client certificate and its key. It is set if `fingerprint` is.
-    pub certificate: Option<Name>,
-    /// The OPC UA user, or `None` to connect anonymously.
-    pub user: Option<String>,
-    /// The secret that holds the user's password.
-    pub password: Option<Name>,
-    /// The id that a SECoP node must report.
-    pub equipment_id: Option<String>,
+keys! {
+    /// The options for connecting to a server. Devices at one address share a connection, and must have the same options.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct ServerOptions in pub(super) SERVER_DEVICE {
+        /// The only server certificate that is trusted: `sha256:` and 64 hexadecimal digits. Default: required, unless `security` is
+        /// `"none"`
+        pub fingerprint: Option<String> => "fingerprint": text().drivers(|driver| driver == DriverKind::OpcUa),
+        // It is set if `fingerprint` is.
+        /// The client certificate and its key, in PEM. It applies only with `fingerprint`. Default: `{ secret = "opcua-client" }`
+        pub certificate: Option<Name> => "certificate": secret().drivers(|driver| driver == DriverKind::OpcUa),
+        /// With `"none"`, messages are neither signed nor encrypted.
+        pub is_unencrypted: bool
+            => "security": keyword(&[(false, "encrypted"), (true, "none")]).drivers(|driver| driver == DriverKind::OpcUa),
+        /// The user at the server. Default: anonymous
+        pub user: Option<String> => "user": text().drivers(|driver| driver == DriverKind::OpcUa),
+        /// The user's password.
+        pub password: Option<Name> => "password": secret().drivers(|driver| driver == DriverKind::OpcUa),
+        /// The id that the node must report. Default: required
+        pub equipment_id: Option<String> => "equipment_id": text().drivers(|driver| driver == DriverKind::Secop),
+    }
 }
 
 impl ServerOptions {

@@ -1,7 +1,7 @@
 //! `labkeeper site`: validates a site configuration, shows what it would change, applies it, and shows the active one.
 //!
 //! ```text
-//! check, lint, import: no cluster    export: file or cluster    plan: file and cluster    apply: plan, confirm, then commit one log entry
+//! check, lint, schema, import: no cluster    export: file or cluster    plan: file and cluster    apply: plan, confirm, commit
 //! ```
 
 pub(crate) mod csv;
@@ -21,7 +21,7 @@ use crate::output::reading::bad_response;
 use crate::output::{JsonLayout, Output, note, value};
 use csv::{ExportArgs, ImportArgs};
 use json::{ApplyJson, CheckJson, PlanJson, ShowJson};
-use labkeeper_config::{SiteFile, to_toml};
+use labkeeper_config::{SiteFile, site_schema, to_toml};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::time::max_transfer_time;
@@ -41,6 +41,8 @@ pub(crate) enum SiteCommand {
     Check(CheckArgs),
     /// Review the alarms in a site file: priorities, guidance and deadbands
     Lint(CheckArgs),
+    /// Print the JSON Schema of a site file, for completion and validation in an editor
+    Schema,
     /// Show what applying a site file would change
     Plan(FileArgs),
     /// Show the changes of a site file and apply them
@@ -96,6 +98,7 @@ pub(crate) async fn run(command: SiteCommand) -> Result<(), CliError> {
     match command {
         SiteCommand::Check(args) => check(&args),
         SiteCommand::Lint(args) => lint::run(&args.file, Output { json: args.json }),
+        SiteCommand::Schema => Output { json: true }.json(&site_schema(), JsonLayout::Document),
         SiteCommand::Plan(args) => plan(&args).await,
         SiteCommand::Apply(args) => apply(args).await,
         SiteCommand::Show(args) => show(&args).await,

@@ -1,35 +1,19 @@
 //! Parses the keys of `site.toml` that determine how tags and times are shown.
 
-use crate::source::Table;
 use crate::values::{self, InvalidValue};
-use labkeeper_model::site::TagDisplay;
+use labkeeper_model::site::keys::Setting;
 use toml::de::DeValue;
 
-/// Parses `title`, `digits`, `decimals` and `display` of a tag, and the `labels` of a bool.
-pub(super) fn read(tag: &Table<'_>, is_bool: bool) -> TagDisplay {
-    let scale =
-        |scale: &Table<'_>| Some((scale.get("min", values::number), scale.get("max", values::number), scale.get("log", values::flag)));
-    let (min, max, log) = tag.read_table("display", scale).unwrap_or_default();
-    TagDisplay {
-        title: tag.get("title", values::text).unwrap_or_default(),
-        digits: tag.get("digits", values::small_integer_in(1..=TagDisplay::DIGITS_MAX)),
-        decimals: tag.get("decimals", values::small_integer_in(0..=TagDisplay::DIGITS_MAX)),
-        min,
-        max,
-        log: log.unwrap_or_default(),
-        bool_labels: if is_bool { tag.get("labels", bool_labels) } else { None },
-    }
-}
-
 /// Parses `labels = { false = "closed", true = "open" }`. The keys may also be 0 and 1.
-fn bool_labels(value: &DeValue<'_>) -> Result<[String; 2], InvalidValue> {
+pub(super) fn bool_labels(value: &DeValue<'_>) -> Result<Setting, InvalidValue> {
     let invalid =
         || InvalidValue::new("a bool takes one label for false and one for true", "write it like { false = \"closed\", true = \"open\" }");
     let table = value.as_table().filter(|table| table.len() == 2).ok_or_else(invalid)?;
-    let label = |word: &str, code: &str| -> Result<String, InvalidValue> {
-        values::text(table.get(word).or_else(|| table.get(code)).ok_or_else(invalid)?.get_ref())
+    let label = |word: &str, code: &str| -> Result<(String, Setting), InvalidValue> {
+        let label = values::text(table.get(word).or_else(|| table.get(code)).ok_or_else(invalid)?.get_ref())?;
+        Ok((word.to_owned(), Setting::Text(label)))
     };
-    Ok([label("false", "0")?, label("true", "1")?])
+    Ok(Setting::Map(vec![label("false", "0")?, label("true", "1")?]))
 }
 
 /// Parses the site's `timezone`. Only this parser consults the host's time zone database, and it accepts any name if there is none.

@@ -7,25 +7,24 @@
 //! The result is either a valid site configuration or a list of all errors. This module does not compare it with the active configuration.
 //! `site plan` does that.
 
-pub(crate) mod alarm;
 pub(crate) mod device;
 mod display;
-mod epics;
-pub(crate) mod fence;
+pub(crate) mod format;
 mod former_names;
-pub(crate) mod profile;
-pub(crate) mod python;
-pub(crate) mod sections;
+mod profile;
 pub(crate) mod source;
-pub(crate) mod tag;
-pub(crate) mod warnings;
+mod table;
+mod tag;
+mod warnings;
 
 use crate::encoding::read_text;
 use crate::finding::{ConfigError, Finding};
 use crate::source::{Table, TomlSource};
-use crate::values::{self, InvalidValue};
-use labkeeper_model::ErrorCode;
-use labkeeper_model::site::{Problem, SegmentSpec, SiteSpec, check};
+use crate::values::InvalidValue;
+use labkeeper_model::site::keys::{self, Case, Section};
+use labkeeper_model::site::{EpicsPublish, Problem, PublishSpec, SiteSpec, check};
+use labkeeper_model::{ErrorCode, Name};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// A valid site file.
@@ -111,53 +110,38 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
 
 fn read_site(source: &TomlSource<'_>) -> SiteSpec {
     let root = source.root();
-    let (name, failback, timezone, phone_writes, resume_within, resume_unattended) = match root.table("site") {
-        Some(table) => {
-            let name = table.require("name", "\"the lab's name\"", values::text);
-            let failback = table.get("failback", fence::failback);
-            let timezone = table.get("timezone", display::timezone);
-            let phone_writes = table.get("phone_writes", values::flag);
-            let resume_within = table.get("resume_within", values::duration);
-            let resume_unattended = table.get("resume_unattended", values::flag);
-            table.finish();
-            (name, failback, timezone, phone_writes, resume_within, resume_unattended)
-        }
-        None => {
-            if !root.has("site") {
-                root.error("site", InvalidValue::new("is missing", "add a table [site] with name = \"the lab's name\""));
-            }
-            (None, None, None, None, None, None)
-        }
-    };
-    let segments = root.tables("segments").into_iter().map(|(name, table)| (name, read_segment(table))).collect();
-    let devices =
+    let mut site = SiteSpec::default();
+    if let Some(table) = root.table("site") {
+        let (settings, _) = table::read_keys(&table, &keys::SITE.keys, &mut Case::default());
+        table.finish();
+        site = keys::SITE.set(site, settings);
+    } else if !root.has("site") {
+        root.error("site", InvalidValue::new("is missing", "add a table [site] with name = \"the lab's name\""));
+    }
+    site.segments = read_named(&root, "segments", &keys::SEGMENT);
+    site.devices =
         root.tables("devices").into_iter().filter_map(|(name, table)| Some((name.clone(), device::read(table, &name)?))).collect();
-    let site = SiteSpec {
-        name: name.unwrap_or_default(),
-        failback: failback.unwrap_or(Some(SiteSpec::FAILBACK_DEFAULT)),
-        timezone: timezone.unwrap_or_default(),
-        phone_writes: phone_writes.unwrap_or_default(),
-        resume_within: resume_within.unwrap_or(SiteSpec::RESUME_WITHIN_DEFAULT),
-        resume_unattended: resume_unattended.unwrap_or_default(),
-        segments,
-        devices,
-        groups: root.tables("groups").into_iter().filter_map(|(name, table)| Some((name, sections::group(table)?))).collect(),
-        conditions: root.tables("conditions").into_iter().filter_map(|(name, table)| Some((name, sections::condition(table)?))).collect(),
-        interlocks: root.tables("interlocks").into_iter().filter_map(|(name, table)| Some((name, sections::interlock(table)?))).collect(),
-        classes: root.tables("classes").into_iter().map(|(name, table)| (name, alarm::class(table))).collect(),
-        routes: root.tables("notify").into_iter().map(|(name, table)| (name, sections::route(table))).collect(),
-        mail: root.table("mail").and_then(sections::mail).map(Box::new),
-        sinks: root.tables("sinks").into_iter().filter_map(|(name, table)| Some((name, sections::sink(table)?))).collect(),
-        publish: root.tables("publish").into_iter().filter_map(|(name, table)| Some((name, device::publish(table)?))).collect(),
-    };
+    site.groups = read_named(&root, "groups", &keys::GROUP);
+    site.conditions = read_named(&root, "conditions", &keys::CONDITION);
+    site.interlocks = read_named(&root, "interlocks", &keys::INTERLOCK);
+    site.classes = read_named(&root, "classes", &keys::CLASS);
+    site.routes = read_named(&root, "notify", &keys::ROUTE);
+    site.mail = root.table("mail").and_then(|table| table::read(table, &keys::MAIL)).map(Box::new);
+    site.sinks = read_named(&root, "sinks", &keys::SINK);
+    site.publish = root.tables("publish").into_iter().filter_map(|(name, table)| Some((name, read_publish(table)?))).collect();
     root.mark_known(&["profiles"]);
     root.finish();
     site
 }
 
-fn read_segment(table: Table<'_>) -> SegmentSpec {
-    let description = table.get("description", values::text).unwrap_or_default();
-    let home = table.get("home", values::name);
+fn read_named<T>(root: &Table<'_>, key: &'static str, section: &Section<T>) -> BTreeMap<Name, T> {
+    root.tables(key).into_iter().filter_map(|(name, table)| Some((name, table::read(table, section)?))).collect()
+}
+
+fn read_publish(table: Table<'_>) -> Option<PublishSpec> {
+    let is_epics = table.has("epics");
+    let (settings, is_complete) = table::read_keys(&table, &keys::PUBLISH.keys, &mut Case { is_epics, ..Case::default() });
     table.finish();
-    SegmentSpec { description, home }
+    let prefix = if is_epics { EpicsPublish::PREFIX_DEFAULT } else { PublishSpec::PREFIX_DEFAULT };
+    is_complete.then(|| keys::PUBLISH.set(PublishSpec { prefix: prefix.to_owned(), ..PublishSpec::default() }, settings))
 }

@@ -1,6 +1,6 @@
 //! Translates the names, types, tables, access modes, units, scale factors and labels used in manuals into the terms of a site file.
 
-use crate::site::read::tag::code;
+use crate::site::read::format::code;
 use crate::spreadsheet::cell::{DecimalSeparator, UNICODE_MINUS, flag, number};
 use crate::values::InvalidValue;
 use labkeeper_model::Name;

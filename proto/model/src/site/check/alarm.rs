@@ -6,9 +6,9 @@ use crate::{TagPath, Value};
 use std::time::Duration;
 
 /// Maximum alarm delay, and maximum window for a rate. After more than a day, operators would not connect the alarm with its cause.
-const DELAY_MAX: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const DELAY_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Minimum time before an acknowledged alarm is announced again. A shorter time would be a nuisance.
-const RE_ALARM_MIN: Duration = Duration::from_secs(60);
+pub(crate) const RE_ALARM_MIN: Duration = Duration::from_secs(60);
 
 /// Validates one alarm.
 pub(super) fn check(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpec, tag: &TagSpec, alarm: &AlarmSpec) {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Maximum `max_age` for a device that only reports changes. It is a week because a door sensor may report nothing over a holiday.
-pub(super) const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(crate) const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Validates the driver-specific settings of one device. Its individual tags are validated separately.
 pub(super) fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name, device: &DeviceSpec) {

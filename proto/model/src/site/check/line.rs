@@ -5,9 +5,9 @@ use crate::site::{DeviceSpec, LineSource, TagSpec};
 use std::time::Duration;
 
 /// Maximum pause after a write. All devices at the address wait during the pause, so use `verify` for longer settling times.
-const SETTLE_MAX: Duration = Duration::from_secs(30);
+pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(30);
 /// Maximum pause between messages. Manuals ask for up to a second, and every request to the address waits for the pause.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Maximum length of a terminator. It is twice the combined length of a carriage return, a line feed and a two-character prompt.
 const END_LEN_MAX: usize = 8;
 /// Maximum number of commands on connect. Each may take a full timeout and delay a takeover.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Maximum pause that a device may require. The slowest known devices need two seconds, and all devices at the address wait too.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Validates a device's Modbus options and checks its tags for overlaps.
 pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {

@@ -9,16 +9,16 @@ use std::time::Duration;
 /// Names that alarm ids use in place of a segment name.
 pub(super) const RESERVED: [&str; 2] = ["system", "interlock"];
 /// Maximum lifetime of a selection. An operator who takes longer to confirm has probably left.
-const SELECT_MAX: Duration = Duration::from_secs(600);
+pub(crate) const SELECT_MAX: Duration = Duration::from_secs(600);
 /// Maximum `within` of an action. If an action's outcome is lost, the device's other actions wait for this long. Ten minutes is enough for
 /// a slow motion stage.
-const WITHIN_MAX: Duration = Duration::from_secs(600);
+pub(crate) const WITHIN_MAX: Duration = Duration::from_secs(600);
 /// Maximum `timeout` of an action. A longer procedure should be a program, which resumes after a takeover.
-const ACTION_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const ACTION_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of parameters of an action, and maximum length of each name in bytes. Hand-written methods stay far below both.
 const PARAMETERS_MAX: usize = 64;
 /// Maximum `max_age` of an interlock's inputs.
-const AGE_MAX: Duration = Duration::from_secs(3600);
+pub(crate) const AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// Validates all groups, conditions and interlocks.
 pub(super) fn check(findings: &mut Findings, site: &SiteSpec, has_stops: bool) {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Minimum interval for recording an unchanged reading. Recording it more often adds no information.
-const RECORD_EVERY_MIN: Duration = Duration::from_secs(1);
+pub(crate) const RECORD_EVERY_MIN: Duration = Duration::from_secs(1);
 
 pub(super) fn check(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpec, name: &Name, tag: &TagSpec) {
     findings.check_text_len("description", "", &tag.description);

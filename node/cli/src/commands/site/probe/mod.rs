@@ -202,8 +202,7 @@ pub(crate) async fn run(command: DeviceCommand) -> Result<(), CliError> {
         DriverKind::Scpi | DriverKind::Line => lines::run(&args).await,
         DriverKind::Mqtt => topics::run(&args).await,
         DriverKind::Epics | DriverKind::OpcUa | DriverKind::Secop => variables::run(&args).await,
-        DriverKind::Computed => Err(CliError::internal("computed devices cannot be probed")),
-        DriverKind::Python => Err(CliError::internal("Python drivers cannot be probed")),
+        other => Err(CliError::internal(format!("the driver {} has no probe", other.as_str()))),
     }
 }
 
